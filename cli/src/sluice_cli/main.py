@@ -19,12 +19,16 @@ from sluice_cli.commands import (
     runs,
     verify,
 )
+from sluice_cli.commands.group import Group
 
 app = typer.Typer(
     name="sluice",
     help="Take a model from raw data to the share of live traffic that it has earned.",
     no_args_is_help=True,
     pretty_exceptions_enable=False,
+    cls=Group,
+    # plain help, as kubectl's: the library that draws boxes takes longer to import than all else
+    rich_markup_mode=None,
 )
 
 

@@ -12,9 +12,8 @@ SLOW = ("numpy", "pandas", "pydantic", "kubernetes", "httpx", "yaml", "sluice_le
 PROGRAM = f"""
 import sys
 from sluice_cli.main import app
-from typer.main import get_command
-get_command(app)
-print([name for name in {SLOW} if name in sys.modules])
+app(["--help"], standalone_mode=False)
+print([name for name in {(*SLOW, "rich")} if name in sys.modules])
 """
 
 
@@ -22,7 +21,12 @@ def test_nothing_slow_is_read_before_a_command_runs():
     done = subprocess.run(
         [sys.executable, "-c", PROGRAM], capture_output=True, text=True, check=True
     )
-    assert done.stdout == "[]\n"
+    assert done.stdout.splitlines()[-1] == "[]"
+
+
+def test_commands_are_listed_with_their_whole_first_sentence():
+    listed = " ".join(CliRunner().invoke(app, ["rollout", "--help"]).stdout.split())
+    assert "Why each decision of an attempt was made, and what would have changed it." in listed
 
 
 @pytest.mark.parametrize(("begun", "names"), [("ch", NAME), ("x", "")])

@@ -1,0 +1,66 @@
+"""How long `sluice --help` and a completion take, beside an interpreter that only imports typer.
+
+Whole commands are timed in turn, so that each meets the same machine; the median counts.
+
+Usage: `python bench/cli/start.py [--runs N] [--quick]`; writes build/bench/start.json.
+"""
+
+import argparse
+import json
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from statistics import median
+
+RESULT = Path(__file__).resolve().parents[2] / "build" / "bench" / "start.json"
+SLUICE = str(Path(sys.executable).with_name("sluice"))
+LIMIT_SECONDS = 0.3
+BASELINE = "import typer"
+TYPED = {"_SLUICE_COMPLETE": "complete_bash", "COMP_WORDS": "sluice rollout p", "COMP_CWORD": "2"}
+COMMANDS: Mapping[str, tuple[Sequence[str], Mapping[str, str]]] = {
+    BASELINE: ([sys.executable, "-c", BASELINE], {}),
+    "`sluice --help`": ([SLUICE, "--help"], {}),
+    "`sluice rollout watch --help`": ([SLUICE, "rollout", "watch", "--help"], {}),
+    "completion of a verb": ([SLUICE], TYPED),
+}
+
+
+def main() -> int:
+    """Measure, print, write; 1 if one takes too long."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--runs", type=int, default=21, help="of each command")
+    parser.add_argument("--quick", action="store_true", help="three runs")
+    given = parser.parse_args()
+    rounds = [
+        {name: time_command(*how) for name, how in COMMANDS.items()}
+        for _ in range(3 if given.quick else given.runs)
+    ]
+    seconds = {name: median(one[name] for one in rounds) for name in COMMANDS}
+    baseline = seconds.pop(BASELINE)
+    claims = [
+        {
+            "claim": f"{name}: {took:.2f} s, at most {LIMIT_SECONDS} s;"
+            f" {took / baseline:.1f} times `python -c '{BASELINE}'`",
+            "holds": took <= LIMIT_SECONDS,
+        }
+        for name, took in seconds.items()
+    ]
+    RESULT.parent.mkdir(parents=True, exist_ok=True)
+    RESULT.write_text(json.dumps({"name": "start", "rows": rounds, "claims": claims}, indent=2))
+    for claim in claims:
+        print(f"{'holds' if claim['holds'] else 'FAILS'}: {claim['claim']}")
+    return 0 if all(claim["holds"] for claim in claims) else 1
+
+
+def time_command(command: Sequence[str], variables: Mapping[str, str]) -> float:
+    """Seconds from its start to its exit."""
+    began = time.perf_counter()
+    subprocess.run(command, env={**os.environ, **variables}, check=True, capture_output=True)
+    return time.perf_counter() - began
+
+
+if __name__ == "__main__":
+    sys.exit(main())
