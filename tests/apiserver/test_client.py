@@ -4,6 +4,7 @@ import json
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 from control_plane import ControlPlane
@@ -202,12 +203,32 @@ def test_who_we_are_is_known(control_plane: ControlPlane) -> None:
     assert KubernetesClient(login(account)).whoami() == "system:serviceaccount:ops:sluice"
 
 
-def test_a_login_that_is_not_known_is_told(control_plane: ControlPlane) -> None:
-    configuration = login(control_plane.kubeconfig)
-    configuration.cert_file = configuration.key_file = None
-    configuration.api_key = {"authorization": "Bearer stale"}
+def write_kubeconfig(plane: ControlPlane, file: Path, user: dict[str, object]) -> Path:
+    """That of the administrator, with these fields of the user changed, or removed by None."""
+    document = json.loads(plane.kubeconfig.read_text())
+    (entry,) = document["users"]
+    entry["user"] = {key: value for key, value in (entry["user"] | user).items() if value}
+    file.write_text(json.dumps(document))
+    return file
+
+
+STALE = {"token": "stale", "client-certificate-data": None, "client-key-data": None}
+
+
+def test_a_login_that_is_not_known_is_told(control_plane: ControlPlane, tmp_path: Path) -> None:
+    file = write_kubeconfig(control_plane, tmp_path / "config", {**STALE})
     with pytest.raises(ForbiddenError, match="does not know who we are"):
-        KubernetesClient(configuration).get(LEASE, "default", "sluice")
+        KubernetesClient(login(file)).get(LEASE, "default", "sluice")
+
+
+def test_a_refused_login_is_renewed_with_its_certificate_and_whom_it_acts_as(
+    control_plane: ControlPlane, tmp_path: Path
+) -> None:
+    file = write_kubeconfig(control_plane, tmp_path / "config", {**STALE})
+    client = KubernetesClient(login(file))
+    write_kubeconfig(control_plane, file, {"as": "jo", "as-groups": ["ml", "system:masters"]})
+    assert client.whoami() == "jo"
+    assert client.allowed("delete", LEASE)
 
 
 def test_the_operators_roles_are_enough(operator: KubernetesApi, namespace: str) -> None:

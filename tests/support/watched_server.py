@@ -6,17 +6,20 @@ one.
 """
 
 import json
+import ssl
 import threading
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from email.message import Message
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from queue import Empty, Queue
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
+from control_plane_identity import Authority
 from sluice_kube.resources import Kind, Object
 
 CRD = Kind(
@@ -41,6 +44,8 @@ class WatchedServer:
     version: int = 1
     lists: list[str] = field(default_factory=list)
     """Plurals that were listed, in order."""
+    headers: list[Message] = field(default_factory=list)
+    """Of every request."""
     streams: dict[str, list[Queue[Any]]] = field(default_factory=lambda: defaultdict(list))
     lock: threading.RLock = field(default_factory=threading.RLock)
 
@@ -102,6 +107,7 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         world: WatchedServer = self.server.world  # type: ignore[attr-defined]
+        world.headers.append(self.headers)
         parts = urlsplit(self.path)
         plural = parts.path.rpartition("/")[2]
         if plural not in {kind.plural for kind in world.kinds}:
@@ -151,17 +157,24 @@ class _Handler(BaseHTTPRequestHandler):
 
 @contextmanager
 def serving(world: WatchedServer, folder: Path) -> Iterator[Path]:
-    """The kubeconfig that leads there."""
+    """The kubeconfig that leads there, as through a tunnel: the certificate has another name."""
     server = ThreadingHTTPServer(("127.0.0.1", 0), _Handler)
+    authority, context = Authority.fresh(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*authority.server("127.0.0.2").write(folder, "server"))
+    server.socket = context.wrap_socket(
+        server.socket, server_side=True, do_handshake_on_connect=False
+    )
+    (folder / "ca.crt").write_bytes(authority.certificate)
+    tls = {"certificate-authority": "ca.crt", "tls-server-name": "127.0.0.2"}
     server.daemon_threads = True
     server.world, server.ended = world, threading.Event()  # type: ignore[attr-defined]
     thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
     thread.start()
-    url = f"http://127.0.0.1:{server.server_port}"
+    url = f"https://127.0.0.1:{server.server_port}"
     config = {
         "current-context": "c",
-        "clusters": [{"name": "c", "cluster": {"server": url}}],
-        "users": [{"name": "u", "user": {}}],
+        "clusters": [{"name": "c", "cluster": {"server": url, **tls}}],
+        "users": [{"name": "u", "user": {"as": "jo", "as-groups": ["ml", "ops"]}}],
         "contexts": [{"name": "c", "context": {"cluster": "c", "user": "u"}}],
     }
     file = folder / "kubeconfig"

@@ -1,6 +1,6 @@
-"""The Kubernetes API server over HTTP; with `login`, all that imports the `kubernetes` library.
+"""The Kubernetes API server over HTTP.
 
-Login, TLS and connection pools are that library's; requests and answers are plain JSON, because
+Login, TLS and connection pools are those of `connection`; requests and answers are plain JSON, for
 typed models cost more than everything else that the operator does. Nothing is tried twice in here.
 """
 
@@ -14,10 +14,11 @@ from typing import Any
 from urllib.parse import urlencode
 
 import orjson
-from kubernetes.client import ApiClient, Configuration
+from kubernetes.client import Configuration
 from urllib3 import BaseHTTPResponse, Timeout
 from urllib3.exceptions import HTTPError
 
+from sluice_kube.connection import Connection
 from sluice_kube.error_response import (
     OPERATOR_ROLE,
     RequestInfo,
@@ -28,7 +29,6 @@ from sluice_kube.errors import (
     AlreadyExistsError,
     ClusterError,
     ConflictError,
-    LoginError,
     NotFoundError,
     UnavailableError,
 )
@@ -38,12 +38,9 @@ from sluice_kube.interface import (
     require_apply_precondition,
     require_replace_precondition,
 )
-from sluice_kube.login import LOGIN_ERRORS
 from sluice_kube.resources import FIELD_MANAGER, POD, Kind, Object, name_of, namespace_of
 
 LOG = logging.getLogger(__name__)
-CONNECTIONS = 16
-"""Connections that one client keeps open."""
 JSON = "application/json"
 APPLY = "application/apply-patch+yaml"
 MERGE = "application/merge-patch+json"
@@ -95,10 +92,7 @@ class KubernetesClient:
     """
 
     def __init__(self, configuration: Configuration, options: ClientOptions | None = None) -> None:
-        configuration.connection_pool_maxsize = CONNECTIONS
-        configuration.retries = False
-        self._api = ApiClient(configuration)
-        self._pool = self._api.rest_client.pool_manager
+        self._connection = Connection(configuration)
         self._options = options or ClientOptions()
         read_seconds = self._options.read_seconds
         self._timeout = Timeout(
@@ -111,7 +105,7 @@ class KubernetesClient:
     @property
     def host(self) -> str:
         """Address of the API server."""
-        return str(self._api.configuration.host)
+        return self._connection.host
 
     def get(self, kind: Kind, namespace: str, name: str) -> Object | None:
         """See `KubernetesApi`."""
@@ -266,22 +260,16 @@ class KubernetesClient:
             "User-Agent": self._options.user_agent,
         }
         try:
-            self._api.update_params_for_auth(headers, [], ["BearerToken"])
-        except LOGIN_ERRORS as lost:
-            raise LoginError(f"the login to {self.host} cannot be renewed: {lost}") from lost
-        try:
-            answer: BaseHTTPResponse = self._pool.request(
+            return self._connection.request(
                 method,
                 f"{self.host}{target}",
                 body=None if body is None else json.dumps(body).encode(),
                 headers=headers,
                 timeout=self._timeout,
-                retries=False,
                 preload_content=not stream,
             )
         except HTTPError as away:
             raise UnavailableError(f"no answer from {self.host} ({away})") from away
-        return answer
 
     def _delete(self, kind: Kind, namespace: str, name: str, options: Plain) -> None:
         request = RequestInfo(verb="delete", kind=kind, namespace=namespace, name=name)

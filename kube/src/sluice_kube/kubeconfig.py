@@ -5,10 +5,11 @@ a context, a cluster, a user or the current context counts; files that are missi
 """
 
 import os
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 import yaml
 
@@ -30,6 +31,8 @@ class Kubeconfig:
     """Where somebody else renews the user's token."""
     command: str = ""
     """What is run for the login of the user."""
+    impersonation: tuple[tuple[str, str], ...] = ()
+    """Headers that say whom the user acts as; a name may come several times."""
 
 
 def has_files() -> bool:
@@ -45,7 +48,7 @@ def read_kubeconfig(kubeconfig: Path | None = None, context: str = "") -> Kubeco
         OSError: A file cannot be read, or there is none.
         yaml.YAMLError: A file is no YAML.
         TypeError: A file is no kubeconfig.
-        ValueError: No context is chosen.
+        ValueError: No context is chosen, or `as` is missing.
     """
     named = str(kubeconfig or os.environ.get(VARIABLE) or _DEFAULT)
     documents = _read_files(_split(named))
@@ -66,7 +69,24 @@ def read_kubeconfig(kubeconfig: Path | None = None, context: str = "") -> Kubeco
         proxy_url=cluster.get("proxy-url") or "",
         token_file=file.parent / token_file if token_file else None,
         command=(user.get("exec") or {}).get("command", ""),
+        impersonation=tuple(_list_impersonation(user)),
     )
+
+
+def _list_impersonation(user: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """Source: k8s.io/client-go transport/round_trippers.go, `impersonatingRoundTripper`."""
+    if not user.get("as"):
+        if stray := [key for key in ("as-uid", "as-groups", "as-user-extra") if user.get(key)]:
+            raise ValueError(f"`{stray[0]}` needs `as`, the name of the user to act as")
+        return
+    yield "Impersonate-User", str(user["as"])
+    if user.get("as-uid"):
+        yield "Impersonate-Uid", str(user["as-uid"])
+    for group in user.get("as-groups") or ():
+        yield "Impersonate-Group", str(group)
+    for key, values in (user.get("as-user-extra") or {}).items():
+        for value in values:
+            yield f"Impersonate-Extra-{quote(key, safe='')}", str(value)
 
 
 def _split(named: str) -> list[Path]:

@@ -1,13 +1,14 @@
 """Where the API server is, and who we are: by a kubeconfig, or by the Pod that this runs in.
 
 Logins that expire (exec plugins of a kubeconfig, tokens of a ServiceAccount) are renewed by the
-`kubernetes` library whenever a request is made; what it leaves out of a kubeconfig is added here.
+`kubernetes` library before they do; what it leaves out of a kubeconfig is added here.
 """
 
 import os
+import ssl
 import time
 from contextlib import suppress
-from dataclasses import dataclass
+from functools import partial
 from math import inf
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
@@ -15,6 +16,7 @@ from urllib.parse import unquote, urlsplit
 import yaml
 from kubernetes.client import Configuration
 from kubernetes.config import ConfigException, load_incluster_config, load_kube_config
+from typing_extensions import override
 from urllib3 import make_headers
 
 from sluice_kube.errors import LoginError
@@ -28,10 +30,46 @@ LOGIN_ERRORS = (
 )
 """What the library raises of a kubeconfig that is none, and of a login that cannot be renewed."""
 TOKEN_SECONDS = 60.0
-"""How old the token of a file may be. Source: k8s.io/client-go transport/token_source.go"""
+"""Between two checks for a newer token. Source: k8s.io/client-go transport/token_source.go"""
 
 
-def login(kubeconfig: Path | None = None, context: str = "") -> Configuration:
+class Login(Configuration):  # type: ignore[misc]  # the library has no types
+    """The library's configuration, with what it lacks: whom to act as, and how to log in again."""
+
+    def __init__(self, kubeconfig: Path | None) -> None:
+        super().__init__()
+        self.kubeconfig = kubeconfig
+        self.context = ""
+        """Empty in a Pod."""
+        self.impersonation: tuple[tuple[str, str], ...] = ()
+        """Headers for each request."""
+        self._checked_at = -inf
+
+    @override
+    def get_api_key_with_prefix(self, identifier: str) -> str | None:
+        """The token; in its last five minutes the library would run a command for each request."""
+        if time.monotonic() - self._checked_at >= TOKEN_SECONDS:
+            super().get_api_key_with_prefix(identifier)
+            self._checked_at = time.monotonic()
+        token: str | None = self.api_key.get(identifier)
+        return token
+
+    def renew(self) -> "Login":
+        """Read the files and run the command again, whichever context is the current one by now.
+
+        Raises:
+            LoginError: That fails, or leads to another API server.
+        """
+        renewed = login(self.kubeconfig, self.context)
+        if renewed.host != self.host:
+            raise LoginError(
+                f"the login to {self.host} cannot be renewed: context {self.context} now names"
+                f" {renewed.host}; start again to use that cluster"
+            )
+        return renewed
+
+
+def login(kubeconfig: Path | None = None, context: str = "") -> Login:
     """Where the API server is and who we are.
 
     By this kubeconfig or context, else by KUBECONFIG, else by the pod, else by that of the home.
@@ -39,7 +77,7 @@ def login(kubeconfig: Path | None = None, context: str = "") -> Configuration:
     Raises:
         LoginError: There is none, or it cannot be read.
     """
-    configuration = Configuration()
+    configuration = Login(kubeconfig)
     try:
         if _is_pod(kubeconfig, context):
             load_incluster_config(client_configuration=configuration)
@@ -83,12 +121,14 @@ def _is_pod(kubeconfig: Path | None, context: str) -> bool:
     return not is_named and "KUBERNETES_SERVICE_HOST" in os.environ
 
 
-def _add_missing(configuration: Configuration, known: Kubeconfig) -> None:
-    """What the library leaves out: files with tokens that change, proxies, and failed commands."""
+def _add_missing(configuration: Login, known: Kubeconfig) -> None:
+    """What the library lacks: `as`, the system's CAs, token files, proxies, failed commands."""
+    configuration.context, configuration.impersonation = known.context, known.impersonation
     if known.command and not (configuration.api_key or configuration.cert_file):
         raise ValueError(f"`{known.command}`, which has to log in, has failed; run it to see why")
+    configuration.ssl_ca_cert = configuration.ssl_ca_cert or ssl.get_default_verify_paths().cafile
     if known.token_file is not None:
-        configuration.refresh_api_key_hook = _TokenFile(known.token_file)
+        configuration.refresh_api_key_hook = partial(_read_token, known.token_file)
     if proxy := find_proxy(configuration.host, known.proxy_url):
         configuration.proxy = proxy
         user, is_there, _ = urlsplit(proxy).netloc.rpartition("@")
@@ -96,19 +136,8 @@ def _add_missing(configuration: Configuration, known: Kubeconfig) -> None:
             configuration.proxy_headers = make_headers(proxy_basic_auth=unquote(user))
 
 
-@dataclass(slots=True)
-class _TokenFile:
-    """A token that somebody else renews; the last that could be read counts."""
-
-    path: Path
-    read_at: float = -inf
-
-    def __call__(self, configuration: Configuration) -> None:
-        """Take the token of the file, if it was not read lately."""
-        now = time.monotonic()
-        if now - self.read_at < TOKEN_SECONDS:
-            return
-        self.read_at = now
-        with suppress(OSError):
-            if token := self.path.read_text().strip():
-                configuration.api_key["authorization"] = f"Bearer {token}"
+def _read_token(path: Path, configuration: Configuration) -> None:
+    """Take a token that another program renews; the last that could be read counts."""
+    with suppress(OSError):
+        if token := path.read_text().strip():
+            configuration.api_key["authorization"] = f"Bearer {token}"

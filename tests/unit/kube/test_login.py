@@ -1,13 +1,15 @@
 """Kubeconfigs as people have them mean to us what they mean to kubectl."""
 
+import json
 import os
+from datetime import UTC, datetime, timedelta
 
 import pytest
 import yaml
 from kube_endpoint import endpoint
 from kubernetes.config import ConfigException
 from sluice_kube.client import KubernetesClient
-from sluice_kube.errors import LoginError
+from sluice_kube.errors import ForbiddenError, LoginError
 from sluice_kube.login import default_namespace, login
 from sluice_kube.proxy import find_proxy
 from sluice_kube.resources import LEASE
@@ -90,6 +92,59 @@ def test_a_login_that_cannot_be_renewed_is_an_error_of_the_cluster(write):
     configuration.refresh_api_key_hook = fail
     with pytest.raises(LoginError, match=r"a\.example.* cannot be renewed: Token file"):
         KubernetesClient(configuration).get(LEASE, "sluice", "x")
+
+
+def counting_command(**status):
+    """A user whose token is the number of times that the command has run."""
+    version = "client.authentication.k8s.io/v1"
+    said = {"apiVersion": version, "kind": "ExecCredential", "status": {"token": "%d", **status}}
+    words = ["-c", 'echo >> runs; printf "$0" $(wc -l < runs)', json.dumps(said)]
+    return {"exec": {"apiVersion": version, "command": "sh", "args": words}}
+
+
+def test_a_command_is_run_again_after_a_401_but_not_after_each(write):
+    with endpoint() as server:
+        server.code = 401
+        client = KubernetesClient(login(write("a", "a", counting_command(), server=server.url)))
+        write("a", "another", counting_command(), server=server.url)
+        for _ in range(2):
+            with pytest.raises(ForbiddenError):
+                client.get(LEASE, "sluice", "x")
+    tokens = [one.headers["Authorization"] for one in server.asked]
+    assert tokens == ["Bearer 1", "Bearer 2", "Bearer 2"]
+
+
+def test_a_token_of_a_few_minutes_is_not_fetched_for_each_request(write):
+    end = f"{datetime.now(UTC) + timedelta(minutes=4):%Y-%m-%dT%H:%M:%SZ}"
+    known = login(write("a", "a", counting_command(expirationTimestamp=end)))
+    assert len({known.get_api_key_with_prefix("authorization") for _ in range(3)}) == 1
+
+
+def test_a_renewed_login_never_leads_to_another_cluster(write):
+    known = login(write("a", "a"))
+    write("a", "a", server="https://b.example")
+    with pytest.raises(LoginError, match=r"now names https://b\.example"):
+        known.renew()
+
+
+def test_without_an_authority_those_of_the_system_count(write, tmp_path, monkeypatch):
+    (tmp_path / "company.pem").touch()
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "company.pem"))
+    assert login(write("a", "a")).ssl_ca_cert == str(tmp_path / "company.pem")
+
+
+def test_requests_act_as_the_user_that_the_kubeconfig_names(write):
+    user = {"as": "jo", "as-uid": "7", "as-groups": ["a", "b"], "as-user-extra": {"x/y": ["z"]}}
+    with endpoint() as server:
+        KubernetesClient(login(write("a", "a", user, server=server.url))).request("POST", "/")
+    names = ("User", "Uid", "Group", "Extra-x%2Fy")
+    sent = [server.asked[0].headers.get_all(f"Impersonate-{name}") for name in names]
+    assert sent == [["jo"], ["7"], ["a", "b"], ["z"]]
+
+
+def test_groups_to_act_as_need_a_user(write):
+    with pytest.raises(LoginError, match="`as-groups` needs `as`"):
+        login(write("a", "a", {"as-groups": ["a"]}))
 
 
 def test_requests_go_through_the_proxy_of_the_cluster(write):

@@ -1,10 +1,12 @@
 """Runs in Kubeflow: how they are followed, and what is said when Kubeflow does not want."""
 
+import json
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Any
 
 import pytest
+from kube_endpoint import endpoint
 from kubeflow_double import KubeflowDouble, kubeflow_double
 from sluice_components.errors import ProjectError
 from sluice_pipelines.errors import (
@@ -283,3 +285,34 @@ def test_no_message_and_no_page_holds_the_login_of_an_address(double) -> None:
     with pytest.raises(KubeflowUnavailableError) as away:
         kubeflow.get_run_status("7")
     assert "pass-word" not in str(away.value)
+
+
+@pytest.fixture
+def kubeconfig(tmp_path, monkeypatch):
+    """Where one is looked for, outside of a cluster."""
+    for name in ("KUBERNETES_SERVICE_HOST", "KF_PIPELINES_ENDPOINT"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setenv("KUBECONFIG", str(tmp_path / "config"))
+    return tmp_path / "config"
+
+
+def test_without_a_host_kubeflow_is_asked_as_the_user_of_the_kubeconfig(kubeconfig):
+    with endpoint() as server:
+        server.body = b'{"pipeline_id": "p", "pipeline_version_id": "v"}'
+        document = {
+            "current-context": "c",
+            "clusters": [{"name": "c", "cluster": {"server": server.url}}],
+            "users": [{"name": "u", "user": {"token": "t", "as": "jo"}}],
+            "contexts": [{"name": "c", "context": {"cluster": "c", "user": "u"}}],
+        }
+        kubeconfig.write_text(json.dumps(document))
+        Kubeflow(namespace="ml").upload("churn", "pipelineInfo: {name: churn}")
+    assert b"pipelineInfo" in server.asked[-1].body
+    for one in server.asked:
+        assert one.path.startswith("/api/v1/namespaces/ml/services/ml-pipeline:http/proxy/apis/")
+        assert (one.headers["Authorization"], one.headers["Impersonate-User"]) == ("Bearer t", "jo")
+
+
+def test_without_a_host_and_a_kubeconfig_both_ways_are_named(kubeconfig):
+    with pytest.raises(KubeflowAccessError, match=r"there is no kubeconfig at .*--host"):
+        Kubeflow()

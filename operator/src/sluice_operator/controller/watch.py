@@ -16,7 +16,7 @@ import aiohttp
 import kopf
 from sluice_kube.client import build_path
 from sluice_kube.error_response import RequestInfo
-from sluice_kube.login import login
+from sluice_kube.login import Login, login
 from sluice_kube.resources import (
     CLUSTER_GATE_TEMPLATE,
     GATE_TEMPLATE,
@@ -87,9 +87,8 @@ def _listen(registry: kopf.OperatorRegistry, kind: Kind, on_event: OnEvent) -> N
         on_event(kind, event["type"] or "", event["object"])
 
 
-def connection(kubeconfig: Path | None) -> kopf.ConnectionInfo:
+def connection(known: Login) -> kopf.ConnectionInfo:
     """The login of the rest of the operator, in kopf's words."""
-    known = login(kubeconfig)
     header = str(known.get_api_key_with_prefix("authorization") or "")
     scheme, _, token = header.rpartition(" ")
     return kopf.ConnectionInfo(
@@ -137,14 +136,15 @@ async def watch(
     where a watch was (410). It does not say what such a list lacks: `on_list` has to find out.
     Any other error that a watch reports ends kopf, and this function with it.
     """
-    registry = build_registry(on_event)
+    registry, first = build_registry(on_event), login(kubeconfig)
     sessions: list[kopf.AiohttpSession] = []
 
     @kopf.on.login(registry=registry)  # asked again whenever the API server refuses the login
     async def log_in(**_: Any) -> kopf.AiohttpSession:
         if sessions:
             await asyncio.sleep(LOGIN_SECONDS)
-        sessions.append(_session(connection(kubeconfig), _trace(on_list, namespaces)))
+        known = first.renew() if sessions else first
+        sessions.append(_session(known, _trace(on_list, namespaces)))
         return sessions[-1]
 
     kopf.on.cleanup(registry=registry)(_end_watchers)
@@ -182,14 +182,24 @@ async def _raise_when(stop: threading.Event, ended: asyncio.Event) -> None:
     ended.set()
 
 
-def _session(known: kopf.ConnectionInfo, trace: aiohttp.TraceConfig) -> kopf.AiohttpSession:
+def _session(known: Login, trace: aiohttp.TraceConfig) -> kopf.AiohttpSession:
+    """With what kopf has no words for: `as` and `tls-server-name` of a kubeconfig."""
+
+    async def name_server(
+        request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
+    ) -> aiohttp.ClientResponse:
+        request.server_hostname = known.tls_server_name or None
+        return await send(request)
+
+    info = connection(known)
     session = aiohttp.ClientSession(
-        connector=aiohttp.TCPConnector(limit=0, ssl=known.as_ssl_context()),
-        headers=known.as_http_headers(),
-        proxy=known.proxy_url,
+        connector=aiohttp.TCPConnector(limit=0, ssl=info.as_ssl_context()),
+        headers=[*info.as_http_headers().items(), *known.impersonation],
+        proxy=info.proxy_url,
+        middlewares=[name_server],
         trace_configs=[trace],
     )
-    return kopf.AiohttpSession(server=known.server, aiohttp_session=session)
+    return kopf.AiohttpSession(server=info.server, aiohttp_session=session)
 
 
 def _trace(on_list: OnList, namespaces: Sequence[str]) -> aiohttp.TraceConfig:

@@ -16,6 +16,9 @@ from typing import Any, Final
 from kfp import Client
 from kfp_server_api.exceptions import ApiException
 from sluice_components.credentials import hide_passwords, strip_login
+from sluice_kube.connection import Connection
+from sluice_kube.errors import LoginError
+from sluice_kube.login import login
 from urllib3.exceptions import HTTPError
 from urllib3.util import Retry
 
@@ -65,17 +68,33 @@ class Schedule:
 class _Client(Client):  # type: ignore[misc]
     """Kubeflow's client with an end to each request, and without five attempts at the first."""
 
-    def __init__(self, **options: Any) -> None:
-        super().__init__(**options)
-        api = self._healthz_api.api_client
-        _limit_requests(api.rest_client)
-        if options.get("existing_token"):
-            api.configuration.refresh_api_key_hook = _refresh_token
+    def __init__(self, *, host: str, namespace: str, token: str) -> None:
+        # Its own reading of a kubeconfig knows no `as`, proxy or `tls-server-name`, takes the last
+        # current context of several files, and goes on to localhost after a failure.
+        is_direct = host or os.environ.get(_ENDPOINT) or "KUBERNETES_SERVICE_HOST" in os.environ
+        self._connection = None if is_direct else Connection(login())
+        if self._connection is not None:
+            host = f"{self._connection.host}/{self._KUBE_PROXY_PATH.format(namespace)}"
+        self._is_set_up = False
+        super().__init__(host=host or None, namespace=namespace, existing_token=token or None)
+        self._set_up()
+        if token:
+            self._healthz_api.api_client.configuration.refresh_api_key_hook = _refresh_token
 
     def get_kfp_healthz(self, sleep_duration: int = 0) -> Any:
-        """Ask once."""
+        """Ask once; Kubeflow's constructor may do so already."""
         del sleep_duration
-        return self._healthz_api.healthz_service_get_healthz(_request_timeout=_TIMEOUT)
+        self._set_up()
+        return self._healthz_api.healthz_service_get_healthz()
+
+    def _set_up(self) -> None:
+        if self._is_set_up:
+            return
+        self._is_set_up = True
+        rest = self._healthz_api.api_client.rest_client
+        _limit_requests(rest)
+        if self._connection is not None:
+            rest.pool_manager = self._connection
 
 
 class Kubeflow:
@@ -98,11 +117,7 @@ class Kubeflow:
             )
         self._pages = strip_login(pages or host).rstrip("/")
         with self._explain_errors():
-            self._client = _Client(
-                host=host or None,
-                namespace=namespace,
-                existing_token=token or None,
-            )
+            self._client = _Client(host=host, namespace=namespace, token=token)
 
     def find_run_url(self, run: str) -> str:
         """The page of a run; a path where no address is known."""
@@ -222,6 +237,11 @@ class Kubeflow:
                 yield
         except ApiException as refused:
             raise _to_error(self._where, what, refused) from refused
+        except LoginError as missing:
+            raise KubeflowAccessError(
+                f"{self._where}: {missing.__cause__ or missing}; set KUBECONFIG, or state `host` in"
+                " cluster.yaml or --host"
+            ) from missing
         except HTTPError as away:
             raise KubeflowUnavailableError(
                 f"{self._where}: no answer ({_find_reason(away)}); see whether it runs and is "

@@ -87,3 +87,9 @@ def test_a_watch_that_fails_begins_anew_and_misses_nothing(server, operator):
     eventually(lambda: server.is_watched(MODEL_DEPLOYMENT), within=WITHIN)
     server.put(MODEL_DEPLOYMENT, "new", spec={})
     eventually(lambda: names(operator, MODEL_DEPLOYMENT) == {"new"}, within=WITHIN)
+
+
+def test_the_watch_goes_by_the_server_name_and_the_user_of_the_kubeconfig(server, operator):
+    eventually(lambda: server.is_watched(MODEL_DEPLOYMENT), within=WITHIN)
+    seen = {(one["Impersonate-User"], *one.get_all("Impersonate-Group")) for one in server.headers}
+    assert seen == {("jo", "ml", "ops")}
