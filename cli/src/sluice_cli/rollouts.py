@@ -1,7 +1,6 @@
 """Rollouts of a home or of a cluster, as commands show and steer them."""
 
 import time
-from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from rich.live import Live
@@ -12,8 +11,7 @@ from sluice_operator.api.rolloutaction import ActionState
 from sluice_operator.api.scalars import parse_duration
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.controller.status import DEGRADED
-from sluice_operator.errors import DamagedError, SpecError
-from sluice_operator.kube.folder import FolderApiServer
+from sluice_operator.errors import SpecError
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid
 from sluice_operator.rollout.status import IDLE_PHASES
@@ -104,7 +102,10 @@ def report_result(rollouts: Rollouts, name: str, asked: Action) -> int:
 def complete_names(target: Target, incomplete: str) -> list[str]:
     """Names that begin so; none where they cannot be read: a shell must not be disturbed."""
     try:
-        names = open_rollouts(target).names()
+        if target.is_cluster:
+            names = open_rollouts(target).names()
+        else:  # by the names of files, so that a damaged one prints no warning
+            names = open_home(target.home).deployments()
     except (SluiceError, OSError):
         return []
     return [name for name in names if name.startswith(incomplete)]
@@ -115,7 +116,7 @@ def show_all(target: Target, output: Output) -> None:
     rollouts = open_rollouts(target)
     views = [
         _observed_view(target, body) if "status" in body else _pending_view(body)
-        for body in _read_all(rollouts)
+        for body in rollouts.cluster.list(MODEL_DEPLOYMENT, rollouts.namespace)
     ]
     if output is Output.JSON:
         print_json(views)
@@ -130,22 +131,6 @@ def show_all(target: Target, output: Output) -> None:
         revisions = (view["stable"] or "", view["candidate"] or "")
         table.add_row(view["name"], view["phase"], steps, weight, *revisions)
     console.print(table if views else "there is no deployment")
-
-
-def _read_all(rollouts: Rollouts) -> Iterator[Object]:
-    """Every deployment; files of a laptop that are damaged are named, and hide no others."""
-    cluster, namespace = rollouts.cluster, rollouts.namespace
-    if not isinstance(cluster, FolderApiServer):
-        yield from cluster.list(MODEL_DEPLOYMENT, namespace)
-        return
-    for key in cluster.keys(MODEL_DEPLOYMENT, namespace):
-        try:
-            body = cluster.get(MODEL_DEPLOYMENT, *key)
-        except DamagedError as damaged:
-            print_warning(str(damaged))
-            continue
-        if body is not None:
-            yield body
 
 
 def _pending_view(body: Object) -> RolloutView:

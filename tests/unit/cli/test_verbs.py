@@ -1,9 +1,15 @@
 """What a person is told of a verb that was asked for."""
 
+import subprocess
+import sys
+from pathlib import Path
+
 import pytest
 from command_line import sluice
 from laptop_simulated import NAME, SimulatedLaptop, revision_name
-from sluice_cli.rollouts import CARRIED_OUT, IGNORED, report_result
+from sluice_cli.commands.options import Target
+from sluice_cli.rollouts import CARRIED_OUT, IGNORED, complete_names, report_result
+from sluice_operator.errors import DamagedError, SpecError
 from sluice_operator.rollout.status import Phase
 from sluice_operator.types import ActionVerb
 
@@ -42,6 +48,29 @@ def test_a_damaged_object_hides_no_others_from_a_list(laptop):
     home = laptop.home.root
     (file,) = home.rglob(f"modeldeployments/*/{NAME}.json")
     file.with_name("broken.json").write_text("{")
-    listed = sluice(home.parent, "rollout", "list", "--home", home)
+    # a process of its own, for pytest would catch what is logged
+    words = [Path(sys.executable).with_name("sluice"), "rollout", "list", "--home", home]
+    listed = subprocess.run(words, capture_output=True, text=True, check=False)
     assert (listed.returncode, NAME in listed.stdout) == (0, True)
     assert "broken.json: is damaged (line 1, column 2" in listed.stderr
+
+
+def test_damaged_objects_of_others_stop_no_completion_verb_or_replay(laptop, caplog):
+    home = laptop.wants("2").run(1).home
+    for plural in ("modeldeployments", "rolloutactions", "rolloutruns"):
+        folder = home.objects.root / plural / "default"
+        folder.mkdir(parents=True, exist_ok=True)
+        (folder / "broken.json").write_text("{")
+    caplog.clear()
+    assert NAME in complete_names(Target(home=home.root), "")
+    assert not caplog.records
+    with pytest.raises(SpecError, match=f"there is {NAME}"):
+        home.rollouts.find("misspelt")
+    assert ask(laptop, ActionVerb.ABORT, "2") == CARRIED_OUT
+    assert list(home.replay(NAME, 1))
+
+
+def test_a_record_with_a_damaged_page_is_not_replayed_in_part(laptop):
+    (laptop.home.objects.root / "rolloutruns/default" / f"{NAME}-1-page-1.json").write_text("{")
+    with pytest.raises(DamagedError, match="page-1"):
+        laptop.home.replay(NAME, 1)

@@ -115,6 +115,7 @@ class FolderApiServer:
         self._kinds = frozenset(kinds)
         self._clock = clock
         self._lock = threading.Lock()
+        self._logged_warnings: set[str] = set()
 
     # what every Cluster can
 
@@ -130,14 +131,10 @@ class FolderApiServer:
         return None if record is None else record.body
 
     def list(self, kind: Kind, namespace: str = "", *, selector: str = "") -> ObjectList:
-        """See `KubernetesApi.list`.
-
-        Raises:
-            DamagedError: A file cannot be read.
-        """
+        """See `KubernetesApi.list`; a file that cannot be read is logged, and hides no others."""
         self._check_kind(kind)
         with self._locked_to_read():
-            found = (self._read(kind, key) for key in self.keys(kind, namespace))
+            found = (self._read_or_warn(kind, key) for key in self.keys(kind, namespace))
             bodies = (record.body for record in found if record is not None)
             chosen = (
                 b for b in bodies if matches_selector(b["metadata"].get("labels", {}), selector)
@@ -350,6 +347,15 @@ class FolderApiServer:
                 " away"
             )
         return record
+
+    def _read_or_warn(self, kind: Kind, key: Key) -> StoredObject | None:
+        try:
+            return self._read(kind, key)
+        except (DamagedError, UnavailableError) as unreadable:
+            if str(unreadable) not in self._logged_warnings:
+                self._logged_warnings.add(str(unreadable))
+                _log.warning("%s", unreadable)
+            return None
 
     def _read_current(self, kind: Kind, body: Object) -> StoredObject:
         """The record that a replacement is for.

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property
@@ -218,7 +219,12 @@ class Home:
 
         Raises:
             SpecError: The record is damaged.
+            DamagedError: A file with records of this deployment is damaged.
         """
+        # a list leaves damaged files out, and the rest of a record would pass for all of it
+        for key in self.objects.keys(ROLLOUT_RUN, NAMESPACE):
+            if re.fullmatch(rf"{re.escape(name)}-\d+(-page-\d+)?", key[1]):
+                self.objects.get(ROLLOUT_RUN, *key)
         earlier = self.root / "runs" / name / f"{attempt:04d}.jsonl"
         entries = read_earlier_record(earlier) if earlier.exists() else ()
         return self.rollouts.replay(name, attempt, entries)
