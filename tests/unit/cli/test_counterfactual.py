@@ -16,10 +16,9 @@ from sluice_cli.history.counterfactual import (
     possible_changes,
     smallest_change,
 )
-from sluice_cli.history.source import RecordSource, load_attempt
+from sluice_cli.history.source import load_attempt
 from sluice_kube.resources import ROLLOUT_RUN
 from sluice_operator.api.v1alpha1 import Gate
-from sluice_operator.laptop.home import Home
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import World
@@ -62,7 +61,7 @@ def retreat_by(gate: str, folder: Path) -> ReplayedDecision:
     world.run(400)
     path = folder / "run.yaml"
     path.write_text(yaml.safe_dump_all(dict(run) for run in world.memory.list(ROLLOUT_RUN)))
-    past = load_attempt(RecordSource(home=Home(root=folder), file=path), "", 2)
+    past = load_attempt(path, "", 2)
     return next(
         replayed
         for replayed in past.replay

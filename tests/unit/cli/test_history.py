@@ -16,10 +16,9 @@ from sluice_cli.history.counterfactual import (
     possible_changes,
     smallest_change,
 )
-from sluice_cli.history.source import RecordSource, load_attempt
+from sluice_cli.history.source import load_attempt
 from sluice_kube.resources import ROLLOUT_RUN
 from sluice_operator.controller.journal import compress, decompress
-from sluice_operator.laptop.home import Home
 from sluice_operator.simulation.behaviour import Behaviour
 
 
@@ -155,10 +154,10 @@ def test_one_count_less_than_told_changes_nothing(tmp_path, bad):
     assert any(change.startswith(f"{count:,} fewer") for change in find_counterfactuals(replayed))
 
 
-def where(folder: Path, runs: list[dict]) -> RecordSource:
+def where(folder: Path, runs: list[dict]) -> Path:
     path = folder / "run.yaml"
     path.write_text(yaml.safe_dump_all(runs))
-    return RecordSource(home=Home(root=folder), file=path)
+    return path
 
 
 def test_a_number_or_a_time_names_one_decision(tmp_path, good):

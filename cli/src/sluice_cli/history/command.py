@@ -8,8 +8,7 @@ from sluice_operator.errors import SpecError
 
 from sluice_cli.commands.options import Output, Target
 from sluice_cli.history.explain import decisions_to_dict, print_decisions, select_decisions
-from sluice_cli.history.source import RecordSource, ReplayedAttempt, load_attempt
-from sluice_cli.home import open_home
+from sluice_cli.history.source import ReplayedAttempt, load_attempt
 from sluice_cli.output import console, print_json, print_line
 
 
@@ -51,11 +50,4 @@ def explain_attempt(  # noqa: PLR0913 - as many as the command has options
 def _load_attempt(target: Target, name: str, attempt: int, file: Path | None) -> ReplayedAttempt:
     if not name and file is None:
         raise SpecError("name the ModelDeployment, or a file with its RolloutRun (-f)")
-    source = RecordSource(
-        home=open_home(target.home),
-        file=file,
-        kubeconfig=target.kubeconfig,
-        context=target.context,
-        namespace=target.namespace,
-    )
-    return load_attempt(source, name, attempt)
+    return load_attempt(file or target, name, attempt)

@@ -13,26 +13,11 @@ from sluice_operator.laptop.home import Home
 from sluice_operator.rollout.replay import ReplayedDecision, replay_entries
 from sluice_package.yaml_loader import MACHINE_FILE_LIMITS, load_yaml_documents
 
+from sluice_cli.commands.options import Target
 from sluice_cli.history.verify_record import find_mismatches
+from sluice_cli.home import open_home
 
 Plain = Mapping[str, Any]
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RecordSource:
-    """Where the command line says that the record is."""
-
-    home: Home
-    file: Path | None = None
-    """One RolloutRun as YAML, a list of them, or several documents."""
-    kubeconfig: Path | None = None
-    context: str = ""
-    namespace: str = ""
-
-    @property
-    def is_cluster(self) -> bool:
-        """Whether a cluster is asked."""
-        return bool(self.kubeconfig or self.context or self.namespace)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,15 +47,17 @@ class ReplayedAttempt:
         return (number for number in numbers if self.difference(number))
 
 
-def load_attempt(source: RecordSource, name: str, attempt: int) -> ReplayedAttempt:
+def load_attempt(source: Target | Path, name: str, attempt: int) -> ReplayedAttempt:
     """The attempt of that number; of 0 the last one.
+
+    A file holds one RolloutRun as YAML, a list of them, or several documents.
 
     Raises:
         SpecError: There is no such record, or not enough of it.
         JournalError: It is damaged.
     """
-    if source.file is not None:
-        return _attempt_from_runs(_read_runs(source.file), name, attempt, str(source.file))
+    if isinstance(source, Path):
+        return _attempt_from_runs(_read_runs(source), name, attempt, str(source))
     if source.is_cluster:
         from sluice_cli.history.cluster import list_runs  # noqa: PLC0415 - slow to import
 
@@ -78,7 +65,7 @@ def load_attempt(source: RecordSource, name: str, attempt: int) -> ReplayedAttem
         return _attempt_from_runs(
             runs, name, attempt, f"namespace {runs[0]['metadata']['namespace']}"
         )
-    return _attempt_from_home(source.home, name, attempt)
+    return _attempt_from_home(open_home(source.home), name, attempt)
 
 
 def _attempt_from_home(home: Home, name: str, attempt: int) -> ReplayedAttempt:
