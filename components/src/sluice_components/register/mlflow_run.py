@@ -4,6 +4,7 @@ import posixpath
 import re
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from itertools import count
 from typing import Any, Final
 
@@ -99,23 +100,39 @@ def _make_valid_key(name: str) -> str:
     return key if is_plain else re.sub(r"[/.]", "_", key)
 
 
-def log_run(client: Any, experiment: str, package: ModelPackage, found: Evaluation) -> str:
-    """Write the run in two calls, whatever the number of metrics; its id."""
+@contextmanager
+def open_run(
+    client: Any, experiment: str, name: str, parent: str = "", *, outcome: str = "FINISHED"
+) -> Iterator[str]:
+    """The id of a new run that ends with the block, for MLflow ends none by itself."""
+    tags = {PARENT_TAG: parent} if parent else {}
+    run = str(client.create_run(experiment, run_name=name, tags=tags).info.run_id)
+    try:
+        yield run
+    except BaseException as wrong:
+        with suppress(Exception):  # the first error says more
+            client.set_terminated(run, "FAILED" if isinstance(wrong, Exception) else "KILLED")
+        raise
+    client.set_terminated(run, outcome)
+
+
+def log_run(
+    client: Any, experiment: str, run: str, package: ModelPackage, found: Evaluation
+) -> None:
+    """Write the run in two calls, whatever the number of metrics."""
     from mlflow.entities import Metric, Param, RunTag  # noqa: PLC0415 - slow, and only here
 
     tags = build_tags(package) | _build_run_tags(package, found)
-    run = client.create_run(experiment, run_name=package.digest.removeprefix("sha256:")[:12])
     now = int(time.time() * 1000)
     client.log_batch(
-        run.info.run_id,
+        run,
         metrics=[Metric(n, v, now, 0) for n, v in round_metrics(collect_metrics(found)).items()],
         params=[Param(n, v) for n, v in flatten_parameters(package).items()],
         tags=[RunTag(n, v) for n, v in tags.items()],
     )
-    client.log_inputs(run.info.run_id, datasets=_datasets(package.lineage["data"]))
+    client.log_inputs(run, datasets=_datasets(package.lineage["data"]))
     if found.search is not None:
-        _log_trials(client, experiment, run.info.run_id, found.search)
-    return str(run.info.run_id)
+        _log_trials(client, experiment, run, found.search)
 
 
 def _log_trials(client: Any, experiment: str, parent: str, search: Search) -> None:
@@ -124,15 +141,12 @@ def _log_trials(client: Any, experiment: str, parent: str, search: Search) -> No
 
     now = int(time.time() * 1000)
     for rank, trial in enumerate(search.trials, 1):
-        tags = {PARENT_TAG: parent}
-        run = client.create_run(experiment, run_name=f"trial {rank}", tags=tags).info.run_id
         values = {"estimator": {"class": trial.estimator, "parameters": trial.parameters}}
-        client.log_batch(
-            run,
-            metrics=[] if trial.value is None else [Metric(search.metric, trial.value, now, 0)],
-            params=[Param(name, text) for name, text in _clean_parameters(_flatten("", values))],
-        )
-        client.set_terminated(run, "FAILED" if trial.error else "FINISHED")
+        metrics = [] if trial.value is None else [Metric(search.metric, trial.value, now, 0)]
+        params = [Param(name, text) for name, text in _clean_parameters(_flatten("", values))]
+        outcome = "FAILED" if trial.error else "FINISHED"
+        with open_run(client, experiment, f"trial {rank}", parent, outcome=outcome) as run:
+            client.log_batch(run, metrics=metrics, params=params)
 
 
 def _build_run_tags(package: ModelPackage, found: Evaluation) -> dict[str, str]:

@@ -14,7 +14,7 @@ from sluice_components.register.checks import (
     read_evaluation,
     require_accepted,
 )
-from sluice_components.register.mlflow_run import build_tags, log_run
+from sluice_components.register.mlflow_run import build_tags, log_run, open_run
 from sluice_components.registry import (
     CHAMPION,
     Reference,
@@ -101,18 +101,14 @@ def _log_and_register(
     client: Any, package: ModelPackage, location: RegistryLocation, report: Path | None
 ) -> RegisteredVersion:
     found = read_evaluation(package)
-    run = log_run(client, _find_or_create_experiment(client, location), package, found)
-    outcome = "FAILED"
-    try:
+    experiment = _find_or_create_experiment(client, location)
+    with open_run(client, experiment, package.digest.removeprefix("sha256:")[:12]) as run:
+        log_run(client, experiment, run, package, found)
         if report is not None:
             client.log_text(run, report.read_text(encoding="utf-8"), "evaluation.html")
         require_accepted(found, report)
         client.log_artifacts(run, str(package.folder), PACKAGE_FOLDER)
-        version = _create_version(client, package, location, run)
-        outcome = "FINISHED"
-    finally:
-        client.set_terminated(run, outcome)
-    return version
+        return _create_version(client, package, location, run)
 
 
 def _create_version(

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from mlflow.exceptions import MlflowException
 from mlflow.utils.validation import _validate_param_name
 from package_making import trip_package, trip_project
 from sluice_components.errors import AcceptanceError, RegistrationError
@@ -248,3 +249,12 @@ def test_a_place_where_no_registry_can_be_made_is_told_at_once(tmp_path):
 def test_a_new_registry_leaves_no_half_made_file_beside_it(store):
     assert [path.name for path in store.glob("*.db*")] == ["mlflow.db"]
     assert not list(store.glob(".making-*"))
+
+
+def test_a_run_whose_batch_is_refused_ends_as_failed(trips, shelf, monkeypatch):
+    monkeypatch.setattr("sluice_components.register.mlflow_run.ACCEPTED_TAG", "not (valid)")
+    with pytest.raises(MlflowException, match="valid"):
+        register(trips, shelf)
+    client = connect(shelf.tracking_uri)
+    runs = client.search_runs([client.get_experiment_by_name(shelf.name).experiment_id])
+    assert [run.info.status for run in runs] == ["FAILED"]
