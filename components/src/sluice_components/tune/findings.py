@@ -33,8 +33,9 @@ class Findings:
 
 
 def identify(estimator: Estimator) -> str:
-    """Equal for equal estimators with equal parameters."""
-    return digest_json(as_parameter(estimator))
+    """Equal for equal estimators with equal parameters, in whichever order."""
+    parameters = json.loads(as_parameter(estimator)["parameters"])
+    return digest_json([estimator.class_, json.dumps(parameters, sort_keys=True)])
 
 
 def write_findings(found: Findings, to: Path) -> None:

@@ -12,11 +12,15 @@ POINTS: Final = 5
 
 
 def list_grid(tune: Tune) -> Iterator[Estimator]:
-    """Every combination, one estimator after the other."""
-    for candidate in tune.estimators:
-        choices = [_list_points(choice) for choice in candidate.parameters.values()]
-        for values in itertools.product(*choices):
-            yield fill(candidate, dict(zip(candidate.parameters, values, strict=True)))
+    """Every combination; estimators take turns, so that a budget that ends early tries each."""
+    for turn in itertools.zip_longest(*map(_list_combinations, tune.estimators)):
+        yield from (one for one in turn if one is not None)
+
+
+def _list_combinations(candidate: Candidate) -> Iterator[Estimator]:
+    choices = [_list_points(choice) for choice in candidate.parameters.values()]
+    for values in itertools.product(*choices):
+        yield fill(candidate, dict(zip(candidate.parameters, values, strict=True)))
 
 
 def count_grid(tune: Tune) -> int:

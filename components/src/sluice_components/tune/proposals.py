@@ -1,21 +1,31 @@
 """Which estimator is tried next: all of a grid, or what Optuna suggests."""
 
 import itertools
+import json
 import warnings
 from collections.abc import Iterable
-from typing import Any, Protocol
+from pathlib import Path
+from typing import Any, Final, Protocol
 
 import optuna
+from sluice_package.atomic_write import write_atomically
 
 from sluice_components.project.config import Estimator, SearchMethod, Tune, is_range
+from sluice_components.tune.findings import identify
 from sluice_components.tune.grid import fill, list_grid
+
+MOST_DRAWS: Final = 1000
+"""Suggestions in a row that were all tried before; then nothing is taken to be left."""
+DIGITS: Final = 6
+"""Significant ones of a suggested number. Steps on different processors must agree on it, and all
+trials reach the next step in one argument of its program."""
 
 
 class Proposals(Protocol):
     """Where trials come from."""
 
     def propose(self) -> tuple[Any, Estimator] | None:
-        """A mark for `learn`, and the next estimator; None if there is no other."""
+        """A mark for `learn`, and an estimator that was not proposed yet; None if there is none."""
         ...
 
     def learn(self, mark: Any, value: float | None) -> None:
@@ -23,11 +33,17 @@ class Proposals(Protocol):
         ...
 
 
-def build_proposals(tune: Tune, seed: int, first: Estimator) -> Proposals:
-    """The proposals of a search after `first`; equal arguments and results give equal ones."""
+def build_proposals(
+    tune: Tune, seed: int, first: Estimator, journal: Path | None = None
+) -> Proposals:
+    """The proposals of a search after `first`; equal arguments and results give equal ones.
+
+    Those of a Bayesian search also depend on the order in which trials end. It notes them in the
+    file `journal`, and begins with those that stand there.
+    """
     if tune.method is SearchMethod.GRID:
         return Listed(itertools.chain([first], list_grid(tune)))
-    return _Sampled(tune, seed, first)
+    return _Sampled(tune, seed, first, journal if tune.method is SearchMethod.BAYESIAN else None)
 
 
 class Listed:
@@ -36,11 +52,15 @@ class Listed:
     def __init__(self, estimators: Iterable[Estimator]) -> None:
         """Propose these, in order."""
         self._rest = iter(estimators)
+        self._proposed: set[str] = set()
 
     def propose(self) -> tuple[Any, Estimator] | None:
         """The next one."""
-        following = next(self._rest, None)
-        return None if following is None else (None, following)
+        for following in self._rest:
+            if (key := identify(following)) not in self._proposed:
+                self._proposed.add(key)
+                return None, following
+        return None
 
     def learn(self, mark: Any, value: float | None) -> None:
         """A list learns nothing."""
@@ -49,24 +69,48 @@ class Listed:
 class _Sampled:
     """What a sampler of Optuna suggests."""
 
-    def __init__(self, tune: Tune, seed: int, first: Estimator) -> None:
+    def __init__(self, tune: Tune, seed: int, first: Estimator, journal: Path | None) -> None:
         optuna.logging.set_verbosity(optuna.logging.WARNING)
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")  # that `constant_liar` may change some day
-            sampler = (
+            self._sampler = (
                 optuna.samplers.RandomSampler(seed=seed)
                 if tune.method is SearchMethod.RANDOM
                 else optuna.samplers.TPESampler(seed=seed, constant_liar=True)
             )
-        self._study = optuna.create_study(direction="maximize", sampler=sampler)
+        self._study = optuna.create_study(direction="maximize", sampler=self._sampler)
         self._candidates = tune.estimators
         self._first: Estimator | None = first
+        self._proposed = {identify(first)}
+        self._repeats = 0
+        self._journal, self._noted = journal, _read_journal(journal)
+        for parameters in self._noted:
+            self._study.enqueue_trial(parameters)
+        self._random = optuna.samplers.RandomSampler(seed=(seed + 1 + len(self._noted)) % 2**32)
 
     def propose(self) -> tuple[Any, Estimator] | None:
-        """A suggestion."""
+        """A suggestion; Optuna repeats good ones, and a random one then takes their place."""
         if self._first is not None:
             first, self._first = self._first, None
             return None, first
+        while self._repeats < MOST_DRAWS:
+            self._study.sampler = self._random if self._repeats else self._sampler
+            trial, estimator = self._draw()
+            if (key := identify(estimator)) not in self._proposed:
+                self._proposed.add(key)
+                self._repeats = 0
+                self._note(trial.params)
+                return trial, estimator
+            self.learn(trial, None)
+            self._repeats += 1
+        return None
+
+    def _note(self, parameters: dict[str, Any]) -> None:
+        if self._journal is not None and parameters not in self._noted:
+            self._noted.append(parameters)
+            write_atomically(self._journal, json.dumps(self._noted).encode())
+
+    def _draw(self) -> tuple[optuna.Trial, Estimator]:
         trial = self._study.ask()
         place = trial.suggest_categorical("estimator", range(len(self._candidates)))
         candidate = self._candidates[place]
@@ -86,6 +130,13 @@ class _Sampled:
             self._study.tell(mark, value)
 
 
+def _read_journal(file: Path | None) -> list[dict[str, Any]]:
+    try:
+        return [] if file is None else list(json.loads(file.read_bytes()))
+    except (FileNotFoundError, ValueError):
+        return []
+
+
 def _suggest(trial: optuna.Trial, name: str, choice: Any) -> Any:
     if isinstance(choice, list):  # by position, for Optuna takes no lists as values
         return choice[trial.suggest_categorical(name, range(len(choice)))]
@@ -94,4 +145,5 @@ def _suggest(trial: optuna.Trial, name: str, choice: Any) -> Any:
     low, high, log = choice["low"], choice["high"], bool(choice.get("log"))
     if isinstance(low, int) and isinstance(high, int):
         return trial.suggest_int(name, low, high, log=log)
-    return trial.suggest_float(name, low, high, log=log)
+    rounded = float(f"{trial.suggest_float(name, low, high, log=log):.{DIGITS}g}")
+    return float(min(max(rounded, low), high))

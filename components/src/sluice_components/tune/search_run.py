@@ -6,6 +6,7 @@ import os
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Executor, Future, ProcessPoolExecutor, wait
+from concurrent.futures.process import BrokenProcessPool
 from dataclasses import asdict, dataclass
 from multiprocessing import get_context
 from pathlib import Path
@@ -16,10 +17,11 @@ import joblib
 from typing_extensions import override
 
 from sluice_components.environment import digest_json, environment, source_digest
+from sluice_components.errors import TrainingError
 from sluice_components.model_inputs import read_labelled_rows
-from sluice_components.project.config import Estimator, as_parameter
+from sluice_components.project.config import Estimator, Tune, as_parameter
 from sluice_components.registry import sqlite_file
-from sluice_components.tune.findings import Result
+from sluice_components.tune.findings import Result, identify
 from sluice_components.tune.proposals import Proposals
 from sluice_components.tune.trial import LESS_IS_BETTER, Bar, Scores, Trials, run_trial
 
@@ -67,8 +69,13 @@ class SearchRun:
                     self._take(future, proposals)
                 self._tell_progress()
 
+    def find_journal(self, tune: Tune, memory: Path) -> Path:
+        """The file for the proposals of this search, whatever its budget."""
+        key = digest_json({**self._content, "estimators": [*map(identify, tune.estimators)]})
+        return memory / f"{key.removeprefix('sha256:')}.proposals"
+
     def _find_key(self, estimator: Estimator) -> str:
-        return digest_json({**self._content, "estimator": as_parameter(estimator)})
+        return digest_json({**self._content, "estimator": identify(estimator)})
 
     def _submit_next(self, workers: Executor, proposals: Proposals, memory: Path) -> bool:
         """Whether there was another trial to begin."""
@@ -91,7 +98,7 @@ class SearchRun:
     def _take(self, future: Future[Scores], proposals: Proposals) -> None:
         key, mark, estimator = self._running.pop(future)
         self._results[key] = Result(estimator=estimator, scores=future.result())
-        proposals.learn(mark, self._results[key].scores.mean)
+        proposals.learn(mark, self._results[key].scores.value)
 
     def _tell_progress(self) -> None:
         """In the words that `sluice train` shows beside the step."""
@@ -136,6 +143,11 @@ def _start_workers(cores: int) -> Iterator[Executor]:
     try:
         with ProcessPoolExecutor(cores, mp_context=context) as workers:
             yield workers
+    except BrokenProcessPool as broken:
+        raise TrainingError(
+            f"a process of the search was killed, probably for lack of memory: {cores} trials run"
+            " at a time; run fewer, with LOKY_MAX_CPU_COUNT=1 or in a cluster a lower `cpu_limit`"
+        ) from broken
     finally:
         for name, value in before.items():
             del os.environ[name]

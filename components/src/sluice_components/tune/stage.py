@@ -140,10 +140,11 @@ def _select_features(source: str, plan: Plain) -> Findings:
 
 def _search(setup: SearchSetup, tracking_uri: str) -> tuple[Result, ...]:
     tune = setup.tune
-    proposals = build_proposals(tune, setup.trials.seed, setup.first)
     budget = Budget(trials=tune.trials, minutes=tune.minutes, always=setup.first)
+    run = SearchRun(setup.trials, budget)
     with open_memory(tracking_uri) as memory:
-        return SearchRun(setup.trials, budget).run(proposals, memory)
+        journal = run.find_journal(tune, memory)
+        return run.run(build_proposals(tune, setup.trials.seed, setup.first, journal), memory)
 
 
 def _list_trials(setup: SearchSetup, share: Share) -> list[Estimator]:
@@ -153,15 +154,12 @@ def _list_trials(setup: SearchSetup, share: Share) -> list[Estimator]:
     and none waits for another: proposals follow from the seed and the scores of earlier rounds.
     """
     proposals = build_proposals(setup.tune, setup.trials.seed, setup.first)
-    scores = {identify(one.estimator): one.scores.mean for one in setup.found.results}
-    listed: dict[str, Estimator] = {}
-    for turn in range(share.turn + 1):
-        before, batch = set(listed), _propose(proposals, share.count_trials(setup.tune, turn))
-        for mark, estimator in batch:
-            key = identify(estimator)
-            listed[key] = estimator
-            proposals.learn(mark, scores.get(key))
-    return [one for key, one in listed.items() if key not in before][share.part :: share.parts]
+    scores = {identify(one.estimator): one.scores.value for one in setup.found.results}
+    for turn in range(share.turn):
+        for mark, estimator in _propose(proposals, share.count_trials(setup.tune, turn)):
+            proposals.learn(mark, scores.get(identify(estimator)))
+    batch = _propose(proposals, share.count_trials(setup.tune, share.turn))
+    return [estimator for _, estimator in batch[share.part :: share.parts]]
 
 
 def _propose(proposals: Proposals, most: int) -> list[tuple[Any, Estimator]]:

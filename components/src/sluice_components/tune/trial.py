@@ -95,6 +95,11 @@ class Scores(NamedTuple):
         """Over the folds so far."""
         return sum(self.folds) / len(self.folds) if self.folds else None
 
+    @property
+    def value(self) -> float | None:
+        """What a search learns from: the mean, unless a fold has failed."""
+        return None if self.error else self.mean
+
     @classmethod
     def parse(cls, plain: list[Any]) -> "Scores":
         """From JSON."""
@@ -124,11 +129,13 @@ def run_trial(
         began = time.monotonic()
         try:
             folds = (*known.folds, _score_fold(trials, estimator, len(known.folds)))
-            error = ""
+            error, may_pass = "", False
         except ComponentError as wrong:
             folds, error = known.folds, str(wrong)
+            may_pass = isinstance(wrong.__cause__, MemoryError | OSError)
         known = Scores(folds, known.seconds + time.monotonic() - began, error)
-        _write_scores(file, known)
+        if not may_pass:  # the next search may have more memory or disk
+            _write_scores(file, known)
     return known
 
 
@@ -139,10 +146,11 @@ def can_win(known: Scores, bar: Bar, folds: int) -> bool:
 
 
 def read_scores(file: Path) -> Scores:
-    """What the file knows; nothing if there is none."""
-    if not file.exists():
+    """What the file knows; nothing if there is none, or a power cut has emptied it."""
+    try:
+        return Scores.parse(json.loads(file.read_text(encoding="utf-8")))
+    except (FileNotFoundError, ValueError):
         return Scores()
-    return Scores.parse(json.loads(file.read_text(encoding="utf-8")))
 
 
 def _write_scores(file: Path, scores: Scores) -> None:

@@ -1,20 +1,24 @@
 """A search ends with the best of what it tried, and tries nothing twice, in one step or in many."""
 
 import json
+import os
 import pickle
 from dataclasses import asdict
+from itertools import islice
 
 import pandas as pd
 import pytest
 from sluice_components.dataset import write_frame
+from sluice_components.errors import TrainingError
 from sluice_components.evaluation_report import Search
 from sluice_components.parameter import unpack
 from sluice_components.project.config import Candidate, Features, Metric, Tune, as_parameter
 from sluice_components.tune.division import divide_search
 from sluice_components.tune.findings import read_findings
 from sluice_components.tune.proposals import build_proposals
+from sluice_components.tune.search_run import _start_workers
 from sluice_components.tune.stage import run_trials_plain, tune_plain
-from sluice_components.tune.trial import Bar, Scores, Trials, can_win, choose_folds
+from sluice_components.tune.trial import Bar, Scores, Trials, can_win, choose_folds, run_trial
 from training_rows import FEATURES, TARGET, estimator, trips
 
 LOGISTIC = "sklearn.linear_model.LogisticRegression"
@@ -115,6 +119,12 @@ def test_a_bayesian_search_learns_from_round_to_round_and_runs_nothing_twice(tmp
     assert len(tried) == 24
 
 
+def test_when_the_minutes_are_over_the_own_estimator_is_still_tried(tmp_path, monkeypatch):
+    monkeypatch.setenv("LOKY_MAX_CPU_COUNT", "1")
+    _, found = search(tmp_path, tune(minutes=1e-9, folds=2))
+    assert [(one.parameters["C"], one.folds) for one in found.trials] == [(1e-6, 2)]
+
+
 def test_a_small_search_is_not_divided_and_a_large_one_as_far_as_is_allowed():
     assert divide_search(tune(trials=20), 4) == ()
     assert divide_search(tune("grid", {"C": [1, 2]}), 4) == ()
@@ -129,6 +139,64 @@ def test_a_grid_has_every_combination_once():
     assert [tuple(one.values()) for one in found] == [
         (c, steps, 0.1) for c in (1, 2) for steps in (10, 11, 12)
     ]
+
+
+def test_a_grid_that_is_cut_short_has_tried_each_estimator():
+    both = [{"class": name, "parameters": C_RANGE} for name in (LOGISTIC, "sklearn.svm.SVC")]
+    proposals = build_proposals(tune("grid", estimators=both), 7, estimator())
+    assert "sklearn.svm.SVC" in [one.class_ for _, one in islice(iter(proposals.propose, None), 3)]
+
+
+def propose(proposals, most, together=1):
+    """Parameters of trials of which so many end at a time; a larger C is better."""
+    found = []
+    while len(found) < most and (batch := list(islice(iter(proposals.propose, None), together))):
+        for mark, one in batch:
+            proposals.learn(mark, one.parameters["C"])
+            found.append(one.parameters)
+    return found
+
+
+@pytest.mark.parametrize("method", ["grid", "random", "bayesian"])
+def test_few_choices_are_each_tried_once_and_then_the_search_ends(method):
+    wanted = tune(method, {"C": [1, 2, 3, 4, 5], "max_iter": {"low": 1, "high": 4}})
+    found = propose(build_proposals(wanted, 7, estimator(max_iter=1, C=1)), 50)
+    assert len(found) == len({(one["C"], one["max_iter"]) for one in found}) == 20
+
+
+def test_a_resumed_search_comes_back_to_its_trials_in_whichever_order_they_end(tmp_path):
+    arguments = tune(), 7, estimator(C=1), tmp_path / "journal"
+    before = propose(build_proposals(*arguments), 20, together=4)
+    after = propose(build_proposals(*arguments), 25)
+    assert after[:20] == before
+    assert len({one["C"] for one in after}) == 25
+
+
+def test_neither_lack_of_memory_nor_an_emptied_file_spoils_a_trial_for_good(tmp_path, monkeypatch):
+    def fail(*_):
+        raise MemoryError
+
+    source, file = tmp_path / "train", tmp_path / "scores.json"
+    write_frame(trips(), source)
+    file.touch()
+    trials = Trials(
+        source=str(source),
+        features=FEATURES,
+        target=TARGET,
+        metric=Metric.ACCURACY,
+        folds=2,
+        seed=7,
+    )
+    arguments = trials, estimator(), file, Bar(), float("inf")
+    with monkeypatch.context() as patch:
+        patch.setattr(f"{LOGISTIC}.fit", fail)
+        assert run_trial(*arguments).error
+    assert len(run_trial(*arguments).folds) == 2
+
+
+def test_a_process_that_is_killed_is_explained():
+    with pytest.raises(TrainingError, match="lack of memory"), _start_workers(2) as workers:
+        workers.submit(os._exit, 9).result()
 
 
 def test_folds_by_time_are_predicted_from_what_came_before():
