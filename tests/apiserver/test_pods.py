@@ -68,7 +68,7 @@ class World:
                 "namespace": self.namespace,
                 "base": "s3://raw/tumours",
                 "tracking_uri": self.registry,
-                "steps": {step: {"retries": 0} for step in ORDER},
+                "steps": {step: {"retries": 0} for step in (*ORDER, "tune")},
             }
         )
         seen: list[tuple[Step, ...]] = []
@@ -280,6 +280,20 @@ def test_pod_security_restricted_admits_a_step_whose_outputs_are_on_a_claim(
         refused = client.post(f"{core}/pods", params={"dryRun": "All"}, json=body)
     assert admitted.status_code == 201, admitted.text
     assert "restricted" in refused.json()["message"]
+
+
+@pytest.mark.timeout(900)
+def test_a_search_runs_as_pods_side_by_side(world) -> None:
+    ranges = {"C": {"low": 0.01, "high": 10.0}}
+    logistic = {"class": "sklearn.linear_model.LogisticRegression", "parameters": ranges}
+    result, states = world.train(tune={"estimators": [logistic], "trials": 24, "folds": 2})
+    assert states["run-trials-6"] is states["tune"] is StepState.DONE
+    pods = [pod for pod in world.node.bodies if "-run-trials" in name_of(pod)]
+    limits = [pod["spec"]["containers"][0]["resources"]["limits"]["cpu"] for pod in pods]
+    assert limits == ["4"] * 6
+    assert all({"name": "tmp", "emptyDir": {}} in pod["spec"]["volumes"] for pod in pods)
+    assert connect(world.registry).get_run(result.run_id).data.tags["sluice.trials"] == "24"
+    assert world.pods() == []
 
 
 def test_a_source_on_this_machine_is_refused_before_any_pod_is_made(world, tmp_path) -> None:

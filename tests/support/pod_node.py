@@ -7,6 +7,7 @@ of the node must be mounted at its own path.
 """
 
 import os
+import re
 import signal
 import ssl
 import subprocess
@@ -30,6 +31,15 @@ NODE = "this-machine"
 MERGE = {"content-type": "application/merge-patch+json"}
 Fate = Callable[[dict[str, Any]], dict[str, Any] | None]
 """Given a Pod, the status that it gets in place of being run; None to run it."""
+
+
+def expand(text: str, variables: dict[str, str]) -> str:
+    """What a kubelet makes of a word of a command, or of the value of a variable."""
+    return re.sub(
+        r"\$\$|\$\(([^)]*)\)",
+        lambda found: "$" if found[1] is None else variables.get(found[1], found[0]),
+        text,
+    )
 
 
 def image_missing(_pod: dict[str, Any]) -> dict[str, Any]:
@@ -105,7 +115,7 @@ class Node:
         self.logs[name] = []
         self._paint(client, name, {"phase": "Running"})
         self.processes[name] = subprocess.Popen(
-            container["command"],
+            [expand(word, variables) for word in container["command"]],
             env={"PATH": path, "LANG": "C.UTF-8", **variables},
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -135,7 +145,7 @@ class Node:
         found: dict[str, str] = {}
         for one in pod["spec"]["containers"][0].get("env", ()):
             if "value" in one or "valueFrom" not in one:
-                found[one["name"]] = one.get("value", "")
+                found[one["name"]] = expand(one.get("value", ""), found)
                 continue
             (kind, asked), *_ = one["valueFrom"].items()
             value = self._value(client, kind, asked)

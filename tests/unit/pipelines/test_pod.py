@@ -4,8 +4,10 @@ from concurrent.futures import CancelledError, ThreadPoolExecutor
 from threading import Barrier
 
 import pytest
+from eventually import eventually
+from pod_node import expand
 from sluice_components.errors import ProjectError
-from sluice_kube.errors import ForbiddenError
+from sluice_kube.errors import AlreadyExistsError, ForbiddenError, UnavailableError
 from sluice_kube.resources import name_of
 from sluice_pipelines.errors import find_error_in_log
 from sluice_pipelines.manifest import compile_pipeline
@@ -197,3 +199,63 @@ def test_steps_that_run_at_once_are_stopped_together():
     with pytest.raises(CancelledError):
         executor.run_step(work(name="three"), lambda _: None)
     assert cluster.pods == {}
+
+
+def test_dollars_reach_a_step_as_they_were_written():
+    text = '{"price": ["$", "$$", "$(HOME)"]}'
+    (container,) = build_pod(work(command=[text], variables={"A": text}), GROUND)["spec"][
+        "containers"
+    ]
+    for word in (container["command"][0], container["env"][0]["value"]):
+        assert expand(word, {"HOME": "/tmp"}) == text
+
+
+NO_QUOTA = ForbiddenError('pods "x" is forbidden: exceeded quota: team, requested: limits.cpu=4')
+
+
+class Crowded:
+    """A cluster that refuses Pods at first, and is away when they are deleted."""
+
+    def __init__(self, *refusals):
+        self.refusals, self.statuses, self.asked = list(refusals), {}, []
+        self.logs = [["failed to create fsnotify watcher"], ["2026-01-01T00:00:00Z done"]]
+
+    def post(self, *_):
+        if self.refusals:
+            raise self.refusals.pop(0)
+
+    def get(self, _kind, _namespace, name):
+        self.asked.append(name)
+        return {"status": self.statuses.get(name, {"phase": "Succeeded"})}
+
+    def stream_log(self, *_):
+        return self.logs.pop(0) if self.logs else ()
+
+    def force_delete(self, *_):
+        raise UnavailableError("away")
+
+
+def test_a_step_outlasts_a_full_quota_a_busy_api_server_and_a_complaint_in_its_log():
+    cluster, shown = Crowded(NO_QUOTA, UnavailableError("busy"), AlreadyExistsError()), []
+    assert PodExecutor(cluster, GROUND, PodTimeouts(poll=0)).run_step(work(), shown.append)
+    assert shown[1:] == ["done", "away; the next run deletes the Pod"]
+
+
+def test_a_quota_that_stays_too_small_is_named():
+    with pytest.raises(ForbiddenError, match="raise the ResourceQuota"):
+        PodExecutor(Crowded(NO_QUOTA), GROUND, PodTimeouts(stuck=-1)).run_step(work(), print)
+
+
+def test_a_step_waits_for_quota_and_node_while_the_one_beside_it_pulls_its_image():
+    cluster = Crowded()
+    no_room = {"conditions": [{"type": "PodScheduled", "status": "False"}]}
+    cluster.statuses = {"one": {"phase": "Pending"}, "two": no_room}
+    executor = PodExecutor(cluster, GROUND, PodTimeouts(stuck=0.1, start=30, poll=0.02))
+    with ThreadPoolExecutor() as threads:
+        one = threads.submit(executor.run_step, work(name="one"), print)
+        eventually(lambda: cluster.asked[1:], within=20)
+        cluster.refusals = [NO_QUOTA] * 10
+        two = threads.submit(executor.run_step, work(name="two"), print)
+        eventually(lambda: cluster.asked.count("two") > 10, within=20)
+        cluster.statuses.clear()
+        assert (one.result(), two.result()) == (True, True)

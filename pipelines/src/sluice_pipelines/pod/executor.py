@@ -7,7 +7,7 @@ from concurrent.futures import CancelledError
 from dataclasses import dataclass
 
 from sluice_kube.client import KubernetesClient
-from sluice_kube.errors import ClusterError, ForbiddenError, UnavailableError
+from sluice_kube.errors import AlreadyExistsError, ClusterError, ForbiddenError, UnavailableError
 from sluice_kube.resources import POD, Object, name_of
 
 from sluice_pipelines.errors import POD_MARK
@@ -22,6 +22,8 @@ from sluice_pipelines.pod.spec import (
 )
 
 _NO_ACCOUNT = re.compile(r"serviceaccount \S+ not found")
+_NO_QUOTA = "exceeded quota"
+_MOMENT = re.compile(r"\d{4}-\d\d-\d\dT\S+")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,7 +31,7 @@ class PodTimeouts:
     """How long a Pod is waited for."""
 
     stuck: float = 120.0
-    """Seconds for what may pass: images that do not come, no node with room."""
+    """Seconds for what may pass: images that do not come, no node or quota with room."""
     start: float = 900.0
     """Seconds until it runs at all; a large image takes minutes to pull."""
     unavailable: float = 120.0
@@ -49,6 +51,8 @@ class PodExecutor:
         self._config = config
         self._timeouts = timeouts or PodTimeouts()
         self._namespace = config.namespace
+        self._placed: set[str] = set()
+        """Pods that start or run, and will leave their room to others."""
         self._running: set[str] = set()
         self._is_stopped = False
 
@@ -79,22 +83,48 @@ class PodExecutor:
             problem = self._follow(attempt.name, show)
         finally:
             self._running.discard(attempt.name)
-            self._cluster.force_delete(POD, self._namespace, attempt.name)
+            self._placed.discard(attempt.name)
+            self._delete_pod(attempt.name, show)
         if problem is not None and problem.text:
             show(f"{POD_MARK}{problem.text}")
         return problem is None
 
     def _create_pod(self, pod: Object) -> None:
-        self._require_not_stopped()  # one that waited to try again may come late
-        try:
-            self._cluster.post(POD, pod)
-        except ForbiddenError as refused:
-            if not _NO_ACCOUNT.search(str(refused)):
-                raise
+        """Waits for a busy API server, and for steps beside this one that use up a quota."""
+        since = time.monotonic()
+        while True:
+            self._require_not_stopped()  # one that waited to try again may come late
+            try:
+                self._cluster.post(POD, pod)
+            except AlreadyExistsError:  # the answer to an earlier request was lost
+                return
+            except (ForbiddenError, UnavailableError) as refused:
+                since = time.monotonic() if self._placed else since
+                self._require_worth_waiting(refused, time.monotonic() - since)
+                time.sleep(self._timeouts.poll)
+            else:
+                return
+
+    def _require_worth_waiting(self, refused: ClusterError, waited: float) -> None:
+        if _NO_ACCOUNT.search(str(refused)):
             raise ForbiddenError(
                 f"{refused}; our chart makes the account, and so does `kubectl create "
                 "serviceaccount`; or name another as `service_account` in cluster.yaml"
             ) from refused
+        if _NO_QUOTA in str(refused):
+            if waited > self._timeouts.stuck:
+                raise ForbiddenError(
+                    f"{refused}; lower the resources of the step, or raise the ResourceQuota"
+                ) from refused
+        elif isinstance(refused, ForbiddenError) or waited > self._timeouts.unavailable:
+            raise refused
+
+    def _delete_pod(self, name: str, show: Callable[[str], None]) -> None:
+        """The work of a step counts also if its Pod has to stay."""
+        try:
+            self._cluster.force_delete(POD, self._namespace, name)
+        except UnavailableError as away:
+            show(f"{away}; the next run deletes the Pod")
 
     def _follow(self, name: str, show: Callable[[str], None]) -> PodProblem | None:
         """None for a Pod that succeeded; an empty problem where the log has told it already."""
@@ -102,6 +132,7 @@ class PodExecutor:
         if isinstance(pod, PodProblem):
             return pod
         self._running.add(name)
+        self._placed.add(name)
         reached = ""
         while True:
             for moment, line in self._read_log(name, reached):
@@ -130,15 +161,22 @@ class PodExecutor:
             if find_phase(pod) != "Pending":
                 return pod
             now, problem = time.monotonic(), find_problem(pod)
+            self._note_placement(name, problem)
             if self._running:  # another step, which will make room
                 began = now
-            if problem is None or (problem.may_pass and self._running):
+            if problem is None or (problem.may_pass and self._placed):
                 stuck_since = now
             elif now - stuck_since > self._timeouts.stuck:
                 return problem
             if now - began > self._timeouts.start:
                 return PodProblem(text=f"did not start within {self._timeouts.start:g} s")
             time.sleep(self._timeouts.poll)
+
+    def _note_placement(self, name: str, problem: PodProblem | None) -> None:
+        if problem is None:
+            self._placed.add(name)
+        else:
+            self._placed.discard(name)
 
     def _require_not_stopped(self) -> None:
         if self._is_stopped:
@@ -164,8 +202,9 @@ class PodExecutor:
         try:
             for line in self._cluster.stream_log(self._namespace, name, query):
                 moment, _, text = line.partition(" ")
-                # the kubelet counts whole seconds: what was shown comes again
-                if moment > after:
+                # the kubelet counts whole seconds: what was shown comes again; and its own
+                # complaints have no time
+                if _MOMENT.fullmatch(moment) and moment > after:
                     yield moment, text
         except ClusterError:
             return  # of a Pod that is gone, or whose node does not answer; its status decides

@@ -106,7 +106,7 @@ def _container(attempt: StepAttempt, config: RunConfig) -> Plain:
     return {
         "name": CONTAINER,
         "image": attempt.image,
-        "command": list(attempt.command),
+        "command": [_escape(word) for word in attempt.command],
         "env": [*_literal_variables(attempt.variables), *_referenced_variables(attempt.platform)],
         "resources": _resources(attempt.resources),
         "volumeMounts": [
@@ -119,6 +119,11 @@ def _container(attempt: StepAttempt, config: RunConfig) -> Plain:
             "capabilities": {"drop": ["ALL"]},
         },
     }
+
+
+def _escape(text: str) -> str:
+    """In commands and variables a kubelet makes `$` of `$$`, and fills in `$(NAME)`."""
+    return text.replace("$", "$$")
 
 
 def _require_known_options(attempt: StepAttempt) -> None:
@@ -144,7 +149,7 @@ def _security_context(asked: Mapping[str, Any]) -> Plain:
 
 def _literal_variables(variables: Mapping[str, str]) -> Iterator[Plain]:
     for name, value in variables.items():
-        yield {"name": name, "value": value}
+        yield {"name": name, "value": _escape(value)}
 
 
 def _referenced_variables(platform: Mapping[str, Any]) -> Iterator[Plain]:
