@@ -19,6 +19,8 @@ from sluice_components.table.profile import ColumnProfile, TableProfile
 _ID_NAME: Final = re.compile(
     r"(?:^|[\W_])(?:id|uuid|guid|index|key|nr|no|row)$|[a-z](?:Id|ID|Key|No)$", re.IGNORECASE
 )
+_PLAIN_ID_NAME: Final = re.compile(r"(?:^|[\W_])(?i:id)$|[a-z](?:Id|ID)$")
+"""Names that no amount has, unlike `heat index` or `paid`."""
 _CUT_NUMBER: Final = re.compile(r"[0-9](?:\.[0-9]+)?[eE]\+?[0-9]+")
 """How spreadsheets save a number of more than eleven digits."""
 _OTHER_TIME: Final = re.compile(rf"{BIRTH}|expir|until|end|due|valid", re.IGNORECASE)
@@ -127,13 +129,13 @@ def _assign(column: ColumnProfile, reason: str) -> Role:
     """The use of a column by itself; `reason` speaks against any."""
     is_id = _is_id(column)
     reason = _find_flaw(column) or _find_cut_id(column) or reason
-    if not reason and not is_id and column.type is ColumnType.STRING:
-        reason = _find_text_flaw(column)
+    is_text = column.type is ColumnType.STRING
+    if not reason and not is_id:
+        reason = _find_text_flaw(column) if is_text else _find_repeated_id(column)
     if reason:
         return Role(column=column, use=Use.NONE, reason=reason)
     if is_id:
         return Role(column=column, use=Use.ID)
-    is_text = column.type is ColumnType.STRING
     return Role(column=column, use=Use.CATEGORY if is_text else Use.NUMBER)
 
 
@@ -176,9 +178,22 @@ def _find_text_flaw(column: ColumnProfile) -> str:
     cells = column.rows - column.missing
     if column.length > _FREE_TEXT or column.distinct > cells / 2:
         return f"free text: {column.distinct:,} different texts in {cells:,} rows"
-    if column.distinct > min(_MOST_CATEGORIES, max(_FREE_TEXT, cells / 20)):
+    if _has_too_many_values(column):
         return f"{column.distinct:,} categories are too many for {cells:,} rows"
     return ""
+
+
+def _find_repeated_id(column: ColumnProfile) -> str:
+    """Why the number of an order, say, is no feature; that of one of a few shops may be one."""
+    is_named = column.type is ColumnType.INTEGER and _PLAIN_ID_NAME.search(column.name)
+    if is_named and _has_too_many_values(column):
+        return f"an id by its name, with {column.distinct:,} values in {column.rows:,} rows"
+    return ""
+
+
+def _has_too_many_values(column: ColumnProfile) -> bool:
+    cells = column.rows - column.missing
+    return column.distinct > min(_MOST_CATEGORIES, max(_FREE_TEXT, cells / 20))
 
 
 def _find_date_flaw(sample: Sample, column: ColumnProfile, now: datetime | None) -> str:

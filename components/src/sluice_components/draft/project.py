@@ -10,6 +10,7 @@ from typing import Any, Final
 from sluice_package.schema import ColumnType
 
 from sluice_components.draft.columns import Role, Use, assign_roles
+from sluice_components.draft.estimator import prefers_trees, write_estimator
 from sluice_components.draft.giveaways import find_hints
 from sluice_components.draft.owner import find_owner
 from sluice_components.draft.rows import describe_rows
@@ -34,8 +35,10 @@ _FEATURES: Final = {
 _SHOWN: Final = 5
 _LISTED_CATEGORIES: Final = 20
 _LEAST_PER_CATEGORY: Final = 5
-_MANY_ROWS: Final = 1000
-"""From here on trees learn more than a line does, but of words, each of which says a little."""
+_MONTHS: Final = frozenset(
+    {"jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"}
+)
+_WEEKDAYS: Final = frozenset({"mon", "tue", "wed", "thu", "fri", "sat", "sun"})
 _BETTER_THAN_CHANCE: Final = 0.05
 _TWO: Final = 2
 
@@ -88,7 +91,7 @@ def draft_project(
         *find_year_hint(roles, now),
     )
     # trees learn season and hour from it; a line would go on for ever
-    has_trees = profile.rows >= _MANY_ROWS and not (Use.TEXT in inputs and goal.classes)
+    has_trees = prefers_trees(goal, has_text=Use.TEXT in inputs)
     learns_time = inputs == {Use.TIME} or (Use.TIME in inputs and has_trees)
     sections = [
         f"# Drafted from {source.title}. docs/project-file.md says what else there is.",
@@ -98,7 +101,8 @@ def draft_project(
         _write_target(goal),
         *_write_features(roles, hints, learns_time=learns_time),
         _write_split(roles, goal),
-        *_write_model(goal, has_trees=has_trees),
+        write_estimator(goal, has_text=Use.TEXT in inputs),
+        *_write_rules(goal),
     ]
     rows = describe_rows(sample, roles, goal)
     findings = (
@@ -192,6 +196,9 @@ def _describe(role: Role, goal: Goal) -> Iterator[tuple[str, Any]]:
 
 def _is_settled(column: ColumnProfile) -> bool:
     """Whether the values look like all that there will ever be."""
+    starts = {value[:3].lower() for value, _ in column.values}
+    if starts < _MONTHS or starts < _WEEKDAYS:
+        return False  # the rest of the calendar is still to come
     counts = [count for _, count in column.values]
     return 0 < len(counts) <= _LISTED_CATEGORIES and min(counts) >= _LEAST_PER_CATEGORY
 
@@ -251,7 +258,7 @@ def _write_features(
 
 
 def _write_split(roles: Sequence[Role], goal: Goal) -> str:
-    names, drawn = _list_names(roles), "stratified" if goal.classes else "random"
+    names, drawn = _list_names(roles), "stratified" if goal.can_stratify else "random"
     if names[Use.TIME]:
         return (
             "# the latest rows are held out: a model is asked about the future\n"
@@ -265,17 +272,7 @@ def _write_split(roles: Sequence[Role], goal: Goal) -> str:
     return f"split: {{method: {drawn}, holdout: 0.2}}"
 
 
-def _write_model(goal: Goal, *, has_trees: bool) -> Iterator[str]:
-    if has_trees:
-        kind = "Classifier" if goal.classes else "Regressor"
-        yield f"estimator: {{class: sklearn.ensemble.HistGradientBoosting{kind}}}"
-    elif not goal.classes:
-        yield "estimator: {class: sklearn.linear_model.Ridge}"
-    else:
-        yield (
-            "estimator:\n  class: sklearn.linear_model.LogisticRegression\n"
-            "  parameters: {max_iter: 1000}"
-        )
+def _write_rules(goal: Goal) -> Iterator[str]:
     if not goal.classes:
         rule = f"{{metric: r2, minimum: {_BETTER_THAN_CHANCE:g}}}"
     elif goal.classes == _TWO:

@@ -16,7 +16,10 @@ _USUAL_NAME: Final = re.compile(
     r"|response|diagnosis|species|result",
     re.IGNORECASE,
 )
-_MOST_CLASSES: Final = 50
+_FEW_CLASSES: Final = 50
+_MOST_CLASSES: Final = 200
+_ROWS_PER_CLASS: Final = 20
+"""More than a few texts are classes only if they have this many rows on average."""
 _MOST_NUMBERS: Final = 10
 """Whole numbers with more values than this are an amount."""
 _LEAST_PER_CLASS: Final = 5
@@ -31,6 +34,17 @@ class Goal:
     """0 of an amount, which is learned as a number."""
     rare: tuple[str, ...] = ()
     """Classes with too few rows to learn and to test."""
+
+    @property
+    def smallest_class(self) -> int:
+        """Rows of the smallest class that is learned."""
+        counts = (count for value, count in self.column.values if value not in self.rare)
+        return min(counts, default=0)
+
+    @property
+    def can_stratify(self) -> bool:
+        """Whether every class can have a row on both sides of a split."""
+        return self.classes > 0 and self.smallest_class > 1
 
 
 def find_target(profile: TableProfile, name: str | None) -> ColumnProfile:
@@ -63,10 +77,12 @@ def set_goal(target: ColumnProfile) -> Goal:
         target.type is ColumnType.INTEGER and target.distinct > _MOST_NUMBERS
     ):
         return Goal(column=target, classes=0)
-    if target.distinct > _MOST_CLASSES:
+    cells = target.rows - target.missing
+    most = min(_MOST_CLASSES, max(_FEW_CLASSES, cells // _ROWS_PER_CLASS))
+    if target.distinct > most:
         raise TargetError(
-            f"{target.name!r} has {target.distinct:,} different texts, which are too many classes; "
-            "name another column with --target"
+            f"{target.name!r} has {target.distinct:,} different texts, which are too many classes "
+            f"for {cells:,} rows ({most} at most); merge some, or name another column with --target"
         )
     rare = tuple(value for value, count in target.values if count < _LEAST_PER_CLASS)
     if target.type is not ColumnType.STRING or len(target.values) - len(rare) <= 1:

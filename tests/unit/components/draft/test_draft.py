@@ -5,7 +5,9 @@ import math
 import random
 from datetime import UTC, datetime, timedelta
 
+import pandas as pd
 import pytest
+from sklearn.metrics import log_loss
 from sluice_components.draft.project import draft_project
 from sluice_components.errors import TargetError
 from sluice_components.project.config import Acceptance, RegressionMetric, Source, Task
@@ -13,6 +15,7 @@ from sluice_components.project.load import load_project
 from sluice_components.table.file import TableFile
 from sluice_components.table.format import TableFormat
 from sluice_components.table.profile import profile_table
+from sluice_components.train.estimator import build_estimator
 
 DICE = random.Random(5)
 PATIENTS = [
@@ -448,3 +451,56 @@ def test_a_header_with_a_line_break_stays_in_its_comment(tmp_path):
     text = draft_project("ward", Source(path="table.json"), profile, "back").text
 
     assert "\nseed" not in text.replace("\nseed: 7\n", "")
+
+
+def test_many_classes_are_learned_if_each_has_enough_rows(tmp_path):
+    rows = [{"kind": f"kind {place % 60}", "size": str(place % 97)} for place in range(1200)]
+
+    project, found = draft(tmp_path, rows, "kind")
+
+    assert "target: kind, 60 classes" in found.findings
+    assert project.estimator.class_ == "sklearn.linear_model.LogisticRegression"
+    with pytest.raises(TargetError, match=r"too many classes for 300 rows \(50 at most\)"):
+        draft(tmp_path, rows[:300], "kind")
+
+
+def test_drafted_trees_do_not_diverge_on_rare_classes(tmp_path):
+    dice = random.Random(1)
+    grades = dice.choices("abc", weights=(980, 12, 8), k=2000)
+    table = pd.DataFrame([{"x": dice.random(), "y": dice.random(), "grade": one} for one in grades])
+    project, _ = draft(tmp_path, table.astype(str).to_dict("records"), "grade")
+    inputs = table[["x", "y"]]
+
+    model = build_estimator(project.estimator, 7).fit(inputs[:1000], grades[:1000])
+
+    shares = log_loss(grades[1000:], [[0.98, 0.012, 0.008]] * 1000)
+    assert log_loss(grades[1000:], model.predict_proba(inputs[1000:])) < 1.3 * shares
+
+
+def test_a_class_of_one_row_is_not_stratified_by_the_split_or_by_early_stopping(tmp_path):
+    rows = [{"stars": str(n % 3 if n else 9), "size": str(n % 97)} for n in range(1000)]
+
+    project, _ = draft(tmp_path, rows, "stars")
+
+    assert project.split.method == "random"
+    assert project.estimator.parameters["early_stopping"] is False
+
+
+@pytest.mark.parametrize(
+    ("name", "values", "is_feature"),
+    [("order_id", 150, False), ("OrderID", 150, False), ("shop_id", 9, True), ("paid", 150, True)],
+)
+def test_an_id_with_many_repeated_values_is_no_amount(tmp_path, name, values, is_feature):
+    rows = [
+        {name: str(place % values), "nights": row["nights"], "back": row["back"]}
+        for place, row in enumerate(PATIENTS)
+    ]
+
+    assert (name in draft(tmp_path, rows, "back")[0].features.names) == is_feature
+
+
+@pytest.mark.parametrize("seen", [("March", "April", "May"), ("mon", "tue", "fri")])
+def test_months_and_weekdays_that_the_table_lacks_are_not_forbidden(tmp_path, seen):
+    rows = [{"when": seen[place % 3], "back": row["back"]} for place, row in enumerate(PATIENTS)]
+
+    assert draft(tmp_path, rows, "back")[0].columns[0].categories is None

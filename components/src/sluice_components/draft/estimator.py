@@ -1,0 +1,47 @@
+"""The estimator that a project begins with; docs/public-tables.md shows what it achieves."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from sluice_components.draft.target import Goal
+
+_MANY_ROWS: Final = 1000
+"""From here on trees learn more than a line does, but of words, each of which says a little."""
+_MOST_CLASSES: Final = 50
+"""Each class gets a hundred trees of its own, and each request runs through all of them."""
+_FEW_CLASSES: Final = 10
+_SMALL_CLASS: Final = 50
+"""Of fewer rows, a split may leave a single one for training, which early stopping refuses."""
+
+
+def prefers_trees(goal: Goal, *, has_text: bool) -> bool:
+    """Whether boosted trees suit the table better than a linear model."""
+    if goal.classes > _MOST_CLASSES or (goal.classes and has_text):
+        return False
+    return goal.column.rows >= _MANY_ROWS
+
+
+def write_estimator(goal: Goal, *, has_text: bool) -> str:
+    """The section `estimator`."""
+    has_trees = prefers_trees(goal, has_text=has_text)
+    if not goal.classes:
+        kind = "ensemble.HistGradientBoostingRegressor" if has_trees else "linear_model.Ridge"
+        return f"estimator: {{class: sklearn.{kind}}}"
+    lines = _write_trees(goal) if has_trees else _write_linear_model(has_text=has_text)
+    return "\n  ".join(["estimator:", *lines])
+
+
+def _write_trees(goal: Goal) -> Iterator[str]:
+    # the penalty is weighed against the sum of p (1 - p) in a leaf, which many classes make small
+    penalty = 10 if goal.classes <= _FEW_CLASSES else 1
+    stopping = ", early_stopping: false" if goal.smallest_class < _SMALL_CLASS else ""
+    yield "class: sklearn.ensemble.HistGradientBoostingClassifier"
+    yield "# without a penalty, trees are overconfident, most of all about rare classes"
+    yield f"parameters: {{l2_regularization: {penalty}{stopping}}}"
+
+
+def _write_linear_model(*, has_text: bool) -> Iterator[str]:
+    yield "class: sklearn.linear_model.LogisticRegression"
+    if has_text:
+        yield "# weighted words are small numbers, so they need a weak penalty: a large C"
+    yield f"parameters: {{{'C: 10, ' if has_text else ''}max_iter: 1000}}"
