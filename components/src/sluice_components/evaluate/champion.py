@@ -33,7 +33,7 @@ MODEL_FILE = "model.pkl"
 
 NOT_ASKED = Comparison(
     standing=ChampionResult.NOT_ASKED,
-    reason="the project compares with no champion; the key `champion` asks for it",
+    reason="the project compares with no champion; add `champion` to the project file to do so",
 )
 NO_CHAMPION = Comparison(
     standing=ChampionResult.NO_CHAMPION,

@@ -1,5 +1,6 @@
 """What the plots show: one value per point, few enough points for a page."""
 
+from collections.abc import Sequence
 from typing import Final
 
 import numpy as np
@@ -41,9 +42,15 @@ def class_reports(predictions: Predictions) -> tuple[ClassReport, ...]:
 
 
 def roc_curves(predictions: Predictions) -> tuple[RocCurve, ...]:
-    """A curve for each positive class that the hold-out can show one for."""
-    curves = (_roc_curve(predictions, p) for p in positive_classes(predictions)[:LARGEST_PLOTTED])
-    return tuple(curve for curve in curves if curve is not None)
+    """A curve for each positive class that the hold-out can show; of many, the weakest."""
+    found = (_roc_curve(predictions, p) for p in positive_classes(predictions))
+    return select_weakest([curve for curve in found if curve is not None], LARGEST_PLOTTED)
+
+
+def select_weakest(curves: Sequence[RocCurve], most: int) -> tuple[RocCurve, ...]:
+    """The curves with the least area below them, in the given order."""
+    areas = [np.trapezoid(one.true_positive_rate, one.false_positive_rate) for one in curves]
+    return tuple(curves[place] for place in sorted(np.argsort(areas, kind="stable")[:most]))
 
 
 def calibration(predictions: Predictions) -> tuple[CalibrationBin, ...]:

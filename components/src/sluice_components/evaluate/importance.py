@@ -11,11 +11,13 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 
-from sluice_components.evaluate.metrics import measure
+from sluice_components.evaluate.metrics import measure, positive_classes
 from sluice_components.evaluate.predictions import (
     AnyPredictions,
+    Predictions,
     RegressionPredictions,
     predict_again,
+    rank_again,
 )
 from sluice_components.evaluation_report import Importance
 from sluice_components.project.config import AnyMetric, Metric, RegressionMetric
@@ -41,7 +43,9 @@ def importances(
 ) -> tuple[Importance, ...]:
     """Every feature, the most important first; equal arguments give equal values."""
     random = np.random.default_rng(seed)
-    rows = draw_rows(len(inputs), len(inputs.columns), random)
+    # a score for each class costs as much as a model for each
+    scores = len(positive_classes(predictions)) if isinstance(predictions, Predictions) else 1
+    rows = draw_rows(len(inputs), len(inputs.columns) * scores, random)
     some, known = inputs.iloc[rows].reset_index(drop=True), predictions.at(rows)
     metric = importance_metric(known)
     whole = measure(metric, known) or 0.0
@@ -72,6 +76,10 @@ def _shuffled(  # noqa: PLR0913, PLR0917 - one loop body, named
     order = [random.permutation(len(inputs)) for _ in range(REPEATS)]
     many[feature] = pd.concat([inputs[feature].iloc[rows] for rows in order], ignore_index=True)
     # one call for all repeats: small calls cost more than their rows
-    answers = predict_again(model, many, known.at(np.tile(np.arange(len(inputs)), REPEATS)))
+    answers = known.at(np.tile(np.arange(len(inputs)), REPEATS))
+    if metric is Metric.ROC_AUC and isinstance(answers, Predictions):
+        answers = rank_again(model, many, answers)
+    else:
+        answers = predict_again(model, many, answers)
     for part in np.split(np.arange(len(many)), REPEATS):
         yield measure(metric, answers.at(part)) or 0.0

@@ -20,6 +20,8 @@ _GOOD: Final = 0.8
 """Part of the way from chance to perfection from which on one strong feature is suspicious."""
 _DWARFS: Final = 20.0
 """Times that the first importance is the second."""
+_MANY_CLASSES: Final = 10
+_FEW_ERRORS: Final = 0.01
 
 
 def check_leakage(
@@ -30,7 +32,7 @@ def check_leakage(
     rule: LeakageCheck | None,
 ) -> CheckResult:
     """Whether the score, or what a single feature does for it, is too good to be true."""
-    hints = tuple(_find_hints(model, inputs, said, importances, rule or LeakageCheck()))
+    hints = tuple(_find_hints(model, inputs, said, importances, rule))
     if not hints:
         reason = "neither the score nor a single feature is suspiciously good"
         return CheckResult(name="leakage", state=CheckState.PASSED, reason=reason)
@@ -44,14 +46,14 @@ def _find_hints(
     inputs: pd.DataFrame,
     said: AnyPredictions,
     importances: Sequence[Importance],
-    rule: LeakageCheck,
+    stated: LeakageCheck | None,
 ) -> Iterator[str]:
-    random = np.random.default_rng(0)
+    rule, random = stated or LeakageCheck(), np.random.default_rng(0)
     rows = draw_rows(len(inputs), len(inputs.columns), random)
     some, known = inputs.iloc[rows].reset_index(drop=True), said.at(rows)
     metric = importance_metric(known)
     score, chance = measure(metric, known) or 0.0, _find_chance(metric, known)
-    if score >= rule.score:
+    if score >= rule.score and (stated is not None or not _confuses_classes(known)):
         yield f"{metric} {format_value(score)} is too good to be true"
     if isinstance(said, Predictions):
         yield from _find_late_columns(inputs, said)
@@ -69,6 +71,13 @@ def _find_hints(
         )
     elif first.mean > _DWARFS * max(second.mean, 0.0):
         yield f"{first.feature!r} is more than {_DWARFS:g} times as important as any other feature"
+
+
+def _confuses_classes(said: AnyPredictions) -> bool:
+    """Whether a model of many classes errs, which its ROC AUC hides: most pairs are easy."""
+    if not isinstance(said, Predictions) or len(said.classes) < _MANY_CLASSES:
+        return False
+    return bool((said.predicted != said.truth).mean() > _FEW_ERRORS)
 
 
 def _find_late_columns(inputs: pd.DataFrame, said: Predictions) -> Iterator[str]:

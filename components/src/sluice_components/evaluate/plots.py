@@ -9,6 +9,7 @@ import numpy as np
 from matplotlib.backends.backend_svg import FigureCanvasSVG
 from matplotlib.figure import Figure
 
+from sluice_components.evaluate.curves import select_weakest
 from sluice_components.evaluation_report import (
     CalibrationBin,
     Evaluation,
@@ -23,6 +24,10 @@ FAINT: Final = "#9ca3af"
 COLOURS: Final = ("#2563eb", "#d97706", "#059669", "#dc2626", "#7c3aed", "#0891b2")
 MOST_BARS: Final = 20
 MOST_CLASSES_IN_CELLS: Final = 12
+LONGEST_LABEL: Final = 32
+"""Letters; a longer name would take the room of the plot."""
+LETTER_INCHES: Final = 0.08
+LINE_INCHES: Final = 0.17
 LARGEST_POINT: Final = 60.0
 """Area in square points."""
 STYLE: Final = {
@@ -45,34 +50,40 @@ def confusion_plot(classes: Sequence[str], table: Sequence[Sequence[int]]) -> st
     """Truth against answer, coloured by the share of each true class."""
     counts = np.asarray(table, dtype=float)
     shares = counts / np.maximum(counts.sum(axis=1, keepdims=True), 1)
+    labels = [_shorten(name) for name in classes]
+    label_inches = LETTER_INCHES * max(map(len, labels))
+    side = max(3.4, LINE_INCHES * len(classes))
+    upright = label_inches > side / len(classes)
 
     def draw(axes: Any) -> None:
         axes.imshow(shares, cmap="Blues", vmin=0, vmax=1)
         places = range(len(classes))
-        upright = len(classes) > MOST_CLASSES_IN_CELLS / 2
-        axes.set_xticks(places, classes, rotation=90 if upright else 0)
-        axes.set_yticks(places, classes)
-        axes.set(xlabel="the model said", ylabel="the truth")
+        axes.set_xticks(places, labels, rotation=90 if upright else 0)
+        axes.set_yticks(places, labels)
+        axes.set(xlabel="predicted", ylabel="actual")
         if len(classes) <= MOST_CLASSES_IN_CELLS:
             _write_cells(axes, counts, shares)
 
-    return _render_svg(draw, width=4.4, height=4.0)
+    height = side + 0.6 + (label_inches if upright else 0)
+    return _render_svg(draw, width=side + 0.6 + label_inches, height=height)
 
 
 def roc_plot(curves: Sequence[RocCurve]) -> str:
     """True against false positives; chance is the diagonal."""
+    shown = select_weakest(curves, len(COLOURS))
+    title = "class" if len(shown) == len(curves) else f"the {len(shown)} weakest classes"
 
     def draw(axes: Any) -> None:
         axes.plot([0, 1], [0, 1], color=FAINT, linestyle=":", label="chance")
-        for number, curve in enumerate(curves):
+        for colour, curve in zip(COLOURS, shown, strict=False):
             axes.plot(
                 curve.false_positive_rate,
                 curve.true_positive_rate,
-                color=COLOURS[number % len(COLOURS)],
-                label=curve.name,
+                color=colour,
+                label=_shorten(curve.name),
             )
         axes.set(xlabel="false positive rate", ylabel="true positive rate", aspect="equal")
-        axes.legend(frameon=False, loc="lower right", title="class", fontsize=8)
+        axes.legend(frameon=False, loc="lower right", title=title, fontsize=8)
 
     return _render_svg(draw, width=4.4, height=4.0)
 
@@ -90,7 +101,7 @@ def calibration_plot(bins: Sequence[CalibrationBin]) -> str:
             marker="o",
             label="a tenth of the rows each",
         )
-        axes.set(xlabel="probability stated", ylabel="share that came true", aspect="equal")
+        axes.set(xlabel="predicted probability", ylabel="observed share", aspect="equal")
         axes.legend(frameon=False, loc="upper left", fontsize=8)
 
     return _render_svg(draw, width=4.4, height=4.0)
@@ -103,7 +114,7 @@ def actual_plot(points: Points) -> str:
         ends = [max(min(points.x), min(points.y)), min(max(points.x), max(points.y))]
         axes.plot(ends, ends, color=FAINT, linestyle=":", label="ideal")
         _scatter(axes, points)
-        axes.set(xlabel="the model said", ylabel="the truth")
+        axes.set(xlabel="predicted", ylabel="actual")
         axes.legend(frameon=False, loc="upper left", fontsize=8)
 
     return _render_svg(draw, width=4.4, height=4.0)
@@ -118,7 +129,7 @@ def residual_plot(points: Points, margin: float | None) -> str:
             axes.axhspan(-margin, margin, color=COLOURS[1], alpha=0.12, label="prediction interval")
             axes.legend(frameon=False, loc="upper left", fontsize=8)
         _scatter(axes, points)
-        axes.set(xlabel="the model said", ylabel="the truth less that")
+        axes.set(xlabel="predicted", ylabel="actual \N{MINUS SIGN} predicted")
 
     return _render_svg(draw, width=4.4, height=4.0)
 
@@ -136,12 +147,13 @@ def importance_plot(importances: Sequence[Importance], metric: str) -> str:
 
     def draw(axes: Any) -> None:
         axes.barh(
-            [one.feature for one in shown],
+            range(len(shown)),
             [one.mean for one in shown],
             xerr=[one.deviation for one in shown],
             color=COLOURS[0],
             ecolor=INK,
             height=0.65,
+            tick_label=[_shorten(one.feature) for one in shown],
         )
         axes.axvline(0, color=FAINT, linewidth=0.8)
         axes.set(xlabel=f"loss of {metric} when shuffled")
@@ -158,9 +170,11 @@ def slice_plot(part: Slice, overall: float) -> str:
         values = np.asarray([score.value for score in scores])
         low = values - [score.low for score in scores]
         high = [score.high for score in scores] - values
-        names = [f"{group.value}  ({group.rows})" for group in groups]
+        names = [f"{_shorten(group.value)}  ({group.rows})" for group in groups]
         spread = np.maximum([low, high], 0)
-        axes.errorbar(values, names, xerr=spread, fmt="o", color=COLOURS[0], ecolor=FAINT)
+        places = range(len(groups))
+        axes.errorbar(values, places, xerr=spread, fmt="o", color=COLOURS[0], ecolor=FAINT)
+        axes.set_yticks(places, names)
         axes.axvline(overall, color=COLOURS[1], linestyle=":")
         what = scores[0].name.replace("_", " ")
         axes.set(xlabel=f"{what} with its 95 % interval; dotted: all rows")
@@ -186,6 +200,12 @@ def draw_plots(found: Evaluation) -> tuple[tuple[str, str], ...]:
     title = f"Permutation importance ({found.importance_metric})"
     plots.append((title, importance_plot(found.importances, found.importance_metric)))
     return tuple(plots)
+
+
+def _shorten(name: str) -> str:
+    """Both ends of a long name, for names often differ in one of them alone."""
+    half = LONGEST_LABEL // 2
+    return name if len(name) <= LONGEST_LABEL else f"{name[: half - 1]}…{name[-half:]}"
 
 
 def _write_cells(axes: Any, counts: Any, shares: Any) -> None:

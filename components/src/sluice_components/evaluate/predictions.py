@@ -1,7 +1,7 @@
 """What a model said about the hold-out, beside the truth; all metrics start here."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, TypeAlias
 
 import numpy as np
@@ -156,6 +156,14 @@ def predict_again(model: Any, inputs: pd.DataFrame, known: AnyPredictions) -> An
         return predict_numbers(model, inputs, known.truth)
     truth = np.asarray(known.classes, dtype=object)[known.truth]
     return predict_holdout(model, inputs, truth, known.classes)
+
+
+def rank_again(model: Any, inputs: pd.DataFrame, known: Predictions) -> Predictions:
+    """`known` with the `ranking` of other inputs and all else unchanged: half of the work."""
+    order = [known.classes.index(class_text(value)) for value in model.classes_]
+    score = _decision if known.probability is None else _probability
+    scores = score(*_transform_inputs(model, inputs))
+    return replace(known, ranking=_align_classes(scores, order, len(known.classes)))
 
 
 def _transform_inputs(model: Any, inputs: pd.DataFrame) -> tuple[Any, Any]:

@@ -1,5 +1,6 @@
 """The report for people: one HTML page that needs nothing else, and the verdict as Markdown."""
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from html import escape
 from importlib.resources import files
@@ -33,7 +34,7 @@ def html_report(found: Evaluation, title: str) -> str:
         title=escape(title),
         verdict_class=PASSED if found.accepted else FAILED,
         verdict=escape(verdict(found)),
-        warnings="".join(f"<p class='warning'>{escape(line)}</p>" for line in _warnings(found)),
+        warnings="".join(_paragraph("warning", line) for line in _warnings(found)),
         facts=escape(_facts(found)),
         acceptance=_acceptance_table(found.acceptance),
         champion=_champion_paragraph(found),
@@ -93,7 +94,7 @@ def _acceptance_table(outcomes: Sequence[RuleResult]) -> str:
 def _champion_paragraph(found: Evaluation) -> str:
     standing = found.champion
     state = PASSED if standing.passed else FAILED
-    text = f"<p class='{state}'>{escape(_sentence(standing.reason))}</p>"
+    text = _paragraph(state, _sentence(standing.reason))
     if standing.standing in {ChampionResult.NOT_WORSE, ChampionResult.NOT_PROVEN}:
         facts = (
             ("new", format_metric(standing.value)),
@@ -109,8 +110,7 @@ def _check_paragraphs(checks: Sequence[CheckResult]) -> str:
     if not checks:
         return ""
     return "<h2>Checks</h2>" + "".join(
-        f"<h3>{escape(_capitalize(one.name))}</h3>"
-        f"<p class='{one.state}'>{escape(_sentence(one.reason))}</p>"
+        f"<h3>{escape(_capitalize(one.name))}</h3>" + _paragraph(one.state, _sentence(one.reason))
         for one in checks
     )
 
@@ -161,9 +161,9 @@ def _interval_table(found: Evaluation) -> str:
     if found.interval is None:
         return ""
     facts = (
-        ("truths that it shall hold", f"{found.interval.coverage:.1%}"),
-        ("truths of the hold-out that it holds", f"{found.metrics['interval_coverage']:.1%}"),
-        ("its ends", f"the prediction ± {format_value(found.interval.margin)}"),
+        ("stated coverage", f"{found.interval.coverage:.1%}"),
+        ("coverage on the hold-out", f"{found.metrics['interval_coverage']:.1%}"),
+        ("bounds", f"the prediction ± {format_value(found.interval.margin)}"),
         ("method", f"split conformal, on {found.interval.rows:,} training rows"),
     )
     return _table(("prediction interval", ""), facts)
@@ -214,7 +214,14 @@ def _capitalize(text: str) -> str:
 
 
 def _sentence(text: str) -> str:
-    return f"{_capitalize(text)}."
+    """With a capital, unless it begins with a name such as `roc_auc` or `r2`."""
+    is_name = re.match(r"[a-z]*[_0-9]", text)
+    return f"{text if is_name else _capitalize(text)}."
+
+
+def _paragraph(state: str, text: str) -> str:
+    marked = re.sub(r"`([^`]+)`", r"<code>\1</code>", escape(text))
+    return f"<p class='{state}'>{marked}</p>"
 
 
 def _value(outcome: RuleResult) -> str:

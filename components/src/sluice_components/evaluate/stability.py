@@ -72,17 +72,17 @@ def check_stability(
     for name in numeric:
         shaken[name] = add_noise(shaken[name].to_numpy(), limits.noise, random)
     changed = _measure_change(known, predict_again(model, shaken, known))
-    what = "of the answers become another class"
+    what = f"{changed:.1%} of the answers become another class"
     if isinstance(said, RegressionPredictions):
-        what = "of the truth's standard deviation is what predictions move by"
+        what = f"predictions move by {changed:.1%} of the target's standard deviation"
     reason = (
-        f"{changed:.1%} {what} when numbers among the features change by {limits.noise:.1%} of"
-        f" their standard deviation; {limits.maximum:.1%} may"
+        f"{what} when numeric features change by {limits.noise:.1%} of"
+        f" their standard deviation (limit: {limits.maximum:.1%})"
     )
     if changed <= limits.maximum:
         return CheckResult(name="stability", state=CheckState.PASSED, reason=reason)
     state = CheckState.WARNING if rule is None else CheckState.FAILED
-    reason += ": smooth the model, such as by larger leaves or a stronger penalty"
+    reason += "; smooth the model, such as by larger leaves or a stronger penalty"
     return CheckResult(name="stability", state=state, reason=reason)
 
 

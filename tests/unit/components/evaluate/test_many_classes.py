@@ -1,0 +1,51 @@
+"""Checks and plots of a model with many classes, whose names may be long."""
+
+import numpy as np
+import pandas as pd
+import pytest
+from sklearn.linear_model import RidgeClassifier
+from sklearn.naive_bayes import GaussianNB
+from sluice_components.evaluate.curves import roc_curves
+from sluice_components.evaluate.leakage_hints import check_leakage
+from sluice_components.evaluate.plots import confusion_plot, importance_plot, roc_plot
+from sluice_components.evaluate.predictions import predict_again, predict_holdout, rank_again
+from sluice_components.evaluation_report import CheckState, Importance
+from sluice_components.project.config import LeakageCheck
+
+CLASSES = [f"kind {number:02}" for number in range(40)]
+TRUTH = np.repeat(CLASSES, 30)
+PLACES = np.repeat([*range(39), 38.1], 30)
+"""The last two classes overlap, all others lie apart."""
+INPUTS = pd.DataFrame({"size": np.random.default_rng(1).normal(PLACES, 0.1)})
+MODEL = GaussianNB().fit(INPUTS, TRUTH)
+SAID = predict_holdout(MODEL, INPUTS, TRUTH, CLASSES)
+
+
+@pytest.mark.parametrize(
+    ("rule", "state"), [(None, CheckState.PASSED), (LeakageCheck(), CheckState.FAILED)]
+)
+def test_a_model_that_confuses_classes_is_too_good_only_by_a_stated_limit(rule, state):
+    importances = [Importance(feature="size", mean=0.5, deviation=0)]
+    assert check_leakage(MODEL, INPUTS, SAID, importances, rule).state is state
+
+
+def test_the_weakest_classes_are_plotted_wherever_they_stand():
+    drawn = roc_plot(roc_curves(SAID))
+    assert "the 6 weakest classes" in drawn
+    assert "kind 39" in drawn
+
+
+@pytest.mark.filterwarnings("error::UserWarning")  # matplotlib's, of axes without room
+def test_long_names_leave_room_for_the_plot():
+    names = [f"how much do you agree {'with this ' * 20}{number}" for number in range(3)]
+    importances = [Importance(feature=name, mean=0.1, deviation=0) for name in names]
+    for drawn in (confusion_plot(names, np.eye(3)), importance_plot(importances, "r2")):
+        assert "how much do you…this with this 2" in drawn
+
+
+@pytest.mark.parametrize("learner", [GaussianNB, RidgeClassifier])
+def test_scores_alone_are_those_of_a_whole_prediction(learner):
+    model, others = learner().fit(INPUTS, TRUTH), INPUTS[::-1]
+    known = predict_holdout(model, INPUTS, TRUTH, CLASSES)
+    whole = predict_again(model, others, known)
+    assert np.array_equal(rank_again(model, others, known).ranking, whole.ranking)
