@@ -34,6 +34,8 @@ _FRESH_SECONDS = 2.0
 """Who writes a file slowly may not have finished one that is younger."""
 _END_MARK = "\x1a"
 """Stands behind the text: a quote that is never closed swallows it, with all lines before."""
+_JOINTS = re.compile(f"^[\ufeff{_END_MARK}]+", re.MULTILINE)
+"""What marked the beginning or the end of files before they were joined."""
 _BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF8, "utf-8"),
     (codecs.BOM_UTF32_LE, "utf-32"),  # begins like the next one
@@ -73,8 +75,10 @@ def read_csv_table(file: Path, columns: Sequence[str], encoding: str | None) -> 
         LedgerError: It is no table with these columns, or a line of it is wrong.
     """
     content, state = _read_content(file)
-    text = _decode(file, content, encoding)
-    if text and not text.endswith(("\n", "\r")):
+    text = _JOINTS.sub("", _decode(file, content, encoding))
+    if not text.strip():
+        raise LedgerError(f"{file}: the file is empty; write it again, or name another one")
+    if state.st_size > len(content) or not text.endswith(("\n", "\r")):
         last = text.count("\n") + 1
         _check_is_complete(f"{file}:{last}", len(content), state)
     separator, head = _find_header(file, text, columns)
@@ -202,6 +206,11 @@ def _parse_rows(
 ) -> Iterator[TableRow]:
     header = next(cells for number, cells in rows if number == head)
     names = [_normalize_name(cell) for cell in header]
+    for name in (*columns, "row"):
+        if names.count(_normalize_name(name)) > 1:
+            raise LedgerError(
+                f"{file}:{head}: the column {name} stands twice; rename or remove one"
+            )
     repeated = []
     for number, cells in rows:
         if cells == header:

@@ -61,7 +61,8 @@ def test_letters_that_nobody_asks_for_may_be_of_any_code_page(tmp_path):
     ("content", "words"),
     [
         (b"r1,0\nr2,1\n", "no column label, request_id in the first line, where 'r1, 0' stands"),
-        (b"", "no column label, request_id"),
+        (b"", "the file is empty"),
+        (b"request_id,label,Label\nr1,0,1\n", "csv:1: the column label stands twice"),
         (b"Request ID;Truth\nr1;0\n", "no column label in .*; rename .* these: request_id;label"),
         (b"r1;0\n", "add a first line with the names of the columns: request_id;label"),
         (b"request_id,label\nr1,0,5\n", r"csv:2: has more values than there are columns"),
@@ -90,3 +91,9 @@ def test_a_last_line_without_an_end_is_told_while_the_file_is_fresh(tmp_path, ca
 def test_an_unknown_encoding_is_said(tmp_path):
     with pytest.raises(LedgerError, match="--encoding windows: unknown; write for example cp1252"):
         read(tmp_path, PLAIN.encode(), "windows")
+
+
+@pytest.mark.parametrize("joint", ["\ufeffrequest_id,label\n", "\x1a\n", "\ufeff"])
+def test_the_marks_of_files_that_were_joined_end_nothing_and_are_no_ids(tmp_path, joint):
+    content = f"request_id,label\nr1,0\n{joint}r2,1\n".encode()
+    assert read(tmp_path, content) == [("r1", "0"), ("r2", "1")]
