@@ -28,6 +28,6 @@ def ingest(
     """Read the sources below `base` into one table with the columns of `schema`; count its rows."""
     from sluice_components.ingest.stage import ingest_plain
 
-    raw.metadata.update(ingest_plain(base, source, joins, schema, raw.path))
+    raw.metadata.update(ingest_plain(base, source, joins, schema, raw.path, content))
     raw.metadata["content"] = content
     return int(raw.metadata["rows"])

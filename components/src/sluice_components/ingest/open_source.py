@@ -1,10 +1,12 @@
 """Opens a source of any kind as files with tables; what reads them is imported elsewhere."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
 from sluice_components.credentials import strip_login
-from sluice_components.errors import SourceError
+from sluice_components.errors import DataError, SourceError, StoreUnavailableError
 from sluice_components.ingest.snapshot import open_snapshot
 from sluice_components.ingest.source_file import find_files, join_address
 from sluice_components.project.config import Source
@@ -20,19 +22,50 @@ def open_files(base: Path | str, source: Source) -> list[TableFile]:
         SourceError: There is none, or one is empty.
     """
     address = join_address(base, source.path)
-    scheme = address.partition("://")[0] if "://" in address else ""
-    if scheme in {"http", "https"}:
-        files = [_open_web(source.model_copy(update={"path": address}))]
-    elif source.query is not None or scheme not in {"", "s3"}:
-        files = [_open_query(address, source)]
-    else:
+    if is_stored(base, source):
         files = find_files(address, source.max_unpacked)
+    elif address.startswith(("http://", "https://")):
+        files = [_open_web(source.model_copy(update={"path": address}))]
+    else:
+        files = [_open_query(address, source)]
     for file in files:
         if file.size == 0:
             raise SourceError(
                 f"{file.name}: the file is empty; write it again, or name another one as `path`"
             )
     return files
+
+
+def is_stored(base: Path | str, source: Source) -> bool:
+    """Whether a source lies in files or objects, and is no answer of a database or a server."""
+    address = join_address(base, source.path)
+    return source.query is None and ("://" not in address or address.startswith("s3://"))
+
+
+@contextmanager
+def watch_files(base: Path | str, source: Source) -> Iterator[list[TableFile]]:
+    """The files of a source, which must stay as they are until the block ends.
+
+    Raises:
+        SourceError: One has changed, come or gone; that goes before what else was wrong with it.
+    """
+    files = open_files(base, source)
+    try:
+        yield files
+    except StoreUnavailableError:
+        raise
+    except DataError:
+        _require_same_files(files, open_files(base, source))
+        raise
+    _require_same_files(files, open_files(base, source))
+
+
+def _require_same_files(*listings: list[TableFile]) -> None:
+    before, after = ({(one.name, one.size, one.modified) for one in files} for files in listings)
+    if changed := [name for name, _, _ in before ^ after]:
+        raise SourceError(
+            f"{min(changed)}: the file changed while it was read; wait until it is written"
+        )
 
 
 def _open_web(source: Source) -> TableFile:

@@ -3,8 +3,7 @@
 from collections.abc import Sequence
 from pathlib import Path
 
-from sluice_components.errors import SourceError
-from sluice_components.ingest.open_source import open_files
+from sluice_components.ingest.open_source import open_files, watch_files
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.project.config import Source
 from sluice_components.table.read import LoadedTable, find_columns, read_table
@@ -28,11 +27,5 @@ def read_source(base: Path | str, source: Source, columns: Sequence[str]) -> Loa
         SourceError: A file is absent, empty, broken, without rows or still being written, or lacks
             a column.
     """
-    files = open_files(base, source)
-    loaded = read_table(files, source, columns)
-    for before, after in zip(files, open_files(base, source), strict=False):
-        if (before.size, before.modified) != (after.size, after.modified):
-            raise SourceError(
-                f"{before.name}: the file changed while it was read; wait until it is written"
-            )
-    return loaded
+    with watch_files(base, source) as files:
+        return read_table(files, source, columns)

@@ -49,9 +49,24 @@ def open_snapshot(name: str, asked: Any, write: Callable[[Path], None]) -> Table
         asked: All that decides the answer, as a plain value.
         write: Writes it into a file.
     """
-    path = Path(os.environ[_FOLDER]) / digest_json(asked).removeprefix("sha256:")
+    path = _find_path(asked)
     if not path.exists():
         part = path.with_suffix(f".{os.getpid()}")
         write(part)
         part.replace(path)  # what was broken off is never taken for whole
     return TableFile(name=name, open=lambda: path.open("rb"), size=path.stat().st_size)
+
+
+def keep_note(about: str, text: str) -> None:
+    """Leave a text beside the snapshots, for the processes that are started meanwhile."""
+    _find_path({"note": about}).write_text(text, encoding="utf-8")
+
+
+def read_note(about: str) -> str:
+    """What `keep_note` has left in this block of `keep_snapshots`; empty if nothing."""
+    path = _find_path({"note": about})
+    return path.read_text(encoding="utf-8") if path.exists() else ""
+
+
+def _find_path(key: Any) -> Path:
+    return Path(os.environ[_FOLDER]) / digest_json(key).removeprefix("sha256:")

@@ -23,6 +23,9 @@ from sluice_components.table.file import TableFile
 
 _S3: Final = "s3://"
 _PATTERN: Final = re.compile(r"[*?\[][^/]*$")
+_NO_DATA: Final = re.compile(r"^[._]|^~\$|~$|^(?:thumbs\.db|desktop\.ini)$", re.IGNORECASE)
+"""Hidden files, and the locks and backups that Excel, editors and Windows leave in a folder."""
+_UNFINISHED: Final = (".part", ".partial", ".filepart", ".crdownload", ".tmp")
 _CONNECT_SECONDS: Final = 10.0
 _REQUEST_SECONDS: Final = 60.0
 
@@ -44,7 +47,7 @@ def find_files(address: str, limit: int | None = None) -> list[TableFile]:
         limit: Bytes that each of them may have when it is unpacked.
 
     Raises:
-        SourceError: There is none.
+        SourceError: There is none, or one of a folder is not finished.
         StoreUnavailableError: The object store cannot be asked.
     """
     system, path = _open_system(address)
@@ -58,6 +61,12 @@ def find_files(address: str, limit: int | None = None) -> list[TableFile]:
     if not found:
         raise SourceError(f"{address}: no file is there; correct `path` of the source")
     start = address.removesuffix(path)
+    for info in found:
+        if info.path.endswith(_UNFINISHED) and not path.endswith(_UNFINISHED):
+            raise SourceError(
+                f"{start}{info.path}: by its name this file is still being written; wait, remove "
+                "it, or end `path` with a pattern such as *.csv"
+            )
     return [
         TableFile(
             name=f"{start}{info.path}",
@@ -111,7 +120,7 @@ def _list_files(system: FileSystem, path: str) -> list[FileInfo] | None:
         for info in system.get_file_info(FileSelector(folder, allow_not_found=True))
         if info.type is FileType.File
         and fnmatchcase(info.base_name, pattern)
-        and not info.base_name.startswith((".", "_"))
+        and not _NO_DATA.search(info.base_name)
     ]
 
 

@@ -14,6 +14,7 @@ from sluice_package.schema import Column, ColumnType
 from sluice_components.credentials import strip_login
 from sluice_components.dataset import TableSummary, find_dtype, write_frame
 from sluice_components.errors import DataError, JoinError, StoreUnavailableError
+from sluice_components.ingest.fingerprint import require_unchanged
 from sluice_components.ingest.join import left_join
 from sluice_components.ingest.memory import require_memory
 from sluice_components.ingest.open_source import open_files
@@ -24,7 +25,7 @@ from sluice_components.parameter import shorten_names, unpack
 from sluice_components.personal import find_personal
 from sluice_components.project.config import UNREADABLE, Join, Source
 from sluice_components.retry import retry
-from sluice_components.table.convert import convert_column
+from sluice_components.table.convert import convert_without_doubt
 from sluice_components.table.origin import save_origin
 from sluice_components.table.read import LoadedTable
 
@@ -57,16 +58,19 @@ def ingest(
         raise type(wrong)(wrong.without_data) from None
 
 
-def ingest_plain(
-    base: str, source: Plain, joins: list[Plain], schema: list[Plain], raw: str
+def ingest_plain(  # noqa: PLR0913, PLR0917 - what a pipeline hands over
+    base: str, source: Plain, joins: list[Plain], schema: list[Plain], raw: str, content: str = ""
 ) -> dict[str, Any]:
     """`ingest` with its arguments as a pipeline hands them over; the summary as plain values."""
-    sections = (
-        Source.model_validate(unpack(source)),
-        [Join.model_validate(join) for join in unpack(joins)],
-        [Column.model_validate(column) for column in unpack(schema)],
-    )
-    summary = retry(lambda: ingest(*sections, base=base, raw=Path(raw)), StoreUnavailableError)
+    main = Source.model_validate(unpack(source))
+    joined = [Join.model_validate(join) for join in unpack(joins)]
+    columns = [Column.model_validate(column) for column in unpack(schema)]
+
+    def attempt() -> TableSummary:
+        with require_unchanged(base, [main, *(join.source for join in joined)], content):
+            return ingest(main, joined, columns, base=base, raw=Path(raw))
+
+    summary = retry(attempt, StoreUnavailableError)
     return {**summary.as_dict(), "columns": shorten_names(list(summary.columns))}
 
 
@@ -135,7 +139,7 @@ def _convert_columns(
     series = dict[str, "pd.Series[Any]"]()
     for name in tuple(columns):
         column = contract.get(name) or Column(name=name, type=ColumnType.STRING)
-        found = convert_column(
+        found = convert_without_doubt(
             columns.pop(name), column.type, f"{where}: the column {name!r}", source
         )
         values = _to_series(found.values, find_dtype(column, nullable=True))

@@ -200,20 +200,25 @@ def to_plain_numbers(text: pa.ChunkedArray, style: NumberStyle) -> pa.ChunkedArr
     return pc.if_else(_matches(plain, _STYLES[style]), swapped, text)
 
 
-def to_moments(text: pa.ChunkedArray, dates: str | None) -> pa.ChunkedArray:
+def to_moments(
+    text: pa.ChunkedArray, dates: str | None, last_year: int | None = None
+) -> pa.ChunkedArray:
     """Timestamps in UTC; missing where a cell is no date, or is one whose order is not known.
 
     Args:
         text: Cells without blanks around them.
         dates: `day-first`, `month-first`, a pattern of strptime, or None.
+        last_year: The latest year that two digits stand for; None for that of strptime, 2068.
     """
     if dates is None or "%" not in dates:  # a pattern may want the name of the zone
         text = pc.replace_substring_regex(text, _NAMED_UTC, r"\1")
     starts = range(0, max(1, len(text)), PIECE)
-    return pa.chunked_array([_read_moments(text.slice(start, PIECE), dates) for start in starts])
+    return pa.chunked_array(
+        [_read_moments(text.slice(start, PIECE), dates, last_year) for start in starts]
+    )
 
 
-def _read_moments(text: pa.ChunkedArray, dates: str | None) -> pa.Array:
+def _read_moments(text: pa.ChunkedArray, dates: str | None, last_year: int | None) -> pa.Array:
     texts: pd.Series[str] = text.to_pandas()
     # pandas takes the words `now` and `today` for the time of the run
     texts = texts.where(texts.str.contains(r"[0-9]", na=False))
@@ -223,13 +228,26 @@ def _read_moments(text: pa.ChunkedArray, dates: str | None) -> pa.Array:
         if not left.any():
             break
         rest = texts[left] if pattern == dates else _with_blanks(texts[left])
-        moments = moments.where(~left, _parse(rest, pattern).reindex(moments.index))
+        found = _parse(rest, pattern)
+        if last_year is not None and "%y" in pattern:
+            found = _move_centuries(found, last_year)
+        moments = moments.where(~left, found.reindex(moments.index))
     return pa.array(moments, type=pa.timestamp("us"), from_pandas=True)
 
 
 def _parse(texts: "pd.Series[str]", pattern: str) -> "pd.Series[pd.Timestamp]":
     moments = pd.to_datetime(texts, format=pattern, utc=True, errors="coerce")
     return moments.dt.tz_localize(None).astype("datetime64[us]")
+
+
+def _move_centuries(
+    moments: "pd.Series[pd.Timestamp]", last_year: int
+) -> "pd.Series[pd.Timestamp]":
+    """The same days in the hundred years that end with `last_year`."""
+    shifts = (last_year - moments.dt.year) // 100 * 100
+    for years in shifts.dropna().unique():
+        moments = moments.where(shifts != years, moments + pd.DateOffset(years=int(years)))
+    return moments
 
 
 def _with_blanks(texts: "pd.Series[str]") -> "pd.Series[str]":

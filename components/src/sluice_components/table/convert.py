@@ -20,6 +20,7 @@ from sluice_components.table.cells import (
     EXACT_FLOAT,
     DateEvidence,
     NumberEvidence,
+    strip_notation,
     to_moments,
     to_plain_numbers,
 )
@@ -28,6 +29,8 @@ from sluice_components.table.format import NumberStyle, TableFormat
 _TRUE = pa.array(["true", "t", "yes", "y", "ja", "1"])
 _FALSE = pa.array(["false", "f", "no", "n", "nein", "0"])
 _IN_DOUBT = re.compile(r"[-+]?[1-9][0-9]{0,2}[.,][0-9]{3}$")
+_LAST_SURE_YEAR = 2029
+"""Years of two digits from 30 to 68 begin with 19 for spreadsheets, and with 20 for strptime."""
 _WIDE = pa.decimal128(38, 0)
 """Holds every number of 64 bits, and those that are too large for them."""
 _LEAST, _MOST = (pa.scalar(bound, _WIDE) for bound in (-(2**63), 2**63 - 1))
@@ -65,6 +68,35 @@ def convert_column(
     unreadable = _unreadable(column, values, wanted)
     _require_some_of_type(values, unreadable, wanted, where)
     return Converted(values=values, unreadable=unreadable)
+
+
+def convert_without_doubt(
+    column: pa.ChunkedArray, wanted: ColumnType, where: str, written: TableFormat
+) -> Converted:
+    """The same as `convert_column`, for values that a model is to see.
+
+    Raises:
+        ContractError: Also if a year of two digits may be of either century.
+    """
+    found = convert_column(column, wanted, where, written)
+    if wanted is not ColumnType.TIMESTAMP or written.last_year is not None:
+        return found
+    if not pc.any(pc.greater(pc.year(found.values), _LAST_SURE_YEAR)).as_py():
+        return found
+    earlier = written.model_copy(update={"last_year": _LAST_SURE_YEAR})
+    differs = pc.not_equal(found.values, convert_column(column, wanted, where, earlier).values)
+    if not pc.any(differs).as_py():
+        return found
+    cell = pc.filter(column, differs)[0].as_py()
+    year = pc.filter(found.values, differs)[0].as_py().year
+    fault = f"{where} has years of two digits that may be of either century"
+    way_out = (
+        "save them with four, or state under the source the latest year that they may mean, such "
+        f"as `last_year: {_LAST_SURE_YEAR}`"
+    )
+    raise ContractError(
+        f"{fault} ({cell!r}: {year - 100} or {year}); {way_out}", without_data=f"{fault}; {way_out}"
+    )
 
 
 def _without_nan(column: pa.ChunkedArray) -> pa.ChunkedArray:
@@ -125,9 +157,10 @@ def _require_some_of_type(
 
 def find_deciding_key(cell: str, wanted: ColumnType) -> str:
     """What to state if the cell can be read in two ways; empty if it cannot."""
-    if wanted in {ColumnType.INTEGER, ColumnType.FLOAT} and _IN_DOUBT.match(cell):
-        sign = "," if "," in cell else "."
-        whole, decimal = cell.replace(sign, ""), float(cell.replace(sign, "."))
+    number = strip_notation(_chunked(pa.array([cell])))[0].as_py()
+    if wanted in {ColumnType.INTEGER, ColumnType.FLOAT} and _IN_DOUBT.match(number):
+        sign = "," if "," in number else "."
+        whole, decimal = number.replace(sign, ""), float(number.replace(sign, "."))
         return (
             f'state under the source `thousands: "{sign}"` if that is {whole}, or '
             f'`decimal: "{sign}"` if it is {decimal:g}'
@@ -194,7 +227,7 @@ def _plain_numbers(text: pa.ChunkedArray, written: TableFormat, open_sign: str) 
     style = NumberEvidence.count(text).style or written.number_style
     if style is None:
         open_cells = pc.match_substring_regex(
-            text, rf"^[-+]?[1-9][0-9]{{0,2}}{open_sign}[0-9]{{3}}$"
+            strip_notation(text), rf"^[-+]?[1-9][0-9]{{0,2}}{open_sign}[0-9]{{3}}$"
         )
         text = pc.if_else(open_cells, None, text)
     return to_plain_numbers(text, style or NumberStyle.POINT)
@@ -214,8 +247,8 @@ def _booleans(text: pa.ChunkedArray, _: TableFormat) -> pa.ChunkedArray:
 
 def _timestamps(text: pa.ChunkedArray, written: TableFormat) -> pa.ChunkedArray:
     if written.dates is not None and "%" in written.dates:
-        return to_moments(text, written.dates)
-    return to_moments(text, DateEvidence.count(text).order or written.dates)
+        return to_moments(text, written.dates, written.last_year)
+    return to_moments(text, DateEvidence.count(text).order or written.dates, written.last_year)
 
 
 def _chunked(array: pa.Array) -> pa.ChunkedArray:

@@ -1,12 +1,14 @@
 """Reads text files whose fields are parted by a sign: CSV and its relatives."""
 
+import csv
 import io
+import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from itertools import islice
 from typing import Any, Final
 
 import numpy as np
-import pandas as pd
 import pyarrow as pa
 import pyarrow.csv as pacsv
 from numpy.typing import NDArray
@@ -22,10 +24,15 @@ from sluice_components.table.file import (
 from sluice_components.table.layout import BLANKS, Layout
 
 _BLOCK_BYTES: Final = 2**24
+_BLOCK_ROWS: Final = 2**16
 _SCAN_BYTES: Final = 2**22
+_LEAST_ZEROS: Final = 64
 _SHOWN: Final = 60
 _UTF8: Final = frozenset({"utf-8", "utf-8-sig", "utf8", "ascii"})
 _NEWLINE, _QUOTE = ord("\n"), ord('"')
+_END_MARK: Final = "\x1e"
+"""Begins a line that is put behind the text. Arrow reads a quote that is never closed to the end of
+the file without a word; then it does not come upon that line."""
 
 Positions = Sequence[int]
 
@@ -42,7 +49,9 @@ def read_delimited(
         table = pa.concat_tables(_iter_blank_separated(file, layout, positions))
         return table, _find_lines(file, layout, table.num_rows)
     with _arrow_errors(file, layout) as on_row, open_text(file, layout) as stream:
-        table = pacsv.read_csv(stream, **_options(layout, positions, on_row, threads=True))
+        table = pacsv.read_csv(
+            _mark_end(stream, file, layout), **_options(layout, positions, on_row, threads=True)
+        )
         lines = getattr(stream, "lines", None)
     if lines == layout.first_line + table.num_rows:  # the usual case: a line for each row
         return table, np.arange(layout.first_line + 1, lines + 1)
@@ -55,7 +64,9 @@ def iter_delimited(file: TableFile, layout: Layout, positions: Positions) -> Ite
         yield from _iter_blank_separated(file, layout, positions)
         return
     with _arrow_errors(file, layout) as on_row, open_text(file, layout) as stream:
-        reader = pacsv.open_csv(stream, **_options(layout, positions, on_row, threads=False))
+        reader = pacsv.open_csv(
+            _mark_end(stream, file, layout), **_options(layout, positions, on_row, threads=False)
+        )
         yield from (pa.table(batch) for batch in reader)
 
 
@@ -69,6 +80,21 @@ def open_text(file: TableFile, layout: Layout) -> Iterator[Any]:
             yield ConvertedStream(stream, _QuoteShifter(layout.separator).convert)
         else:
             yield stream
+
+
+def _mark_end(stream: Any, file: TableFile, layout: Layout) -> ConvertedStream:
+    """The text, and behind it a line with one field too many."""
+    marks = iter([f"\n{_END_MARK}{layout.separator * len(layout.names)}\n".encode()])
+
+    def convert(block: bytes) -> bytes:
+        if block.endswith(bytes(_LEAST_ZEROS)):
+            raise SourceError(
+                f"{file.name}: zeros stand in place of text, so the file is not whole; wait until "
+                "it is written, or write it again"
+            )
+        return block or next(marks, b"")
+
+    return ConvertedStream(stream, convert)
 
 
 class _QuoteShifter:
@@ -125,7 +151,9 @@ def _iter_row_starts(stream: LimitedStream, layout: Layout) -> Iterator[NDArray[
         yield starts[np.diff(visible_before[row_ends], prepend=0) > 0].astype(np.int64)
         line += len(ends)
         quotes = int(quotes_before[-1])
-        visible = int(visible_before[-1]) - (int(visible_before[row_ends[-1]]) if len(ends) else 0)
+        visible = int(visible_before[-1]) - (
+            int(visible_before[row_ends[-1]]) if len(row_ends) else 0
+        )
         start = int(following[-1]) if len(following) else start
     if visible:
         yield np.array([start], np.int64)
@@ -156,9 +184,12 @@ def _options(layout: Layout, positions: Positions, on_row: Any, *, threads: bool
 @contextmanager
 def _arrow_errors(file: TableFile, layout: Layout) -> Iterator[Any]:
     """Gives the handler of odd rows, and says which line stopped the reading."""
-    odd = list[Any]()
+    odd, ends = list[Any](), list[Any]()
 
     def on_row(row: Any) -> str:
+        if row.text.rstrip(layout.separator) == _END_MARK:
+            ends.append(row)
+            return "skip"
         if not row.text.strip(f" \t\r\n{layout.separator}"):
             return "skip"
         odd.append(row)
@@ -168,8 +199,8 @@ def _arrow_errors(file: TableFile, layout: Layout) -> Iterator[Any]:
         yield on_row
     except UnicodeDecodeError as wrong:
         raise SourceError(
-            f"{file.name}: the file is not written in {layout.encoding}; correct `encoding`, or "
-            "leave it out"
+            f"{file.name}: the file is not written in {layout.encoding}, or not whole; correct "
+            "`encoding`, or leave it out"
         ) from wrong
     except pa.ArrowInvalid as wrong:
         if odd:
@@ -177,11 +208,34 @@ def _arrow_errors(file: TableFile, layout: Layout) -> Iterator[Any]:
         what = str(wrong).partition("\n")[0][:200]
         message = f"{file.name}: cannot be read as a table of text"
         raise SourceError(f"{message}: {what}", without_data=message) from wrong
+    if not ends:
+        raise _refuse_open_quote(file, layout)
+
+
+def _refuse_open_quote(file: TableFile, layout: Layout) -> SourceError:
+    with open_text(file, layout) as stream:
+        text = io.StringIO(stream.read().decode(errors="replace"), newline="")
+    reader = csv.reader(text, delimiter=layout.separator)
+    start = end = 0
+    try:
+        for _ in reader:
+            start, end = end, reader.line_num
+    except csv.Error:  # the quote has swallowed more than a field may hold
+        start = end
+    return SourceError(
+        f"{file.name}:{start + 1}: a quote is opened and never closed; close it, or wait until "
+        "the file is written"
+    )
 
 
 def _build_error(file: TableFile, layout: Layout, row: Any) -> SourceError:
+    if f"\n{_END_MARK}" in row.text:
+        return _refuse_open_quote(file, layout)
     with open_text(file, layout) as stream:
-        line = stream.read().partition(row.text.encode())[0].count(b"\n") + 1
+        content = stream.read()
+    *_, below = content.split(b"\n", layout.first_line)
+    found = re.search(rb"(?m)^%b\r?$" % re.escape(row.text.encode()), below)
+    line = layout.first_line + below.count(b"\n", 0, found.start() if found else 0) + 1
     text = row.text if len(row.text) <= _SHOWN else f"{row.text[:_SHOWN]}…"
     fault = (
         f"{file.name}:{line}: this line has {row.actual_columns} fields, and "
@@ -197,23 +251,29 @@ def _build_error(file: TableFile, layout: Layout, row: Any) -> SourceError:
 def _iter_blank_separated(
     file: TableFile, layout: Layout, positions: Positions
 ) -> Iterator[pa.Table]:
-    """Arrow knows no separator of several signs; pandas does. Such files are small."""
-    names = [str(place) for place in range(len(layout.names))]
+    """Arrow knows no separator of several signs. Such files are small."""
     with open_content(file) as stream:
-        blocks = pd.read_csv(
-            io.StringIO(stream.read().decode(layout.encoding)),
-            sep=r"\s+",
-            header=None,
-            names=names,
-            usecols=[names[place] for place in positions],
-            skiprows=layout.first_line,
-            dtype="str",
-            keep_default_na=False,
-            chunksize=2**16,
+        text = io.StringIO(
+            stream.read().decode(layout.encoding).removeprefix("\ufeff"), newline=None
         )
-        for block in blocks:
-            yield pa.Table.from_pandas(
-                block[[names[place] for place in positions]],
-                pa.schema([(names[place], pa.string()) for place in positions]),
-                preserve_index=False,
-            )
+    lines = (line.replace("\t", BLANKS).strip() for line in islice(text, layout.first_line, None))
+    reader = csv.reader(lines, delimiter=BLANKS, skipinitialspace=True, strict=True)
+    rows = (_fill_row(row, len(layout.names)) for row in reader if row)
+    try:
+        while True:
+            block = list(islice(rows, _BLOCK_ROWS))
+            columns = [pa.array([row[place] for row in block], pa.string()) for place in positions]
+            yield pa.Table.from_arrays(columns, names=[str(place) for place in positions])
+            if len(block) < _BLOCK_ROWS:
+                return
+    except csv.Error as wrong:
+        raise SourceError(
+            f"{file.name}:{layout.first_line + reader.line_num}: {wrong}; put text that holds "
+            "blanks between two quotes, or wait until the file is written"
+        ) from wrong
+
+
+def _fill_row(row: list[str], width: int) -> list[str]:
+    if len(row) > width:
+        raise csv.Error(f"this line has {len(row)} fields, and the others have {width}")
+    return row + [""] * (width - len(row))

@@ -5,6 +5,7 @@ import codecs
 import gzip
 import hashlib
 import lzma
+import re
 import zipfile
 import zlib
 from collections.abc import Callable, Iterator
@@ -26,6 +27,7 @@ _UNITS: Final = ((2**30, "GiB"), (2**20, "MiB"), (2**10, "KiB"))
 _BROKEN: Final = (OSError, EOFError, zipfile.BadZipFile, lzma.LZMAError, zlib.error)
 _BLOCK_BYTES: Final = 2**20
 _HEAD_BYTES: Final = 2**18
+_TYPE_BYTES: Final = 512
 _GZIP: Final = b"\x1f\x8b"
 _ZIP: Final = b"PK\x03\x04"
 _OLE: Final = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1"
@@ -41,11 +43,14 @@ _UNPACKERS: Final[dict[bytes, Callable[[Any], Any]]] = {
     b"\xfd7zXZ\x00": lzma.LZMAFile,
     b"\x28\xb5\x2f\xfd": lambda packed: pa.CompressedInputStream(packed, "zstd"),
 }
+_WEB_PAGE: Final = re.compile(
+    rb"<(?:!doctype|!--|(?:html|head|body|meta|script|table|h1)[\s>])", re.IGNORECASE
+)
+_DEFLATE_GROWTH: Final = 1032
+"""No gzip file grows by more. Source: zlib, Technical Details."""
 _NO_TABLES: Final = {
     b"%PDF": "a PDF document; save the table in it as CSV",
-    b"<!DOCTYPE": "a web page; a download may have needed a login",
-    b"<!doctype": "a web page; a download may have needed a login",
-    b"<html": "a web page; a download may have needed a login",
+    b"<?xml": "an XML document; save the table in it as CSV",
     b"\x89PNG": "a picture",
     b"\xff\xd8\xff": "a picture",
     b"SQLite format 3": "an SQLite database; say with `query` which table, or write a select",
@@ -191,17 +196,31 @@ def find_type(file: TableFile) -> FileType:
     Raises:
         SourceError: It is empty, or something that holds no table.
     """
-    head = read_head(file, 512)
+    head = read_head(file, _TYPE_BYTES)
     for magic, found in _MAGIC.items():
         if head.startswith(magic):
+            _require_unpacked(file, found)
             return found
     text = head.removeprefix(codecs.BOM_UTF8).lstrip()
     for magic, what in _NO_TABLES.items():
         if text.startswith(magic):
             raise SourceError(f"{file.name}: this is {what}")
+    text = (
+        text.replace(b"\0", b"").lstrip(codecs.BOM_UTF16).lstrip() if b"\0" in text else text
+    )  # UTF-16
+    if _WEB_PAGE.match(text):
+        raise SourceError(f"{file.name}: this is a web page; a download may have needed a login")
     if text[:1] == b"{" or text[:2] in {b"[{", b"[\n", b"[\r", b"[ ", b"[["}:
         return FileType.JSON
     return FileType.CSV
+
+
+def _require_unpacked(file: TableFile, found: FileType) -> None:
+    """Workbooks and Parquet are read at any offset, which packed ones do not allow."""
+    with file.open() as stream:
+        start = bytes(stream.read(_TYPE_BYTES))
+    if found is not FileType.AVRO and start != read_head(file, _TYPE_BYTES):
+        raise SourceError(f"{file.name}: this is a packed {found.title()} file; unpack it first")
 
 
 def read_head(file: TableFile, size: int = _HEAD_BYTES) -> bytes:
@@ -229,6 +248,8 @@ def open_content(file: TableFile) -> Iterator[LimitedStream]:
             packed.seek(0)
             with _unpacked(file, packed, magic) as stream:
                 yield LimitedStream(stream, file)
+    except PermissionError as closed:
+        raise SourceError(f"{file.name}: permission denied; make the file readable") from closed
     except _BROKEN as broken:
         raise SourceError(
             f"{file.name}: the file is broken or not whole: {broken}; write it again"
@@ -239,16 +260,29 @@ def open_content(file: TableFile) -> Iterator[LimitedStream]:
 def _unpacked(file: TableFile, packed: Any, magic: bytes) -> Iterator[Any]:
     unpack = next((do for start, do in _UNPACKERS.items() if magic.startswith(start)), None)
     if unpack is not None:
-        if magic.startswith(_GZIP):
-            file.require_size(_read_gzip_size(packed))
+        # a file that is cut off ends with any number
+        if (
+            magic.startswith(_GZIP)
+            and (size := _read_gzip_size(packed)) < _DEFLATE_GROWTH * file.size
+        ):
+            file.require_size(size)
         with unpack(packed) as stream:
             yield stream
     elif magic.startswith(_ZIP) and (member := _member(file, packed)) is not None:
-        with zipfile.ZipFile(packed) as archive, archive.open(member) as stream:
+        with zipfile.ZipFile(packed) as archive, _open_member(file, archive, member) as stream:
             yield stream
     else:
         packed.seek(0)
         yield packed
+
+
+def _open_member(file: TableFile, archive: zipfile.ZipFile, member: str) -> Any:
+    try:
+        return archive.open(member)
+    except RuntimeError as refused:
+        is_unknown = isinstance(refused, NotImplementedError)
+        why = "is packed by a method that Python lacks" if is_unknown else "has a password"
+        raise SourceError(f"{file.name}: the archive {why}; unpack it first") from refused
 
 
 def _read_gzip_size(packed: Any) -> int:

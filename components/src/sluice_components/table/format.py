@@ -71,6 +71,8 @@ class TableFormat(BaseModel):
     dates: Annotated[str, AfterValidator(_known_dates)] | None = None
     """How dates are written that do not begin with the year: `day-first`, `month-first`, or a
     pattern such as `%d.%m.%Y %H:%M`."""
+    last_year: int | None = Field(default=None, ge=1800, le=2200)
+    """The latest year that two digits may stand for: with 2030, `30` is 2030 and `31` is 1931."""
     missing: tuple[str, ...] = MISSING_WORDS
     """Words that stand for a missing value, in columns of every type; an empty cell always does."""
 

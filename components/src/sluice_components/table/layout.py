@@ -29,6 +29,8 @@ _BOMS: Final = (
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
 _BLOCK_BYTES: Final = 2**22
+_UTF8_LETTER: Final = re.compile(rb"\xc3[\x9f-\xbf]")
+"""A small Latin letter with an accent; in cp1252 these are two signs that no word has."""
 _MOSTLY: Final = 0.5
 _SELDOM: Final = 0.1
 """Of the rows; spreadsheets save empty columns, too, and some have a stray cell."""
@@ -61,7 +63,7 @@ def find_layout(file: TableFile, stated: TableFormat, expected: Collection[str] 
     """
     head = read_head(file)
     encoding = stated.encoding or find_encoding(file, head)
-    lines = _decode(file, head, encoding).splitlines(keepends=True)
+    lines = io.StringIO(_decode(file, head, encoding), newline="").readlines()
     sep_line = lines[0].strip().strip('"') if lines else ""
     separator = stated.separator
     if sep_line.lower().startswith("sep=") and len(sep_line) == len("sep=,"):
@@ -69,9 +71,12 @@ def find_layout(file: TableFile, stated: TableFormat, expected: Collection[str] 
         lines[0] = "\n"
     elif sep_line.lower() == "sep=":  # the separator was a tab
         separator, lines[0] = separator or "\t", "\n"
-    text = "".join(lines)
+    skip = stated.skip or 0
+    text = "\n" * min(skip, len(lines)) + "".join(lines[skip:])
     separator = separator or _find_separator(text, expected)
     rows = split_rows(text, separator)
+    if not rows and skip:
+        raise SourceError(f"{file.name}: no table begins below line {skip}; correct `skip`")
     if not rows:
         raise SourceError(f"{file.name}: the file holds nothing but blank lines")
     layout = _place_table(rows, encoding, separator, stated, expected)
@@ -81,11 +86,15 @@ def find_layout(file: TableFile, stated: TableFormat, expected: Collection[str] 
 
 
 def find_encoding(file: TableFile, head: bytes) -> str:
-    """The encoding of a text file: by its mark, by its zeros, or by trying the whole of it."""
+    """The encoding of a text file: by its mark, by its zeros, or by trying the whole of it.
+
+    Raises:
+        SourceError: Only a part of it is UTF-8.
+    """
     for mark, encoding in _BOMS:
         if head.startswith(mark):
             return encoding
-    if b"\x00" in head[:4096]:
+    if head[:4096].count(0) > 1:
         return "utf-16-le" if head[1:2] == b"\x00" else "utf-16-be"
     decoder = codecs.getincrementaldecoder("utf-8")()
     with open_content(file) as stream:
@@ -93,9 +102,18 @@ def find_encoding(file: TableFile, head: bytes) -> str:
             while block := stream.read(_BLOCK_BYTES):
                 decoder.decode(block)
             decoder.decode(b"", final=True)
-        except UnicodeDecodeError:
+        except UnicodeDecodeError as wrong:
+            _require_one_encoding(file, head, wrong)
             return "cp1252"
     return "utf-8"
+
+
+def _require_one_encoding(file: TableFile, head: bytes, wrong: UnicodeDecodeError) -> None:
+    if _UTF8_LETTER.search(head) or _UTF8_LETTER.search(wrong.object):
+        raise SourceError(
+            f"{file.name}: only a part of the file is UTF-8: it is cut off, joined from several, "
+            "or of another encoding; save it again as UTF-8, or state `encoding` under the source"
+        ) from wrong
 
 
 def split_rows(text: str, separator: str) -> list[tuple[int, list[str]]]:
@@ -147,7 +165,10 @@ def _decode(file: TableFile, head: bytes, encoding: str) -> str:
             "`encoding`, or leave it out"
         ) from wrong
     if "\x00" in text:
-        raise SourceError(f"{file.name}: this is no table but a file of another kind")
+        raise SourceError(
+            f"{file.name}: this is no table but a file of another kind, or text with the character "
+            "NUL in it; save it again as CSV"
+        )
     return text.removeprefix("\ufeff")
 
 
@@ -184,10 +205,7 @@ def _place_table(
     stated: TableFormat,
     expected: Collection[str],
 ) -> Layout:
-    starts = [0, *(line for line, _ in rows)]
-    if stated.skip is not None:
-        rows = [(line, row) for line, row in rows if line > stated.skip]
-        starts = [stated.skip, *(line for line, _ in rows)]
+    starts = [stated.skip or 0, *(line for line, _ in rows)]
     cells = [row for _, row in rows]
     first, has_header = (0, True) if stated.skip is not None else find_header(cells, expected)
     if stated.header is not None:

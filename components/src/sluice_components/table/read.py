@@ -114,7 +114,7 @@ def _open(file: TableFile, stated: TableFormat, expected: Sequence[str]) -> _Ope
     if kind is FileType.EXCEL:
         records = read_workbook(file, stated, expected)
     else:
-        records = read_json(file) if kind is FileType.JSON else read_avro(file)
+        records = read_json(file, stated.encoding) if kind is FileType.JSON else read_avro(file)
     names = tuple(records.table.column_names)
     return _Opened(file=file, names=names, table=records.table, lines=records.lines)
 

@@ -11,7 +11,8 @@ import pyarrow as pa
 
 from sluice_components.errors import SourceError
 from sluice_components.table.cells import EXACT_FLOAT
-from sluice_components.table.file import TableFile, open_content
+from sluice_components.table.file import TableFile, open_content, read_head
+from sluice_components.table.layout import find_encoding
 
 _INT64: Final = range(-(2**63), 2**63)
 _MOST_PARTS: Final = 16
@@ -25,16 +26,21 @@ class Records:
     lines: list[int]
 
 
-def read_json(file: TableFile) -> Records:
+def read_json(file: TableFile, encoding: str | None = None) -> Records:
     """The records of a JSON document or of JSON Lines.
 
     Raises:
         SourceError: A line is not JSON, or the document holds no table.
     """
-    with open_content(file) as stream:
-        text = stream.read().decode("utf-8-sig", errors="replace")
+    encoding = encoding or find_encoding(file, read_head(file))
     try:
-        return _parse_text(file, text)
+        with open_content(file) as stream:
+            text = stream.read().decode(encoding).removeprefix("\ufeff")
+        return _parse_text(file, text if "\n" in text else text.replace("\r", "\n"))
+    except UnicodeDecodeError as wrong:
+        raise SourceError(
+            f"{file.name}: the file is not written in {encoding}, or not whole; correct `encoding`"
+        ) from wrong
     except RecursionError:
         raise SourceError(
             f"{file.name}: objects are nested too deeply to become columns; write each row as one "
@@ -214,7 +220,7 @@ def find_records(document: Any) -> list[dict[str, Any]]:
         return document if all(isinstance(item, dict) for item in document) else []
     if not isinstance(document, dict):
         return []
-    if {"columns", "data"} <= document.keys():
+    if _has_rows_as_lists(document):
         return [dict(zip(document["columns"], row, strict=False)) for row in document["data"]]
     lists = [found for value in document.values() if (found := _find_list(value))]
     if len(lists) == 1:
@@ -223,6 +229,15 @@ def find_records(document: Any) -> list[dict[str, Any]]:
         rows = dict.fromkeys(key for column in document.values() for key in column)
         return [{name: column.get(row) for name, column in document.items()} for row in rows]
     return []
+
+
+def _has_rows_as_lists(document: dict[str, Any]) -> bool:
+    """Whether `columns` has the names and `data` the rows, as pandas writes them."""
+    names, rows = document.get("columns"), document.get("data")
+    if not isinstance(names, list) or not isinstance(rows, list):
+        return False
+    are_names = all(isinstance(name, str | int) for name in names)
+    return are_names and all(isinstance(row, list) for row in rows)
 
 
 def _find_list(value: Any) -> list[dict[str, Any]]:

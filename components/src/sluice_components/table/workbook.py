@@ -36,6 +36,11 @@ def read_workbook(file: TableFile, stated: TableFormat, expected: Collection[str
     ]
     first, has_header = find_header(texts, expected) if stated.skip is None else (0, True)
     if stated.header is not None:
+        if len(stated.header) > len(texts[first]):
+            raise SourceError(
+                f"{file.name}: `header` names {len(stated.header)} columns, and the sheet has "
+                f"{len(texts[first])}; correct `header`"
+            )
         names, has_header = list(stated.header), False
     else:
         numbered = [f"column_{place}" for place in range(1, len(texts[first]) + 1)]

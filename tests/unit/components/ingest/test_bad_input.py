@@ -1,0 +1,96 @@
+"""Files that are damaged or may mean two things are read rightly, or refused with the cause."""
+
+import gzip
+import io
+import zipfile
+
+import pytest
+from sluice_components.errors import DataError
+from sluice_components.ingest.stage import build_table
+from sluice_components.project.config import Source
+from tables import contract
+from workbooks import workbook
+
+TABLE = b"n,x\n1,oak\n2,elm\n"
+SHEET = workbook([["n", "x"], [1, "oak"]])
+
+
+def read(folder, content, kind="string", **stated):
+    (folder / "t").write_bytes(content)
+    source = Source(path=str(folder), **stated)
+    return build_table(source, (), contract(x=kind).columns, base=folder)["x"].tolist()
+
+
+def archive(content, flags=0, method=0):
+    packed = io.BytesIO()
+    with zipfile.ZipFile(packed, "w") as opened:
+        opened.writestr("t", content)
+        opened.getinfo("t").flag_bits = flags
+        opened.getinfo("t").compress_type = method
+    return packed.getvalue()
+
+
+REFUSED = {
+    "t:4: a quote is opened": (TABLE + b'3,"ash\n4,fir\n', {}),
+    "t:5: a quote is opened": (TABLE + b'3,ash\n"4,fir\n5,yew', {}),
+    "t:4: this line has 1 fields": (TABLE + b"1", {}),
+    "t:3: this line has 3 fields": (b"n x\n1 oak\n2 red elm\n", {"separator": " "}),
+    "t:3: unexpected end": (b'n x\n1 oak\n2 "red\n', {"separator": " "}),
+    "columns but no rows": (b"n,x", {}),
+    "zeros stand in place": (TABLE * 20_000 + b"3,a" + bytes(99), {}),
+    "character NUL": (TABLE + b"3,a\0sh\n", {}),
+    "only a part of the file is UTF-8": ("x\nFöhre\n".encode() + b"L\xe4rche\n", {}),
+    "not whole": (gzip.compress(TABLE, compresslevel=0)[:-10], {}),
+    "has a password": (archive(TABLE, flags=1), {}),
+    "by a method": (archive(TABLE, method=9), {}),
+    "packed Excel file": (archive(SHEET), {}),
+    "a web page": (b"<!-- login --><HTML>", {}),
+    "correct `skip`": (TABLE, {"skip": 9}),
+    "correct `header`": (SHEET, {"header": ["n", "x", "y"]}),
+    "if that is 40000": ("n;x\n1;40.000 €\n".encode(), {"kind": "integer"}),
+    "if that is 1250": (b"n;x\n1;1,250 %\n", {"kind": "float"}),
+    "1958 or 2058.*last_year": (b"x\n25/04/88\n25/04/58\n", {"kind": "timestamp"}),
+}
+READ = {
+    "json of Windows": ('[{"x": "Föhre"}]'.encode("cp1252"), {}),
+    "json of PowerShell": ('[{"x": "Föhre"}]'.encode("utf-16"), {}),
+    "columns beside records": ('{"columns": ["x"], "data": [{"x": "Föhre"}]}'.encode(), {}),
+    "inches in the header": ('x,girth"\n\nFöhre,7\n'.encode(), {}),
+    "a long preamble": (b"note\n" * 600 + "n;x\n1;Föhre\n".encode(), {"skip": 600}),
+}
+
+
+@pytest.mark.parametrize("words", REFUSED)
+def test_a_refusal_names_its_cause(tmp_path, words):
+    content, stated = REFUSED[words]
+    with pytest.raises(DataError, match=words):
+        read(tmp_path, content, **stated)
+
+
+@pytest.mark.parametrize(("content", "stated"), READ.values(), ids=READ)
+def test_an_odd_file_that_leaves_no_doubt_is_read(tmp_path, content, stated):
+    assert read(tmp_path, content, **stated) == ["Föhre"]
+
+
+@pytest.mark.parametrize(
+    ("cells", "stated", "years"),
+    [
+        (b"25/04/29\n25/04/69\n25/04/2058", {}, [2029, 1969, 2058]),
+        (b"25/04/30\n25-Apr-31\n25/04/2058", {"last_year": 2030}, [2030, 1931, 2058]),
+        (b"75|04|25", {"last_year": 2099, "dates": "%y|%m|%d", "separator": ","}, [2075]),
+    ],
+)
+def test_years_of_two_digits_end_with_the_last_year(tmp_path, cells, stated, years):
+    assert [day.year for day in read(tmp_path, b"x\n" + cells, "timestamp", **stated)] == years
+
+
+@pytest.mark.parametrize("name", ["t~", "~$t.xlsx", "Thumbs.db"])
+def test_backups_and_locks_in_a_folder_are_no_data(tmp_path, name):
+    (tmp_path / name).write_bytes(TABLE)
+    assert read(tmp_path, TABLE) == ["oak", "elm"]
+
+
+def test_a_download_under_way_is_not_taken_for_whole(tmp_path):
+    (tmp_path / "u.csv.part").write_bytes(TABLE[:-2])
+    with pytest.raises(DataError, match="part: by its name this file is still being written"):
+        read(tmp_path, TABLE)
