@@ -251,6 +251,8 @@ class Search(ReportModel):
     folds: int
     trials: tuple[Trial, ...]
     """The best first."""
+    warnings: tuple[str, ...] = ()
+    """Such as that the budget did not last for a grid."""
 
 
 class FeatureChoice(ReportModel):
@@ -329,7 +331,8 @@ class Evaluation(ReportModel):
     @property
     def warnings(self) -> tuple[str, ...]:
         """What people should know although it keeps no model from being registered."""
-        return tuple(c.reason for c in self.checks if c.state is CheckState.WARNING)
+        checked = (c.reason for c in self.checks if c.state is CheckState.WARNING)
+        return (*checked, *(self.search.warnings if self.search else ()))
 
 
 def round_metrics(metrics: Mapping[str, float], digits: int = 6) -> dict[str, float]:

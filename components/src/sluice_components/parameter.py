@@ -1,8 +1,9 @@
 """Structures as Kubeflow parameters that arrive as they left.
 
-Kubeflow and Argo replace what stands between double braces in any text of a parameter, and the
-program of a step gets all its parameters in one argument, of which Linux takes 128 KiB. What holds
-such a text, or is long, travels as one compressed word; everything else stays readable.
+Kubeflow and Argo replace what stands between double braces in any text of a parameter, Kubernetes
+`$$` and `$(NAME)`; and the program of a step gets all its parameters in one argument, of which
+Linux takes 128 KiB. What holds such a text, or is long, travels as one compressed word; everything
+else stays readable.
 """
 
 import base64
@@ -17,6 +18,7 @@ LONGEST: Final = 8 * 2**10
 LONGEST_PACKED: Final = 110 * 2**10
 """Characters that a whole project may take in the end; the step `package` gets it."""
 _BRACES: Final = "{{"
+_REPLACED: Final = (_BRACES, "$$", "$(")
 _KEY: Final = "sluice:packed"
 _METADATA_NAMES: Final = 100
 
@@ -24,7 +26,7 @@ _METADATA_NAMES: Final = 100
 def pack(value: Structure) -> Structure:
     """The structure, or a structure of the same type that `unpack` makes it from."""
     text = json.dumps(value, separators=(",", ":"))
-    if len(text) <= LONGEST and _BRACES not in text:
+    if len(text) <= LONGEST and not any(mark in text for mark in _REPLACED):
         return value
     word = base64.urlsafe_b64encode(zlib.compress(text.encode(), 9)).decode()
     packed = {_KEY: word} if isinstance(value, dict) else [_KEY, word]

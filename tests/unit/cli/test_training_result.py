@@ -22,7 +22,7 @@ def test_metrics_stand_beside_a_constant_answer_and_warnings_below_them():
         warnings=("this model is worse than a constant answer (always '[b]None[/b]')",),
         dropped=("side", "noise"),
         artifacts={},
-        rows=RowCounts(read=5, kept=5, quarantined=0, reasons=""),
+        rows=RowCounts(read=5, kept=4, quarantined=1, reasons=""),
         report=HERE,
         quarantine=HERE,
         seconds={},
@@ -42,5 +42,6 @@ def test_metrics_stand_beside_a_constant_answer_and_warnings_below_them():
     assert lines[5] == f"warning: {result.warnings[0]}"
     assert lines[6].startswith("features dropped, for they do not help: side, noise; ")
     assert told["dropped"] == ["side", "noise"]
+    assert told["rows"] == {"read": 5, "kept": 4, "quarantined": 1}
     assert told["baseline"] == result.baseline
     assert told["warnings"] == list(result.warnings)

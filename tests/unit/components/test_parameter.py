@@ -11,6 +11,8 @@ TYPED = "{{$.pipeline_job_resource_name}}"
     [
         {"categories": ["low", TYPED], "seed": 7},
         [{"name": TYPED}],
+        {"categories": ["$", "$$", "$$$"]},
+        ["$(HOME)"],
         {"schema": [{"name": f"column {number}", "minimum": 1} for number in range(1600)]},
     ],
 )
@@ -18,6 +20,7 @@ def test_what_kubeflow_would_change_or_refuse_arrives_as_it_left(value) -> None:
     packed = pack(value)
     assert type(packed) is type(value)
     assert "{{" not in json.dumps(packed)
+    assert "$" not in json.dumps(packed)
     assert len(json.dumps(packed)) <= LONGEST
     assert unpack(packed) == value
 

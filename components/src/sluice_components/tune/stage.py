@@ -21,7 +21,14 @@ from sluice_components.dataset import read_frame
 from sluice_components.errors import TrainingError
 from sluice_components.evaluation_report import Search, Trial, pack_report
 from sluice_components.parameter import unpack
-from sluice_components.project.config import Estimator, Features, Metric, Tune, as_parameter
+from sluice_components.project.config import (
+    Estimator,
+    Features,
+    Metric,
+    SearchMethod,
+    Tune,
+    as_parameter,
+)
 from sluice_components.train.stage import drop_features, part_rows, train_plain
 from sluice_components.tune.division import Share
 from sluice_components.tune.findings import (
@@ -31,6 +38,7 @@ from sluice_components.tune.findings import (
     read_findings,
     write_findings,
 )
+from sluice_components.tune.grid import count_grid, list_grid
 from sluice_components.tune.proposals import Listed, Proposals, build_proposals
 from sluice_components.tune.search_run import Budget, SearchRun, open_memory
 from sluice_components.tune.trial import LESS_IS_BETTER, Trials
@@ -77,6 +85,7 @@ def tune_plain(
     setup = _set_up(paths["train"], plan, search, found)
     results = setup.found.results if found else _search(setup, tracking_uri)
     ranked = _rank(results, setup.trials)
+    ranked = ranked.model_copy(update={"warnings": _check_grid(results, setup.tune)})
     _write_table(ranked, Path(paths["trials"]))
     best = as_parameter(_choose_best(results, setup))
     facts = train_plain(paths["train"], {**setup.plan, "estimator": best}, paths["model"])
@@ -164,6 +173,17 @@ def _list_trials(setup: SearchSetup, share: Share) -> list[Estimator]:
 
 def _propose(proposals: Proposals, most: int) -> list[tuple[Any, Estimator]]:
     return list(itertools.islice(iter(proposals.propose, None), most))
+
+
+def _check_grid(results: Sequence[Result], tune: Tune) -> tuple[str, ...]:
+    """A warning if a grid was cut short."""
+    tried = {identify(one.estimator) for one in results}
+    grid = list_grid(tune) if tune.method is SearchMethod.GRID else ()
+    if all(identify(one) in tried for one in grid):
+        return ()
+    budget = "trials" if len(results) >= tune.trials else "minutes"
+    ended = f"the search ended after {len(results)} trials, that of `estimator` among them"
+    return (f"{ended}, and the grid has {count_grid(tune):,} combinations; raise `tune.{budget}`",)
 
 
 def _choose_best(results: Sequence[Result], setup: SearchSetup) -> Estimator:

@@ -82,6 +82,14 @@ def test_the_best_is_fitted_to_all_rows_and_the_next_search_runs_no_trial_again(
     assert {file: file.stat().st_mtime_ns for file in kept} == kept
 
 
+def test_a_grid_that_the_budget_cuts_short_is_warned_of(tmp_path, monkeypatch):
+    monkeypatch.setenv("LOKY_MAX_CPU_COUNT", "1")
+    grid = {"C": [0.1, 1.0]}
+    (warning,) = search(tmp_path, tune("grid", grid, trials=2, folds=2))[1].warnings
+    assert warning.endswith("the grid has 2 combinations; raise `tune.trials`")
+    assert search(tmp_path, tune("grid", grid, trials=3, folds=2))[1].warnings == ()
+
+
 @pytest.mark.parametrize(
     ("method", "parameters"),
     [("random", C_RANGE), ("grid", {"C": C_RANGE["C"], "tol": [1e-4, 1e-3]})],
