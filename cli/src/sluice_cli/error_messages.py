@@ -1,5 +1,7 @@
 """Failures with a known cause: what people are told in place of a traceback."""
 
+import errno
+
 from rich.markup import escape
 from sluice_components.errors import ComponentError
 from sluice_kube.errors import SluiceError
@@ -24,4 +26,7 @@ def format_error(failure: BaseException) -> str:
     said = str(failure)
     if isinstance(failure, OSError) and failure.filename and failure.strerror:
         said = f"{failure.filename}: {failure.strerror}"
+    if isinstance(failure, OSError) and failure.errno in {errno.ENOSPC, errno.EDQUOT}:
+        said = said.removeprefix(f"[Errno {failure.errno}] ")
+        said += "; free some space (`df -h` shows which disk is full) and run the command again"
     return escape(hide_passwords(said))

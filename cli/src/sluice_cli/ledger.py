@@ -11,7 +11,7 @@ from typing import Generic, NamedTuple, TypeVar
 
 from rich.markup import escape
 from sluice_ledger.batch import BatchResult, Contradiction
-from sluice_ledger.errors import LedgerError, Refusal
+from sluice_ledger.errors import LedgerError, Refusal, StoreError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.label_parser import parse_number, texts_match
 from sluice_ledger.records import KpiEvent, Label
@@ -264,7 +264,15 @@ def _submit(
         for start in range(0, max(len(records), 1), BATCH)  # shows if the ledger can be reached
     )
     for batch, take in batches:
-        taken = take([one.record for one in batch])
+        try:
+            taken = take([one.record for one in batch])
+        except StoreError:
+            if counts:
+                print_warning(
+                    f"{batch[0].location}: stopped here after {counts['new']} new {what}; hand in"
+                    " the whole file again, nothing is counted twice"
+                )
+            raise
         counts.update({name: getattr(taken, name) for name in _COUNTS})
         contradictions += _format_contradictions(taken.contradictions, batch)
         unpredicted |= dict.fromkeys(taken.unpredicted)

@@ -1,0 +1,38 @@
+"""What a command says when the disk fills."""
+
+import errno
+
+import pytest
+from sluice_cli.error_messages import format_error
+from sluice_cli.ledger import submit_labels
+from sluice_ledger.errors import StoreError
+from sluice_ledger.url import open_ledger
+
+
+class SmallLedger:
+    """Has room for one batch."""
+
+    def __init__(self, url):
+        self._ledger = open_ledger(url)
+        self._is_full = False
+        self.close = self._ledger.close
+
+    def take_labels(self, labels):
+        if self._is_full:
+            raise StoreError("the disk is full")
+        self._is_full = True
+        return self._ledger.take_labels(labels)
+
+
+def test_a_full_disk_is_told_with_the_way_out():
+    said = format_error(OSError(errno.ENOSPC, "No space left on device"))
+    assert said.startswith("No space left on device; free some space")
+
+
+def test_a_file_that_was_taken_in_part_says_how_far(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr("sluice_cli.ledger.BATCH", 2)
+    monkeypatch.setattr("sluice_cli.ledger.open_ledger", SmallLedger)
+    (tmp_path / "labels.csv").write_text("request_id,label\nr1,1\nr2,0\nr3,1\n")
+    with pytest.raises(StoreError):
+        submit_labels(tmp_path / "labels.csv", tmp_path, None, None, correct=False)
+    assert "csv:4: stopped here after 2 new labels" in capsys.readouterr().err
