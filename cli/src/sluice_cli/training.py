@@ -5,11 +5,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
+import pyarrow.parquet as pq
 from rich.console import Console
 from sluice_components.evaluation_report import NOT_MEASURED, format_value
 from sluice_components.hints import find_hints
 from sluice_components.project.config import Project
 from sluice_components.project.load import load_project
+from sluice_components.row_use import describe_row_use
 from sluice_pipelines.module_runner import ModuleRunner
 from sluice_pipelines.progress import show_progress
 from sluice_pipelines.runner import TrainingResult, run_local
@@ -31,7 +33,7 @@ def train_with_progress(
             project, base=file.parent, workspace=workspace, on_progress=on_progress, runner=runner
         )
     print_hints(project, result, to)
-    told = print_result(result, to)
+    told = print_result(result, to, project)
     to.print(_format_next_step(result, workspace), markup=False, soft_wrap=True)
     return told
 
@@ -43,15 +45,17 @@ def print_hints(project: Project, result: TrainingResult, to: Console) -> None:
         to.print(f"hint: {hint}", markup=False, soft_wrap=True)
 
 
-def print_result(result: TrainingResult, to: Console) -> dict[str, Any]:
-    """The result on the terminal, and as plain values."""
+def print_result(
+    result: TrainingResult, to: Console, project: Project | None = None
+) -> dict[str, Any]:
+    """The result on the terminal, and as plain values; with the project, the use of rows too."""
     to.print(_format_result(result))
     to.print(_format_metrics(result), markup=False, soft_wrap=True)
     for warning in result.warnings:
         to.print(f"warning: {warning}", markup=False, soft_wrap=True)
     if result.dropped:
         to.print(_format_dropped(result.dropped), markup=False, soft_wrap=True)
-    to.print(_format_rows(result), markup=False, soft_wrap=True)
+    to.print(_format_rows(result, project), markup=False, soft_wrap=True)
     return {
         "model": f"models:/{result.model_name}/{result.version}",
         "digest": result.digest,
@@ -96,12 +100,17 @@ def _format_dropped(names: Sequence[str]) -> str:
     return f"features dropped, for they do not help: {shown}; the report says why"
 
 
-def _format_rows(result: TrainingResult) -> str:
+def _format_rows(result: TrainingResult, project: Project | None) -> str:
     """Where the rows went, and what to open."""
     rows = result.rows
     lines = [f"{rows.read:,} rows read, {rows.kept:,} kept, {rows.quarantined:,} in quarantine"]
     if rows.quarantined:
         lines = [f"{lines[0]}: {rows.reasons}", str(result.quarantine)]
+    if project is not None:
+        sides = {
+            side: pq.read_metadata(result.artifacts[side]).num_rows for side in ("train", "holdout")
+        }
+        lines.insert(1, describe_row_use(project, kept=rows.kept, **sides))
     return "\n".join([*lines, str(result.report)])
 
 

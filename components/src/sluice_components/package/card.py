@@ -17,6 +17,7 @@ from sluice_components.markdown import escape_markdown, format_code
 from sluice_components.markdown import format_table as _table
 from sluice_components.project.config import GroupedSplit, Project, RandomSplit, TemporalSplit
 from sluice_components.quarantine import format_reasons
+from sluice_components.row_use import describe_row_use
 
 
 def build_card(
@@ -119,7 +120,7 @@ def _training(project: Project, data: Mapping[str, Any]) -> str:
         rows = f"{format_code(project.time)} {span}"
     return _bullets(
         f"Sources: {', '.join(map(format_code, sources))}",
-        *_source_rows(data),
+        *_source_rows(project, data),
         *_data_rules(project),
         f"Window: {rows}",
         f"Rows: {data['training_rows']:,}, content digest `{data['training']}`",
@@ -135,12 +136,14 @@ def _data_rules(project: Project) -> Iterator[str]:
         yield f"Personal columns, whose values are not shown: {', '.join(personal)}"
 
 
-def _source_rows(data: Mapping[str, Any]) -> Iterator[str]:
+def _source_rows(project: Project, data: Mapping[str, Any]) -> Iterator[str]:
     if "source_rows" not in data:
         return
     lost, reasons = data["quarantined_rows"], format_reasons(data["quarantined"], {})
     kept = f"{data['source_rows'] - lost:,} of {data['source_rows']:,} rows of the source kept"
     yield kept + (f"; {lost:,} in quarantine: {escape_markdown(reasons)}" if lost else "")
+    sides = {"train": data["training_rows"], "holdout": data["holdout_rows"]}
+    yield escape_markdown(describe_row_use(project, kept=data["source_rows"] - lost, **sides))
 
 
 def _evaluation(project: Project, found: Evaluation) -> str:
