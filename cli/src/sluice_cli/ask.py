@@ -8,8 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import pandas as pd
-from rich.markup import escape
-from rich.table import Table
+from rich.cells import cell_len, set_cell_size
 from sluice_components.errors import DataError
 from sluice_components.ingest.reader import column_names
 from sluice_components.ingest.stage import build_table
@@ -222,13 +221,15 @@ def _print_answers(results: Sequence[Result]) -> None:
     if not answers:
         return
     has_interval = any("lower" in answer.outputs for _, answer in answers)
-    table = Table(box=None, padding=(0, 2, 0, 0))
-    for name in ("line", "prediction", "interval" if has_interval else "confidence", "revision"):
-        table.add_column(name)
+    certainty = "interval" if has_interval else "confidence"
+    rows = [("line", "prediction", certainty, "revision", "request_id")]
     for line, answer in answers:
         cells = (line, _format_value(answer.outputs.get("prediction")), _format_certainty(answer))
-        table.add_row(*map(escape, (*cells, answer.revision)))
-    console.print(table)
+        rows.append((*cells, answer.revision, answer.id))
+    # not fitted to the terminal: a label needs the whole id
+    widths = [max(map(cell_len, column)) for column in zip(*rows, strict=True)]
+    lines = ("  ".join(map(set_cell_size, row, widths)).rstrip() for row in rows)
+    console.print("\n".join(lines), markup=False, soft_wrap=True)
 
 
 def _format_certainty(answer: Answer) -> str:

@@ -2,6 +2,7 @@
 
 import json
 import os
+from uuid import UUID
 
 import pytest
 from packages import LOAN_COLUMNS, loans
@@ -41,6 +42,13 @@ def test_each_row_is_answered_and_named_by_its_line(url, table, model):
     assert [answer["line"] for answer in answers] == ["loans.csv:2", "loans.csv:3"]
     assert [answer["prediction"] for answer in answers] == model.predict(loans(3)[:2]).tolist()
     assert {answer["revision"] for answer in answers} == {"loans-1"}
+
+
+def test_each_answer_has_the_whole_id_that_its_label_needs(url, table):
+    long = table.rename(table.with_stem("loans" * 20))
+    header, *rows = ask(long.name, "--url", url).output.splitlines()
+    assert header.split()[-1] == "request_id"
+    assert len({UUID(row.split()[-1]) for row in rows}) == 3
 
 
 def test_a_row_that_the_model_refuses_is_named_and_the_others_are_answered(url, table):
