@@ -46,6 +46,7 @@ _UNPACKERS: Final[dict[bytes, Callable[[Any], Any]]] = {
 _WEB_PAGE: Final = re.compile(
     rb"<(?:!doctype|!--|(?:html|head|body|meta|script|table|h1)[\s>])", re.IGNORECASE
 )
+_COMMENTED_JSON: Final = re.compile(rb'(?:(?:#|//|```).*\n)+[\s\[]*\{\s*"')
 _DEFLATE_GROWTH: Final = 1032
 """No gzip file grows by more. Source: zlib, Technical Details."""
 _NO_TABLES: Final = {
@@ -212,7 +213,7 @@ def find_type(file: TableFile) -> FileType:
         raise SourceError(f"{file.name}: this is a web page; a download may have needed a login")
     if text[:1] == b"{" or text[:2] in {b"[{", b"[\n", b"[\r", b"[ ", b"[["}:
         return FileType.JSON
-    return FileType.CSV
+    return FileType.JSON if _COMMENTED_JSON.match(text) else FileType.CSV
 
 
 def _require_unpacked(file: TableFile, found: FileType) -> None:

@@ -59,7 +59,8 @@ def _parse_text(file: TableFile, text: str) -> Records:
         if has_lines:
             return _parse_lines(file, lines)  # names the first line that is none
         raise SourceError(
-            f"{file.name}:{wrong.lineno}: not JSON: {wrong.msg}; the file may not be whole"
+            f"{file.name}:{wrong.lineno}: not JSON: {wrong.msg}; correct the line; if it is the "
+            "last one, the file may not be whole"
         ) from wrong
     records = find_records(document)
     if not records:

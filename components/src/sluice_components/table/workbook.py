@@ -1,6 +1,7 @@
 """Reads a sheet of a workbook: .xlsx, .xlsm, .xlsb, .xls and .ods."""
 
 from collections.abc import Collection, Sequence
+from itertools import islice
 from typing import Any
 
 import pyarrow as pa
@@ -71,6 +72,7 @@ def _read_rows(file: TableFile, sheet: str | None) -> list[list[Any]]:
                 f"{file.name}: there is no sheet {sheet!r}; its sheets are "
                 f"{', '.join(book.sheet_names)}"
             )
+        narrow = list[list[Any]]()
         for name in [sheet] if sheet is not None else book.sheet_names:
             try:
                 rows = book.get_sheet_by_name(name).to_python(skip_empty_area=False)
@@ -79,9 +81,16 @@ def _read_rows(file: TableFile, sheet: str | None) -> list[list[Any]]:
                     f"{file.name}: the sheet {name!r} cannot be read: {broken}; delete what stands "
                     "far away from the table, or save the sheet as CSV"
                 ) from broken
-            if len(rows) > 1:
+            if _has_columns(rows):
                 return rows
-    return []
+            narrow = narrow or (rows if len(rows) > 1 else [])
+    return narrow
+
+
+def _has_columns(rows: Sequence[Cells]) -> bool:
+    """Whether cells stand side by side in several rows, as they do not on a sheet of notes."""
+    widths = (sum(_clean(cell) is not None for cell in row) for row in rows)
+    return len(list(islice((width for width in widths if width > 1), 2))) > 1
 
 
 def _refuse_password(file: TableFile) -> SourceError:

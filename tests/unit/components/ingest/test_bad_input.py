@@ -2,6 +2,7 @@
 
 import gzip
 import io
+import re
 import zipfile
 
 import pytest
@@ -44,6 +45,7 @@ REFUSED = {
     "has a password": (archive(TABLE, flags=1), {}),
     "by a method": (archive(TABLE, method=9), {}),
     "packed Excel file": (archive(SHEET), {}),
+    "t:1: not JSON": (b'# trees\n{"n": 1, "x": "oak"}\n{"n": 2, "x": "elm"}\n', {}),
     "a web page": (b"<!-- login --><HTML>", {}),
     "correct `skip`": (TABLE, {"skip": 9}),
     "correct `header`": (SHEET, {"header": ["n", "x", "y"]}),
@@ -94,3 +96,21 @@ def test_a_download_under_way_is_not_taken_for_whole(tmp_path):
     (tmp_path / "u.csv.part").write_bytes(TABLE[:-2])
     with pytest.raises(DataError, match="part: by its name this file is still being written"):
         read(tmp_path, TABLE)
+
+
+def test_a_sheet_of_notes_before_the_table_is_passed_over(tmp_path):
+    notes = workbook([["Trees of the park"], ["counted in May"]])
+    both = io.BytesIO()
+    with zipfile.ZipFile(io.BytesIO(notes)) as first, zipfile.ZipFile(both, "w") as book:
+        for name in first.namelist():
+            book.writestr(
+                name, re.sub(rb"<(sheet|Relationship) [^>]*heet1[^>]*>", repeat, first.read(name))
+            )
+        with zipfile.ZipFile(io.BytesIO(SHEET)) as second:
+            book.writestr("xl/worksheets/sheet3.xml", second.read("xl/worksheets/sheet1.xml"))
+    assert read(tmp_path, both.getvalue()) == ["oak"]
+
+
+def repeat(entry):
+    """The entry of the first sheet, and the same for a second one."""
+    return entry[0] + entry[0].replace(b"1", b"3")
