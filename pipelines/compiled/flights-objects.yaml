@@ -11,11 +11,11 @@ spec:
 apiVersion: pipelines.kubeflow.org/v2beta1
 kind: PipelineVersion
 metadata:
-  name: train-flights-late-b820bc0746f3
+  name: train-flights-late-1f2a1b0e23c5
   namespace: kubeflow
 spec:
   description: Trains flights-late
-  displayName: train-flights-late-b820bc0746f3
+  displayName: train-flights-late-1f2a1b0e23c5
   pipelineName: train-flights-late
   pipelineSpec:
     components:
@@ -997,8 +997,8 @@ spec:
               \    raw: Output[Dataset],\n    content: str = \"\",\n) -> int:\n    \"\"\"Read the sources\
               \ below `base` into one table with the columns of `schema`; count its rows.\"\"\"\n    from\
               \ sluice_components.ingest.stage import ingest_plain\n\n    raw.metadata.update(ingest_plain(base,\
-              \ source, joins, schema, raw.path))\n    raw.metadata[\"content\"] = content\n    return\
-              \ int(raw.metadata[\"rows\"])\n\n"
+              \ source, joins, schema, raw.path, content))\n    raw.metadata[\"content\"] = content\n\
+              \    return int(raw.metadata[\"rows\"])\n\n"
             env:
             - name: HOME
               value: /tmp

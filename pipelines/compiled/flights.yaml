@@ -993,8 +993,8 @@ deploymentSpec:
           \ str = \"\",\n) -> int:\n    \"\"\"Read the sources below `base` into one\
           \ table with the columns of `schema`; count its rows.\"\"\"\n    from sluice_components.ingest.stage\
           \ import ingest_plain\n\n    raw.metadata.update(ingest_plain(base, source,\
-          \ joins, schema, raw.path))\n    raw.metadata[\"content\"] = content\n \
-          \   return int(raw.metadata[\"rows\"])\n\n"
+          \ joins, schema, raw.path, content))\n    raw.metadata[\"content\"] = content\n\
+          \    return int(raw.metadata[\"rows\"])\n\n"
         env:
         - name: HOME
           value: /tmp
