@@ -89,7 +89,8 @@ is_built() { # is_built PROGRAM KEY
 compile() { # compile PROGRAM MODULE PACKAGE KEY: whole or not at all
   local unfinished=$BIN/.$1.unfinished
   say "building $1"
-  (cd "$MODULES/$2" && CGO_ENABLED=0 go build -mod=readonly -trimpath -buildvcs=false \
+  # GOGC: the compiler takes more memory, and less time
+  (cd "$MODULES/$2" && CGO_ENABLED=0 GOGC=400 go build -mod=readonly -trimpath -buildvcs=false \
     -ldflags "$(linker_flags "$2")" -o "$unfinished" "$3") ||
     fail "$1 could not be built from $MODULES/$2: see above"
   rm -f "$BIN/.$1.key"
