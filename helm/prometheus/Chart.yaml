@@ -5,3 +5,5 @@ type: application
 version: 0.1.0
 appVersion: "3.5.0"
 kubeVersion: ">=1.30.0-0"
+dependencies:
+  - {name: common, version: 0.1.0, repository: "file://../common"}

@@ -128,10 +128,10 @@ def test_a_pod_that_breaks_the_rules_would_have_been_refused(
 
 def test_the_umbrella_has_every_part_in_its_own_version() -> None:
     described = yaml.safe_load((CHARTS / "sluice" / "Chart.yaml").read_text())
-    assert [one["name"] for one in described["dependencies"]] == list(PARTS)
+    assert [one["name"] for one in described["dependencies"]] == [*PARTS, "common"]
     house = re.search(r'^version = "(.*)"$', (ROOT / "pyproject.toml").read_text(), re.MULTILINE)
     assert house is not None
-    for name in ("sluice", *PARTS):
+    for name in ("sluice", "common", *PARTS):
         chart = yaml.safe_load((CHARTS / name / "Chart.yaml").read_text())
         assert chart["version"] == house[1], name
         assert (CHARTS / "sluice" / "charts" / name).exists() or name == "sluice"

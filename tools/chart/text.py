@@ -13,6 +13,7 @@ from tools.page.mark import SENTENCE, marked_json
 
 WIDTH = 100
 SCHEMA = "http://json-schema.org/draft-07/schema#"
+LIBRARY = {"type": "object", "description": "Added by helm for the library chart; nothing to set."}
 
 
 def values_text(model: BaseModel, *, source: str) -> str:
@@ -49,6 +50,7 @@ def schema_of(model: type[BaseModel]) -> dict[str, Any]:
     made = model.model_json_schema(by_alias=True)
     plain = _plain(made)
     assert isinstance(plain, dict)
+    plain["properties"]["common"] = LIBRARY
     return plain
 
 
