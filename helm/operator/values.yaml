@@ -67,6 +67,11 @@ settings:
   # Ledger that answers gates on accuracy; without it those gates have no data. Behind `http` it is
   # also the one that model servers are told to write to: say a name that they can resolve.
   ledger: ''
+  # Secret with the token by which model servers of Seldon Core 1 write to the ledger, in the
+  # namespace of each ModelDeployment; none for a ledger that asks for none.
+  servingTokenSecret: ''
+  # Which of its keys holds it.
+  servingTokenKey: serving-token
   # MLflow that knows where `models:/…` lie; without it such models are refused.
   mlflowUrl: ''
   # Admin addresses of Seldon's Envoy replicas; what they report is the truth about traffic.

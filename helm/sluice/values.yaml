@@ -18,6 +18,9 @@ operator:
     # Ledger that answers gates on accuracy; without it those gates have no data. Behind `http` it
     # is also the one that model servers are told to write to: say a name that they can resolve.
     ledger: http://{{ .Release.Name }}-ledger.{{ .Release.Namespace }}:8080
+    # Secret with the token by which model servers of Seldon Core 1 write to the ledger, in the
+    # namespace of each ModelDeployment; none for a ledger that asks for none.
+    servingTokenSecret: '{{ tpl .Values.ledgerToken.existingSecret . }}'
     # MLflow that knows where `models:/…` lie; without it such models are refused.
     mlflowUrl: http://{{ .Release.Name }}-mlflow:5000
   # The word by which the ledger knows the operator.

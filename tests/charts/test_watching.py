@@ -118,6 +118,9 @@ def test_the_metrics_port_of_a_model_server_is_found_by_any_address(host: str) -
     jobs = config_of(rendered(profile("kind")))["scrape_configs"]
     rules += [rule for job in jobs for rule in job["relabel_configs"]]
     moving = [r for r in rules if "__address__" in (r.get("targetLabel"), r.get("target_label"))]
+    annotated = moving.pop()
+    assert re.fullmatch(annotated["regex"], f"{host}:9000;6000").groups() == (host, "6000")
+    assert annotated["replacement"] == "$1:$2"
     assert len(moving) == 2
     for rule in moving:
         assert "__address__" in str(rule.get("sourceLabels", rule.get("source_labels")))

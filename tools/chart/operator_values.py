@@ -36,7 +36,12 @@ OperatorSettings: Any = settings_part(
         "prometheus_password_file",
         "prometheus_ca_file",
     },
-    instead={"prometheus_url": Url, "mlflow_url": Url, "ledger": Filled},
+    instead={
+        "prometheus_url": Url,
+        "mlflow_url": Url,
+        "ledger": Filled,
+        "serving_token_secret": Filled,
+    },
 )
 
 

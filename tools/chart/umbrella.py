@@ -19,6 +19,8 @@ from tools.chart.watching_values import DashboardsValues, PrometheusValues
 RELEASE = "{{ .Release.Name }}"
 PIPELINE = "sluice-pipeline"
 """Where steps of pipelines look for keys and addresses; sluice_pipelines.settings has it too."""
+OPERATORS_SECRET = "{{ tpl .Values.ledgerToken.existingSecret . }}"
+"""The one with the operator's token for the ledger, which has that of model servers, too."""
 STORE = SecretKeys(name=f"{RELEASE}-object-store")
 
 
@@ -31,6 +33,7 @@ class Umbrella(Part):
         settings=OperatorSettings(
             prometheus_url=f"http://{RELEASE}-prometheus:9090",
             ledger=f"http://{RELEASE}-ledger.{{{{ .Release.Namespace }}}}:8080",
+            serving_token_secret=OPERATORS_SECRET,
             mlflow_url=f"http://{RELEASE}-mlflow:5000",
         ),
         ledger_token=LedgerToken(existing_secret=f"{RELEASE}-ledger", key="operator-token"),

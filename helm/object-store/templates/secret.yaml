@@ -14,6 +14,23 @@ type: Opaque
 data:
   {{ .Values.credentials.accessKey }}: {{ $accessKey }}
   {{ .Values.credentials.secretKey }}: {{ $secretKey }}
+---
+# rclone's remote `s3`, as Seldon Core 1 wants it in `model.secretName`
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}-rclone
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "sluice.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/resource-policy: keep
+type: Opaque
+data:
+  RCLONE_CONFIG_S3_TYPE: {{ b64enc "s3" }}
+  RCLONE_CONFIG_S3_PROVIDER: {{ b64enc "Other" }}
+  RCLONE_CONFIG_S3_ENDPOINT: {{ printf "http://%s.%s:8333" $name .Release.Namespace | b64enc }}
+  RCLONE_CONFIG_S3_ACCESS_KEY_ID: {{ $accessKey }}
+  RCLONE_CONFIG_S3_SECRET_ACCESS_KEY: {{ $secretKey }}
 {{- with .Values.pipelineSecret }}
 ---
 apiVersion: v1

@@ -65,4 +65,13 @@ scrape_configs:
   relabel_configs:
     - {source_labels: [__meta_kubernetes_pod_container_name, __meta_kubernetes_pod_container_port_name], regex: seldon-container-engine;metrics, action: keep}
     {{- include "prometheus.labels" . | nindent 4 }}
+# ... and our runtime beside it, whose port for metrics Seldon takes off the container's list
+- job_name: seldon-predictors
+  metrics_path: /prometheus
+  {{- include "prometheus.discovery" . | nindent 2 }}
+  relabel_configs:
+    - {source_labels: [__meta_kubernetes_pod_annotationpresent_sluice_dev_metrics_port], regex: "true", action: keep}
+    - {source_labels: [__meta_kubernetes_pod_container_name, __meta_kubernetes_pod_container_port_name], regex: model;http, action: keep}
+    - {source_labels: [__address__, __meta_kubernetes_pod_annotation_sluice_dev_metrics_port], regex: '(.+):\d+;(\d+)', target_label: __address__, replacement: "$1:$2"}
+    {{- include "prometheus.labels" . | nindent 4 }}
 {{- end }}

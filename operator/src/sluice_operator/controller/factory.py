@@ -5,7 +5,7 @@ import os
 import signal
 import sys
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 
 from sluice_kube.client import ClientOptions, KubernetesClient
@@ -40,7 +40,7 @@ from sluice_operator.seldon.engine import Resolve, RouterReport, SeldonClients, 
 from sluice_operator.seldon.envoy_routes import EnvoyRoutes
 from sluice_operator.seldon.istio import VirtualServiceRoutes
 from sluice_operator.seldon.model_uri import ModelUriResolver
-from sluice_operator.seldon.target import build_target
+from sluice_operator.seldon.target import LedgerToken, build_target
 from sluice_operator.seldon.version import version_for
 from sluice_operator.text import escape_controls, hide_passwords
 
@@ -76,6 +76,7 @@ class SharedClients:
     ledger: EvidenceSource | None
     ledger_url: str
     """Of the same ledger, for model servers; empty if they cannot reach it."""
+    ledger_token: LedgerToken | None = None
     clock: Callable[[], datetime]
 
     def clients(self, body: Object, spec: Spec) -> Clients:
@@ -99,6 +100,7 @@ class SharedClients:
             clock=self.clock,
         )
         target = build_target(namespace_of(body), name_of(body), uid, spec, self.ledger_url)
+        target = replace(target, ledger_token=self.ledger_token)
         return SeldonEngine(target, version_for(spec.backend.type), clients)
 
     def _sources(self, body: Object, spec: Spec) -> dict[str, EvidenceSource]:
@@ -128,6 +130,7 @@ def dependencies_factory(
         api = PrometheusClient(settings.access(PROMETHEUS_SECONDS))
         prometheus = PrometheusCache(api, refresh, settings.matchers)
     ledger = LedgerEvidence(lambda: open_ledger(settings.ledger)) if settings.ledger else None
+    token = LedgerToken(secret=settings.serving_token_secret, key=settings.serving_token_key)
 
     def build_dependencies(
         cluster: KubernetesApi, store: ObjectCache, pending_actions: PendingActions
@@ -145,6 +148,7 @@ def dependencies_factory(
             series=settings.prometheus_series,
             ledger=ledger,
             ledger_url=settings.ledger if settings.ledger.startswith(SERVED) else "",
+            ledger_token=token if token.secret else None,
             clock=clock,
         )
         return Dependencies(

@@ -44,6 +44,11 @@ class Settings(PrometheusSettings):
     is also the one that model servers are told to write to: say a name that they can resolve."""
     ledger_token_file: Path | None = None
     """File with the token that a ledger behind `http` asks for; the ledger's client reads it."""
+    serving_token_secret: str = ""
+    """Secret with the token by which model servers of Seldon Core 1 write to the ledger, in the
+    namespace of each ModelDeployment; none for a ledger that asks for none."""
+    serving_token_key: str = "serving-token"  # noqa: S105 - the name of a key
+    """Which of its keys holds it."""
     mlflow_url: Url = ""
     """MLflow that knows where `models:/…` lie; without it such models are refused."""
     envoy_admin_urls: StringList = ("http://seldon-mesh:9003",)

@@ -6,6 +6,14 @@ from sluice_operator.api.v1alpha1 import Backend, Spec
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class LedgerToken:
+    """Where model servers find the ledger's token, in the namespace of their deployment."""
+
+    secret: str
+    key: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class DeploymentTarget:
     """Everything about a deployment that its objects need, beside the wanted routing."""
 
@@ -23,6 +31,8 @@ class DeploymentTarget:
     """URI of that model."""
     ledger: str = ""
     """Ledger that the model servers write predictions to; empty to record nothing."""
+    ledger_token: LedgerToken | None = None
+    """For Seldon Core 1, whose Pods Sluice describes; those of a Server have it from the chart."""
 
 
 def build_target(

@@ -27,6 +27,7 @@ from sluice_operator.seldon.retry import (
 from sluice_operator.seldon.secrets import choose_secret
 from sluice_operator.seldon.target import DeploymentTarget
 from sluice_operator.seldon.traffic import Fallback, require_supported, safe_routes
+from sluice_operator.seldon.v1_pods import ANNOTATIONS, render_pod_spec
 from sluice_operator.seldon.v1_workloads import (
     CONTAINER,
     SHADOW,
@@ -48,8 +49,6 @@ EVICTED_ANNOTATION = "sluice.dev/sent-home"
 """The candidate whose predictor was taken away, so that Seldon could move its traffic."""
 AVAILABLE = "Available"
 """State of a SeldonDeployment whose VirtualService is as its predictors say."""
-METRICS_PORT = 6000
-"""The one that Seldon gives to the first predictor."""
 TRIED_PREFIX = f"{TRIED_ANNOTATION}."
 """Before a revision's name."""
 Order = Callable[[list[Plain]], list[Any]]
@@ -325,31 +324,13 @@ def _components(
     before, *others = components
     first: Plain = {}
     if known is None or _is_at_rest(routing):
-        containers = (before.get("spec") or {}).get("containers") or ()
-        first["spec"] = {"containers": _replace_item(containers, _container(target))}
+        first["spec"] = render_pod_spec(target, before.get("spec") or {})
+        first["metadata"] = {"annotations": ANNOTATIONS}
     if revision.name in wanted.mirror:
-        first["metadata"] = {"name": SHADOW}
+        first.setdefault("metadata", {})["name"] = SHADOW
     elif (before.get("metadata") or {}).get("name") == SHADOW:
-        first["metadata"] = {"name": None}
+        first.setdefault("metadata", {})["name"] = None
     return {"componentSpecs": [first, *others]} if first else {}
-
-
-def _container(target: DeploymentTarget) -> Plain:
-    """The model server's.
-
-    Seldon numbers ports for metrics by the order of predictors: without one that is named, every
-    Pod would be started anew when the candidate becomes stable.
-    """
-    port = {"name": "metrics", "containerPort": METRICS_PORT, "protocol": "TCP"}
-    memory = {"memory": target.memory}
-    resources = {"resources": {"requests": memory, "limits": memory}} if target.memory else {}
-    return {"name": CONTAINER, "ports": [port], **resources}
-
-
-def _replace_item(items: Sequence[Mapping[str, Any]], one: Plain) -> list[Mapping[str, Any]]:
-    """The items that there are, with one of them as wanted."""
-    others = [item for item in items if item.get("name") != one["name"]]
-    return [one, *others]
 
 
 def _is_at_rest(routing: DesiredTraffic) -> bool:

@@ -7,6 +7,7 @@ from seldon_states import Manner
 from seldon_world import DEPLOYMENT, NAMESPACE, ONE, THREE, TWO, SeldonWorld, only
 from sluice_kube.resources import EPOCH_ANNOTATION, SELDON_DEPLOYMENT, VIRTUAL_SERVICE
 from sluice_operator.api.v1alpha1 import Backend, Ingress
+from sluice_operator.seldon.target import LedgerToken
 from sluice_operator.seldon.version import V1
 from sluice_operator.types import DesiredTraffic, Routes
 
@@ -53,7 +54,12 @@ def test_the_first_model_is_one_predictor_with_everything(world):
                 {"name": "revision", "value": ONE.name, "type": "STRING"},
             ],
         },
-        "componentSpecs": [{"spec": {"containers": [{"name": "model", "ports": [PORT]}]}}],
+        "componentSpecs": [
+            {
+                "metadata": {"annotations": {"sluice.dev/metrics-port": "6000"}},
+                "spec": {"containers": [{"name": "model", "ports": [PORT]}]},
+            }
+        ],
     }
 
 
@@ -199,6 +205,67 @@ def test_another_ledger_starts_no_pod_anew_while_a_candidate_is_tried(adopted):
     assert {"name": "ledger", "value": "http://ledger:8080", "type": "STRING"} in told
 
 
+def pod_spec(body):
+    return body["spec"]["predictors"][0]["componentSpecs"][0]["spec"]
+
+
+def mounted(world):
+    """What lies at each path of stable's model server, and its variables."""
+    spec = pod_spec(world.body(SELDON_DEPLOYMENT))
+    (model,), volumes = spec["containers"], {one["name"]: one for one in spec.get("volumes", ())}
+    paths = {one["mountPath"]: volumes.pop(one["name"]) for one in model.get("volumeMounts", ())}
+    assert not volumes
+    return paths, {one["name"]: one["value"] for one in model.get("env", ())}
+
+
+def with_ledger(world):
+    token = LedgerToken(secret="tokens", key="serving")
+    world.place = replace(world.place, ledger="http://ledger:8080", ledger_token=token)
+
+
+def test_model_servers_get_the_token_of_the_ledger_and_a_spool_that_outlives_them(world):
+    with_ledger(world)
+    world.run(ADOPTED)
+    paths, variables = mounted(world)
+    assert variables == {"SLUICE_LEDGER_TOKEN_FILE": "/etc/sluice/ledger/token"}
+    assert paths["/etc/sluice/ledger"]["secret"] == {
+        "secretName": "tokens",
+        "items": [{"key": "serving", "path": "token"}],
+        "optional": True,
+    }
+    assert "emptyDir" in paths["/var/lib/sluice/spool"]
+    assert world.writes_of(ADOPTED) == 0
+
+
+def test_token_and_spool_wait_until_nothing_is_under_way_and_go_with_the_ledger(adopted):
+    adopted.run(PREPARING)
+    with_ledger(adopted)
+    assert adopted.writes_of(PREPARING) == 0
+    alone = DesiredTraffic(stable=ONE, epoch=3)
+    adopted.run(alone)
+    assert all(mounted(adopted))
+    adopted.place = replace(adopted.place, ledger="")
+    adopted.run(alone)
+    assert mounted(adopted) == ({}, {})
+
+
+@pytest.mark.parametrize("variable", ["SLUICE_LEDGER_TOKEN", "SLUICE_LEDGER_TOKEN_FILE"])
+def test_a_token_and_a_spool_that_others_have_given_stay_the_only_ones(adopted, variable):
+    disk = {"name": "disk", "persistentVolumeClaim": {"claimName": "disk"}}
+
+    def equip(body):
+        pod_spec(body)["volumes"] = [disk]
+        pod_spec(body)["containers"][0].update(
+            env=[{"name": variable, "value": "theirs"}],
+            volumeMounts=[{"name": "disk", "mountPath": "/var/lib/sluice/spool"}],
+        )
+
+    adopted.cluster.edit(SELDON_DEPLOYMENT, NAMESPACE, DEPLOYMENT, equip)
+    with_ledger(adopted)
+    adopted.run(ADOPTED)
+    assert mounted(adopted) == ({"/var/lib/sluice/spool": disk}, {variable: "theirs"})
+
+
 def test_replicas_that_are_not_stated_are_left_to_an_autoscaler(world):
     world.place = replace(world.place, replicas=None)
     world.run(ADOPTED)
@@ -304,7 +371,7 @@ def test_what_somebody_adds_to_a_predictor_stays(adopted):
     def default(body):
         for one in body["spec"]["predictors"]:
             container = {"name": "model", "image": "sluice:1", "ports": [PORT]}
-            one["componentSpecs"] = [{"spec": {"containers": [container]}}]
+            one["componentSpecs"][0]["spec"] = {"containers": [container]}
             one["graph"]["endpoint"] = {"httpPort": 9000, "type": "REST"}
 
     adopted.cluster.edit(SELDON_DEPLOYMENT, NAMESPACE, DEPLOYMENT, default)
