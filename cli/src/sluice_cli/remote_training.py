@@ -102,7 +102,7 @@ def train_in_pods(options: PipelineOptions, workspace: Path, kubeconfig: Path | 
     with show_progress(err_console) as on_progress:
         result = run_pods(project, run, folder=options.file.parent, on_progress=on_progress)
     print_hints(project, result, err_console)
-    return print_result(result, err_console)
+    return print_result(result, err_console, project)
 
 
 def train_in_kubeflow(options: PipelineOptions, *, wait: bool) -> Plain:

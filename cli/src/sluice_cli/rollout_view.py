@@ -122,13 +122,16 @@ def _find_error(traffic: Mapping[str, Any], conditions: list[dict[str, Any]]) ->
 
 def render_rollout(view: RolloutView) -> RenderableType:
     """The whole view of one deployment."""
-    body: list[RenderableType] = [_format_headline(view), _traffic_table(view), _gates_table(view)]
+    body: list[RenderableType] = [format_headline(view), _traffic_table(view)]
+    if view["gates"]:
+        body.append(_gates_table(view))
     if view["error"]:
         body.append(Text(f"engine: {view['error']}", style="red"))
     return TitledPanel(f"{view['name']} · attempt {view['attempt']}", *body)
 
 
-def _format_headline(view: RolloutView) -> Text:
+def format_headline(view: RolloutView) -> Text:
+    """Phase and step, and below them what is waited for."""
     step = view["step"]
     text = Text(view["phase"], style=_PHASE_STYLES.get(view["phase"], "bold cyan"))
     if step:

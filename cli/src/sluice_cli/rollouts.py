@@ -1,6 +1,8 @@
 """Rollouts of a home or of a cluster, as commands show and steer them."""
 
 import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from rich.live import Live
@@ -19,8 +21,8 @@ from sluice_operator.types import Action, ActionVerb
 
 from sluice_cli.commands.options import Output, Target
 from sluice_cli.home import open_home
-from sluice_cli.output import console, print_json, print_line, print_warning
-from sluice_cli.rollout_view import RolloutView, build_view, render_rollout
+from sluice_cli.output import console, err_console, print_json, print_line, print_warning
+from sluice_cli.rollout_view import RolloutView, build_view, format_headline, render_rollout
 
 if TYPE_CHECKING:
     from sluice_kube.client import KubernetesClient
@@ -32,6 +34,10 @@ PROMOTED, ROLLED_BACK, UNDECIDED = 0, 2, 3
 """What `--exit-code` makes of a rollout; 1 is an error of the command."""
 CARRIED_OUT, IGNORED = 0, 2
 """What `--exit-code` makes of a request; `UNDECIDED` while it has no answer."""
+PROMOTE_ADVICE = (
+    ". `promote` approves a step that waits for a person; `skip` ends any other step,"
+    " `promote --full` all of them"
+)
 ANSWER_SECONDS, ANSWER_POLL_SECONDS = 5.0, 0.1
 """How long a command waits for the answer to a request: several passes of the controller."""
 
@@ -90,7 +96,8 @@ def report_result(rollouts: Rollouts, name: str, asked: Action) -> int:
             print_warning(f"asked, but what became of it cannot be read: {refused}")
             return UNDECIDED
         if result.state is ActionState.IGNORED:
-            print_warning(f"ignored: {result.message}")
+            advice = PROMOTE_ADVICE if asked.verb is ActionVerb.PROMOTE else ""
+            print_warning(f"ignored: {result.message}{advice}")
             return IGNORED
         if result.state is ActionState.DONE:
             return CARRIED_OUT
@@ -160,7 +167,7 @@ def follow(target: Target, name: str, timeout: str) -> int:
     deadline = time.monotonic() + parse_duration(timeout).total_seconds() if timeout else None
     body = rollouts.find(name)
     view = _observed_view(target, body)
-    with Live(render_rollout(view), console=console) as live:
+    with show_changes(view) as update:
         while not (is_over(view) and _is_up_to_date(body)):
             if deadline is not None and time.monotonic() > deadline:
                 raise ExternalError(
@@ -169,8 +176,32 @@ def follow(target: Target, name: str, timeout: str) -> int:
             time.sleep(CLUSTER_REFRESH_SECONDS if target.is_cluster else REFRESH_SECONDS)
             body = rollouts.find(name)
             view = _observed_view(target, body)
-            live.update(render_rollout(view))
+            update(view)
     return exit_code(body, view)
+
+
+@contextmanager
+def show_changes(first: RolloutView) -> Iterator[Callable[[RolloutView], None]]:
+    """A view that is drawn anew; for a log, a line for each phase and step, and the last view."""
+    if console.is_terminal:
+        with Live(render_rollout(first), console=console) as live:
+            yield lambda view: live.update(render_rollout(view))
+        return
+    last, told = first, None
+
+    def update(view: RolloutView) -> None:
+        nonlocal last, told
+        last, where = view, (view["phase"], (view["step"] or {}).get("index"))
+        if where != told and not is_over(view):
+            line = format_headline(view).plain.replace("\n", ": ")
+            err_console.print(line, markup=False, soft_wrap=True)
+        told = where
+
+    update(first)
+    try:
+        yield update
+    finally:
+        console.print(render_rollout(last))
 
 
 def is_over(view: RolloutView) -> bool:

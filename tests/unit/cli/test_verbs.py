@@ -28,7 +28,9 @@ def ask(laptop, verb, version):
 
 def test_a_verb_that_is_not_possible_now_says_why(laptop, capsys):
     assert ask(laptop, ActionVerb.PROMOTE, "1") == IGNORED
-    assert "is not possible in phase Healthy" in capsys.readouterr().err
+    said = capsys.readouterr().err
+    assert "is not possible in phase Healthy" in said
+    assert "`skip` ends any other step" in said
 
 
 def test_a_verb_that_was_carried_out_needs_no_more_words(laptop, capsys):

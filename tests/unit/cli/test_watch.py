@@ -2,7 +2,7 @@
 
 import pytest
 from laptop_simulated import NAME, SimulatedLaptop, wanted
-from sluice_cli.rollouts import is_over, read_view
+from sluice_cli.rollouts import is_over, read_view, show_changes
 from sluice_operator.laptop.lock import hold_lock
 
 
@@ -26,6 +26,19 @@ def test_what_the_controller_saw_is_shown_while_it_is_up(laptop):
         seen = read_view(laptop.home, NAME)
     assert seen["phase"] == laptop.status.phase == "Initializing"
     assert seen["message"] == laptop.status.message
+
+
+def test_a_log_gets_a_line_for_each_phase_at_once_and_the_whole_view_at_the_end(laptop, capsys):
+    with hold_lock(laptop.home):
+        first = read_view(laptop.home, NAME)
+    with show_changes(first) as update:
+        update(first)
+        update(first | {"phase": "Preparing", "message": "[b] starts"})
+        said = capsys.readouterr()
+        update(first | {"phase": "Healthy"})
+    assert said.err.splitlines() == [f"Initializing: {first['message']}", "Preparing: [b] starts"]
+    assert not said.out
+    assert "Healthy" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(
