@@ -12,7 +12,7 @@ from sluice_components.project.config import Project, Task
 
 _MOST_CLASSES: Final = 10
 """Whole numbers with more values than this are an amount more often than classes."""
-_LEAST_ROWS: Final = 20
+_LEAST_ROWS: Final = 10
 """Fewer rows than this say little: their categories may all differ."""
 
 

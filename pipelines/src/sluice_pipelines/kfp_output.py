@@ -93,13 +93,15 @@ class KfpOutputParser:
         for line in lines:
             plain = _COLOUR.sub("", line)
             with self._lock:
-                self._log.write(f"{plain}\n")
+                with contextlib.suppress(OSError):  # as in `flush`
+                    self._log.write(f"{plain}\n")
                 self._read(plain, thread)
         return len(text)
 
     def flush(self) -> None:
-        """Bring the log up to date on disk."""
-        self._log.flush()
+        """Bring the log up to date on disk; if that is full, the step that needs it says so."""
+        with contextlib.suppress(OSError):
+            self._log.flush()
 
     def finish(self) -> None:
         """The pipeline is through: what did not run was not needed."""

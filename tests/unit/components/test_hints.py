@@ -28,5 +28,10 @@ def test_an_id_as_a_category_and_an_amount_as_classes_are_said(tmp_path):
     assert category.startswith("'id' has another value in each of 28 rows")
 
 
+def test_an_id_is_told_by_the_few_rows_that_a_small_table_leaves_for_training(tmp_path):
+    (hint,) = hints(tmp_path, id=[f"K{number}" for number in range(18)], rentals=[0, 1] * 9)
+    assert hint.startswith("'id' has another value in each of 18 rows")
+
+
 def test_classes_and_categories_that_repeat_draw_no_hint(tmp_path):
     assert hints(tmp_path, id=["a", "b"] * 14, rentals=[0, 1] * 14) == []

@@ -98,6 +98,13 @@ def test_a_step_that_says_so_itself_changes_nothing():
     assert {s.state for s in watch.steps} == {StepState.WAITING}
 
 
+def test_steps_are_followed_on_a_disk_that_has_no_room_for_the_log():
+    with io.TextIOWrapper(io.FileIO("/dev/full", "w"), "utf-8", write_through=True) as log:
+        watch = KfpOutputParser(find_upstream_steps(TASKS), log, lambda _: None)
+        print("12:00 - INFO - Executing task 'ingest'", file=watch, flush=True)
+    assert watch.steps[0].state is StepState.RUNNING
+
+
 def test_why_an_attempt_failed_is_told_before_the_next_one():
     steps = []
     watch = KfpOutputParser(find_upstream_steps(TASKS), io.StringIO(), steps.append)

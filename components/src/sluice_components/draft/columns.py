@@ -201,7 +201,7 @@ def _find_date_flaw(sample: Sample, column: ColumnProfile, now: datetime | None)
     if unborn := _count_unborn(sample, column, now):
         return (
             f"{unborn:,} of {column.rows:,} births would lie in the future (years of two digits"
-            " below 69 count from 2000: save them with four)"
+            " may count from 2000: save them with four, or give `--source last_year=YEAR`)"
         )
     if _OTHER_TIME.search(column.name):
         return "its name is that of another moment"

@@ -33,6 +33,7 @@ _UTF8_LETTER: Final = re.compile(rb"\xc3[\x9f-\xbf]")
 """A small Latin letter with an accent; in cp1252 these are two signs that no word has."""
 _MOSTLY: Final = 0.5
 _SELDOM: Final = 0.1
+_SENTENCE_WORDS: Final = 4
 """Of the rows; spreadsheets save empty columns, too, and some have a stray cell."""
 
 Row = Sequence[str]
@@ -237,14 +238,19 @@ def _looks_like_data(first: Row, others: Sequence[Row], places: Sequence[int]) -
     """Whether a row could stand anywhere below: its cells occur there again, or lie between them.
 
     A header hardly ever does: its words are not among the values, and a year above a column of
-    counts lies outside of them.
+    counts lies outside of them. A sentence above sentences speaks for neither.
     """
     others = [row for row in others if len(row) == len(first) and list(row) != list(first)]
     if not others:
         return False
-    places = [place for place in places if place < len(first)]
-    alike = sum(_fits(first[place], [row[place] for row in others]) for place in places)
-    return alike > _MOSTLY * len(places)
+    columns = [(first[at], [row[at] for row in others]) for at in places if at < len(first)]
+    votes = [_fits(*column) for column in columns if not _is_new_sentence(*column)]
+    return sum(votes) > _MOSTLY * len(votes)
+
+
+def _is_new_sentence(cell: str, others: Sequence[str]) -> bool:
+    first, *rest = (len(text.split()) >= _SENTENCE_WORDS for text in (cell, *others))
+    return first and sum(rest) > _MOSTLY * len(rest) and cell not in others
 
 
 def _fits(cell: str, others: Sequence[str]) -> bool:

@@ -53,6 +53,13 @@ def test_letters_beyond_ascii_may_come_late(tmp_path):
     assert table["town"][-1] == "Köln"
 
 
+def test_labelled_sentences_keep_their_first_row_and_a_question_above_them_is_a_header(tmp_path):
+    text = "ok\tsee you at the gate\nbad\tyou have won a prize\nok\tthe train is late again\n"
+
+    assert load(tmp_path, text)[0]["column_1"] == ["ok", "bad", "ok"]
+    assert load(tmp_path, f"kind\twhat did they write?\n{text}")[0]["kind"] == ["ok", "bad", "ok"]
+
+
 def test_a_file_without_header_gets_numbered_names_or_stated_ones(tmp_path):
     text = "61,no\n75,yes\n61,yes\n75,no\n"
 
