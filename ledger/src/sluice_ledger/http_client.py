@@ -75,12 +75,14 @@ class _BodyTooLargeError(LedgerError):
 
 
 def token_reader(environment: Mapping[str, str]) -> Callable[[], str]:
-    """Where the token is read from, at each request: a file may be replaced while we run."""
-    path = environment.get(TOKEN_FILE_VARIABLE, "")
+    """Where the token is read from, at each request: a file may be replaced while we run.
+
+    The variable counts while the file is absent, as that of an optional Secret may be.
+    """
+    path, token = (environment.get(name, "") for name in (TOKEN_FILE_VARIABLE, TOKEN_VARIABLE))
     if not path:
-        token = environment.get(TOKEN_VARIABLE, "")
         return lambda: token
-    return lambda: _read_token(Path(path))
+    return lambda: token if token and not os.path.lexists(path) else _read_token(Path(path))
 
 
 class RequestChunk(NamedTuple):

@@ -347,6 +347,14 @@ def test_a_token_file_that_is_missing_is_named(address, tmp_path):
         ledger.last_arrival()
 
 
+def test_the_variable_counts_until_the_token_file_is_there(tmp_path):
+    file = tmp_path / "token"
+    read = token_reader({"SLUICE_LEDGER_TOKEN_FILE": str(file), "SLUICE_LEDGER_TOKEN": "given"})
+    assert read() == "given"
+    file.write_text("mounted\n")
+    assert read() == "mounted"
+
+
 def test_a_token_that_has_run_out_loses_no_record_and_no_count(address, tmp_path):
     """It is said where a new one belongs, and all goes on with it."""
     file = tmp_path / "token"
