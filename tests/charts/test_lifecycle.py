@@ -166,8 +166,9 @@ def test_passwords_are_made_once_and_kept_by_an_upgrade(story: Story) -> None:
     assert len(story.passwords) >= 5
     assert story.passwords_upgraded.items() >= story.passwords.items()
     more = set(story.passwords_upgraded) - set(story.passwords)
-    assert more == {"seldon-rclone-gs-public"}
+    assert more == {"seldon-rclone-gs-public", "sluice-object-store-rclone"}
     keys = story.passwords["sluice-object-store"].values()
+    assert set(keys) < set(story.passwords_upgraded["sluice-object-store-rclone"].values())
     assert sorted(story.passwords_upgraded["sluice-pipeline"].values()) == sorted(keys)
 
 

@@ -1,6 +1,7 @@
 """Model servers as Seldon makes them: our Server on top of a ServerConfig, lists appended."""
 
 from collections import Counter
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -18,7 +19,8 @@ VALUES = (
 
 
 def pod_of(values: ChartValues, release: str) -> dict[str, Any]:
-    objects = rendered(values)
+    key = "runtime.release" if values.chart == "seldon" else "seldon.runtime.release"
+    objects = rendered(replace(values, sets=(*values.sets, f'{key}="{release}"')))
     return server_pod(objects, named(objects, "Server", "sluice"), release)
 
 
@@ -67,7 +69,8 @@ def test_a_model_server_knows_the_ledger_and_the_object_store() -> None:
 def test_rclone_can_write_its_remotes_and_survives_a_busy_node(release: str) -> None:
     pod = pod_of(profile("kind"), release)
     (rclone,) = (one for one in pod["containers"] if one["name"] == "rclone")
-    assert rclone["livenessProbe"]["failureThreshold"] > 1
+    threshold = rclone.get("livenessProbe", {}).get("failureThreshold")
+    assert threshold == {"2.6.0": None, "2.10.2": 6}[release]
     (folder,) = (one for one in rclone["volumeMounts"] if one["mountPath"] == "/rclone")
     assert {"name": folder["name"], "emptyDir": {}} in pod["volumes"]
 

@@ -26,6 +26,18 @@ PORTS: Mapping[str, Mapping[str, Mapping[str, int]]] = MappingProxyType(
     }
 )
 RELEASES = tuple(PORTS)
+_ALL = ("startupProbe", "livenessProbe", "readinessProbe")
+PROBES: Mapping[str, Mapping[str, Sequence[str]]] = MappingProxyType(
+    {
+        "2.6.0": {"rclone": ("readinessProbe",), "agent": (), "mlserver": _ALL},
+        "2.10.2": {
+            "rclone": ("livenessProbe", "readinessProbe"),
+            "agent": ("startupProbe", "readinessProbe"),
+            "mlserver": _ALL,
+        },
+    }
+)
+"""A Server can change the times of these; of another it would have to say what is asked."""
 VARIABLES: Mapping[str, Sequence[str]] = MappingProxyType(
     {
         "rclone": ("RCLONE_LOG_LEVEL", "MAX_BUFFER_MEMORY"),
@@ -89,9 +101,7 @@ def _container(release: str, name: str) -> Json:
         "imagePullPolicy": "IfNotPresent",
         "env": [{"name": variable, "value": "theirs"} for variable in VARIABLES[name]],
         "ports": [{"name": port, "containerPort": number} for port, number in ports.items()],
-        "startupProbe": probe,
-        "livenessProbe": probe,
-        "readinessProbe": probe,
+        **dict.fromkeys(PROBES[release][name], probe),
         "resources": {"limits": {"memory": "1Gi"}, "requests": {"cpu": "1", "memory": "1Gi"}},
         "volumeMounts": [
             {"name": volume, "mountPath": path} for volume, path in MOUNTS[name].items()

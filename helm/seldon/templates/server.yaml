@@ -18,8 +18,10 @@ spec:
       - {{- include "seldon.ours" . | nindent 8 }}
       - name: rclone
         env: {{- include "seldon.packages" . | nindent 10 }}
-        # one late answer would end it, and the agent with it
+        {{- if semverCompare ">=2.10.0" .Values.runtime.release }}
+        # one late answer would end it, and the agent with it; earlier releases have no such probe to add to
         livenessProbe: {timeoutSeconds: 5, failureThreshold: 6}
+        {{- end }}
         securityContext: &least {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
         # where it keeps its remotes; the image's folder is another user's, and each remote would take 5 s
         volumeMounts: [{name: rclone, mountPath: /rclone}]

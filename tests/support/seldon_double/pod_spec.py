@@ -33,7 +33,7 @@ def merged_pod(below: Mapping[str, Any], above: Mapping[str, Any]) -> Json:
 
 
 def refusals(pod: Mapping[str, Any]) -> Iterator[str]:
-    """What the API server says of names that are there twice."""
+    """What the API server says of names that are there twice, and of probes."""
     yield from _twice("spec.volumes", "name", pod.get("volumes", ()))
     containers = pod["containers"]
     yield from _twice("spec.containers", "name", containers)
@@ -42,9 +42,16 @@ def refusals(pod: Mapping[str, Any]) -> Iterator[str]:
         yield from _twice(f"{path}.ports", "name", one.get("ports", ()))
         for mount in _repeated("mountPath", one.get("volumeMounts", ())):
             yield f'{path}.volumeMounts: Invalid value: "{mount}": must be unique'
-        for probe in ("startupProbe", "livenessProbe", "readinessProbe"):
-            if len(HANDLERS & one.get(probe, {}).keys()) > 1:
-                yield f"{path}.{probe}: Forbidden: may not specify more than 1 handler type"
+        yield from _check_probes(path, one)
+
+
+def _check_probes(path: str, container: Json) -> Iterator[str]:
+    for probe in ("startupProbe", "livenessProbe", "readinessProbe"):
+        handlers = HANDLERS & container.get(probe, {}).keys()
+        if len(handlers) > 1:
+            yield f"{path}.{probe}: Forbidden: may not specify more than 1 handler type"
+        if probe in container and not handlers:
+            yield f"{path}.{probe}: Required value: must specify a handler type"
 
 
 def _merged(below: Mapping[str, Any], above: Mapping[str, Any]) -> Json:

@@ -46,6 +46,7 @@ def test_what_is_empty_overrides_nothing():
         ({"ports": [{"name": "http", "containerPort": 9000}]}, 'Duplicate value: "http"'),
         ({"volumeMounts": [{"name": "x", "mountPath": "/models"}]}, "/models.*must be unique"),
         ({"readinessProbe": {"tcpSocket": {"port": 1}}}, "more than 1 handler"),
+        ({"livenessProbe": {"timeoutSeconds": 5}}, "must specify a handler"),
     ],
 )
 def test_what_both_name_is_refused(runtime, said):
