@@ -66,6 +66,14 @@ def test_a_version_is_registered_under_its_alias(laptop):
     assert Path(found.source) == laptop.first.package_path
 
 
+def test_what_people_open_has_a_suffix_and_the_card_counts_the_rows(laptop):
+    first = laptop.first
+    assert sorted(first.report.parent.iterdir()) == [first.quarantine, first.report]
+    assert (first.quarantine.name, first.report.name) == ("quarantine.csv", "report.html")
+    (card,) = first.package_path.glob("*.md")
+    assert "569 of 569 rows of the source kept" in card.read_text()
+
+
 def test_the_registered_package_is_complete_and_as_it_was_sealed(laptop):
     package = ModelPackage.open(laptop.first.package_path, expect_digest=laptop.first.digest)
     assert package.contract.classes == ("0", "1")

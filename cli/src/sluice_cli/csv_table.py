@@ -206,11 +206,7 @@ def _parse_rows(
 ) -> Iterator[TableRow]:
     header = next(cells for number, cells in rows if number == head)
     names = [_normalize_name(cell) for cell in header]
-    for name in (*columns, "row"):
-        if names.count(_normalize_name(name)) > 1:
-            raise LedgerError(
-                f"{file}:{head}: the column {name} stands twice; rename or remove one"
-            )
+    twice = [name for name in (*columns, "row") if names.count(_normalize_name(name)) > 1]
     repeated = []
     for number, cells in rows:
         if cells == header:
@@ -218,6 +214,8 @@ def _parse_rows(
         elif any(cell.strip() for cell in cells):
             location = f"{file}:{number}"
             _check_cells(location, cells, len(names))
+            for name in twice:
+                _check_agreement(location, name, zip(names, cells, strict=False))
             values = _parse_values(location, names, cells, columns)
             _check_is_no_header(location, values, columns)
             yield TableRow(location=location, values=values)
@@ -234,6 +232,14 @@ def _check_cells(location: str, cells: Sequence[str], width: int) -> None:
         raise LedgerError(
             f"{location}: has more values than there are columns; put quotes around a value"
             " with a comma"
+        )
+
+
+def _check_agreement(location: str, name: str, cells: Iterator[tuple[str, str]]) -> None:
+    """A column may stand twice, as after a join, if it says the same."""
+    if len({cell.strip() for column, cell in cells if column == _normalize_name(name)}) > 1:
+        raise LedgerError(
+            f"{location}: the column {name} stands twice, with two values; rename or remove one"
         )
 
 

@@ -187,7 +187,8 @@ def show_changes(first: RolloutView) -> Iterator[Callable[[RolloutView], None]]:
         with Live(render_rollout(first), console=console) as live:
             yield lambda view: live.update(render_rollout(view))
         return
-    last, told = first, None
+    last = first
+    told: tuple[str, int | None] | None = None
 
     def update(view: RolloutView) -> None:
         nonlocal last, told

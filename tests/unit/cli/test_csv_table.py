@@ -38,6 +38,7 @@ def read(folder: Path, content: bytes, encoding: str | None = None) -> list[tupl
         PLAIN.replace("request_id", "Request ID").replace("label", "Label").encode(),
         '"request_id" ,"label"\n"ä1" , "1"\n"b2","0"'.encode(),
         'note,label,request_id\n"a, b\nc",1,ä1\n,0,b2\n'.encode(),
+        "request_id,label,request_id\nä1,1,ä1\nb2,0,b2\n".encode(),
         "größe,label,request_id\n1,1,ä1\n2,0,b2\n".encode(),
     ],
 )
@@ -62,7 +63,7 @@ def test_letters_that_nobody_asks_for_may_be_of_any_code_page(tmp_path):
     [
         (b"r1,0\nr2,1\n", "no column label, request_id in the first line, where 'r1, 0' stands"),
         (b"", "the file is empty"),
-        (b"request_id,label,Label\nr1,0,1\n", "csv:1: the column label stands twice"),
+        (b"request_id,label,Label\nr1,0,1\n", "csv:2: the column label stands twice"),
         (b"Request ID;Truth\nr1;0\n", "no column label in .*; rename .* these: request_id;label"),
         (b"r1;0\n", "add a first line with the names of the columns: request_id;label"),
         (b"request_id,label\nr1,0,5\n", r"csv:2: has more values than there are columns"),

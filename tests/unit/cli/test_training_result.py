@@ -22,9 +22,9 @@ def test_metrics_stand_beside_a_constant_answer_and_warnings_below_them():
         warnings=("this model is worse than a constant answer (always '[b]None[/b]')",),
         dropped=("side", "noise"),
         artifacts={},
-        rows=RowCounts(read=5, kept=4, quarantined=1, reasons=""),
-        report=HERE,
-        quarantine=HERE,
+        rows=RowCounts(read=5, kept=4, quarantined=1, reasons="1 without age"),
+        report=HERE / "report.html",
+        quarantine=HERE / "quarantine.csv",
         seconds={},
         log=HERE,
     )
@@ -41,6 +41,11 @@ def test_metrics_stand_beside_a_constant_answer_and_warnings_below_them():
     ]
     assert lines[5] == f"warning: {result.warnings[0]}"
     assert lines[6].startswith("features dropped, for they do not help: side, noise; ")
+    assert lines[7:] == [
+        "5 rows read, 4 kept, 1 in quarantine: 1 without age",
+        "here/quarantine.csv",
+        "here/report.html",
+    ]
     assert told["dropped"] == ["side", "noise"]
     assert told["rows"] == {"read": 5, "kept": 4, "quarantined": 1}
     assert told["baseline"] == result.baseline

@@ -205,11 +205,17 @@ def _arrow_errors(file: TableFile, layout: Layout) -> Iterator[Any]:
     except pa.ArrowInvalid as wrong:
         if odd:
             raise _build_error(file, layout, odd[0]) from wrong
-        what = str(wrong).partition("\n")[0][:200]
-        message = f"{file.name}: cannot be read as a table of text"
-        raise SourceError(f"{message}: {what}", without_data=message) from wrong
+        raise _refuse_text(file, wrong) from wrong
     if not ends:
         raise _refuse_open_quote(file, layout)
+
+
+def _refuse_text(file: TableFile, wrong: pa.ArrowInvalid) -> SourceError:
+    what = str(wrong).partition("\n")[0][:200]
+    message = f"{file.name}: cannot be read as a table of text"
+    if "invalid UTF8" in what:
+        message = f"{file.name}: only a part of the file is UTF-8; save it again as UTF-8"
+    return SourceError(f"{message}: {what}", without_data=message)
 
 
 def _refuse_open_quote(file: TableFile, layout: Layout) -> SourceError:
@@ -232,9 +238,10 @@ def _build_error(file: TableFile, layout: Layout, row: Any) -> SourceError:
     if f"\n{_END_MARK}" in row.text:
         return _refuse_open_quote(file, layout)
     with open_text(file, layout) as stream:
-        content = stream.read()
+        content = re.sub(rb"\r\n?", b"\n", stream.read())
     *_, below = content.split(b"\n", layout.first_line)
-    found = re.search(rb"(?m)^%b\r?$" % re.escape(row.text.encode()), below)
+    wrong = b"\n".join(row.text.encode().splitlines())
+    found = re.search(rb"(?m)^%b$" % re.escape(wrong), below)
     line = layout.first_line + below.count(b"\n", 0, found.start() if found else 0) + 1
     text = row.text if len(row.text) <= _SHOWN else f"{row.text[:_SHOWN]}…"
     fault = (

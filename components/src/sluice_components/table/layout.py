@@ -33,8 +33,8 @@ _UTF8_LETTER: Final = re.compile(rb"\xc3[\x9f-\xbf]")
 """A small Latin letter with an accent; in cp1252 these are two signs that no word has."""
 _MOSTLY: Final = 0.5
 _SELDOM: Final = 0.1
-_SENTENCE_WORDS: Final = 4
 """Of the rows; spreadsheets save empty columns, too, and some have a stray cell."""
+_SENTENCE_WORDS: Final = 4
 
 Row = Sequence[str]
 
@@ -62,9 +62,8 @@ def find_layout(file: TableFile, stated: TableFormat, expected: Collection[str] 
     Raises:
         SourceError: There is no text, or nothing in it that looks like a table.
     """
-    head = read_head(file)
-    encoding = stated.encoding or find_encoding(file, head)
-    lines = io.StringIO(_decode(file, head, encoding), newline="").readlines()
+    encoding, beginning = _read_beginning(file, stated.encoding, expected)
+    lines = io.StringIO(beginning, newline="").readlines()
     sep_line = lines[0].strip().strip('"') if lines else ""
     separator = stated.separator
     if sep_line.lower().startswith("sep=") and len(sep_line) == len("sep=,"):
@@ -84,6 +83,29 @@ def find_layout(file: TableFile, stated: TableFormat, expected: Collection[str] 
     late_quote = rf'(?:^|{re.escape(separator)}) +"'
     has_late_quotes = separator != BLANKS and re.search(late_quote, text, re.MULTILINE) is not None
     return replace(layout, has_late_quotes=has_late_quotes)
+
+
+def _read_beginning(
+    file: TableFile, stated: str | None, expected: Collection[str]
+) -> tuple[str, str]:
+    """The encoding, and the first lines. Stray bytes do no harm in columns that are not read."""
+    head = read_head(file)
+    try:
+        encoding = stated or find_encoding(file, head)
+        return encoding, _decode(file, head, encoding)
+    except SourceError:
+        text = head.decode("utf-8-sig", errors="replace")
+        if (stated or "utf-8").lower() != "utf-8" or not _has_sound_columns(text, expected):
+            raise
+        return "utf-8", text
+
+
+def _has_sound_columns(text: str, expected: Collection[str]) -> bool:
+    """Whether the first row names expected columns, and their cells are text."""
+    rows = [row for _, row in split_rows(text, _find_separator(text, expected))]
+    places = [place for place, name in enumerate(rows[0] if rows else ()) if name in expected]
+    cells = "".join(row[place] for row in rows for place in places if place < len(row))
+    return bool(places) and "\x00" not in cells and "\ufffd" not in cells
 
 
 def find_encoding(file: TableFile, head: bytes) -> str:

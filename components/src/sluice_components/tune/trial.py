@@ -6,7 +6,6 @@ So a trial is never run twice, and goes on where it was interrupted.
 
 import json
 import math
-import os
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -18,6 +17,7 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 from sklearn.model_selection import KFold, StratifiedKFold
+from sluice_package.atomic_write import write_atomically
 
 from sluice_components.dataset import read_frame
 from sluice_components.errors import ComponentError, TrainingError
@@ -154,9 +154,7 @@ def read_scores(file: Path) -> Scores:
 
 
 def _write_scores(file: Path, scores: Scores) -> None:
-    part = file.with_suffix(f".{os.getpid()}")
-    part.write_text(json.dumps(scores), encoding="utf-8")
-    part.replace(file)
+    write_atomically(file, json.dumps(scores).encode())
 
 
 def _score_fold(trials: Trials, estimator: Estimator, number: int) -> float:

@@ -41,6 +41,8 @@ REFUSED = {
     "zeros stand in place": (TABLE * 20_000 + b"3,a" + bytes(99), {}),
     "character NUL": (TABLE + b"3,a\0sh\n", {}),
     "only a part of the file is UTF-8": ("x\nFöhre\n".encode() + b"L\xe4rche\n", {}),
+    "UTF-8; save it again": (("x\n" + "Föhre\n" * 600).encode() + b"L\xe4rche\n", {}),
+    "t:3: this line has 4 fields": (b"n,x\r1,oak\r2,a,b,c\r3,elm\r", {}),
     "not whole": (gzip.compress(TABLE, compresslevel=0)[:-10], {}),
     "has a password": (archive(TABLE, flags=1), {}),
     "by a method": (archive(TABLE, method=9), {}),
@@ -54,6 +56,8 @@ REFUSED = {
     "1958 or 2058.*last_year": (b"x\n25/04/88\n25/04/58\n", {"kind": "timestamp"}),
 }
 READ = {
+    "a stray byte in another column": ("x,note\nFöhre,".encode() + b"L\xe4rche\n", {}),
+    "a zero in another column": ("x,note\nFöhre,a\0b\n".encode(), {}),
     "json of Windows": ('[{"x": "Föhre"}]'.encode("cp1252"), {}),
     "json of PowerShell": ('[{"x": "Föhre"}]'.encode("utf-16"), {}),
     "columns beside records": ('{"columns": ["x"], "data": [{"x": "Föhre"}]}'.encode(), {}),

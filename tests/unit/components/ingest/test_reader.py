@@ -52,6 +52,7 @@ def test_missing_values_are_the_stated_texts_and_no_others(tmp_path):
     assert read(tmp_path, "a.csv", "country")["country"] == [None, None, None, "DE", "-"]
     kept = read(tmp_path, "a.csv", "country", missing=("", "-"))
     assert kept["country"] == ["NA", None, None, "DE", None]
+    assert read(tmp_path, "a.csv", "country", missing=("-",)) == kept
 
 
 def test_quoted_fields_may_hold_separators_and_line_ends(tmp_path):
