@@ -115,7 +115,7 @@ def seldon(document: Document) -> Iterator[Row]:
         one = document[f"server Pods {fate}"]
         failed = sum(one["failed"].values()) if one["failed"] else 0
         words = f"{failed} of {one['requests']:,} requests failed"
-        yield f"server Pods {fate}, models of two replicas: {words}", "stated"
+        yield f"server Pods {fate}, models of two replicas: {words}", held(holds=not failed)
     outcome = document["candidate meanwhile"]["outcome"]
     yield f"a healthy candidate meanwhile: {outcome}", held(holds=outcome == "Promoted")
 
@@ -136,6 +136,7 @@ def demo(document: Document) -> Iterator[Row]:
 DEMO_SECONDS: Final = 240
 SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = {
     "make demo": ("demo/summary.json", demo),
+    "bench/cli/start.py": ("bench/start.json", claims),
     "bench/pipeline/changed_parameter.py": ("bench/changed-parameter.json", claims),
     "bench/pipeline/full_year.py": ("bench/pipeline.json", year),
     "bench/pipeline/large_table.py": ("bench/large-table.json", claims),
@@ -159,6 +160,7 @@ SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = 
     "bench/stack/gateway.py on 2.10.2": ("bench/gateway-2.10.2.json", claims),
     "bench/stack/seldon.py on 2.6.0": ("bench/seldon-2.6.0.json", seldon),
     "bench/stack/seldon.py on 2.10.2": ("bench/seldon-2.10.2.json", seldon),
+    "bench/stack/seldon_v1.py on 1.17.1": ("bench/seldon-1.17.1.json", claims),
 }
 """By command: the file that it leaves below `build/`, and how to read it."""
 

@@ -195,7 +195,7 @@ def measure_once(folder: Path, measure: Callable[[Path], Found], *, again: bool)
         folder, ignore_errors=True
     )  # else trials of an interrupted run would cost nothing
     folder.mkdir(parents=True)
-    found = measure(folder)
+    found = {**measure(folder), "cores": len(os.sched_getaffinity(0))}
     file.write_text(json.dumps(found, indent=2) + "\n", encoding="utf-8")
 
 
@@ -338,9 +338,11 @@ def compare(name: str, place: Path, minutes: float) -> tuple[list[Found], Found]
         for way, score in scores.items()
     ]
     search, default, flaml = (scores[way].value for way in WAYS)
+    cores = found["search"]["cores"]
     words = (
         f"{name}, {len(unseen):,} unseen rows: {metric} {search:.4f} after a search of {minutes:g} "
-        f"minutes, {default:.4f} with default parameters, {flaml:.4f} by FLAML; "
+        f"minutes on {cores} core{'s' * (cores > 1)}, {default:.4f} with default parameters, "
+        f"{flaml:.4f} by FLAML; "
         f"at most {MARGIN} less than either"
     )
     return rows, {"claim": words, "holds": search >= max(default, flaml) - MARGIN}

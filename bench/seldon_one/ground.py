@@ -1,6 +1,6 @@
 """Seldon Core 1 and all around it on this machine: real traffic, real counts, the real operator.
 
-An API server, an operator of Seldon, model servers behind executors (processes, or Pods), an Envoy
+An API server, an operator of Seldon, model servers behind executors (as processes), an Envoy
 in the place of Istio, Prometheus, and Sluice's own operator. What the environment names is real,
 the rest stands in (docs/seldon-contract.md).
 """
@@ -32,7 +32,6 @@ from prometheus_server import PrometheusServer  # type: ignore[import-not-found]
 from seldon_one.ingress import Ingress  # type: ignore[import-not-found]  # noqa: E402
 from seldon_one.kubelet import Kubelet  # type: ignore[import-not-found]  # noqa: E402
 from seldon_one.launch import METRICS_PATH  # type: ignore[import-not-found]  # noqa: E402
-from seldon_one.node import Node  # type: ignore[import-not-found]  # noqa: E402
 from seldon_one.world import double  # type: ignore[import-not-found]  # noqa: E402
 from serving_process import free_ports  # type: ignore[import-not-found]  # noqa: E402
 
@@ -65,7 +64,7 @@ class Ground:
 
     cluster: KubernetesClient
     namespace: str
-    pods: Kubelet | Node
+    pods: Kubelet
     url: str
     """Where users send their requests, without the name of the SeldonDeployment."""
     ledger: str
@@ -95,7 +94,8 @@ def ground(folder: Path, namespace: str) -> Iterator[Ground]:
         if "SELDON_V1_KUBECONFIG" not in os.environ:
             stack.enter_context(double(cluster, every=0.2))
         ledger = f"sqlite:///{folder / 'ledger.db'}"
-        pods = _pods(cluster, namespace, folder / "pods", kubeconfig, ledger)
+        (folder / "pods").mkdir()
+        pods = Kubelet(cluster, namespace, folder / "pods", {"SLUICE_LEDGER": ledger})
         pods.start()
         stack.callback(pods.stop)
         url = _ingress(stack, folder, cluster, pods)
@@ -115,16 +115,6 @@ def ground(folder: Path, namespace: str) -> Iterator[Ground]:
             ledger=ledger,
             kubeconfig=kubeconfig,
         )
-
-
-def _pods(
-    cluster: KubernetesClient, namespace: str, folder: Path, kubeconfig: Path, ledger: str
-) -> Kubelet | Node:
-    """Those of a real Kubernetes, if there is one; else processes."""
-    folder.mkdir()
-    if "SELDON_V1_PODS" in os.environ:
-        return Node(cluster, namespace, folder, kubeconfig)
-    return Kubelet(cluster, namespace, folder, {"SLUICE_LEDGER": ledger})
 
 
 def _prometheus(stack: ExitStack, folder: Path, targets: Path) -> str:
@@ -167,9 +157,7 @@ def _is_served(cluster: KubernetesClient, body: dict[str, Any]) -> bool:
     return False
 
 
-def _ingress(
-    stack: ExitStack, folder: Path, cluster: KubernetesClient, pods: Kubelet | Node
-) -> str:
+def _ingress(stack: ExitStack, folder: Path, cluster: KubernetesClient, pods: Kubelet) -> str:
     data, admin = free_ports(2)
     ingress = Ingress(
         folder / "ingress", str(get_envoy_path()), ("127.0.0.1", data), ("127.0.0.1", admin)

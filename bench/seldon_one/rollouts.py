@@ -136,8 +136,7 @@ def asked(here: Ground) -> Iterator[Users]:
 
 def played(here: Ground, users: Users, folder: Path, wanted: list[str]) -> list[dict[str, Any]]:
     """Every rollout in turn."""
-    given = os.environ.get("SELDON_V1_MODELS")
-    models = Path(given) if given else made(folder / "models")
+    models = made(folder / "models")
     apply(here, models / "first", weighted())
     await_phase(here, "Healthy", models / "first")
     rows = []

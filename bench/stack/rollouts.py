@@ -78,6 +78,10 @@ class Site:
         name = f"{'bad' if bad else 'healthy'}-{number}"
         uri = self.trainer.copied(self.narrow if bad else self.good, name)
         self.deployment.apply(uri)
+        return self.followed(uri, number, bad=bad)
+
+    def followed(self, uri: str, number: int, *, bad: bool) -> Trial:
+        """A candidate that was applied, to the end of its attempt."""
         ended = eventually(lambda: self.ended(uri), within=600, every=0.5)
         revision = ended["revision"]["name"]
         if ended["outcome"] != "Promoted":

@@ -162,6 +162,30 @@ def test_every_step_was_a_pod_and_the_models_are_in_the_registry(better, narrow)
     assert left_behind() == []
 
 
+def test_a_regression_is_searched_in_parallel_pods_with_a_function_of_ones_own(stack, trainer):
+    home = trainer.folder / "searched"
+    home.mkdir()
+    function = "def add(frame):\n    return frame.assign(square=frame['radius'] ** 2)\n"
+    (home / "shapes.py").write_text(function)
+    trees = {"num_leaves": [3, 5, 7, 9], "n_estimators": [10, 30], "verbosity": -1}
+    tried = [{"class": "lightgbm.LGBMRegressor", "parameters": trees}]
+    with stack.timed("search of a regression"):
+        told = trainer.train(
+            "searched",
+            name="areas",
+            target={"column": "area"},
+            features={"numeric": ["radius", "texture"], "function": "shapes.add"},
+            split={"method": "random", "holdout": 0.3},
+            estimator={"class": "sklearn.linear_model.Ridge"},
+            tune={"method": "grid", "estimators": tried},
+            acceptance=[{"metric": "r2", "minimum": 0.9}],
+            protected=[],
+        )
+    assert told["model"] == "models:/areas/1"
+    assert {"run-trials", "run-trials-2", "tune"} <= told["seconds"].keys()
+    assert told["metrics"]["r2"] > 0.99
+
+
 def test_a_model_that_fails_users_is_taken_back_during_an_upgrade(
     stack, deployment, narrow, users
 ) -> None:

@@ -23,15 +23,16 @@ RELEASE = "sluice"
 FILES = ROOT / "tests" / "e2e" / "stack"
 SELDON_CRDS = (ROOT / "tests" / "support" / "crds", ROOT / "tests" / "support" / "crds_of_charts")
 REAL_SELDON = "SLUICE_STACK_SELDON"
-"""Environment variable: set to a release, that Seldon Core 2 and its kinds are already in the
-namespace, and the double stays away."""
+"""Environment variable: set to a release, that Seldon Core, its kinds and the namespace are
+already there, and the double stays away."""
 MORE_VALUES = "SLUICE_STACK_VALUES"
 """Environment variable: a file of values on top of ours."""
 SLUICE = Path(sys.executable).with_name("sluice")
 PROFILE = ROOT / "helm" / "sluice" / "values-kind.yaml"
 READY_SECONDS = 420.0
-DEPLOYED = ("sluice-operator", "sluice-ledger", "sluice-mlflow", "sluice-gateway")
-STATEFUL = ("sluice-postgresql", "sluice-object-store", "sluice-prometheus", "sluice")
+DEPLOYED = ("sluice-operator", "sluice-ledger", "sluice-mlflow")
+STATEFUL = ("sluice-postgresql", "sluice-object-store", "sluice-prometheus")
+OF_SELDON_V2 = ("deployment/sluice-gateway", "statefulset/sluice")
 
 Object = dict[str, Any]
 
@@ -68,7 +69,7 @@ class Stack:
         theirs: tuple[str, ...] = ()
         if release := os.environ.get(REAL_SELDON):
             said = f"seldon.serverConfig.install=false,seldon.runtime.release={release}"
-            theirs = ("--set", said)
+            theirs = ("--set", "seldon.enabled=false" if is_seldon_v1() else said)
         if more := os.environ.get(MORE_VALUES):
             theirs = (*theirs, "--values", more)
         chart = str(ROOT / "helm" / "sluice")
@@ -80,6 +81,8 @@ class Stack:
             self.await_rolled_out(f"deployment/{name}")
         for name in STATEFUL:
             self.await_rolled_out(f"statefulset/{name}")
+        for name in () if is_seldon_v1() else OF_SELDON_V2:
+            self.await_rolled_out(name)
         eventually(self._buckets_are_made, within=READY_SECONDS, every=1.0)
 
     def await_rolled_out(self, name: str) -> None:
@@ -118,6 +121,11 @@ class Stack:
     def _buckets_are_made(self) -> bool:
         jobs = json.loads(kubectl("get", "jobs", "-n", NAMESPACE, "-o", "json"))["items"]
         return bool(jobs) and all(job["status"].get("succeeded") for job in jobs)
+
+
+def is_seldon_v1() -> bool:
+    """Whether the Seldon that is there is Seldon Core 1."""
+    return os.environ.get(REAL_SELDON, "").startswith("1.")
 
 
 def kubeconfig_in(folder: Path) -> Path:

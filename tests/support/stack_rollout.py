@@ -41,6 +41,10 @@ class Deployment:
     slo: str = "0.05"
     """Share of requests that may fail; no more than a bad candidate fails, or it is safe."""
     replicas: int = 1
+    least_shadow: str = ""
+    """How long a shadow is analysed even if it is proven earlier."""
+    v1_secret: str = ""
+    """To be served by Seldon Core 1: the Secret with rclone's variables."""
 
     def apply(
         self, uri: str, *, shadow: bool = False, bake: str = "0s", trial: str = "20s"
@@ -48,12 +52,19 @@ class Deployment:
         """Serve a model from now on, if it earns it."""
         gates = (ERRORS, SLO | {"margin": self.slo})
         steps, gates = (SHADOW_THEN_CANARY, (*gates, BETTER)) if shadow else (canary(trial), gates)
+        if shadow and self.least_shadow:
+            mirror, proof, *rest = steps
+            longer = proof["analysis"] | {"minDuration": self.least_shadow}
+            steps = (mirror, {"analysis": longer}, *rest)
         spec = {
             "model": {"uri": uri, "requirements": ["sluice"], "replicas": self.replicas},
             "strategy": {"type": "Canary", "steps": list(steps)},
             "gates": list(gates),
             "rollback": {"bake": bake},
         }
+        if self.v1_secret:
+            spec["backend"] = {"type": "SeldonV1", "ingress": "Istio"}
+            spec["model"] = {"uri": uri, "replicas": self.replicas, "secretName": self.v1_secret}
         head = {"apiVersion": "sluice.dev/v1alpha1", "kind": "ModelDeployment"}
         self.stack.apply(head | {"metadata": {"name": self.name}, "spec": spec})
 

@@ -67,7 +67,9 @@ class Trainer:
             "namespace": RUNS,
             "base": f"s3://{BUCKET}/raw/{raw}",
             "tracking_uri": f"http://sluice-mlflow.{NAMESPACE}:5000",
-            "steps": {step: {"cpu": "100m", "memory": "256Mi"} for step in ("train", "evaluate")},
+            "steps": {
+                step: {"cpu": "100m", "memory": "256Mi"} for step in ("train", "tune", "evaluate")
+            },
         }
         if deploy is not None:
             (home / "deployment.yaml").write_text(yaml.safe_dump(deploy))

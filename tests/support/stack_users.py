@@ -22,6 +22,7 @@ class Plan:
     """What users do."""
 
     model: str
+    url: str = "http://sluice-gateway/v2/models/{model}/infer"
     rate: float = 40.0
     unknown: float = 0.01
     """Share of requests that no revision can answer: a side that nobody has."""
@@ -79,8 +80,7 @@ class Users:
     def start(self) -> None:
         """Ask from now on; returns after the first answers."""
         plan = {
-            "url": "http://sluice-gateway",
-            "model": self.plan.model,
+            "url": self.plan.url.format(model=self.plan.model),
             "rate": self.plan.rate,
             "rows": self.plan.rows(),
             "ledger": "http://sluice-ledger:8080" if self.plan.labels else "",

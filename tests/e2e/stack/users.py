@@ -1,6 +1,6 @@
 """Users of a model, in a Pod: they ask at a steady rate, and count who answered them and how.
 
-Reads `/users/plan.json`: `url`, `model`, `rate` (requests a second), `rows` with `inputs` (V2) and
+Reads `/users/plan.json`: `url`, `rate` (requests a second), `rows` with `inputs` (V2) and
 `label`; with `ledger` set, each label is handed in there `late` seconds after its answer; `sticky`
 is the share of users who keep the route that they were given, until it is gone. Every `every`
 seconds it prints one line of JSON: the time, and how often which revision gave which status.
@@ -79,19 +79,24 @@ def asks(orders, labels, tally: Tally, keeps: bool) -> None:
 def answer(body: bytes, route: str) -> tuple[str, int]:
     """The route that was taken, and the status; 0 if nobody answered."""
     headers = {"Content-Type": "application/json"} | ({ROUTE: route} if route else {})
-    asked = urllib.request.Request(f"{PLAN['url']}/v2/models/{PLAN['model']}/infer", body, headers)
+    asked = urllib.request.Request(PLAN["url"], body, headers)
     try:
         with urllib.request.urlopen(asked, timeout=PATIENCE_SECONDS) as said:
-            return said.headers.get(ROUTE) or "", said.status
+            return route_of(said.headers), said.status
     except urllib.error.HTTPError as refused:
-        return refused.headers.get(ROUTE) or "", refused.code
+        return route_of(refused.headers), refused.code
     except OSError:
         return "", 0
 
 
+def route_of(headers) -> str:
+    """As Seldon Core 2 tells it, or the Envoy that stands for Istio."""
+    return headers.get(ROUTE) or headers.get("x-sluice-route") or ""
+
+
 def revision_of(route: str) -> str:
     """The Model without its version."""
-    return route.strip(":").rpartition("_")[0] or NOBODY
+    return route.strip(":").partition("_")[0] or NOBODY
 
 
 def hands_in(labels) -> None:

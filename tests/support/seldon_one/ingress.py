@@ -1,12 +1,13 @@
 """Istio's part for Seldon Core 1, without Istio: an Envoy that follows VirtualServices.
 
-`python -m seldon_one.ingress` in a Pod, or `Ingress` on this machine. It knows what Seldon writes
+Run as a script in a Pod, or `Ingress` on this machine. It knows what Seldon writes
 and nothing else: a prefix or headers to match, weights, a mirror.
 """
 
 import os
 import signal
 import threading
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -14,7 +15,7 @@ from typing import Any
 from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.login import login
-from sluice_kube.resources import VIRTUAL_SERVICE, Object
+from sluice_kube.resources import VIRTUAL_SERVICE, Kind, Object
 from sluice_operator.local.process import Process
 from sluice_operator.local.watched_file import write_watched_json
 
@@ -27,7 +28,10 @@ HTTP2 = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions"
 GRPC_PORT = 5001
 """Of Seldon's executor; what listens there speaks HTTP/2 alone."""
 ANSWERED_BY = "x-sluice-route"
-TURN_SECONDS = 0.1
+TURN_SECONDS = 0.25
+ENDPOINT_SLICE = Kind(
+    group="discovery.k8s.io", version="v1", kind="EndpointSlice", plural="endpointslices"
+)
 
 
 class Ingress:
@@ -37,7 +41,7 @@ class Ingress:
         """Start it, without any route."""
         self._folder = folder
         self._told: object = None
-        self.tell((), by_name)
+        self.tell((), lambda *_: [])
         write_watched_json(folder / "bootstrap.json", bootstrap(folder, data, admin))
         options = ("--disable-hot-restart", "--concurrency", "1", "--log-level", "warning")
         command = (program, "-c", str(folder / "bootstrap.json"), *options)
@@ -58,9 +62,14 @@ class Ingress:
             self._told = content
 
 
-def by_name(host: str, port: int) -> list[Address]:
-    """As the cluster's own names tell it."""
-    return [(host, port)]
+def find_ready_pods(cluster: KubernetesApi, namespace: str) -> Reach:
+    """As Istio does: past a Service, to those of its Pods that are ready now."""
+    ready: defaultdict[str, list[str]] = defaultdict(list)
+    for body in cluster.list(ENDPOINT_SLICE, namespace):
+        service = body["metadata"]["labels"]["kubernetes.io/service-name"]
+        found = body.get("endpoints") or ()
+        ready[service] += [one["addresses"][0] for one in found if one["conditions"].get("ready")]
+    return lambda host, port: [(one, port) for one in sorted(ready[host.partition(".")[0]])]
 
 
 def clusters(rules: list[Mapping[str, Any]], reach: Reach) -> Json:
@@ -170,7 +179,7 @@ def _file(folder: Path, name: str) -> Json:
 
 
 def main() -> None:
-    """Follow the VirtualServices of the whole cluster until told to end."""
+    """Follow the VirtualServices, to Pods of its own namespace, until told to end."""
     cluster = KubernetesClient(login(), ClientOptions(user_agent="seldon-one-ingress"))
     over = threading.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
@@ -178,7 +187,7 @@ def main() -> None:
     program = os.environ.get("ENVOY", "/usr/local/bin/envoy")
     ingress = Ingress(Path("/tmp/ingress"), program, ("0.0.0.0", 9000), ("0.0.0.0", 9003))
     while not over.wait(TURN_SECONDS) and not ingress.process.ended():
-        ingress.turn(cluster, by_name)
+        ingress.turn(cluster, find_ready_pods(cluster, os.environ["POD_NAMESPACE"]))
     ingress.process.close(grace_seconds=5)
 
 

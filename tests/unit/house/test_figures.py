@@ -90,7 +90,7 @@ def test_a_seldon_has_rows_of_its_own(house):
         "candidate meanwhile": promoted,
     }
     measured(house, "bench/seldon-2.6.0.json", document)
-    assert figures.main(house) == 0
+    assert figures.main(house) == 1  # for the requests that failed
     found = "\n".join(rows(house))
     head = "| `bench/stack/seldon.py on 2.6.0` | "
     assert f"{head}canary: Promoted after 30.5 s | yes |" in found
