@@ -23,6 +23,8 @@ from helm_charts import (
 WITHOUT_PROBES = {"Deployment ml-pipeline-persistenceagent"}
 """It listens nowhere; helm/kfp/README.md says so."""
 MIRROR = "registry.example.com/mirror"
+NAMES_OF_SECRETS = {"SLUICE_SERVING_TOKEN_SECRET", "SLUICE_SERVING_TOKEN_KEY"}
+"""Variables that say where a token lies."""
 SECRET_WORD = re.compile(r"password|token|secret[-_]?key|access[-_]?key", re.IGNORECASE)
 
 every_chart = pytest.mark.parametrize(
@@ -97,7 +99,8 @@ def test_no_password_stands_outside_of_a_secret(values: ChartValues) -> None:
     objects = rendered(values)
     variables = [v for _, pod in pods(objects) for c in containers(pod) for v in c.get("env", ())]
     for variable in variables:
-        if SECRET_WORD.search(variable["name"]) and not variable["name"].endswith("_FILE"):
+        is_reference = variable["name"].endswith("_FILE") or variable["name"] in NAMES_OF_SECRETS
+        if SECRET_WORD.search(variable["name"]) and not is_reference:
             assert "value" not in variable, variable["name"]
     hidden = {
         base64.b64decode(value).decode()
@@ -110,6 +113,14 @@ def test_no_password_stands_outside_of_a_secret(values: ChartValues) -> None:
     for one in objects:
         if one["kind"] != "Secret":
             assert not any(word in str(one) for word in hidden), one["metadata"]["name"]
+
+
+@pytest.mark.parametrize(("name", "secret"), [("kind", "sluice-ledger"), ("prod", "ledger-tokens")])
+def test_servers_of_seldon_1_take_their_token_from_the_operators_secret(name, secret) -> None:
+    pod = named(rendered(profile(name)), "Deployment", "sluice-operator")["spec"]["template"][
+        "spec"
+    ]
+    assert {"name": "SLUICE_SERVING_TOKEN_SECRET", "value": secret} in pod["containers"][0]["env"]
 
 
 def test_no_two_installations_have_the_same_password() -> None:

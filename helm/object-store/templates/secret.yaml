@@ -25,10 +25,11 @@ metadata:
   annotations:
     helm.sh/resource-policy: keep
 type: Opaque
+stringData:
+  RCLONE_CONFIG_S3_TYPE: s3
+  RCLONE_CONFIG_S3_PROVIDER: Other
+  RCLONE_CONFIG_S3_ENDPOINT: http://{{ $name }}.{{ .Release.Namespace }}:8333
 data:
-  RCLONE_CONFIG_S3_TYPE: {{ b64enc "s3" }}
-  RCLONE_CONFIG_S3_PROVIDER: {{ b64enc "Other" }}
-  RCLONE_CONFIG_S3_ENDPOINT: {{ printf "http://%s.%s:8333" $name .Release.Namespace | b64enc }}
   RCLONE_CONFIG_S3_ACCESS_KEY_ID: {{ $accessKey }}
   RCLONE_CONFIG_S3_SECRET_ACCESS_KEY: {{ $secretKey }}
 {{- with .Values.pipelineSecret }}
