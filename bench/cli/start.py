@@ -19,12 +19,17 @@ RESULT = Path(__file__).resolve().parents[2] / "build" / "bench" / "start.json"
 SLUICE = str(Path(sys.executable).with_name("sluice"))
 LIMIT_SECONDS = 0.3
 BASELINE = "import typer"
-TYPED = {"_SLUICE_COMPLETE": "complete_bash", "COMP_WORDS": "sluice rollout p", "COMP_CWORD": "2"}
+HOME = RESULT.with_suffix("")
+TYPED = {"a verb": "rollout p", "an option": "train --c", "a name on a laptop": "rollout get c"}
+ZSH = {"_SLUICE_COMPLETE": "complete_zsh", "SLUICE_HOME": str(HOME)}
 COMMANDS: Mapping[str, tuple[Sequence[str], Mapping[str, str]]] = {
     BASELINE: ([sys.executable, "-c", BASELINE], {}),
     "`sluice --help`": ([SLUICE, "--help"], {}),
     "`sluice rollout watch --help`": ([SLUICE, "rollout", "watch", "--help"], {}),
-    "completion of a verb": ([SLUICE], TYPED),
+    **{
+        f"completion of {what}": ([SLUICE], {**ZSH, "_TYPER_COMPLETE_ARGS": f"sluice {words}"})
+        for what, words in TYPED.items()
+    },
 }
 
 
@@ -34,6 +39,9 @@ def main() -> int:
     parser.add_argument("--runs", type=int, default=21, help="of each command")
     parser.add_argument("--quick", action="store_true", help="three runs")
     given = parser.parse_args()
+    deployments = HOME / "objects" / "modeldeployments" / "default"
+    deployments.mkdir(parents=True, exist_ok=True)
+    (deployments / "churn.json").touch()
     rounds = [
         {name: time_command(*how) for name, how in COMMANDS.items()}
         for _ in range(3 if given.quick else given.runs)
@@ -48,7 +56,6 @@ def main() -> int:
         }
         for name, took in seconds.items()
     ]
-    RESULT.parent.mkdir(parents=True, exist_ok=True)
     RESULT.write_text(json.dumps({"name": "start", "rows": rounds, "claims": claims}, indent=2))
     for claim in claims:
         print(f"{'holds' if claim['holds'] else 'FAILS'}: {claim['claim']}")

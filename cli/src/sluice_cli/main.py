@@ -58,10 +58,10 @@ for command in (
     *(ask.ask, rehearse.rehearse, doctor.doctor, demo.demo),
 ):
     app.command()(command)
-app.add_typer(rollout.app, name="rollout")
-app.add_typer(pipeline.app, name="pipeline")
-app.add_typer(package.app, name="package")
-app.add_typer(ledger.app, name="ledger")
+app.add_typer(rollout.app, name="rollout", cls=Group)
+app.add_typer(pipeline.app, name="pipeline", cls=Group)
+app.add_typer(package.app, name="package", cls=Group)
+app.add_typer(ledger.app, name="ledger", cls=Group)
 
 
 def main() -> None:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from rich.live import Live
 from rich.table import Table
-from sluice_kube.errors import ClusterError, ExternalError, SluiceError
+from sluice_kube.errors import ClusterError, ExternalError
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of
 from sluice_operator.api.rolloutaction import ActionState
 from sluice_operator.api.scalars import parse_duration
@@ -104,18 +104,6 @@ def report_result(rollouts: Rollouts, name: str, asked: Action) -> int:
         time.sleep(ANSWER_POLL_SECONDS)
     print_warning(f"no answer from the controller yet; see `sluice rollout get {name}`")
     return UNDECIDED
-
-
-def complete_names(target: Target, incomplete: str) -> list[str]:
-    """Names that begin so; none where they cannot be read: a shell must not be disturbed."""
-    try:
-        if target.is_cluster:
-            names = open_rollouts(target).names()
-        else:  # by the names of files, so that a damaged one prints no warning
-            names = open_home(target.home).deployments()
-    except (SluiceError, OSError):
-        return []
-    return [name for name in names if name.startswith(incomplete)]
 
 
 def show_all(target: Target, output: Output) -> None:

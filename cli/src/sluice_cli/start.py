@@ -4,6 +4,7 @@ import os
 import shlex
 import sys
 from contextlib import suppress
+from pathlib import Path
 
 
 def main() -> None:
@@ -12,6 +13,10 @@ def main() -> None:
         from sluice_cli.main import main as run  # noqa: PLC0415 - reading it takes a second
     except KeyboardInterrupt:
         sys.exit(130)
+    if os.environ.get("_SLUICE_COMPLETE") and Path(sys.argv[0]).name == "sluice":
+        from sluice_cli.completion import lighten_typer  # noqa: PLC0415 - for a shell alone
+
+        lighten_typer()
     run()
 
 

@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 from laptop_simulated import NAME, SimulatedLaptop
@@ -13,6 +14,7 @@ PROGRAM = f"""
 import sys
 from sluice_cli.main import app
 app(["--help"], standalone_mode=False)
+app(["rollout", "watch", "--help"], standalone_mode=False)
 print([name for name in {(*SLOW, "rich")} if name in sys.modules])
 """
 
@@ -36,6 +38,25 @@ def test_names_of_deployments_are_completed(tmp_path, begun, names):
     variables = {"_SLUICE_COMPLETE": "complete_bash", "COMP_WORDS": words, "COMP_CWORD": "5"}
     done = CliRunner().invoke(app, [], env=variables, prog_name="sluice")
     assert done.output.split() == names.split()
+
+
+@pytest.mark.parametrize(
+    ("typed", "choice"),
+    [("tr", "train"), ("train -f a --cl", "--cluster"), ("rollout get --home . ch", NAME)],
+)
+def test_a_shell_gets_one_line_for_a_choice_without_any_slow_library(tmp_path, typed, choice):
+    SimulatedLaptop.at(tmp_path).wants("v1")
+    variables = {
+        "_SLUICE_COMPLETE": "complete_fish",
+        "_TYPER_COMPLETE_FISH_ACTION": "get-args",
+        "_TYPER_COMPLETE_ARGS": f"sluice {typed}",
+    }
+    words = [sys.executable, "-X", "importtime", Path(sys.executable).with_name("sluice")]
+    done = subprocess.run(
+        words, cwd=tmp_path, env=variables, capture_output=True, text=True, check=True
+    )
+    assert [line.partition("\t")[0] for line in done.stdout.splitlines()] == [choice]
+    assert not {*SLOW, "rich"} & set(done.stderr.split())
 
 
 def test_kubectl_gets_the_same_choices_and_what_to_do_without_any():

@@ -1,4 +1,4 @@
-"""How `--help` lists commands."""
+"""A command with commands below it: how `--help` lists them, and how its flags are read."""
 
 from typing import Any
 
@@ -6,15 +6,17 @@ from typer.core import TyperGroup
 
 
 class Group(TyperGroup):
-    """Lists each command, at any depth, with its whole first sentence; typer would cut it short."""
+    """Lists each command with its whole first sentence, which typer would cut short."""
 
     def __init__(self, **settings: Any) -> None:
         super().__init__(**settings)
-        _set_summaries(self)
+        for command in self.commands.values():
+            command.short_help = (command.help or "").partition("\n\n")[0]
 
-
-def _set_summaries(group: TyperGroup) -> None:
-    for command in group.commands.values():
-        command.short_help = (command.help or "").partition("\n\n")[0]
-        if isinstance(command, TyperGroup):
-            _set_summaries(command)
+    def get_params(self, ctx: Any) -> list[Any]:
+        """Typer's own flags default to None, which it would import pydantic to convert."""
+        options = super().get_params(ctx)
+        for option in options:
+            if getattr(option, "is_flag", False) and option.default is None:
+                option.default = False
+        return options

@@ -21,10 +21,11 @@ app = typer.Typer(help="Rollouts: watch, explain, take part.", no_args_is_help=T
 
 def _complete_name(context: typer.Context, incomplete: str) -> list[str]:
     """Deployments that a name on the command line could become."""
-    from sluice_cli.rollouts import complete_names  # slow to import
+    from sluice_cli.completion import complete_names
 
     given = {name: value for name, value in context.params.items() if value is not None}
     fields = {name: given[name] for name in Target.__slots__ if name in given}
+    fields |= {name: Path(fields[name]) for name in ("home", "kubeconfig") if name in fields}
     return complete_names(Target(**fields), incomplete)
 
 

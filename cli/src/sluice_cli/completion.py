@@ -1,0 +1,46 @@
+"""Completion, without the libraries that take longer to import than a person waits for a tab."""
+
+import importlib
+from contextlib import suppress
+from typing import Any
+
+from typer.core import TyperArgument, TyperOption
+
+from sluice_cli.commands.options import Target
+
+
+def lighten_typer() -> None:
+    """For a process that only completes: values stay as typed, descriptions as they are written.
+
+    Typer would convert the first by pydantic, and pass the second through rich, which also breaks
+    their lines: fish takes each line for a choice.
+    """
+    kinds: tuple[Any, ...] = (TyperArgument, TyperOption)
+    for kind in kinds:
+        kind.process_value = lambda _self, _context, value: value
+    with suppress(ImportError):
+        shells: Any = importlib.import_module("typer._completion_classes")
+        shells._sanitize_help_text = str  # noqa: SLF001 - typer has no setting for it
+
+
+def complete_names(target: Target, incomplete: str) -> list[str]:
+    """Names that begin so; none where they cannot be read: a shell must not be disturbed."""
+    from sluice_kube.errors import SluiceError  # noqa: PLC0415 - only names need it
+
+    try:
+        return [name for name in _list_names(target) if name.startswith(incomplete)]
+    except (SluiceError, OSError):
+        return []
+
+
+def _list_names(target: Target) -> list[str]:
+    """Of a home by the names of its files, so that a damaged one prints no warning."""
+    from sluice_kube.resources import MODEL_DEPLOYMENT  # noqa: PLC0415 - as above
+    from sluice_operator.kube.folder import FolderApiServer  # noqa: PLC0415
+
+    objects = target.home / "objects"
+    if target.is_cluster or not objects.is_dir():  # a home of the first release has none yet
+        from sluice_cli.rollouts import open_rollouts  # noqa: PLC0415 - slow to import
+
+        return list(open_rollouts(target).names())
+    return [name for _, name in FolderApiServer(objects, ()).keys(MODEL_DEPLOYMENT)]
