@@ -192,6 +192,7 @@ def train(rows: int, group: Path) -> Run:
             time.sleep(0.05)
     seconds = time.perf_counter() - started
     said = " ".join(log.read_text(encoding="utf-8").rpartition("sluice: ")[2].split())
+    said = said.partition(" (log:")[0].replace(f"{SCRATCH}/", "")
     return Run(
         rows=rows,
         seconds=round(seconds, 1),

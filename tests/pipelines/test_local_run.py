@@ -70,7 +70,7 @@ def test_what_people_open_has_a_suffix_and_the_card_counts_the_rows(laptop):
     first = laptop.first
     assert sorted(first.report.parent.iterdir()) == [first.quarantine, first.report]
     assert (first.quarantine.name, first.report.name) == ("quarantine.csv", "report.html")
-    (card,) = first.package_path.glob("*.md")
+    card = first.package_path / "sluice" / "card.md"
     assert "569 of 569 rows of the source kept" in card.read_text()
 
 
