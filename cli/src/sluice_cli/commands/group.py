@@ -13,7 +13,7 @@ class Group(TyperGroup):
         for command in self.commands.values():
             command.short_help = (command.help or "").partition("\n\n")[0]
 
-    def get_params(self, ctx: Any) -> list[Any]:
+    def get_params(self, ctx: Any) -> list[Any]:  # type: ignore[explicit-override]  # from 3.12 on
         """Typer's own flags default to None, which it would import pydantic to convert."""
         options = super().get_params(ctx)
         for option in options:
