@@ -166,9 +166,15 @@ def _are_mappings(value: Any) -> bool:
 
 
 def _merge_items(present: Sequence[Plain], wanted: Sequence[Plain]) -> list[Plain]:
-    """Items are the same if they have the same name, or the same index where none has a name."""
+    """Items are the same if they have the same name, or the same index where none has a name.
+
+    One that is there as wanted stays so: several mounts of one volume share its name.
+    """
     known = {one.get("name", index): one for index, one in enumerate(present)}
-    return [merge(known.get(one.get("name", index), {}), one) for index, one in enumerate(wanted)]
+    return [
+        merge(one if one in present else known.get(one.get("name", index), {}), one)
+        for index, one in enumerate(wanted)
+    ]
 
 
 def _own_metadata(desired: DesiredObject, target: DeploymentTarget) -> Plain:

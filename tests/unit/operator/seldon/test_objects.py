@@ -83,3 +83,8 @@ def test_amounts_are_compared_and_not_spelled():
         assert merge({"memory": other}, {"memory": one}) == {"memory": other}
     for one, other in (("1Gi", "1G"), ("1Gi", "nonsense"), ("1Gi", "1Xi"), ("1Gi", None)):
         assert merge({"memory": other}, {"memory": one}) == {"memory": one}
+
+
+def test_two_mounts_of_one_volume_keep_their_own_fields():
+    mounts = [{"name": "disk", "mountPath": "/a"}, {"name": "disk", "subPath": "b"}]
+    assert merge(mounts, [*mounts, {"name": "spool"}]) == [*mounts, {"name": "spool"}]
