@@ -2,7 +2,7 @@
 export PYTHONSAFEPATH := 1
 UV := .uv/bin/uv
 RUN := $(UV) run --frozen --no-sync
-SOURCES := package/src ledger/src kube/src operator/src components/src pipelines/src cli/src
+SOURCES := package/src ledger/src kube/src operator/src components/src pipelines/src monitor/src cli/src
 
 .DEFAULT_GOAL := help
 .PHONY: help init fmt lint type test generate verify demo bench e2e clean control-plane helm kind-up kind-down \

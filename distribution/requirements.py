@@ -6,7 +6,17 @@ from typing import Any
 
 from hatchling.metadata.plugin.interface import MetadataHookInterface
 
-UNITS = ("package", "ledger", "kube", "operator", "components", "pipelines", "serving", "cli")
+UNITS = (
+    "package",
+    "ledger",
+    "kube",
+    "operator",
+    "components",
+    "pipelines",
+    "monitor",
+    "serving",
+    "cli",
+)
 LEFT_TO_USERS = ("lightgbm", "xgboost")
 """Extras that stay extras: who has XGBoost for graphics cards must not get a second one."""
 

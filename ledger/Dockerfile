@@ -19,6 +19,7 @@ COPY kube/pyproject.toml kube/
 COPY operator/pyproject.toml operator/
 COPY components/pyproject.toml components/
 COPY pipelines/pyproject.toml pipelines/
+COPY monitor/pyproject.toml monitor/
 COPY cli/pyproject.toml cli/
 RUN --mount=type=cache,target=/var/cache/uv \
     uv sync --quiet --frozen --no-dev --no-install-workspace --package sluice-ledger --extra server

@@ -11,7 +11,17 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 OWN_LOCKS = ("serving", "serving-v1")
 """Units with a lock of their own, outside of the workspace."""
-UNITS = ("package", "ledger", "kube", "operator", "components", "pipelines", *OWN_LOCKS, "cli")
+UNITS = (
+    "package",
+    "ledger",
+    "kube",
+    "operator",
+    "components",
+    "pipelines",
+    "monitor",
+    *OWN_LOCKS,
+    "cli",
+)
 _FENCE = re.compile(r"^ *```(\w*)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 _CODE = re.compile(r"`([^`\n]+)`")
 

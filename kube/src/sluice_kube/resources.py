@@ -51,6 +51,13 @@ CLUSTER_GATE_TEMPLATE = Kind(
     plural="clustergatetemplates",
     namespaced=False,
 )
+MODEL_MONITOR = Kind(
+    group="sluice.dev", version="v1alpha1", kind="ModelMonitor", plural="modelmonitors"
+)
+INCIDENT = Kind(group="sluice.dev", version="v1alpha1", kind="Incident", plural="incidents")
+TRAINING_RUN = Kind(
+    group="sluice.dev", version="v1alpha1", kind="TrainingRun", plural="trainingruns"
+)
 SELDON_MODEL = Kind(group="mlops.seldon.io", version="v1alpha1", kind="Model", plural="models")
 SELDON_EXPERIMENT = Kind(
     group="mlops.seldon.io", version="v1alpha1", kind="Experiment", plural="experiments"

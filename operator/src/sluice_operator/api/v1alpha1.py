@@ -23,6 +23,7 @@ from sluice_operator.api.gate import (
     TemplateSpec,
 )
 from sluice_operator.api.metric import Comparison, GateRole, Metric
+from sluice_operator.api.monitor import Monitor
 from sluice_operator.api.scalars import Duration, Name, Percent, Quantity, SecretName, Uri
 
 __all__ = [
@@ -318,6 +319,8 @@ class Spec(ApiModel):
     of the template that is named first."""
     rollback: Rollback = Rollback()
     """How long the way back stays open."""
+    monitor: Monitor | None = None
+    """How the stable revision is watched; without it, by the defaults."""
     suspend: bool = False
     """Freezes the rollout; a candidate that is proven harmful is still taken back."""
     progress_deadline: Annotated[Duration, Field(ge=timedelta(seconds=30))] = timedelta(minutes=10)

@@ -1,0 +1,1 @@
+"""Watches deployed models: drift, decay, incidents and retraining."""

@@ -1,0 +1,215 @@
+"""Whether one column has drifted: by more than chance, its usual swings, and a least size.
+
+Every stretch of time that ends now is compared with training, so a large change is found in few
+rows and a small one in many. Pure; docs/monitoring-statistics.md has the reasons.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final
+
+import numpy as np
+from pydantic import BaseModel, ConfigDict
+from scipy.special import ndtri
+from sluice_package.bins import Bins, NumberBins
+from sluice_package.shares import Deviations, Floats, Shares
+from sluice_package.variation import DAY, SCALES, Swings, find_scales
+
+from sluice_monitor.cycles import Cycles
+from sluice_monitor.windows import Stretches, Windows
+
+MONTH: Final = 30 * DAY
+MIN_ROWS: Final = 200
+"""Fewer are not judged."""
+MARGIN: Final = 1.5
+"""Times the greatest usual swing that is tolerated."""
+CHANCES: Final = 40
+"""Overlapping stretches, counted as independent tests: four within the duration of each, and ten
+lengths."""
+LEARNING_SECONDS: Final = 15 * DAY
+"""At first, also swings that raised an alarm are learned as usual, if they swing back."""
+RECOVERY_SHARE: Final = 0.75
+RECOVERY_ERRORS: Final = 4.0
+"""An alarm ends when the deviation is so many standard errors below that share of what it was."""
+HOLD_ERRORS: Final = 2.0
+"""It also ends when no stretch exceeds the usual swings by so many standard errors."""
+
+
+class Alarm(BaseModel):
+    """The deviation that raised it."""
+
+    model_config = ConfigDict(frozen=True, use_attribute_docstrings=True)
+
+    share: int
+    angle: float
+    rows: float
+
+
+class ColumnState(BaseModel):
+    """All that is remembered of one column."""
+
+    model_config = ConfigDict(frozen=True, use_attribute_docstrings=True)
+
+    windows: Windows
+    cycles: Cycles
+    seconds: float = 0
+    """For how long it has been watched."""
+    alarm: Alarm | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Change:
+    """The stretch that differs most clearly."""
+
+    rows: int
+    size: float
+    """Share of the rows that has moved."""
+    share: str
+    """Which rows show it best: `missing`, `above 17`."""
+    observed: float
+    expected: float
+    counts: Floats
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Comparison:
+    """Shapes: tolerated, surplus: (stretches, shares); sizes: (stretches,)."""
+
+    stretches: Stretches
+    found: Deviations
+    tolerated: Floats
+    sizes: Floats
+    surplus: Floats
+    """Standard errors beyond the limit; above 0 is an alarm."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class DriftTest:
+    """The test of one column."""
+
+    bins: Bins
+    false_alarms: float
+    """Per month, of this column."""
+    min_size: float
+    swings: Swings = ()
+    """Of the training data."""
+
+    def start(self) -> ColumnState:
+        """Before the first row."""
+        cycles = Cycles.start(len(self._shares.names))
+        return ColumnState(windows=Windows.start(len(self.bins.counts)), cycles=cycles)
+
+    def update(
+        self, state: ColumnState, counts: Sequence[int], start: float, end: float
+    ) -> ColumnState:
+        """With the rows of one more window, of which there are some."""
+        passed = max(end - (state.windows.end or start), 0)
+        windows = state.windows.add(counts, start, end)
+        seen = self._compare(windows, state.cycles, passed)
+        alarm = state.alarm or _find_alarm(seen)
+        cycles = state.cycles.update(seen.found, seen.stretches.seconds, passed)
+        if alarm and state.seconds > LEARNING_SECONDS:
+            cycles = cycles.discard_swing()
+        if state.alarm and (healthy := _count_recovered(state.alarm, seen)):
+            alarm, windows = None, windows.keep(healthy)
+        return ColumnState(
+            windows=windows, cycles=cycles, seconds=state.seconds + passed, alarm=alarm
+        )
+
+    def describe(self, state: ColumnState) -> Change | None:
+        """Under an alarm its clearest stretch, else all rows that are kept; None for too few."""
+        if state.windows.counts.sum() < MIN_ROWS:
+            return None
+        seen = self._compare(state.windows, state.cycles, 0)
+        beyond = (np.abs(seen.found.angles) - seen.tolerated) / seen.found.errors
+        judged = np.where(seen.stretches.rows >= MIN_ROWS, beyond.max(axis=1), -np.inf)
+        stretch = int(judged.argmax()) if state.alarm else -1
+        apart = np.abs(seen.found.shares[stretch] - self._expected)
+        clarity = beyond[stretch] if state.alarm else apart
+        share = int(clarity[: -1 if self._has_rank else None].argmax())
+        return Change(
+            rows=int(seen.stretches.rows[stretch]),
+            size=float(seen.sizes[stretch]),
+            share=self._shares.names[share],
+            observed=float(seen.found.shares[stretch, share]),
+            expected=float(self._expected[share]),
+            counts=seen.stretches.counts[stretch],
+        )
+
+    def _compare(self, windows: Windows, cycles: Cycles, passed: float) -> _Comparison:
+        stretches = windows.stretches
+        found = self._shares.compare(stretches.counts, self._training)
+        tolerated = MARGIN * np.maximum(self._usual, cycles.swings)[find_scales(stretches.seconds)]
+        beyond = (np.abs(found.angles) - tolerated) / found.errors
+        apart = np.abs(found.shares - self._expected)
+        months = np.clip(stretches.seconds, min(max(passed, 1), MONTH), MONTH) / MONTH
+        alpha = np.outer(months * self.false_alarms / CHANCES, self._weights)
+        # chance alone moves many rows among many bins: only shares that stand out count here
+        proven = np.where(beyond > HOLD_ERRORS, found.shares - self._expected, 0)
+        is_judged = (stretches.rows >= MIN_ROWS) & (self._sum_moved(proven) >= self.min_size)
+        surplus = beyond + ndtri(np.minimum(alpha / 2, 0.01))
+        return _Comparison(
+            stretches=stretches,
+            found=found,
+            tolerated=tolerated,
+            sizes=apart.max(axis=1) if self._has_rank else apart.sum(axis=1) / 2,
+            surplus=np.where(is_judged[:, None], surplus, -np.inf),
+        )
+
+    def _sum_moved(self, apart: Floats) -> Floats:
+        """Share of the rows that these differences of shares take at least, by stretch."""
+        if self._has_rank:
+            moved: Floats = np.abs(apart).max(axis=1)
+        else:
+            moved = np.maximum(np.maximum(apart, 0).sum(axis=1), np.maximum(-apart, 0).sum(axis=1))
+        return moved
+
+    @property
+    def _has_rank(self) -> bool:
+        return isinstance(self.bins, NumberBins)
+
+    @cached_property
+    def _shares(self) -> Shares:
+        return Shares.from_bins(self.bins)
+
+    @cached_property
+    def _training(self) -> Floats:
+        return np.array(self.bins.counts, dtype=np.float64)
+
+    @cached_property
+    def _expected(self) -> Floats:
+        return self._shares.compute(self._training)
+
+    @cached_property
+    def _weights(self) -> Floats:
+        """How false alarms are divided among shares: half go to the mean rank, which finds most."""
+        weights = np.ones(len(self._shares.names))
+        weights[-1] = len(weights) - 1 if self._has_rank else 1
+        return weights / float(weights.sum())
+
+    @cached_property
+    def _usual(self) -> Floats:
+        swings, shape = np.array(self.swings), (len(SCALES), len(self._shares.names))
+        return swings if swings.shape == shape else np.zeros(shape)
+
+
+def _find_alarm(seen: _Comparison) -> Alarm | None:
+    place = np.unravel_index(seen.surplus.argmax(), seen.surplus.shape)
+    if seen.surplus[place] <= 0:
+        return None
+    rows = seen.stretches.rows[place[0]]
+    return Alarm(share=int(place[1]), angle=seen.found.angles[place], rows=rows)
+
+
+def _count_recovered(alarm: Alarm, seen: _Comparison) -> int:
+    """How many of the newest windows prove that the alarm is over; 0 while it is not."""
+    rows, tolerated = seen.stretches.rows, seen.tolerated[:, alarm.share]
+    angles = np.sign(alarm.angle) * seen.found.angles[:, alarm.share]
+    is_calm = np.maximum.accumulate(seen.surplus.max(axis=1)) <= 0
+    is_usual = angles <= tolerated + HOLD_ERRORS * seen.found.errors[:, alarm.share]
+    if is_calm[-1] and is_usual.all() and rows[-1] >= alarm.rows:
+        return len(rows)
+    highest = angles + tolerated / MARGIN + RECOVERY_ERRORS / np.sqrt(rows)
+    is_over = is_calm & (rows >= MIN_ROWS) & (highest < RECOVERY_SHARE * abs(alarm.angle))
+    return int(is_over.argmax()) + 1 if is_over.any() else 0

@@ -1,0 +1,194 @@
+"""The bins into which a monitor counts the values of one column, made from its sketch.
+
+Bins of numbers end between buckets of the sketch, so the counts of the training data are exact.
+"""
+
+from collections import Counter
+from itertools import pairwise
+from typing import Annotated, Any, Final, Literal, NamedTuple, Self, TypeAlias
+
+import numpy as np
+import pandas as pd
+from numpy.typing import NDArray
+from pydantic import BaseModel, ConfigDict, Field
+
+from sluice_package.buckets import bucket_edges
+from sluice_package.category_sketch import CategorySketch
+from sluice_package.number_sketch import NumberSketch
+
+QUANTILES: Final = (0.002, 0.01, 0.025, 0.05, *np.arange(1, 10) / 10, 0.95, 0.975, 0.99, 0.998)
+"""Where numbers are cut: finer in the tails, where few rows that move stand out."""
+COMMON_SHARE: Final = 0.02
+"""A bucket with this share of the values at a quantile becomes a bin of its own."""
+FLOAT32_ERROR: Final = 2.0**-22
+"""An extreme value that was sent as FP32 is still within the range."""
+MAX_CATEGORIES: Final = 48
+MISSING, NEW, OTHER = range(3)
+"""The first bins of categories; `MISSING` is the first of numbers, too."""
+Values: TypeAlias = "NDArray[Any] | pd.Series[Any]"
+Counts: TypeAlias = NDArray[np.int64]
+
+
+class NumberBins(BaseModel):
+    """Missing values, those below the range of training, parts of that range, those above it."""
+
+    model_config = ConfigDict(
+        frozen=True, use_attribute_docstrings=True, ser_json_inf_nan="strings"
+    )
+
+    kind: Literal["number"] = "number"
+    edges: tuple[float, ...]
+    """Rising; each is the least value of a bin."""
+    counts: tuple[int, ...]
+    """Of the training data; two more than there are edges."""
+
+    @classmethod
+    def from_sketch(cls, sketch: NumberSketch) -> Self:
+        """Bins for the values of a sketch that has some."""
+        _, keys, counts = sketch.counts
+        below = np.cumsum(counts)
+        reached = np.searchsorted(below, np.multiply(QUANTILES, sketch.count))
+        common = reached[counts[reached] >= COMMON_SHARE * sketch.count]
+        cuts = sorted({*reached.tolist(), *(common - 1).tolist()} - {-1, len(keys) - 1})
+        ends = [_find_ends(key, sketch.precision) for key in keys.tolist()]
+        lowest, highest = ends[0][0], ends[-1][1]
+        inner = [ends[cut][1] / 2 + ends[cut + 1][0] / 2 for cut in cuts]
+        within = np.diff(below[[*cuts, -1]], prepend=0).tolist()
+        return cls(
+            edges=(
+                lowest - abs(lowest) * FLOAT32_ERROR,
+                *inner,
+                highest + abs(highest) * FLOAT32_ERROR,
+            ),
+            counts=(sketch.missing + sketch.infinite, 0, *within, 0),
+        )
+
+    @property
+    def edge_texts(self) -> tuple[str, ...]:
+        """The edges with as few digits as tell them apart."""
+        edges = [edge if abs(edge) > np.finfo(np.float64).tiny else 0 for edge in self.edges]
+        choices = [tuple(f"{edge:.{digits}g}" for edge in edges) for digits in (5, 7, 12)]
+        return max(choices, key=lambda texts: len(set(texts)))
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """Of each bin, for people."""
+        texts = self.edge_texts
+        within = (f"{low} to {high}" for low, high in pairwise(texts))
+        return ("(missing)", f"below {texts[0]}", *within, f"above {texts[-1]}")
+
+    def assign(self, values: Values) -> NDArray[np.intp]:
+        """The bin of each value."""
+        numbers = _to_numbers(values)
+        places = np.searchsorted(self.edges, numbers, side="right") + 1
+        return np.where(np.isfinite(numbers), places, MISSING)
+
+    def count(self, values: Values) -> Counts:
+        """Values per bin; comparing with each edge is several times as fast as `assign`."""
+        numbers = _to_numbers(values)
+        starts = (np.finfo(np.float64).min, *self.edges, np.inf)
+        finite = -np.diff([np.count_nonzero(numbers >= start) for start in starts])
+        return np.array([len(numbers) - finite.sum(), *finite], dtype=np.int64)
+
+
+class CategoryCounts(NamedTuple):
+    """Values per bin, and per category that training has not seen."""
+
+    counts: Counts
+    new: Counter[str]
+
+
+class CategoryBins(BaseModel):
+    """Missing values, new categories, the rare ones together, and each of the commonest."""
+
+    model_config = ConfigDict(frozen=True, use_attribute_docstrings=True)
+
+    kind: Literal["category"] = "category"
+    categories: tuple[str, ...] = ()
+    """The commonest first."""
+    counts: tuple[int, ...]
+    """Of the training data; three more than there are categories."""
+    rare: frozenset[str] | None = Field(default=None, exclude=True)
+    """The other categories of training, for those who count; None where the sketch does not name
+    all, so that nothing can be told to be new."""
+    is_boolean: bool = False
+
+    @classmethod
+    def from_sketch(cls, sketch: CategorySketch, *, is_boolean: bool = False) -> Self:
+        """Bins for the values of a sketch.
+
+        Source: Good, The population frequencies of species (1953): new categories are as frequent
+        as those that were seen once.
+        """
+        seen = sketch.categories
+        repeated = sorted((name for name in seen if seen[name] > 1), key=lambda n: (-seen[n], n))
+        names = tuple(repeated[:MAX_CATEGORIES])
+        is_complete = sum(seen.values()) == sketch.count
+        new = len(seen) - len(repeated) if is_complete else 0
+        counts = [seen[name] for name in names]
+        return cls(
+            categories=names,
+            counts=(sketch.missing, new, sketch.count - new - sum(counts), *counts),
+            rare=frozenset(seen.keys() - names) if is_complete else None,
+            is_boolean=is_boolean,
+        )
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """Of each bin, for people."""
+        return ("(missing)", "(new)", "(other)", *self.categories)
+
+    def assign(self, values: Values) -> NDArray[np.intp]:
+        """The bin of each value."""
+        codes, texts = self._factorize(values)
+        return np.array([*self._place(texts), MISSING], dtype=np.intp)[codes]
+
+    def count(self, values: Values) -> CategoryCounts:
+        """Values per bin, and which are new."""
+        codes, texts = self._factorize(values)
+        missing, *found = np.bincount(codes + 1, minlength=len(texts) + 1).tolist()
+        counts, new = np.zeros(len(self.counts), dtype=np.int64), Counter[str]()
+        counts[MISSING] = missing
+        for text, place, count in zip(texts, self._place(texts), found, strict=True):
+            counts[place] += count
+            if place == NEW:
+                new[text] += count
+        return CategoryCounts(counts, new)
+
+    def _factorize(self, values: Values) -> tuple[NDArray[np.intp], list[str]]:
+        """The distinct values as the profile writes them, and which each row has; -1 for none."""
+        if not self.categories and self.rare is None:
+            return -np.asarray(pd.isna(values), dtype=np.intp), [""]
+        codes, distinct = pd.factorize(values)
+        if self.is_boolean:
+            return codes, ["true" if value else "false" for value in distinct]
+        return codes, [format_category(value) for value in distinct.tolist()]
+
+    def _place(self, texts: list[str]) -> list[int]:
+        places = {name: place for place, name in enumerate(self.categories, OTHER + 1)}
+        rare = self.rare
+        return [places.get(text, OTHER if rare is None or text in rare else NEW) for text in texts]
+
+
+Bins: TypeAlias = Annotated[NumberBins | CategoryBins, Field(discriminator="kind")]
+
+
+def format_category(value: object) -> str:
+    """One text per value: `1` for 1, 1.0 and True, as classes are written."""
+    if isinstance(value, bool | np.bool_) or (isinstance(value, float) and value.is_integer()):
+        return str(int(value))
+    return str(value)
+
+
+def _find_ends(key: int, precision: int) -> tuple[float, float]:
+    """The least value of a bucket, and the least one above it."""
+    near, far = bucket_edges(key, precision)
+    if key >= 0:
+        return near, far
+    return float(np.nextafter(far, np.inf)), float(np.nextafter(near, np.inf)) if near else 0.0
+
+
+def _to_numbers(values: Values) -> NDArray[np.float64]:
+    if isinstance(values, pd.Series):
+        return values.to_numpy(dtype=np.float64, na_value=np.nan)
+    return np.asarray(values, dtype=np.float64)

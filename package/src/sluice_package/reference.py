@@ -1,0 +1,89 @@
+"""What a monitor compares a model's traffic with: all that it needs of the package.
+
+Whoever runs the model puts it into the ledger, so the monitor needs no access to any package.
+"""
+
+from typing import Final, Self
+
+from pydantic import BaseModel, ConfigDict, Field
+
+from sluice_package.bins import Bins, CategoryBins, NumberBins
+from sluice_package.category_sketch import CategorySketch
+from sluice_package.contract import Contract
+from sluice_package.holdout import HoldoutPerformance, read_holdout_performance
+from sluice_package.layout import VARIATION
+from sluice_package.number_sketch import NumberSketch
+from sluice_package.package import ModelPackage
+from sluice_package.profile import Profile
+from sluice_package.schema import ColumnType
+from sluice_package.variation import Variation
+
+PREDICTION: Final = "prediction"
+CONFIDENCE: Final = "confidence"
+
+
+class Reference(BaseModel):
+    """Inputs and answers of a model while nothing has changed."""
+
+    model_config = ConfigDict(frozen=True, use_attribute_docstrings=True)
+
+    digest: str = ""
+    """Of the package."""
+    contract: Contract
+    rows: int
+    """Of the training data."""
+    inputs: dict[str, Bins]
+    """Of those columns that the profile has; of times and free texts only what is missing."""
+    answers: dict[str, Bins] = Field(default_factory=dict)
+    """`PREDICTION` and `CONFIDENCE` on the hold-out, as far as the package has them."""
+    importances: dict[str, float] = Field(default_factory=dict)
+    """Share of each input in the permutation importance; empty where that is unknown."""
+    variation: Variation = Variation()
+    performance: HoldoutPerformance | None = None
+
+    @classmethod
+    def from_profile(cls, contract: Contract, profile: Profile) -> Self:
+        """The bins alone."""
+        answers = profile.answers
+        said = {PREDICTION: answers.prediction, CONFIDENCE: answers.confidence} if answers else {}
+        sketches = ((c, profile.columns.get(c.name)) for c in contract.input.columns)
+        return cls(
+            contract=contract,
+            rows=profile.rows,
+            inputs={
+                column.name: build_bins(sketch, column.type)
+                for column, sketch in sketches
+                if sketch and sketch.count + sketch.missing
+            },
+            answers={name: build_bins(one) for name, one in said.items() if one and one.count},
+        )
+
+    @classmethod
+    def from_package(cls, package: ModelPackage) -> Self:
+        """All that the package knows."""
+        variation = package.read(VARIATION) if VARIATION in package.manifest.files else "{}"
+        known = {
+            "digest": package.digest,
+            "importances": _read_importances(package),
+            "variation": Variation.model_validate_json(variation),
+            "performance": read_holdout_performance(package),
+        }
+        return cls.from_profile(package.contract, package.profile).model_copy(update=known)
+
+
+def build_bins(sketch: NumberSketch | CategorySketch, kind: ColumnType | None = None) -> Bins:
+    """The bins of one column; every later time is new, so times are only there or missing."""
+    if kind is ColumnType.TIMESTAMP or not sketch.count:
+        return CategoryBins(counts=(sketch.missing, 0, sketch.count))
+    if isinstance(sketch, NumberSketch):
+        return NumberBins.from_sketch(sketch)
+    return CategoryBins.from_sketch(sketch, is_boolean=kind is ColumnType.BOOLEAN)
+
+
+def _read_importances(package: ModelPackage) -> dict[str, float]:
+    try:
+        lost = {one["feature"]: max(one["mean"], 0) for one in package.metrics["importances"]}
+    except (KeyError, TypeError):
+        return {}  # metrics of a package that was sealed by hand have any shape
+    total = sum(lost.values())
+    return {name: value / total for name, value in lost.items()} if total else {}

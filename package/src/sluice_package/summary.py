@@ -1,0 +1,132 @@
+"""What a model was asked and has answered in some time, as counts in the bins of its reference."""
+
+from collections import Counter
+from collections.abc import Mapping
+from typing import Final, TypeAlias
+
+import numpy as np
+import pandas as pd
+from pydantic import BaseModel, ConfigDict, Field
+
+from sluice_package.bins import Bins, NumberBins, Values, format_category
+from sluice_package.reference import CONFIDENCE, PREDICTION, Reference
+
+CONFIDENCE_BINS: Final = 50
+MAX_NEW_CATEGORIES: Final = 5
+MAX_CATEGORY_LENGTH: Final = 64
+BinCounts: TypeAlias = dict[str, tuple[int, ...]]
+
+
+class Summary(BaseModel):
+    """Counts of rows; it holds no row, and no value of a personal column."""
+
+    model_config = ConfigDict(frozen=True, use_attribute_docstrings=True)
+
+    start: float = 0
+    """When the first row came, in seconds since the epoch."""
+    end: float = 0
+    rows: int = 0
+    """That were answered."""
+    inputs: BinCounts = Field(default_factory=dict)
+    answers: BinCounts = Field(default_factory=dict)
+    confidences: BinCounts = Field(default_factory=dict)
+    """By predicted class, in `CONFIDENCE_BINS` bins of equal width from 0 to 1."""
+    new_categories: dict[str, dict[str, int]] = Field(default_factory=dict)
+    """Examples by column, with rows that had them at least."""
+    refused: int = 0
+    """Rows that were not answered because they broke the contract."""
+    refused_columns: dict[str, int] = Field(default_factory=dict)
+    """The same by the column of the contract that was the cause."""
+
+    def merge(self, other: "Summary") -> "Summary":
+        """Both together; all counts but those of examples are exact.
+
+        Raises:
+            ValueError: They were counted in different bins.
+        """
+        mine, theirs = self.new_categories, other.new_categories
+        return Summary(
+            start=min(self.start or other.start, other.start or self.start),
+            end=max(self.end, other.end),
+            rows=self.rows + other.rows,
+            inputs=_add_counts(self.inputs, other.inputs),
+            answers=_add_counts(self.answers, other.answers),
+            confidences=_add_counts(self.confidences, other.confidences),
+            new_categories={
+                name: _pick_examples(Counter(mine.get(name, {})) + Counter(theirs.get(name, {})))
+                for name in mine | theirs
+            },
+            refused=self.refused + other.refused,
+            refused_columns=Counter(self.refused_columns) + Counter(other.refused_columns),
+        )
+
+
+def summarize(
+    reference: Reference,
+    inputs: Mapping[str, Values] | pd.DataFrame,
+    predictions: Values,
+    confidences: "Values | None" = None,
+    period: tuple[float, float] = (0, 0),
+) -> Summary:
+    """Count rows that a model has answered; the reference must be made from its package.
+
+    Args:
+        reference: Of the model.
+        inputs: Its input columns, as the model was given them.
+        predictions: Classes or numbers, one for each row.
+        confidences: Probabilities of the predicted classes.
+        period: When the first and the last row came.
+    """
+    counted = {name: _count(bins, inputs[name]) for name, bins in reference.inputs.items()}
+    personal = {column.name for column in reference.contract.input.columns if column.personal}
+    said = {PREDICTION: predictions, CONFIDENCE: confidences}
+    return Summary(
+        start=period[0],
+        end=period[1],
+        rows=len(predictions),
+        inputs={name: counts for name, (counts, _) in counted.items()},
+        answers={
+            name: _count(bins, values)[0]
+            for name, bins in reference.answers.items()
+            if (values := said[name]) is not None
+        },
+        confidences={} if confidences is None else count_confidences(predictions, confidences),
+        new_categories={
+            name: _pick_examples(new)
+            for name, (_, new) in counted.items()
+            if new and name not in personal
+        },
+    )
+
+
+def count_confidences(predictions: Values, confidences: Values) -> BinCounts:
+    """Rows by predicted class and by confidence."""
+    codes, classes = pd.factorize(predictions)
+    scaled = np.nan_to_num(np.asarray(confidences, dtype=np.float64)) * CONFIDENCE_BINS
+    places = np.clip(scaled, 0, CONFIDENCE_BINS - 1).astype(np.intp)
+    cells = np.bincount(codes * CONFIDENCE_BINS + places, minlength=len(classes) * CONFIDENCE_BINS)
+    by_class = zip(classes.tolist(), cells.reshape(-1, CONFIDENCE_BINS).tolist(), strict=True)
+    return {format_category(name): tuple(counts) for name, counts in by_class}
+
+
+def _count(bins: Bins, values: Values) -> tuple[tuple[int, ...], Counter[str]]:
+    if isinstance(bins, NumberBins):
+        return tuple(bins.count(values).tolist()), Counter()
+    counts, new = bins.count(values)
+    return tuple(counts.tolist()), new
+
+
+def _pick_examples(new: Counter[str]) -> dict[str, int]:
+    """The commonest, as texts that JSON can hold."""
+    return {
+        name[:MAX_CATEGORY_LENGTH].encode(errors="replace").decode(): count
+        for name, count in new.most_common(MAX_NEW_CATEGORIES)
+    }
+
+
+def _add_counts(left: BinCounts, right: BinCounts) -> BinCounts:
+    both = {
+        name: tuple(map(sum, zip(left[name], right[name], strict=True)))
+        for name in left.keys() & right.keys()
+    }
+    return left | right | both
