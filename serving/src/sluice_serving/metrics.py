@@ -37,6 +37,10 @@ WAITING = Gauge("sluice_ledger_waiting", "Predictions in memory, not yet spooled
 SHIP_ERRORS = Gauge(
     "sluice_ledger_ship_errors", "Attempts to reach the ledger that failed, since start", LABELS
 )
+MONITOR_DROPPED = Counter("sluice_summary_dropped", "Rows that the monitor will never see", LABELS)
+MONITOR_ERRORS = Counter(
+    "sluice_summary_ship_errors", "Requests to the ledger for the monitor that failed", LABELS
+)
 
 
 class Outcome(StrEnum):
@@ -84,6 +88,14 @@ class LedgerMetrics:
     def remove(self, gauges: RecordingGauges) -> None:
         """Ask no more."""
         self._sources.remove(gauges)
+
+
+class MonitorMetrics:
+    """What goes wrong on the way to the monitor, present from the start with the value zero."""
+
+    def __init__(self, deployment: str, revision: str) -> None:
+        self.dropped = MONITOR_DROPPED.labels(deployment, revision)
+        self.errors = MONITOR_ERRORS.labels(deployment, revision)
 
 
 Labels: TypeAlias = tuple[str, str]

@@ -12,6 +12,7 @@ from sluice_package.contract import Contract
 from sluice_package.example_requests import MAX_EXAMPLES, build_example_inputs
 from sluice_package.package import ModelPackage
 
+from sluice_serving.column_parser import Array
 from sluice_serving.errors import (
     FailedModelError,
     RefusedPackageError,
@@ -28,6 +29,7 @@ from sluice_serving.request_parser import RequestParser, to_frame
 from sluice_serving.response import build_parameters, build_response
 from sluice_serving.settings import RuntimeSettings
 from sluice_serving.text import format_value
+from sluice_serving.traffic_recorder import TrafficRecorder
 
 MAX_ID_BYTES = 512
 """What each ledger can keep as a key."""
@@ -48,6 +50,7 @@ class ModelService:
     metrics: RequestMetrics
     histogram: InputHistogram
     recorder: PredictionRecorder | None
+    traffic: TrafficRecorder | None = None
 
     @classmethod
     def from_package(cls, folder: Path, settings: RuntimeSettings) -> Self:
@@ -63,8 +66,11 @@ class ModelService:
         parser = RequestParser(contract, package.profile)
         require_working_model(package, parser, predictor)
         target = predictor.build_target(settings.deployment, settings.revision)
-        recorder = PredictionRecorder(settings, target) if settings.records_predictions else None
-        if recorder is not None:
+        recorder, traffic = None, None
+        if settings.records_predictions:
+            recorder = PredictionRecorder(settings, target)
+            traffic = TrafficRecorder(settings, package)
+            traffic.start()
             recorder.start()
         return cls(
             settings=settings,
@@ -75,6 +81,7 @@ class ModelService:
             metrics=RequestMetrics(settings.deployment, settings.revision),
             histogram=register_histogram(settings, InputHistogram(package.profile, contract)),
             recorder=recorder,
+            traffic=traffic,
         )
 
     def handle(self, request: InferenceRequest, model_name: str) -> InferenceResponse:
@@ -89,26 +96,43 @@ class ModelService:
             identity.request_id, REQUEST_ID_HEADER if identity.request_id != request.id else "id"
         )
         request.id = identity.request_id
-        columns = self.parser.parse_columns(request.inputs)
-        self.histogram.add(columns)
-        answer = self.predictor.predict(to_frame(columns))
-        self._record(identity, answer)
+        answer = self._predict(request, identity)
         response = build_response(answer, model_name, self.predictor.datatype)
         response.outputs = _select_outputs(response.outputs, request.outputs)
         response.parameters = build_parameters(revision=self.settings.revision, digest=self.digest)
         return response
 
     def close(self) -> None:
-        """Bring what was recorded to the spool."""
-        if self.recorder is not None:
-            self.recorder.close()
+        """Bring predictions to the spool, and summaries to the ledger."""
+        for recorder in (self.recorder, self.traffic):
+            if recorder is not None:
+                recorder.close()
 
-    def _record(self, identity: RequestIdentity, answer: Predictions) -> None:
+    def _predict(self, request: InferenceRequest, identity: RequestIdentity) -> Predictions:
+        mirrored = identity.mirrored or self.settings.mirrored
+        traffic = None if mirrored else self.traffic
+        columns = self._parse(request, traffic)
+        self.histogram.add(columns)
+        # a model may change its input
+        asked = {name: values.copy() for name, values in columns.items()} if traffic else {}
+        answer = self.predictor.predict(to_frame(columns))
+        answered = AnsweredRequest(identity.request_id, mirrored, answer, at=time.time())
         if self.recorder is not None:
-            mirrored = identity.mirrored or self.settings.mirrored
-            self.recorder.record(
-                AnsweredRequest(identity.request_id, mirrored, answer, at=time.time())
-            )
+            self.recorder.record(answered)
+        if traffic is not None:
+            traffic.record(answered, asked)
+        return answer
+
+    def _parse(
+        self, request: InferenceRequest, traffic: TrafficRecorder | None
+    ) -> dict[str, Array]:
+        try:
+            return self.parser.parse_columns(request.inputs)
+        except RejectedRequestError as rejected:
+            if traffic is not None:
+                fields = (problem.field for problem in rejected.problems)
+                traffic.record_refusal(self.parser.count_rows(request.inputs), fields, time.time())
+            raise
 
 
 def require_working_model(

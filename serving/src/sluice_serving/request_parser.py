@@ -90,6 +90,11 @@ class RequestParser:
             raise RejectedRequestError(problems)
         return {name: columns[name] for name in self._names}
 
+    def count_rows(self, tensors: Sequence[Tensor]) -> int:
+        """The rows of a request that may not fit: those of its longest column, at least one."""
+        given = (getattr(t.data, "root", t.data) for t in tensors if t.name in self._fields)
+        return max([1, *(len(values) for values in given if isinstance(values, list))])
+
     def _find_name_problems(self, tensors: Sequence[Tensor]) -> list[RequestProblem]:
         """Takes time in step with the inputs; a guess costs more, and is made for few of them."""
         given = Counter(tensor.name for tensor in tensors)

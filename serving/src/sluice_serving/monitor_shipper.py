@@ -1,0 +1,151 @@
+"""What a model server and the ledger exchange for the monitor.
+
+It has a connection of its own, so predictions are shipped whatever the ledger says to these.
+"""
+
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from math import inf
+
+from sluice_ledger.errors import LedgerError, RefusedError, StoreError
+from sluice_ledger.interface import Ledger
+from sluice_ledger.monitoring import DocumentKey, DocumentKind, ReviewRow, SummaryRecord
+from sluice_ledger.shipper import backoff_seconds
+from sluice_ledger.url import find_sqlite_file, open_ledger
+from sluice_package.reference import Reference
+from sluice_package.review_policy import ReviewPolicy
+
+from sluice_serving.metrics import MonitorMetrics
+from sluice_serving.review_sampler import ReviewSampler
+from sluice_serving.settings import RuntimeSettings
+from sluice_serving.summary_queue import SummaryQueue
+from sluice_serving.text import escape_line
+
+REFERENCE_SECONDS = 300.0
+"""It is put again after that, for a ledger that has lost it."""
+POLICY_SECONDS = 30.0
+LOCAL_POLICY_SECONDS = 1.0
+REFUSED_SECONDS = 60.0
+"""Wait after a refusal that lasts, such as that of a ledger of an earlier version."""
+logger = logging.getLogger("mlserver.sluice")
+
+
+@dataclass(slots=True)
+class _Task:
+    name: str
+    run: Callable[[Ledger], None]
+    every_seconds: float = 0
+    due: float = -inf
+
+
+class MonitorShipper:
+    """Puts the reference, reads the review policy, and appends summaries and rows to review."""
+
+    def __init__(
+        self,
+        settings: RuntimeSettings,
+        reference: Reference,
+        summaries: SummaryQueue,
+        sampler: ReviewSampler,
+    ) -> None:
+        self._settings = settings
+        self._reference = reference
+        self._summaries = summaries
+        self._sampler = sampler
+        self._reviews: list[ReviewRow] = []
+        self._metrics = MonitorMetrics(settings.deployment, settings.revision)
+        self._ledger: Ledger | None = None
+        self._failures_in_a_row = 0
+        polling = LOCAL_POLICY_SECONDS if find_sqlite_file(settings.ledger) else POLICY_SECONDS
+        self._tasks = (
+            _Task("store the reference", self._put_reference, REFERENCE_SECONDS),
+            _Task("read the review policy", self._read_policy, polling),
+            _Task("send summaries", self._append_summaries),
+            _Task("send rows to review", self._append_reviews),
+        )
+
+    def ship(self, now: float) -> float:
+        """Do what is due by a monotonic clock; never raises.
+
+        Returns:
+            Seconds for which a ledger that is away should be left alone; 0 if it is there.
+        """
+        try:
+            for task in self._tasks:
+                if now >= task.due:
+                    self._run(task, now)
+        except StoreError as away:
+            self._metrics.errors.inc()
+            if not self._failures_in_a_row:
+                logger.warning("Summaries wait for the ledger: %s", escape_line(str(away)))
+            self._failures_in_a_row += 1
+            self.disconnect()
+            return backoff_seconds(self._failures_in_a_row, away.retry_after_seconds)
+        self._failures_in_a_row = 0
+        return 0
+
+    def disconnect(self) -> None:
+        """The ledger that comes back may be another one, so all is due again."""
+        ledger, self._ledger = self._ledger, None
+        for task in self._tasks:
+            task.due = -inf
+        if ledger is not None:
+            with suppress(LedgerError):
+                ledger.close()
+
+    def _run(self, task: _Task, now: float) -> None:
+        try:
+            self._ledger = self._ledger or open_ledger(self._settings.ledger)
+            task.run(self._ledger)
+        except StoreError:
+            raise
+        except Exception as refused:  # noqa: BLE001 - must not hold up the other tasks
+            self._metrics.errors.inc()
+            logger.warning("Could not %s, will try again: %s", task.name, escape_line(str(refused)))
+            task.due = now + REFUSED_SECONDS
+        else:
+            task.due = now + task.every_seconds
+
+    def _put_reference(self, ledger: Ledger) -> None:
+        key = self._build_key(DocumentKind.REFERENCE)
+        ledger.put_document(key, self._reference.model_dump_json())
+
+    def _read_policy(self, ledger: Ledger) -> None:
+        document = ledger.get_document(self._build_key(DocumentKind.REVIEW_POLICY))
+        policy = None
+        try:
+            policy = ReviewPolicy.model_validate_json(document.body) if document else None
+        finally:  # one that cannot be read allows nothing
+            self._sampler.set_policy(policy)
+            if policy is None:
+                self._reviews = []
+
+    def _append_summaries(self, ledger: Ledger) -> None:
+        while outgoing := self._summaries.peek():
+            record = SummaryRecord(
+                summary_id=outgoing.summary_id,
+                deployment=self._settings.deployment,
+                revision=self._settings.revision,
+                body=outgoing.summary.model_dump_json(),
+            )
+            try:
+                ledger.append_summaries([record])
+            except RefusedError as refused:
+                self._metrics.dropped.inc(outgoing.summary.rows + outgoing.summary.refused)
+                logger.warning("Dropped a summary that no ledger can keep: %s", refused)
+            self._summaries.acknowledge()
+
+    def _append_reviews(self, ledger: Ledger) -> None:
+        while rows := self._reviews or self._sampler.take():
+            self._reviews = rows
+            try:
+                ledger.append_reviews(rows)
+            except RefusedError as refused:
+                logger.warning("Dropped rows to review that no ledger can keep: %s", refused)
+            self._reviews = []
+
+    def _build_key(self, kind: DocumentKind) -> DocumentKey:
+        settings = self._settings
+        return DocumentKey(kind=kind, deployment=settings.deployment, name=settings.revision)

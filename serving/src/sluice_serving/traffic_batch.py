@@ -1,0 +1,73 @@
+"""Requests that wait to be counted together."""
+
+from collections import Counter
+from collections.abc import Iterable
+from functools import cached_property
+from math import inf
+
+import numpy as np
+from sluice_package.reference import Reference
+from sluice_package.summary import Summary, summarize
+
+from sluice_serving.column_parser import Array
+from sluice_serving.input_histogram import Columns
+from sluice_serving.recorder import AnsweredRequest
+
+
+class TrafficBatch:
+    """Is filled first and read afterwards; filling costs a request next to nothing."""
+
+    def __init__(self) -> None:
+        self.requests: list[AnsweredRequest] = []
+        self.rows = 0
+        """Answered and refused."""
+        self.values = 0
+        """That are held in memory."""
+        self._columns: list[Columns] = []
+        self._refused = 0
+        self._refused_columns = Counter[str]()
+        self._start, self._end = inf, -inf
+
+    def add_answered(self, answered: AnsweredRequest, columns: Columns) -> None:
+        """Keep a request with its inputs."""
+        rows = len(answered.answer.predictions)
+        self.requests.append(answered)
+        self._columns.append(columns)
+        self.values += rows * len(columns)
+        self._extend(rows, answered.at)
+
+    def add_refused(self, rows: int, columns: Iterable[str], at: float) -> None:
+        """Count the rows of a request that broke the contract in these columns."""
+        self._refused += rows
+        self._refused_columns.update(dict.fromkeys(columns, rows))
+        self._extend(rows, at)
+
+    @cached_property
+    def inputs(self) -> Columns:
+        """Of all answered rows, of which there must be some."""
+        parts = self._columns
+        return {name: np.concatenate([one[name] for one in parts]) for name in parts[0]}
+
+    @cached_property
+    def confidences(self) -> Array | None:
+        """Of the same rows; None where the model gives none."""
+        values = [value for one in self.requests for value in one.answer.confidences or ()]
+        return np.array(values) if values else None
+
+    def summarize(self, reference: Reference) -> Summary:
+        """The counts of all rows."""
+        refused = Summary(
+            start=self._start,
+            end=self._end,
+            refused=self._refused,
+            refused_columns=self._refused_columns,
+        )
+        if not self.requests:
+            return refused
+        values = [value for one in self.requests for value in one.answer.predictions]
+        predictions = np.array(values, dtype=object)
+        return refused.merge(summarize(reference, self.inputs, predictions, self.confidences))
+
+    def _extend(self, rows: int, at: float) -> None:
+        self.rows += rows
+        self._start, self._end = min(self._start, at), max(self._end, at)

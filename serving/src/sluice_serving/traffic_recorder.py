@@ -1,0 +1,130 @@
+"""Counting what users ask and are answered, for the monitor, beside the requests.
+
+Its law: a request never waits for it and never fails by it. Every row is in exactly one summary of
+the ledger or counted as dropped. One thread counts and another ships, so that rows do not pile up
+behind a ledger that hangs.
+"""
+
+import atexit
+import logging
+import threading
+import time
+from collections.abc import Iterable
+
+from sluice_ledger.url import find_sqlite_file
+from sluice_package.package import ModelPackage
+from sluice_package.reference import Reference
+
+from sluice_serving.input_histogram import Columns
+from sluice_serving.metrics import MonitorMetrics
+from sluice_serving.monitor_shipper import MonitorShipper
+from sluice_serving.recorder import AnsweredRequest, RevisionLabels
+from sluice_serving.review_sampler import ReviewSampler
+from sluice_serving.settings import RuntimeSettings
+from sluice_serving.summary_queue import SummaryQueue
+from sluice_serving.trace import TraceLog
+from sluice_serving.traffic_batch import TrafficBatch
+
+TICK_SECONDS = 1.0
+BATCH_ROWS = 200
+"""Are counted at the next tick."""
+SUMMARY_SECONDS = 55.0
+"""Fewer rows wait until the last summary is so old; the first after a pause do not wait."""
+LOCAL_SUMMARY_SECONDS = 3.0
+MAX_WAITING_VALUES = 20_000_000
+"""Far more than a server parses in a tick."""
+CLOSE_SECONDS = 2.0
+logger = logging.getLogger("mlserver.sluice")
+
+
+class TrafficRecorder:
+    """Sends summaries and rows to review to the ledger; the end of the process closes it."""
+
+    def __init__(self, settings: RuntimeSettings, package: ModelPackage) -> None:
+        labels = RevisionLabels(deployment=settings.deployment, revision=settings.revision)
+        self._trace = TraceLog(logger)
+        self._metrics = MonitorMetrics(settings.deployment, settings.revision)
+        self._reference = _build_reference(package, self._trace)
+        self._names = frozenset(column.name for column in package.contract.input.columns)
+        self._summaries = SummaryQueue()
+        self._sampler = ReviewSampler(labels, self._reference, package.profile)
+        self.shipper = MonitorShipper(settings, self._reference, self._summaries, self._sampler)
+        is_local = find_sqlite_file(settings.ledger) is not None
+        self._interval = LOCAL_SUMMARY_SECONDS if is_local else SUMMARY_SECONDS
+        self._due = 0.0
+        self._batch = TrafficBatch()
+        self._lock = threading.Lock()
+        self._closing = threading.Event()
+        self._counting = threading.Thread(target=self._run_counter, name="counter", daemon=True)
+        self._shipping = threading.Thread(target=self._run_shipper, name="summaries", daemon=True)
+
+    def start(self) -> None:
+        """Begin to count and to ship."""
+        self._counting.start()
+        self._shipping.start()
+        atexit.register(self.close)
+
+    def record(self, answered: AnsweredRequest, columns: Columns) -> None:
+        """Keep an answered request; its columns must not change any more."""
+        with self._lock:
+            if self._closing.is_set() or self._batch.values > MAX_WAITING_VALUES:
+                self._metrics.dropped.inc(len(answered.answer.predictions))
+            else:
+                self._batch.add_answered(answered, columns)
+
+    def record_refusal(self, rows: int, fields: Iterable[str], at: float) -> None:
+        """Count a refused request; names that its caller has made up are left out."""
+        with self._lock:
+            if self._closing.is_set():
+                self._metrics.dropped.inc(rows)
+            else:
+                self._batch.add_refused(rows, self._names.intersection(fields), at)
+
+    def count(self, now: float) -> None:
+        """Summarize the rows that wait, if that is due by a monotonic clock; never raises."""
+        with self._lock:
+            batch = self._batch
+            is_due = batch.rows >= BATCH_ROWS or now >= self._due or self._closing.is_set()
+            if not (batch.rows and is_due):
+                return
+            self._batch, self._due = TrafficBatch(), now + self._interval
+        try:
+            self._summaries.add(batch.summarize(self._reference))
+        except Exception as unfit:  # noqa: BLE001 - a profile that was made by hand may not fit
+            self._metrics.dropped.inc(batch.rows)
+            self._trace.note(f"Could not count {batch.rows} rows for the monitor", unfit)
+        try:
+            self._sampler.sample(batch, now)
+        except Exception as unfit:  # noqa: BLE001 - as above
+            self._trace.note("Could not select rows to review", unfit)
+
+    def close(self) -> None:
+        """Count and ship once more; what the ledger does not take then is counted as dropped."""
+        atexit.unregister(self.close)
+        self._closing.set()
+        self._shipping.join(CLOSE_SECONDS)
+        if lost := self._summaries.clear():
+            self._metrics.dropped.inc(lost)
+            logger.error("Dropped the summaries of %d rows: the ledger did not take them", lost)
+
+    def _run_counter(self) -> None:
+        while not self._closing.wait(TICK_SECONDS):
+            self.count(time.monotonic())
+        self.count(time.monotonic())
+
+    def _run_shipper(self) -> None:
+        wait = 0.0
+        while not self._closing.wait(wait):
+            wait = max(self.shipper.ship(time.monotonic()), TICK_SECONDS)
+        self._counting.join()
+        self.shipper.ship(time.monotonic())
+        self.shipper.disconnect()
+
+
+def _build_reference(package: ModelPackage, trace: TraceLog) -> Reference:
+    """One without bins where the package is odd: the monitor then says what it cannot compare."""
+    try:
+        return Reference.from_package(package)
+    except Exception as odd:  # noqa: BLE001 - a package that was sealed by hand is served anyway
+        trace.note(f"{package.folder}: drift cannot be measured; package the model again", odd)
+        return Reference(digest=package.digest, contract=package.contract, rows=0, inputs={})
