@@ -49,7 +49,10 @@ def _downgrade_sqlite(path: Path) -> None:
         raw.executescript(VERSION_1)
         raw.execute("ATTACH ? AS new", (str(path),))
         raw.execute("INSERT INTO prediction SELECT * FROM new.prediction ORDER BY sequence")
-        raw.execute("INSERT INTO label SELECT * FROM new.label ORDER BY sequence")
+        raw.execute(
+            "INSERT INTO label SELECT sequence, request_id, row, label, at FROM new.label"
+            " ORDER BY sequence"
+        )
         raw.execute("UPDATE arrival SET last = (SELECT last FROM new.present)")
     for one in path.parent.glob(f"{path.name}*"):
         one.unlink()
@@ -62,4 +65,10 @@ def _downgrade_postgres(url: str) -> None:
         raw.execute("ALTER TABLE arrival DROP COLUMN tick, DROP COLUMN begun")
         raw.execute("ALTER TABLE prediction DROP COLUMN tick")
         raw.execute("ALTER TABLE paired DROP COLUMN both_wrong")
+        raw.execute("ALTER TABLE paired DROP COLUMN first_errors, DROP COLUMN second_errors")
+        raw.execute("DROP TABLE activity, summary, document, labelled_answer")
+        raw.execute("DROP TABLE review, review_subject")
+        raw.execute("DROP INDEX subject_about")
+        raw.execute("ALTER TABLE label DROP COLUMN labelled_by")
+        raw.execute("ALTER TABLE arrival RENAME COLUMN today TO day")
         raw.execute("DELETE FROM ledger_version WHERE version > 1")

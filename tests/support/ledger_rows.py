@@ -1,5 +1,15 @@
 """Builders of what a ledger keeps."""
 
+from dataclasses import replace
+from typing import Any
+
+from sluice_ledger.monitoring import (
+    DocumentKey,
+    DocumentKind,
+    ReviewReason,
+    ReviewRow,
+    SummaryRecord,
+)
 from sluice_ledger.records import KpiEvent, Label, Prediction
 
 
@@ -32,3 +42,34 @@ def happened(
 ) -> KpiEvent:
     """Something of worth that followed an answer."""
     return KpiEvent(event_id=event, request_id=request, row=row, name=name, value=value, at=3000.0)
+
+
+def reviewed(request: str, label: str = "1", by: str = "ann", *, correction: bool = False) -> Label:
+    """A label that a person gave."""
+    return replace(truth(request, label, correction=correction), by=by)
+
+
+def summarized(name: str, by: str = "churn-a", body: str = "") -> SummaryRecord:
+    """A summary whose body is its name, unless it is given one."""
+    return SummaryRecord(summary_id=name, deployment="churn", revision=by, body=body or name)
+
+
+def queued(request: str, **other: Any) -> ReviewRow:
+    """The row of `answered`, kept for review."""
+    row = ReviewRow(
+        request_id=request,
+        row=0,
+        deployment="churn",
+        revision="churn-a",
+        inputs='{"town": "Łódź"}',
+        prediction="1",
+        confidence=0.9,
+        reason=ReviewReason.UNSURE,
+        at=1000.0,
+    )
+    return replace(row, **other)
+
+
+def document_key(kind: str, name: str = "churn-a", deployment: str = "churn") -> DocumentKey:
+    """The name of a document."""
+    return DocumentKey(kind=DocumentKind(kind), deployment=deployment, name=name)

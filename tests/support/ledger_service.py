@@ -29,7 +29,10 @@ TOKENS = {
     "business": ["label"],
     "operator": ["read"],
     "privacy": ["erase"],
-    "all": ["write", "label", "read", "erase"],
+    "monitor": ["read", "monitor"],
+    "reviewer": ["review", "label"],
+    "training": ["review"],
+    "all": ["write", "label", "read", "erase", "monitor", "review"],
 }
 
 

@@ -2,9 +2,16 @@
 
 from typing import Annotated
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import BaseModel, ConfigDict, Field, RootModel
 
-from sluice_ledger.validation import KpiEventRecord, LabelRecord, PredictionRecord, TargetRecord
+from sluice_ledger.monitoring import Document, LabelledPage, ReviewPage, SummaryPage
+from sluice_ledger.validation import (
+    KpiEventRecord,
+    LabelRecord,
+    Name,
+    PredictionRecord,
+    TargetRecord,
+)
 
 PREDICTIONS = "/v1/predictions"
 LABELS = "/v1/labels"
@@ -24,6 +31,12 @@ AGREEMENT = "/v1/outcomes/agreement"
 ARRIVAL = "/v1/arrival"
 CONFLICTS = "/v1/conflicts"
 ERASURES = "/v1/erasures"
+SUMMARIES = "/v1/summaries"
+ACTIVITY = "/v1/activity"
+LABELLED = "/v1/labelled-answers"
+DOCUMENTS = "/v1/documents"
+REVIEWS = "/v1/reviews"
+MONITORING_PATHS = (SUMMARIES, ACTIVITY, LABELLED, DOCUMENTS, REVIEWS)
 ANSWERED_ONLY = "answered_only"
 """Parameter of `LABELS`: `true` refuses labels that belong to no answer so far."""
 
@@ -264,6 +277,46 @@ class ErasureOut(_Said):
     predictions: int
     labels: int
     events: int
+    reviews: int = 0
+    """Rows of the review queue; left out for 0."""
+
+
+class ActivityIn(BaseModel):
+    """Pairs of deployment and revision."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    revisions: Annotated[list[tuple[Name, Name]], Field(max_length=MAX_RECORDS, fail_fast=True)]
+
+
+class ActivityOut(_Said):
+    """By revision, a number that changes when it gets a summary or a labelled answer."""
+
+    activity: dict[str, int]
+
+
+class SummariesOut(RootModel[SummaryPage]):
+    """Summaries after the cursor."""
+
+
+class LabelledOut(RootModel[LabelledPage]):
+    """Answers whose label became known after the cursor."""
+
+
+class ReviewsOut(RootModel[ReviewPage]):
+    """Rows of the review queue after the cursor."""
+
+
+class DocumentOut(_Said):
+    """A document, or null where there is none."""
+
+    document: Document | None
+
+
+class VersionOut(_Said):
+    """The version that was written, or null if the document was not the expected one."""
+
+    version: int | None
 
 
 class ErrorOut(_Said):

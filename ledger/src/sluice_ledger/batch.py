@@ -102,6 +102,7 @@ class ErasureResult:
     predictions: int
     labels: int
     events: int
+    reviews: int = 0
 
 
 def sha256_digest(text: str) -> bytes:

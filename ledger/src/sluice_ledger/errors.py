@@ -3,6 +3,7 @@
 LedgerError
 ├─ SpoolError     records could not be kept on disk
 ├─ StoreError     the store could not be opened, read or written: trying again may help
+│  └─ OutdatedServiceError   the service is older than what was asked of it
 └─ RefusedError   single records can never be kept: all others were
 """
 
@@ -24,6 +25,10 @@ class StoreError(LedgerError):
         """`retry_after_seconds` is how long the store asks to be left alone, if it does."""
         super().__init__(message)
         self.retry_after_seconds = retry_after_seconds
+
+
+class OutdatedServiceError(StoreError):
+    """The service is of an earlier version; trying again helps once it is upgraded."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

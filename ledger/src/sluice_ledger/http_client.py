@@ -19,7 +19,15 @@ from typing_extensions import override
 from sluice_ledger import api_types
 from sluice_ledger.base import ClosableLedger
 from sluice_ledger.batch import BatchResult, Contradiction
-from sluice_ledger.errors import LedgerError, Refusal, RefusedError, StoreError
+from sluice_ledger.errors import (
+    LedgerError,
+    OutdatedServiceError,
+    Refusal,
+    RefusedError,
+    StoreError,
+)
+from sluice_ledger.http_monitoring import HttpMonitoring
+from sluice_ledger.monitoring import MAX_BODY_BYTES, ReviewRow, SummaryRecord
 from sluice_ledger.network import CA_FILE, find_proxy, format_proxy, load_authorities
 from sluice_ledger.records import (
     ArmOutcomes,
@@ -65,9 +73,12 @@ _TOKEN_ADVICE = (
     f"put a valid token into the file that {TOKEN_FILE_VARIABLE} names, or into {TOKEN_VARIABLE}"
 )
 _UNREACHED = "check that the ledger runs and can be reached, then try again: repetitions do no harm"
+_UNKNOWN_BY = "by: Extra inputs are not permitted"
+_UNKNOWN_PATHS = {f"{path}: Not Found; see /v1/openapi.json" for path in api_types.MONITORING_PATHS}
+"""The words of an earlier service; the 404 of a proxy or of a wrong URL has others."""
 _COUNTS = ("new", "known", "contradicting", "erased", "corrected", "unanswered")
 ResponseModel = TypeVar("ResponseModel", bound=BaseModel)
-Record = TypeVar("Record", Prediction, Label, KpiEvent)
+Record = Prediction | Label | KpiEvent | SummaryRecord | ReviewRow
 
 
 class _BodyTooLargeError(LedgerError):
@@ -126,7 +137,7 @@ class _ResponseTotals:
         )
 
 
-class HttpLedger(ClosableLedger):
+class HttpLedger(HttpMonitoring, ClosableLedger):
     """A `Ledger` behind the service; one object may be used from several threads.
 
     Batches go in requests of at most `BATCH` records, and each of these is kept whole or not at
@@ -302,13 +313,19 @@ class HttpLedger(ClosableLedger):
         """Let go of the connections; further calls raise `StoreError`."""
         self._client.close()
 
-    def _submit(self, path: str, records: Iterable[Record]) -> _ResponseTotals:
+    @override
+    def _append_large(self, path: str, records: Iterable[SummaryRecord | ReviewRow]) -> int:
+        return self._require_all_kept(path, self._submit(path, records, MAX_BODY_BYTES))
+
+    def _submit(
+        self, path: str, records: Iterable[Record], longest: int = MAX_LINE_CHARACTERS
+    ) -> _ResponseTotals:
         lines = [_LINE.encode(_to_dict(record)) for record in records]
         # nothing that may be kept is so long, and it would hold up all that come with it
         refusals = [
             Refusal(index=index, reason=f"is {len(line)} characters long in JSON")
             for index, line in enumerate(lines)
-            if len(line) > MAX_LINE_CHARACTERS
+            if len(line) > longest
         ]
         long = {one.index for one in refusals}
         positions = [index for index in range(len(lines)) if index not in long]
@@ -329,7 +346,10 @@ class HttpLedger(ClosableLedger):
         """A chunk and the answer; in halves where the service, or a proxy, takes less at once."""
         try:
             yield chunk, self._post(path, chunk)
-        except _BodyTooLargeError:
+        except _BodyTooLargeError as too_large:
+            if len(chunk.lines) == 1 and path in api_types.MONITORING_PATHS:
+                yield chunk, _refuse_record(str(too_large))
+                return
             half = len(chunk.lines) // 2
             if not half:
                 raise
@@ -346,12 +366,27 @@ class HttpLedger(ClosableLedger):
         # records that can never be kept are told one by one, beside what became of the others
         if response.status_code != httpx.codes.UNPROCESSABLE_ENTITY:
             self._raise_for_error(response)
-        return self._parse(response, api_types.TakenOut)
+        taken = self._parse(response, api_types.TakenOut)
+        if any(one.reason == _UNKNOWN_BY for one in taken.refused):
+            raise self._outdated_error("cannot keep who gave a label")
+        return taken
+
+    def _outdated_error(self, lack: str) -> OutdatedServiceError:
+        return OutdatedServiceError(
+            f"{self._url}: the ledger service is older than this client and {lack}; upgrade the"
+            " service, then try again"
+        )
 
     def _get(
         self, path: str, kind: type[ResponseModel], params: Mapping[str, Any]
     ) -> ResponseModel:
-        response = self._request("GET", path, params=dict(params), timeout=QUERY_TIMEOUT)
+        return self._call("GET", path, kind, params=dict(params), timeout=QUERY_TIMEOUT)
+
+    @override
+    def _call(
+        self, method: str, path: str, kind: type[ResponseModel], **request: Any
+    ) -> ResponseModel:
+        response = self._request(method, path, **request)
         self._raise_for_error(response)
         return self._parse(response, kind)
 
@@ -380,6 +415,8 @@ class HttpLedger(ClosableLedger):
         if response.is_success:
             return
         error = _parse_error(response)
+        if error.partition(" ")[2] in _UNKNOWN_PATHS:
+            raise self._outdated_error("keeps nothing for monitoring and review")
         message = (
             f"{response.request.method} {response.request.url.path} of {self._url}{self._via}:"
         )
@@ -414,12 +451,18 @@ def split_into_requests(lines: Sequence[str]) -> Iterator[RequestChunk]:
     yield RequestChunk(start, tuple(lines[start:]))
 
 
-def _to_dict(record: Prediction | Label | KpiEvent) -> dict[str, Any]:
+def _to_dict(record: Record) -> dict[str, Any]:
     """What a service of before does not know is sent only where it says something."""
     plain = asdict(record)
-    if not plain.get("correction", True):
-        del plain["correction"]
+    for name in ("correction", "by"):
+        if not plain.get(name, True):
+            del plain[name]
     return plain
+
+
+def _refuse_record(reason: str) -> api_types.TakenOut:
+    refused = (api_types.RefusedOut(index=0, reason=reason),)
+    return api_types.TakenOut(new=0, known=0, contradicting=0, erased=0, refused=refused)
 
 
 def _format_highest(highest: float | None) -> dict[str, str]:

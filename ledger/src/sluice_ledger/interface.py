@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from typing import Protocol
 
 from sluice_ledger.batch import BatchResult
+from sluice_ledger.monitoring import MonitoringStore
 from sluice_ledger.records import (
     ArmOutcomes,
     BinnedScores,
@@ -28,7 +29,7 @@ from sluice_ledger.records import (
 )
 
 
-class Ledger(Protocol):
+class Ledger(MonitoringStore, Protocol):
     """Predictions joined with labels and events; every write may be repeated without effect."""
 
     def append_predictions(self, predictions: Iterable[Prediction]) -> int:

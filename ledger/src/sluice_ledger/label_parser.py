@@ -19,7 +19,7 @@ from decimal import Decimal
 from functools import lru_cache
 from math import isfinite
 
-from sluice_ledger.records import Target
+from sluice_ledger.records import Target, canonical_text
 
 TRUE = frozenset({"true", "t", "yes", "y", "ja", "1"})
 FALSE = frozenset({"false", "f", "no", "n", "nein", "0"})
@@ -102,6 +102,21 @@ def is_right(prediction: str, label: str, parser: LabelParser | None) -> bool:
     if prediction == label:
         return True
     return parser.is_right(prediction, label) if parser else texts_match(prediction, label)
+
+
+def spell_label(prediction: str, label: str, parser: LabelParser | None) -> str:
+    """A label as predictions are written: equal to this one exactly if it `is_right`."""
+    if is_right(prediction, label, parser):
+        return prediction
+    spelled = parser.find_class(label) if parser else _spell_number(prediction, label)
+    return label if spelled is None or spelled == prediction else spelled
+
+
+def _spell_number(prediction: str, label: str) -> str | None:
+    predicted, told = parse_number(prediction), parse_number(label)
+    if told is None and predicted in {0, 1}:
+        told = parse_truth_value(label)
+    return None if predicted is None or told is None else canonical_text(float(told))
 
 
 def texts_match(prediction: str, label: str) -> bool:

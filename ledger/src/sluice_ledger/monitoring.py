@@ -8,6 +8,13 @@ from typing import Final, Protocol
 MAX_BODY_BYTES: Final = 8 << 20
 MAX_WAITING_REVIEWS: Final = 1000
 """Rows without a label, per deployment and reason; the oldest make room."""
+MAX_INPUTS_BYTES: Final = 1 << 20
+PAGE_ROWS: Final = 2000
+PAGE_BYTES: Final = 4 << 20
+"""Of the bodies or inputs of a page; a longer one has a page to itself."""
+SUMMARY_DAYS: Final = 14
+DOCUMENT_DAYS: Final = 400
+"""Without a write and without a summary; a model that runs once a year keeps its documents."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,6 +56,10 @@ class DocumentKey:
     kind: DocumentKind
     deployment: str
     name: str
+
+    def to_dict(self) -> dict[str, str]:
+        """As plain texts, for a statement or a URL."""
+        return {"kind": str(self.kind), "deployment": self.deployment, "name": self.name}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -121,7 +132,10 @@ class ReviewPage:
 
 
 class MonitoringStore(Protocol):
-    """The part of a ledger that the monitor lives on; each method may raise a `StoreError`."""
+    """The part of a ledger that the monitor lives on; each method may raise a `StoreError`.
+
+    Writes raise `RefusedError` for what can never be kept, after keeping all else.
+    """
 
     def append_summaries(self, summaries: Iterable[SummaryRecord]) -> int:
         """Keep the new ones, all or none, and return how many were new."""
@@ -140,7 +154,10 @@ class MonitoringStore(Protocol):
         ...
 
     def read_labelled(self, deployment: str, revision: str, cursor: int) -> LabelledPage:
-        """Each labelled answer once, as many as fit a page; 0 is before the first."""
+        """Each labelled answer once, as many as fit a page; 0 is before the first.
+
+        A correction changes the label where it stands: a reader that is past it is not told.
+        """
         ...
 
     def get_document(self, key: DocumentKey) -> Document | None:
@@ -163,5 +180,8 @@ class MonitoringStore(Protocol):
         ...
 
     def read_reviews(self, deployment: str, cursor: int, *, labelled: bool) -> ReviewPage:
-        """Rows that wait for a label, or those that have one; 0 is before the first."""
+        """Rows that wait for a label, or those that have one; 0 is before the first.
+
+        A row keeps its place when it gets its label, so begin at 0 to find all labelled ones.
+        """
         ...

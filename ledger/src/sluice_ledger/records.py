@@ -36,6 +36,8 @@ class Label:
     """When the truth became known, in seconds since the epoch (UTC)."""
     correction: bool = False
     """Take the place of an earlier label that says something else."""
+    by: str = ""
+    """Who gave it, such as the name of a reviewer."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

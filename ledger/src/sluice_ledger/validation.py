@@ -1,9 +1,11 @@
 """Which records a store can keep: one set of rules for the service, its clients and PostgreSQL."""
 
+import json
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from functools import partial
 from math import isfinite
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any, Literal, TypeVar
 
 from pydantic import (
     AfterValidator,
@@ -15,7 +17,16 @@ from pydantic import (
     ValidationError,
 )
 
-from sluice_ledger.errors import Refusal
+from sluice_ledger.errors import Refusal, RefusedError
+from sluice_ledger.monitoring import (
+    MAX_BODY_BYTES,
+    MAX_INPUTS_BYTES,
+    DocumentKey,
+    DocumentKind,
+    ReviewReason,
+    ReviewRow,
+    SummaryRecord,
+)
 from sluice_ledger.records import KpiEvent, Label, Prediction, Target, canonical_text
 
 MAX_NAME_LENGTH = 256
@@ -35,9 +46,19 @@ def _reject_nul(text: str) -> str:
     return text
 
 
-def _reject_long_name(text: str) -> str:
-    if len(text.encode()) > MAX_NAME_BYTES:
-        raise ValueError(f"is longer than {MAX_NAME_BYTES} bytes in UTF-8")
+def _reject_long(most: int, text: str) -> str:
+    if len(text.encode()) > most:
+        raise ValueError(f"is longer than {most} bytes in UTF-8")
+    return text
+
+
+def _require_object(text: str) -> str:
+    try:
+        is_object = isinstance(json.loads(text), dict)
+    except (ValueError, RecursionError):
+        is_object = False
+    if not is_object:
+        raise ValueError('is not a JSON object; write the values by column, like {"age": 41}')
     return text
 
 
@@ -52,9 +73,15 @@ Name = Annotated[
     str,
     Field(min_length=1, max_length=MAX_NAME_LENGTH),
     AfterValidator(_reject_nul),
-    AfterValidator(_reject_long_name),
+    AfterValidator(partial(_reject_long, MAX_NAME_BYTES)),
 ]
 Text = Annotated[str, Field(max_length=MAX_TEXT_LENGTH), AfterValidator(_reject_nul)]
+Body = Annotated[
+    str, AfterValidator(_reject_nul), AfterValidator(partial(_reject_long, MAX_BODY_BYTES))
+]
+Inputs = Annotated[
+    str, AfterValidator(partial(_reject_long, MAX_INPUTS_BYTES)), AfterValidator(_require_object)
+]
 Row = Annotated[int, Field(ge=0, le=MAX_ROW)]
 Number = Annotated[float, Field(allow_inf_nan=False)]
 
@@ -90,6 +117,7 @@ class LabelRecord(_Record):
     label: Annotated[Text, BeforeValidator(_label_to_text)]
     at: Number
     correction: bool = False
+    by: Annotated[str, Field(max_length=MAX_NAME_LENGTH), AfterValidator(_reject_nul)] = ""
 
 
 class TargetRecord(_Record):
@@ -113,12 +141,47 @@ class KpiEventRecord(_Record):
     at: Number
 
 
-Kept = TypeVar("Kept", Prediction, Label, KpiEvent, Target)
+class SummaryFields(_Record):
+    """A summary, with the rules for its fields."""
+
+    summary_id: Name
+    deployment: Name
+    revision: Name
+    body: Body
+
+
+class ReviewFields(_Record):
+    """A row to review, with the rules for its fields."""
+
+    request_id: Name
+    row: Row = 0
+    deployment: Name
+    revision: Name
+    inputs: Inputs
+    prediction: Text
+    confidence: Number | None = None
+    reason: Annotated[ReviewReason, Field(strict=False)]
+    at: Number
+    label: None = None
+    """Labels are handed in as labels, with a token that may give them."""
+    labelled_by: Literal[""] = ""
+
+
+class _DocumentFields(_Record):
+    kind: Annotated[DocumentKind, Field(strict=False)]
+    deployment: Name
+    name: Name
+    body: Body
+
+
+Kept = TypeVar("Kept", Prediction, Label, KpiEvent, Target, SummaryRecord, ReviewRow)
 _VALIDATORS: dict[type, TypeAdapter[BaseModel]] = {
     Prediction: TypeAdapter(PredictionRecord),
     Label: TypeAdapter(LabelRecord),
     KpiEvent: TypeAdapter(KpiEventRecord),
     Target: TypeAdapter(TargetRecord),
+    SummaryRecord: TypeAdapter(SummaryFields),
+    ReviewRow: TypeAdapter(ReviewFields),
 }
 
 
@@ -134,6 +197,19 @@ def validate_records(records: Iterable[Kept]) -> tuple[list[Kept], tuple[Refusal
         else:
             fit.append(_normalize_label(record))
     return fit, tuple(refusals)
+
+
+def check_document(place: str, key: DocumentKey, body: str) -> None:
+    """Whether the ledger at `place` can keep a document.
+
+    Raises:
+        RefusedError: It cannot.
+    """
+    try:
+        _DocumentFields.model_validate({**key.to_dict(), "body": body})
+    except ValidationError as wrong:
+        reason = f"{key.kind} document: {format_errors(wrong)}"
+        raise RefusedError(place, (Refusal(index=0, reason=reason),)) from None
 
 
 def _normalize_label(record: Kept) -> Kept:

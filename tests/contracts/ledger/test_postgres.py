@@ -45,7 +45,7 @@ def calendar() -> Days:
 @pytest.fixture
 def ledger(database: str, calendar: Days) -> Iterator[PostgresLedger]:
     """Its template was made before the calendar begins, so that no partition is there yet."""
-    raw(database, "UPDATE arrival SET day = '2000-01-01'")
+    raw(database, "UPDATE arrival SET today = '2000-01-01'")
     with PostgresLedger(database, today=calendar) as opened:
         yield opened
 

@@ -34,6 +34,7 @@ from sluice_ledger.postgres.commit_rows import (
     Answer,
     ClassCounts,
     CommitRows,
+    Completion,
     Conflict,
     ExistingRows,
     KpiEventValue,
@@ -108,7 +109,9 @@ class Aggregator:
             self._drop_impossible_label(key, one)
         self.rows.predictions.append((self._next_number(), one))
         day, tick = self._position.day, self._position.tick
-        new = Answer(one.deployment, one.prediction, one.mirrored, day, tick)
+        new = Answer(
+            one.deployment, one.prediction, one.mirrored, day, tick, one.confidence, one.at
+        )
         by, word = (one.deployment, one.revision), self._name_class(new)
         self.rows.said.setdefault((*by, word), ClassCounts()).add(one)
         self._existing.words.setdefault(by, set()).add(word)
@@ -121,7 +124,7 @@ class Aggregator:
         label = self._existing.labels.get(key)
         by = first.deployment, first.revision
         if label is not None and is_impossible(label, by, self._existing.parsers):
-            del self._existing.labels[key]
+            self._set_label(key, None)
             self.rows.impossible[key] = self.last
             self.rows.unread_conflicts.append(Conflict("label", key, "", "", label, first.at))
 
@@ -137,8 +140,8 @@ class Aggregator:
         kept = self._existing.labels.get(key)
         if kept is None:
             self.rows.labels.append((self._next_number(), one))
-            self._existing.labels[key] = one.label
-            self._count_label(answers, one.label)
+            self._set_label(key, one)
+            self._count_label(key, answers, one.label)
             self._unanswered += not answers
             answered_by = [(answer.deployment, by) for by, answer in answers.items()]
             self._unpredicted.check(one.label, answered_by)
@@ -151,6 +154,14 @@ class Aggregator:
         self.rows.conflicts.append(Conflict("label", key, "", kept, one.label, one.at))
         return "contradicting"
 
+    def _set_label(self, key: RowKey, label: Label | None) -> None:
+        if label is None:
+            del self._existing.labels[key]
+        else:
+            self._existing.labels[key] = label.label
+        if key in self._existing.queued:
+            self.rows.review_labels[key] = label
+
     def _expect_labels(self) -> UnpredictedLabels:
         words = self._existing.words
         return UnpredictedLabels(
@@ -162,7 +173,7 @@ class Aggregator:
         key = RowKey(one.request_id, one.row)
         self._next_number()
         self.rows.corrections.append(one)
-        self._existing.labels[key] = one.label
+        self._set_label(key, one)
         for revision, answer in answers.items():
             self._correct_error(revision, answer, before, one.label)
             was, is_wrong = (
@@ -216,17 +227,18 @@ class Aggregator:
         self.rows.cohorts[new.deployment, revision] += not new.mirrored
         label = self._existing.labels.get(key)
         if label is not None:
-            self._count_labelled(revision, new, label)
+            self._count_labelled(key, revision, new, label)
         for other, old in self._existing.answers[key].items():
             if old.deployment == new.deployment:
                 self._count_pair({other: old, revision: new}, label)
         for event in self._existing.events_about.get(key, ()):
             self._count_event(revision, new, event, is_new=True)
 
-    def _count_labelled(self, revision: str, answer: Answer, label: str) -> None:
+    def _count_labelled(self, key: RowKey, revision: str, answer: Answer, label: str) -> None:
         is_wrong = self._is_wrong(revision, answer, label)
         self.rows.arms[answer.deployment, revision, is_wrong] += 1
         if not answer.mirrored:
+            self.rows.completions.append(Completion(self.last, key, revision, answer, label))
             self.rows.labelled[answer.deployment, revision, answer.tick, is_wrong] += 1
             if self._has_error(revision, answer):
                 errors = self.rows.errors.setdefault((answer.deployment, revision, answer.tick), [])
@@ -245,9 +257,9 @@ class Aggregator:
         else:
             self._count_labelled_pair(pair, two, label)
 
-    def _count_label(self, answers: dict[str, Answer], label: str) -> None:
+    def _count_label(self, key: RowKey, answers: dict[str, Answer], label: str) -> None:
         for revision, answer in answers.items():
-            self._count_labelled(revision, answer, label)
+            self._count_labelled(key, revision, answer, label)
         for two in find_pairs(answers):
             pair, day = identify_pair(two)
             self.rows.waiting[pair, day] -= 1

@@ -1,4 +1,4 @@
-"""Counts what a database of version 1 holds as if this program had taken it in.
+"""Counts what a database of an earlier version holds as if this program had taken it in.
 
 Runs once, in the transaction that migrates: each row is read once, so a service with ten million
 rows is away for about a minute, while its clients keep their records. Version 1 kept no tick of
@@ -9,8 +9,10 @@ from datetime import date
 
 from sqlalchemy import Connection, text
 
+from sluice_ledger.postgres.partition import list_days, make_partition
 from sluice_ledger.ticks import TICK_SECONDS
 
+MONITORING_VERSION = 6
 _FREELY = """
 SET LOCAL statement_timeout = 0;
 SET LOCAL enable_seqscan = on;
@@ -44,6 +46,14 @@ WINDOW sofar AS (
     PARTITION BY answer.request_id, answer.row_index, revision, name ORDER BY event.sequence
 )
 """
+_LABELLED_ANSWERS = """
+INSERT INTO labelled_answer
+SELECT GREATEST(answer.day, label.day), GREATEST(answer.sequence, label.sequence), request_id,
+       row_index, deployment, revision, prediction, confidence, answer.at, label
+FROM prediction AS answer JOIN label USING (request_id, row_index) WHERE NOT mirrored;
+INSERT INTO activity
+SELECT deployment, revision, 'label', MAX(sequence) FROM labelled_answer GROUP BY 1, 2
+"""
 _STATEMENTS = (
     _BEGUN,
     _COHORTS.format(answered=_ANSWERED),
@@ -64,3 +74,12 @@ def backfill_aggregates(connection: Connection, day: date, begun: int) -> None:
     values = {"day": day, "begun": begun, "seconds": TICK_SECONDS}
     for statement in _STATEMENTS:
         connection.execute(text(statement), values)
+
+
+def backfill_labelled_answers(connection: Connection) -> None:
+    """List the labelled answers of before `MONITORING_VERSION`, each under its own day."""
+    days = list_days(connection, "prediction") | list_days(connection, "label")
+    for day in days - list_days(connection, "labelled_answer"):
+        make_partition(connection, "labelled_answer", day)
+    connection.exec_driver_sql(_FREELY)
+    connection.exec_driver_sql(_LABELLED_ANSWERS)

@@ -35,6 +35,19 @@ class Answer(NamedTuple):
     mirrored: bool
     day: date
     tick: int
+    confidence: float | None = None
+    at: float = 0.0
+
+
+class Completion(NamedTuple):
+    """An answer that a user saw, once it has its label."""
+
+    sequence: int
+    """Number of whichever of the two came last."""
+    key: RowKey
+    revision: str
+    answer: Answer
+    label: str
 
 
 class KpiEventValue(NamedTuple):
@@ -73,6 +86,8 @@ class ExistingRows:
     """What revisions without declared classes have predicted lately, as far as it is counted by
     name; None stands for the rest."""
     erased: frozenset[bytes] = frozenset()
+    queued: set[RowKey] = field(default_factory=set)
+    """Rows in the review queue whose label may change."""
 
 
 class RevisionPair(NamedTuple):
@@ -178,6 +193,9 @@ class CommitRows:
     impossible: dict[RowKey, int] = field(default_factory=dict)
     """Where these lie, up to which number."""
     corrections: list[Label] = field(default_factory=list)
+    completions: list[Completion] = field(default_factory=list)
+    review_labels: dict[RowKey, Label | None] = field(default_factory=dict)
+    """What rows in the review queue have for a label after the commit, where that has changed."""
     arm_changes: list[AccuracyChange] = field(default_factory=list)
     pair_changes: list[PairChange] = field(default_factory=list)
     paired: Counter[tuple[RevisionPair, Outcome]] = field(default_factory=Counter)

@@ -11,7 +11,11 @@ from sqlalchemy import Connection, text
 from sluice_ledger.postgres.commit_rows import AccuracyChange, CommitRows, PairChange, RowKey
 
 _LABEL = """
-UPDATE label SET label = :label, at = :at WHERE request_id = :request AND row_index = :row
+UPDATE label SET label = :label, at = :at, labelled_by = :by
+WHERE request_id = :request AND row_index = :row
+"""
+_LABELLED_ANSWERS = """
+UPDATE labelled_answer SET label = :label WHERE request_id = :request AND row_index = :row
 """
 _ARM = """
 UPDATE arm SET wrong = wrong + :change
@@ -45,7 +49,8 @@ def write_corrections(connection: Connection, commit: CommitRows) -> None:
     """Write corrected labels and change what was counted; their first rows must be written."""
     for one in commit.corrections:
         values = {**_row_values(RowKey(one.request_id, one.row)), "label": one.label, "at": one.at}
-        connection.execute(text(_LABEL), values)
+        connection.execute(text(_LABEL), {**values, "by": one.by})
+        connection.execute(text(_LABELLED_ANSWERS), values)
     _change_arms(connection, commit.arm_changes)
     _change_pairs(connection, commit.pair_changes)
 

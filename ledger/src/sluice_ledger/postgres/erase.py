@@ -13,7 +13,10 @@ from sluice_ledger.batch import ErasureResult, sha256_digest
 from sluice_ledger.postgres.aggregate import find_pairs, identify_pair
 from sluice_ledger.postgres.commit_rows import Answer, RevisionPair, RowKey
 
-_REQUESTS = "SELECT DISTINCT request_id FROM subject WHERE subject = :subject"
+_REQUESTS = """
+SELECT request_id FROM subject WHERE subject = :subject
+UNION SELECT request_id FROM review_subject WHERE subject = :subject
+"""
 _PREDICTIONS = """
 DELETE FROM prediction WHERE request_id = ANY(CAST(:requests AS text[]))
 RETURNING request_id, row_index, revision, deployment, prediction, mirrored, day, tick
@@ -24,6 +27,10 @@ DELETE FROM label WHERE request_id = ANY(CAST(:requests AS text[])) RETURNING re
 _EVENTS = "DELETE FROM event WHERE request_id = ANY(CAST(:requests AS text[]))"
 _CONFLICTS = "DELETE FROM conflict WHERE request_id = ANY(CAST(:requests AS text[]))"
 _SUBJECTS = "DELETE FROM subject WHERE request_id = ANY(CAST(:requests AS text[]))"
+_LABELLED_ANSWERS = "DELETE FROM labelled_answer WHERE request_id = ANY(CAST(:requests AS text[]))"
+_REVIEWS = """
+DELETE FROM review WHERE request_id = ANY(CAST(:requests AS text[])) RETURNING request_id
+"""
 _TOMBSTONES = """
 INSERT INTO erased SELECT request, :day FROM unnest(CAST(:digests AS bytea[])) AS asked (request)
 ON CONFLICT DO NOTHING
@@ -40,16 +47,20 @@ def erase(connection: Connection, subject: bytes, day: date) -> ErasureResult:
     asked = {"requests": requests}
     answers, labelled = _delete_rows(connection, requests)
     events = connection.execute(text(_EVENTS), asked).rowcount
-    for statement in (_CONFLICTS, _SUBJECTS):
+    for statement in (_CONFLICTS, _SUBJECTS, _LABELLED_ANSWERS):
         connection.execute(text(statement), asked)
-    digests = [sha256_digest(request) for request in requests]
-    connection.execute(text(_TOMBSTONES), {"day": day, "digests": digests})
+    reviewed = list(connection.execute(text(_REVIEWS), asked).scalars())
+    # a row to review that came back could stay for good, so its tombstone does
+    for gone, since in ((reviewed, date.max), (requests, day)):
+        digests = [sha256_digest(request) for request in gone]
+        connection.execute(text(_TOMBSTONES), {"day": since, "digests": digests})
     _drop_waiting_pairs(connection, answers, labelled)
     return ErasureResult(
         requests=len(requests),
         predictions=sum(len(by) for by in answers.values()),
         labels=len(labelled),
         events=events,
+        reviews=len(reviewed),
     )
 
 

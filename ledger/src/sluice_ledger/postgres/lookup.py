@@ -21,7 +21,8 @@ from sluice_ledger.ticks import TICK_SECONDS
 _ANSWERS = """
 SELECT request_id, row_index, revision, deployment, prediction, mirrored, prediction.day,
        CASE WHEN prediction.tick > 0 THEN prediction.tick
-            ELSE floor(LEAST(GREATEST(at / :seconds, 0), begun))::bigint END
+            ELSE floor(LEAST(GREATEST(at / :seconds, 0), begun))::bigint END,
+       confidence, at
 FROM unnest(CAST(:requests AS text[]), CAST(:rows AS integer[])) AS asked (request_id, row_index)
 JOIN prediction USING (request_id, row_index) CROSS JOIN arrival
 """
@@ -29,6 +30,11 @@ _LABELS = """
 SELECT request_id, row_index, label
 FROM unnest(CAST(:requests AS text[]), CAST(:rows AS integer[])) AS asked (request_id, row_index)
 JOIN label USING (request_id, row_index)
+"""
+_REVIEWS = """
+SELECT request_id, row_index, label
+FROM unnest(CAST(:requests AS text[]), CAST(:rows AS integer[])) AS asked (request_id, row_index)
+JOIN review USING (request_id, row_index)
 """
 _EVENTS_ABOUT = """
 SELECT event_id, request_id, row_index, name, value
@@ -64,12 +70,12 @@ INSERT INTO target VALUES (:deployment, :revision, :classes, :are_texts)
 ON CONFLICT (deployment, revision) DO UPDATE
 SET classes = excluded.classes, are_texts = excluded.are_texts
 """
-_PRESENT = "SELECT last, day, tick FROM arrival FOR UPDATE"
+LOCK_WRITER = "SELECT last, today, tick FROM arrival FOR UPDATE"
 
 
 def lock_writer(connection: Connection) -> LedgerPosition:
     """Where the ledger stands; no other writes until the end of the transaction."""
-    return LedgerPosition(*connection.execute(text(_PRESENT)).one())
+    return LedgerPosition(*connection.execute(text(LOCK_WRITER)).one())
 
 
 def load_existing_rows(connection: Connection, batches: Sequence[RecordBatch]) -> ExistingRows:
@@ -86,6 +92,7 @@ def load_existing_rows(connection: Connection, batches: Sequence[RecordBatch]) -
     )
     _load_events(connection, found, batches, predicted | followed)
     if labelled or found.labels:
+        _load_reviews(connection, found, labelled | found.labels.keys())
         found.parsers = _load_label_parsers(connection, batches, found)
     if labelled:
         _load_words(connection, batches, found)
@@ -106,6 +113,15 @@ def load_labels(connection: Connection, keys: Iterable[RowKey]) -> dict[RowKey, 
         RowKey(request, row): label
         for request, row, label in _select_rows(connection, _LABELS, keys)
     }
+
+
+def _load_reviews(connection: Connection, found: ExistingRows, keys: set[RowKey]) -> None:
+    """Which rows are in the review queue; their labels hold beyond the days that are kept."""
+    for request, row, label in _select_rows(connection, _REVIEWS, keys):
+        key = RowKey(request, row)
+        found.queued.add(key)
+        if label is not None:
+            found.labels.setdefault(key, label)
 
 
 def _load_events(

@@ -8,10 +8,10 @@ from sqlalchemy import Connection, column, delete, table, text
 DAYS_AHEAD = 3
 PARTITIONED = (
     *("prediction", "label", "event", "subject", "paired", "arm", "kpi"),
-    *("cohort", "labelled", "worth", "said", "agreed"),
+    *("cohort", "labelled", "worth", "said", "agreed", "labelled_answer"),
 )
 BY_ROW = ("waiting", "conflict", "erased", "class")
-_NAME = re.compile(r"(?P<table>[a-z]+)_(?P<day>\d{8})")
+_NAME = re.compile(r"(?P<table>[a-z_]+)_(?P<day>\d{8})")
 _PARTITIONS = """
 SELECT child.relname FROM pg_inherits
 JOIN pg_class AS child ON child.oid = inhrelid
@@ -26,7 +26,7 @@ def make_days(connection: Connection, today: date) -> None:
         there = list_days(connection, parent)
         for day in wanted:
             if day not in there:
-                _make(connection, parent, day)
+                make_partition(connection, parent, day)
 
 
 def drop_days(connection: Connection, before: date) -> tuple[date, ...]:
@@ -50,7 +50,8 @@ def list_days(connection: Connection, parent: str) -> set[date]:
     return {_day(match["day"]) for match in found if match}
 
 
-def _make(connection: Connection, parent: str, day: date) -> None:
+def make_partition(connection: Connection, parent: str, day: date) -> None:
+    """Make the partition of one table and day."""
     after = day + timedelta(days=1)
     connection.execute(
         text(

@@ -18,11 +18,16 @@ from sluice_ledger.batch import BatchResult, ErasureResult, RecordBatch, add_ref
 from sluice_ledger.errors import Refusal, RefusedError, StoreError
 from sluice_ledger.postgres import lookup, queries
 from sluice_ledger.postgres.aggregate import Aggregator
-from sluice_ledger.postgres.backfill import backfill_aggregates
+from sluice_ledger.postgres.backfill import (
+    MONITORING_VERSION,
+    backfill_aggregates,
+    backfill_labelled_answers,
+)
 from sluice_ledger.postgres.commit_rows import LedgerPosition
 from sluice_ledger.postgres.engine import TRANSACTION_SETTINGS, build_engine
 from sluice_ledger.postgres.erase import erase
 from sluice_ledger.postgres.migrate import migrate
+from sluice_ledger.postgres.monitoring import PostgresMonitoring
 from sluice_ledger.postgres.partition import drop_days, make_days
 from sluice_ledger.postgres.write import write_commit, write_subjects
 from sluice_ledger.records import (
@@ -58,7 +63,7 @@ def utc_today() -> date:
     return datetime.now(UTC).date()
 
 
-class PostgresLedger(DatabaseLedger):
+class PostgresLedger(PostgresMonitoring, DatabaseLedger):
     """A `Ledger` in a database; one object may be used from several threads."""
 
     def __init__(
@@ -283,11 +288,14 @@ class PostgresLedger(DatabaseLedger):
         """Make the partitions of the next days, drop what is older than so many; return those.
 
         Raises:
-            StoreError: Nothing was changed; trying again may help.
+            StoreError: Not all of it was done; trying again may help.
         """
         with self._write_transaction("keep the days in order") as (connection, present):
             make_days(connection, present.day)
-            return drop_days(connection, present.day - timedelta(days=days))
+            first_day = present.day - timedelta(days=days)
+            dropped = drop_days(connection, first_day)
+        self._expire_monitoring(first_day)
+        return dropped
 
     @override
     def close(self) -> None:
@@ -315,6 +323,8 @@ class PostgresLedger(DatabaseLedger):
             make_days(connection, day)
             if before == 1:
                 backfill_aggregates(connection, day, to_tick(self._clock()))
+            if 0 < before < MONITORING_VERSION:
+                backfill_labelled_answers(connection)
 
     @contextlib.contextmanager
     def _write_transaction(self, verb: str) -> Generator[tuple[Connection, LedgerPosition]]:
@@ -325,7 +335,7 @@ class PostgresLedger(DatabaseLedger):
             today = max(found.day, self._today())
             if today > found.day:
                 make_days(connection, today)
-                connection.execute(text("UPDATE arrival SET day = :day"), {"day": today})
+                connection.execute(text("UPDATE arrival SET today = :day"), {"day": today})
             tick = max(found.tick, to_tick(self._clock()))
             yield connection, LedgerPosition(found.last, today, tick)
 
@@ -366,6 +376,7 @@ class PostgresLedger(DatabaseLedger):
             last, tick = connection.execute(text(queries.PRESENT)).one()
             yield connection, int(last), int(tick)
 
+    @override
     @contextlib.contextmanager
     def _transaction(self, verb: str, isolation: str = "READ COMMITTED") -> Generator[Connection]:
         try:

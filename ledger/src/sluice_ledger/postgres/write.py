@@ -9,6 +9,7 @@ from sqlalchemy import Connection, text
 from sluice_ledger.batch import RequestSubject
 from sluice_ledger.postgres.commit_rows import (
     CommitRows,
+    Completion,
     Conflict,
     LedgerPosition,
     RevisionPair,
@@ -17,7 +18,7 @@ from sluice_ledger.postgres.commit_rows import (
 from sluice_ledger.postgres.corrections import write_corrections
 from sluice_ledger.records import KpiEvent, Label, Prediction
 
-_PRESENT = "UPDATE arrival SET last = :last, day = :day, tick = :tick"
+_PRESENT = "UPDATE arrival SET last = :last, today = :day, tick = :tick"
 _CLASS = "INSERT INTO class VALUES (:day, :deployment, :prediction)"
 _WAITING = """
 INSERT INTO waiting VALUES (:day, :deployment, :first, :second, :pairs)
@@ -36,6 +37,20 @@ WHERE NOT EXISTS (
     WHERE known.subject = asked.subject AND known.request_id = asked.request_id
 )
 """
+COPY_REVIEW_SUBJECTS = """
+INSERT INTO review_subject
+SELECT request_id, row_index, deployment, subject FROM review JOIN subject USING (request_id)
+WHERE review.request_id = ANY(CAST(:requests AS text[]))
+ON CONFLICT DO NOTHING
+"""
+_REVIEW_LABEL = """
+UPDATE review SET label = :label, labelled_by = :by
+WHERE request_id = :request_id AND row_index = :row
+"""
+_ACTIVITY = """
+INSERT INTO activity VALUES (:deployment, :revision, 'label', :last)
+ON CONFLICT (deployment, revision, kind) DO UPDATE SET last = excluded.last
+"""
 _DELETE_LABEL = "DELETE FROM label WHERE request_id = :request AND row_index = :row"
 
 
@@ -49,6 +64,8 @@ def write_commit(connection: Connection, commit: CommitRows, now: LedgerPosition
     """
     _write_rows(connection, commit, now)
     _write_sums(connection, commit, now)
+    _write_completions(connection, commit.completions, now)
+    _write_review_labels(connection, commit)
     for table, rows in aggregate_rows(commit, now).items():
         _copy(connection, table, rows)
     changed = [
@@ -76,6 +93,7 @@ def write_subjects(connection: Connection, subjects: Iterable[RequestSubject], d
         connection.execute(
             text(_SUBJECT), {"day": day, "subjects": list(digests), "requests": list(requests)}
         )
+        connection.execute(text(COPY_REVIEW_SUBJECTS), {"requests": list(requests)})
 
 
 def _write_rows(connection: Connection, commit: CommitRows, now: LedgerPosition) -> None:
@@ -94,6 +112,27 @@ def _write_rows(connection: Connection, commit: CommitRows, now: LedgerPosition)
     _copy(connection, "event", [(now.day, *_event_row(*one)) for one in commit.events])
 
 
+def _write_completions(
+    connection: Connection, completions: Sequence[Completion], now: LedgerPosition
+) -> None:
+    rows = [
+        (now.day, number, *key, one.deployment, by, one.prediction, one.confidence, one.at, label)
+        for number, key, by, one, label in completions
+    ]
+    _copy(connection, "labelled_answer", rows)
+    active = {(one.answer.deployment, one.revision) for one in completions}
+    values = [{"deployment": name, "revision": by, "last": now.last} for name, by in active]
+    _execute_many(connection, _ACTIVITY, values)
+
+
+def _write_review_labels(connection: Connection, commit: CommitRows) -> None:
+    values = [
+        {**key._asdict(), "label": one.label if one else None, "by": one.by if one else ""}
+        for key, one in commit.review_labels.items()
+    ]
+    _execute_many(connection, _REVIEW_LABEL, values)
+
+
 def _prediction_row(number: int, one: Prediction) -> tuple[object, ...]:
     return (
         number,
@@ -109,7 +148,7 @@ def _prediction_row(number: int, one: Prediction) -> tuple[object, ...]:
 
 
 def _label_row(number: int, one: Label) -> tuple[object, ...]:
-    return number, one.request_id, one.row, one.label, one.at
+    return number, one.request_id, one.row, one.label, one.at, one.by
 
 
 def _event_row(number: int, one: KpiEvent) -> tuple[object, ...]:

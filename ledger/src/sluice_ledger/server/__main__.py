@@ -15,11 +15,12 @@ import uvicorn
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.postgres.engine import check_url
 from sluice_ledger.postgres.store import PostgresLedger
-from sluice_ledger.server.app import Service, make_app
+from sluice_ledger.server.app import make_app
 from sluice_ledger.server.auth import Scope, TokenStore, generate_token, token_digest
 from sluice_ledger.server.backpressure import BodyMemoryLimit
 from sluice_ledger.server.database import LedgerConnection, PartitionMaintenance
 from sluice_ledger.server.group_commit import GroupCommitter
+from sluice_ledger.server.handling import Service
 from sluice_ledger.server.metrics import Metrics
 from sluice_ledger.server.settings import Settings, settings_of
 

@@ -25,13 +25,17 @@ class Scope(StrEnum):
     """What a token allows."""
 
     WRITE = "write"
-    """Hand in predictions: the serving runtimes."""
+    """Hand in predictions, summaries, references and rows to review: the serving runtimes."""
     LABEL = "label"
     """Hand in labels and KPI events: whoever knows the truth."""
     READ = "read"
     """Ask for counts: the operator."""
     ERASE = "erase"
     """Erase a subject: whoever answers for personal data."""
+    MONITOR = "monitor"
+    """Read summaries and labelled answers, keep state and review policies: the monitor."""
+    REVIEW = "review"
+    """Read the review queue with its raw inputs: reviewers and training."""
 
 
 class TokenEntry(BaseModel):

@@ -32,7 +32,7 @@ from sluice_ledger.server.errors import HttpError
 from sluice_ledger.server.json_items import parse_items
 from sluice_ledger.validation import format_errors
 
-Read = TypeVar("Read", bound=PredictionIn | LabelIn | KpiEventIn)
+Read = TypeVar("Read", bound=BaseModel)
 
 
 class Batch(BaseModel, Generic[Read]):
@@ -84,22 +84,33 @@ def parse_body(record_type: RecordType, content_type: str, body: bytes) -> Parse
         raise HttpError(
             415, f"content-type {media!r}: write {JSON}, or {CLOUD_EVENT} or {CLOUD_EVENTS}"
         )
-    fit, positions = [], []
+
+    def parse(item: Any) -> Any:
+        values = item if media == JSON else parse_event(item, record_type.event_type)
+        return record_type.record.validate_python(values)
+
+    fit, refused = validate_items(parse_items(body, body_format), parse)
+    return ParsedBody(
+        batch=record_type.to_batch(list(fit.values())), refused=refused, positions=tuple(fit)
+    )
+
+
+def validate_items(
+    items: Iterable[Any], parse: Callable[[Any], Any]
+) -> tuple[dict[int, Any], tuple[Refusal, ...]]:
+    """The records that can be kept, by position, and why the others cannot."""
+    fit = {}
     refused: list[Refusal] = []
-    for index, one in enumerate(parse_items(body, body_format)):
+    for index, one in enumerate(items):
         try:
-            values = one if media == JSON else parse_event(one, record_type.event_type)
-            fit.append(record_type.record.validate_python(values))
-            positions.append(index)
+            fit[index] = parse(one)
         except ValidationError as wrong:
             # a reason costs more than the record; those that are not told need none
             reason = format_errors(wrong) if len(refused) < MAX_REPORTED else ""
             refused.append(Refusal(index=index, reason=reason))
         except ValueError as wrong:
             refused.append(Refusal(index=index, reason=str(wrong)))
-    return ParsedBody(
-        batch=record_type.to_batch(fit), refused=tuple(refused), positions=tuple(positions)
-    )
+    return fit, tuple(refused)
 
 
 def _record_factory(kept: type) -> Callable[[Any], Any]:

@@ -30,8 +30,8 @@ _PREDICTION = """
 INSERT INTO prediction VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)
 ON CONFLICT (request_id, row, revision) DO NOTHING
 """
-_LABEL = "INSERT INTO label VALUES (?, ?, ?, ?, ?)"
-_CORRECTED = "UPDATE label SET label = ?, at = ? WHERE request_id = ? AND row = ?"
+_LABEL = "INSERT INTO label VALUES (?, ?, ?, ?, ?, ?)"
+_CORRECTED = "UPDATE label SET label = ?, at = ?, labelled_by = ? WHERE request_id = ? AND row = ?"
 _CORRECTION = "INSERT INTO correction VALUES (?, ?, ?, ?)"
 _EVENT = "INSERT INTO event VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT (event_id) DO NOTHING"
 _KEPT_PREDICTION = (
@@ -126,7 +126,7 @@ class BatchInsert:
             return
         kept = self.connection.execute(_KEPT_LABEL, key).fetchone()
         if kept is None:
-            self.connection.execute(_LABEL, (self.last + 1, *key, one.label, one.at))
+            self.connection.execute(_LABEL, (self.last + 1, *key, one.label, one.at, one.by))
             self._count_new(is_answered=bool(answers))
             self.unpredicted.check(one.label, answers)
         elif labels_agree(kept[0], one.label, parsers):
@@ -135,7 +135,7 @@ class BatchInsert:
             self.last += 1
             self.counts["corrected"] += 1
             self.connection.execute(_CORRECTION, (self.last, *key, kept[0]))
-            self.connection.execute(_CORRECTED, (one.label, one.at, *key))
+            self.connection.execute(_CORRECTED, (one.label, one.at, one.by, *key))
         else:
             self._record_contradiction("label", (*key, ""), (kept[0], one.label), one.at)
 

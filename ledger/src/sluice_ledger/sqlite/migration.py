@@ -8,15 +8,17 @@ Version 1 kept no time of arrival. Its rows are put into ticks by the time that 
 themselves, as far as that is not ahead of the clock, nor back behind the row before.
 
 Version 2 knew no targets and no corrections: their tables begin empty.
+
+Version 3 kept nothing for the monitor. Its labelled answers are listed once.
 """
 
 import sqlite3
 from collections.abc import Iterator
 
-from sluice_ledger.sqlite.schema import TABLES, TO_VERSION_2, TO_VERSION_3, VERSION
+from sluice_ledger.sqlite.schema import TABLES, TO_VERSION_2, TO_VERSION_3, TO_VERSION_4, VERSION
 from sluice_ledger.ticks import TICK_SECONDS
 
-_TO = {2: TO_VERSION_2, 3: TO_VERSION_3}
+_TO = {2: TO_VERSION_2, 3: TO_VERSION_3, 4: TO_VERSION_4}
 
 
 def create_tables(connection: sqlite3.Connection) -> None:

@@ -45,6 +45,7 @@ from sluice_ledger.records import (
 from sluice_ledger.score import MAX_SCORES, compute_deciles, count_by_bin, parse_score
 from sluice_ledger.sqlite.insert import Record, insert_records
 from sluice_ledger.sqlite.migration import create_tables, migrate
+from sluice_ledger.sqlite.monitoring import SqliteMonitoring
 from sluice_ledger.sqlite.queries import (
     AGREEMENT,
     CLASSES,
@@ -75,7 +76,7 @@ _PRIMARY_CODE = 0xFF
 """Of an error's code, which says more in its upper bytes. Source: sqlite.org/rescode.html"""
 
 
-class SqliteLedger(DatabaseLedger):
+class SqliteLedger(SqliteMonitoring, DatabaseLedger):
     """A `Ledger` in one file; one object may be used from several threads."""
 
     def __init__(self, path: Path, clock: Callable[[], float] = time.time) -> None:
@@ -323,6 +324,7 @@ class SqliteLedger(DatabaseLedger):
             )
         return add_refusals(result, refusals)
 
+    @override
     def _load_targets(self, connection: sqlite3.Connection) -> None:
         for number, *who, classes, are_texts in connection.execute(TARGETS, (self._last_target,)):
             deployment, revision = who
@@ -365,6 +367,7 @@ class SqliteLedger(DatabaseLedger):
         with self._snapshot() as seen:
             yield seen
 
+    @override
     @contextlib.contextmanager
     def _transaction(self, verb: str, kind: str) -> Generator[sqlite3.Connection]:
         with self._lock:

@@ -1,0 +1,117 @@
+"""What is particular to PostgreSQL in its `MonitoringStore`.
+
+Summaries and documents are written beside predictions. Rows to review take the lock of the writer,
+so that neither a label nor an erasure can pass them unseen.
+"""
+
+import json
+from abc import abstractmethod
+from collections.abc import Callable, Generator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from datetime import date
+from functools import partial
+from typing import Any
+
+from sqlalchemy import Connection, text
+from typing_extensions import override
+
+from sluice_ledger.label_parser import LabelParser, parser_for
+from sluice_ledger.postgres.lookup import LOCK_WRITER
+from sluice_ledger.postgres.write import COPY_REVIEW_SUBJECTS
+from sluice_ledger.records import Target
+from sluice_ledger.sql_monitoring import EXPIRED_AT_ONCE, Execute, Rows, SqlMonitoring
+
+ACTIVITY = """
+SELECT revision, last
+FROM unnest(CAST(:deployments AS text[]), CAST(:revisions AS text[]))
+    AS asked (deployment, revision)
+JOIN activity USING (deployment, revision)
+"""
+_TARGET = """
+SELECT classes, are_texts FROM target WHERE deployment = :deployment AND revision = :revision
+"""
+_INSERT_REVIEWS = """
+INSERT INTO review
+SELECT :day, new.request_id, new.row, deployment, revision, prediction, confidence, reason, new.at,
+       label, COALESCE(labelled_by, ''), size, inputs
+FROM ROWS FROM (json_to_recordset(CAST(:rows AS json)) AS (
+    request_id text, "row" integer, deployment text, revision text, prediction text,
+    confidence double precision, reason text, at double precision, size integer, inputs text
+)) WITH ORDINALITY AS new
+LEFT JOIN label ON label.request_id = new.request_id AND label.row_index = new.row
+WHERE NOT EXISTS (SELECT FROM erased WHERE request = sha256(convert_to(new.request_id, 'UTF8')))
+ORDER BY ordinality
+ON CONFLICT DO NOTHING RETURNING request_id
+"""
+_EXPIRE_REVIEWS = """
+DELETE FROM review WHERE (request_id, row_index, deployment) IN (
+    SELECT request_id, row_index, deployment FROM review
+    WHERE day < :before AND (inputs IS NULL OR label IS NULL) LIMIT :most
+)
+RETURNING sequence
+"""
+
+
+class PostgresMonitoring(SqlMonitoring):
+    """The part of `PostgresLedger` that the monitor lives on."""
+
+    _today: Callable[[], date]
+
+    @abstractmethod
+    def _transaction(
+        self, verb: str, isolation: str = "READ COMMITTED"
+    ) -> AbstractContextManager[Connection]:
+        """A connection, until the commit."""
+
+    def _expire_monitoring(self, first_day: date) -> None:
+        """Delete what has expired, in short transactions between which others write."""
+        has_more = True
+        while has_more:
+            with self._begin_write() as execute:
+                has_more = self._delete_expired(execute)
+            with self._begin_write() as execute:
+                execute(LOCK_WRITER, {})
+                gone = execute(_EXPIRE_REVIEWS, {"before": first_day, "most": EXPIRED_AT_ONCE})
+            has_more |= len(gone) == EXPIRED_AT_ONCE
+
+    @override
+    @contextmanager
+    def _begin_read(self) -> Generator[Execute]:
+        with self._transaction("read", "REPEATABLE READ") as connection:
+            yield partial(_execute, connection)
+
+    @override
+    @contextmanager
+    def _begin_write(self) -> Generator[Execute]:
+        with self._transaction("write") as connection:
+            yield partial(_execute, connection)
+
+    @override
+    def _select_activity(self, execute: Execute, revisions: Sequence[tuple[str, str]]) -> Rows:
+        asked = {
+            "deployments": [deployment for deployment, _ in revisions],
+            "revisions": [revision for _, revision in revisions],
+        }
+        return execute(ACTIVITY, asked)
+
+    @override
+    def _insert_reviews(self, execute: Execute, rows: Sequence[Mapping[str, Any]]) -> int:
+        encoded = json.dumps(rows, ensure_ascii=False)
+        ((_, day, _),) = execute(LOCK_WRITER, {})
+        new = execute(_INSERT_REVIEWS, {"day": max(day, self._today()), "rows": encoded})
+        execute(COPY_REVIEW_SUBJECTS, {"requests": [request for (request,) in new]})
+        return len(new)
+
+    @override
+    def _find_parser(self, execute: Execute, deployment: str, revision: str) -> LabelParser | None:
+        who = {"deployment": deployment, "revision": revision}
+        rows = execute(_TARGET, who)
+        if not rows:
+            return None
+        ((classes, are_texts),) = rows
+        return parser_for(Target(**who, classes=tuple(classes), are_texts=are_texts))
+
+
+def _execute(connection: Connection, statement: str, values: Mapping[str, Any]) -> Rows:
+    result = connection.execute(text(statement), values)
+    return result.all() if result.returns_rows else ()

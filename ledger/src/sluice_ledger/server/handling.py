@@ -1,0 +1,149 @@
+"""What all paths of the service share: its parts, tokens, bodies and answers."""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import asdict, dataclass
+from functools import cache
+from typing import Any, Final, Literal, TypeVar
+
+from fastapi import Request
+from fastapi.responses import JSONResponse
+from pydantic import BaseModel, ValidationError
+from pydantic.json_schema import models_json_schema
+
+from sluice_ledger import api_types
+from sluice_ledger.batch import MAX_REPORTED, BatchResult
+from sluice_ledger.errors import Refusal
+from sluice_ledger.server.auth import Scope, TokenStore
+from sluice_ledger.server.backpressure import BodyMemoryLimit
+from sluice_ledger.server.database import LedgerConnection, PartitionMaintenance
+from sluice_ledger.server.errors import HttpError
+from sluice_ledger.server.group_commit import GroupCommitter
+from sluice_ledger.server.metrics import Metrics
+from sluice_ledger.server.request_body import RECORD_TYPES, Batch
+from sluice_ledger.validation import ReviewFields, SummaryFields, format_errors
+
+BODY_SECONDS = 30.0
+BODY_MODELS: Final[tuple[type[BaseModel], ...]] = (
+    *(record_type.body_model for record_type in RECORD_TYPES),
+    api_types.TargetsIn,
+    api_types.ErasureIn,
+    api_types.ActivityIn,
+    Batch[SummaryFields],
+    Batch[ReviewFields],
+)
+Body = TypeVar("Body", bound=BaseModel)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Service:
+    """What the paths work with."""
+
+    connection: LedgerConnection
+    committer: GroupCommitter
+    maintenance: PartitionMaintenance
+    tokens: TokenStore
+    memory_limit: BodyMemoryLimit
+    metrics: Metrics
+    body_bytes: int
+
+    def start(self) -> None:
+        """Begin to write and to keep the calendar."""
+        self.committer.start()
+        self.maintenance.start()
+
+    def close(self) -> None:
+        """Write what waits, then let go of the database."""
+        self.committer.close()
+        self.maintenance.close()
+        self.connection.close()
+
+
+def require_scope(service: Service, *scopes: Scope) -> Callable[[Request], Awaitable[None]]:
+    """A dependency that refuses tokens with none of these scopes."""
+
+    async def allow(request: Request) -> None:
+        scheme, _, token = request.headers.get("authorization", "").partition(" ")
+        if scheme.lower() != "bearer" or not token.strip():
+            raise HttpError(401, "no token: send the header Authorization: Bearer TOKEN")
+        holder = service.tokens.find_entry(token.strip())
+        if holder is None:
+            raise HttpError(401, "invalid token; ask the ledger's administrator for a valid one")
+        if set(scopes).isdisjoint(holder.scopes):
+            raise HttpError(
+                403,
+                f"token {holder.name}: has the scopes {', '.join(holder.scopes)}, but"
+                f" {request.method} {request.url.path} needs {' or '.join(scopes)}",
+            )
+
+    return allow
+
+
+def _check_size(request: Request, most: int) -> int:
+    length = request.headers.get("content-length", "")
+    if not length.isdecimal():
+        raise HttpError(411, "no Content-Length: send the body in one piece")
+    if int(length) > most:
+        raise HttpError(413, f"body: {length} bytes; send at most {most} at once")
+    return int(length)
+
+
+@asynccontextmanager
+async def read_body(request: Request, service: Service) -> AsyncIterator[bytes]:
+    """All of it, once there is room; the server holds the sender to the length he announced."""
+    size = _check_size(request, service.body_bytes)
+    with service.memory_limit.reserve(size):
+        try:
+            async with asyncio.timeout(BODY_SECONDS):
+                body = await request.body()
+        except TimeoutError:
+            raise HttpError(
+                408, f"body: {size} bytes did not arrive within {BODY_SECONDS:.0f} s"
+            ) from None
+        yield body
+
+
+def parse_model(model: type[Body], body: bytes) -> Body:
+    """A body that is taken or refused as a whole."""
+    try:
+        return model.model_validate_json(body)
+    except ValidationError as wrong:
+        raise HttpError(400, f"body: {format_errors(wrong)}") from None
+
+
+def build_response(result: BatchResult, refused: Sequence[Refusal]) -> JSONResponse:
+    """What became of the records of a request, as `TakenOut`."""
+    told = {
+        "new": result.new,
+        "known": result.known,
+        "contradicting": result.contradicting,
+        "erased": result.erased,
+        "refused": [asdict(one) for one in refused[:MAX_REPORTED]],
+    }
+    seldom = {
+        "corrected": result.corrected,
+        "unanswered": result.unanswered,
+        "contradictions": [asdict(one) for one in result.contradictions],
+        "unpredicted": list(result.unpredicted),
+        "refused_in_all": len(refused) if len(refused) > MAX_REPORTED else 0,
+    }
+    told |= {name: value for name, value in seldom.items() if value}
+    return JSONResponse(told, status_code=422 if refused else 200)
+
+
+def describe_body(body: type[BaseModel]) -> dict[str, Any]:
+    """What the document of the service says of a body that FastAPI does not read itself.
+
+    It would read it before it asks for the token, and whatever its length.
+    """
+    schema = body_schemas()[0][body, "validation"]
+    return {"requestBody": {"content": {api_types.JSON: {"schema": schema}}, "required": True}}
+
+
+@cache
+def body_schemas() -> tuple[Mapping[Any, Any], Mapping[str, Any]]:
+    """Of each body a reference, and what they all refer to."""
+    bodies: list[tuple[type[BaseModel], Literal["validation"]]]
+    bodies = [(body, "validation") for body in BODY_MODELS]
+    return models_json_schema(bodies, ref_template="#/components/schemas/{model}")

@@ -1,0 +1,172 @@
+"""The paths of the service that hold `MonitoringStore`."""
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Annotated, Any, Final
+
+from fastapi import Depends, FastAPI, Query, Request
+from fastapi.responses import JSONResponse
+from pydantic import BaseModel
+
+from sluice_ledger import api_types
+from sluice_ledger.batch import BatchResult
+from sluice_ledger.errors import RefusedError
+from sluice_ledger.monitoring import DocumentKey, DocumentKind, ReviewRow, SummaryRecord
+from sluice_ledger.postgres.store import PostgresLedger
+from sluice_ledger.server import json_items
+from sluice_ledger.server.auth import Scope
+from sluice_ledger.server.errors import HttpError
+from sluice_ledger.server.handling import (
+    Service,
+    build_response,
+    describe_body,
+    parse_model,
+    read_body,
+    require_scope,
+)
+from sluice_ledger.server.request_body import Batch, validate_items
+from sluice_ledger.validation import Name, ReviewFields, SummaryFields
+
+MAX_NUMBER = 2**63 - 1
+Named = Annotated[Name, Query()]
+Cursor = Annotated[int, Query(ge=0, le=MAX_NUMBER)]
+Version = Annotated[int | None, Query(ge=0, le=MAX_NUMBER)]
+
+DOCUMENT_SCOPES: Final[Mapping[tuple[str, str], tuple[Scope, ...]]] = {
+    ("PUT", DocumentKind.REFERENCE): (Scope.WRITE,),
+    ("GET", DocumentKind.REVIEW_POLICY): (Scope.WRITE, Scope.MONITOR),
+}
+"""By method and kind; all else needs `Scope.MONITOR`."""
+_ANY_JSON: Final[dict[str, Any]] = {
+    "requestBody": {"content": {api_types.JSON: {"schema": {}}}, "required": True}
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _AppendRoute:
+    """One kind of record that model servers hand in for the monitor."""
+
+    name: str
+    path: str
+    body_model: type[BaseModel]
+    parse: Callable[[Any], Any]
+    append: Callable[[PostgresLedger, Sequence[Any]], int]
+
+
+_APPEND_ROUTES = (
+    _AppendRoute(
+        name="summary",
+        path=api_types.SUMMARIES,
+        body_model=Batch[SummaryFields],
+        parse=lambda item: SummaryRecord(**dict(SummaryFields.model_validate(item))),
+        append=PostgresLedger.append_summaries,
+    ),
+    _AppendRoute(
+        name="review",
+        path=api_types.REVIEWS,
+        body_model=Batch[ReviewFields],
+        parse=lambda item: ReviewRow(**dict(ReviewFields.model_validate(item))),
+        append=PostgresLedger.append_reviews,
+    ),
+)
+
+
+def add_monitoring_routes(app: FastAPI, service: Service) -> None:
+    """All of them."""
+    for route in _APPEND_ROUTES:
+        _add_append(app, service, route)
+    _add_reads(app, service)
+    _add_documents(app, service)
+
+
+def _add_append(app: FastAPI, service: Service, route: _AppendRoute) -> None:
+    def keep(body: bytes) -> JSONResponse:
+        items = json_items.parse_items(body, json_items.RECORDS)
+        fit, refused = validate_items(items, route.parse)
+        new = route.append(service.connection.ledger(), list(fit.values()))
+        known = len(fit) - new
+        for fate, count in (("new", new), ("known", known), ("refused", len(refused))):
+            service.metrics.records.labels(route.name, fate).inc(count)
+        return build_response(BatchResult(new=new, known=known), refused)
+
+    @app.post(
+        route.path,
+        dependencies=[Depends(require_scope(service, Scope.WRITE))],
+        response_model=api_types.TakenOut,
+        openapi_extra=describe_body(route.body_model),
+    )
+    async def append(request: Request) -> JSONResponse:
+        async with read_body(request, service) as body:
+            return await asyncio.to_thread(keep, body)
+
+
+def _add_reads(app: FastAPI, service: Service) -> None:
+    ledger = service.connection.ledger
+    monitor = [Depends(require_scope(service, Scope.MONITOR))]
+
+    @app.get(api_types.SUMMARIES, dependencies=monitor)
+    def summaries(deployment: Named, revision: Named, cursor: Cursor) -> api_types.SummariesOut:
+        return api_types.SummariesOut(ledger().read_summaries(deployment, revision, cursor))
+
+    @app.get(api_types.LABELLED, dependencies=monitor)
+    def labelled_answers(
+        deployment: Named, revision: Named, cursor: Cursor
+    ) -> api_types.LabelledOut:
+        return api_types.LabelledOut(ledger().read_labelled(deployment, revision, cursor))
+
+    @app.get(api_types.REVIEWS, dependencies=[Depends(require_scope(service, Scope.REVIEW))])
+    def reviews(deployment: Named, cursor: Cursor, *, labelled: bool) -> api_types.ReviewsOut:
+        return api_types.ReviewsOut(ledger().read_reviews(deployment, cursor, labelled=labelled))
+
+    @app.post(
+        api_types.ACTIVITY, dependencies=monitor, openapi_extra=describe_body(api_types.ActivityIn)
+    )
+    async def activity(request: Request) -> api_types.ActivityOut:
+        async with read_body(request, service) as body:
+            asked = await asyncio.to_thread(parse_model, api_types.ActivityIn, body)
+            found = await asyncio.to_thread(lambda: ledger().read_activity(asked.revisions))
+        return api_types.ActivityOut(activity=dict(found))
+
+
+def _parse_key(kind: DocumentKind, deployment: Named, name: Named) -> DocumentKey:
+    return DocumentKey(kind=kind, deployment=deployment, name=name)
+
+
+Key = Annotated[DocumentKey, Depends(_parse_key)]
+
+
+def _add_documents(app: FastAPI, service: Service) -> None:
+    ledger = service.connection.ledger
+
+    async def allow(request: Request) -> None:
+        asked = request.method, request.query_params.get("kind", "")
+        await require_scope(service, *DOCUMENT_SCOPES.get(asked, (Scope.MONITOR,)))(request)
+
+    @app.get(api_types.DOCUMENTS, dependencies=[Depends(allow)])
+    def get_document(key: Key) -> api_types.DocumentOut:
+        return api_types.DocumentOut(document=ledger().get_document(key))
+
+    @app.put(api_types.DOCUMENTS, dependencies=[Depends(allow)], openapi_extra=_ANY_JSON)
+    async def put_document(
+        request: Request, key: Key, version: Version = None
+    ) -> api_types.VersionOut:
+        async with read_body(request, service) as body:
+            written = await asyncio.to_thread(_put_document, service, key, body, version)
+        return api_types.VersionOut(version=written)
+
+    @app.delete(api_types.DOCUMENTS, dependencies=[Depends(allow)])
+    def delete_document(key: Key) -> api_types.DocumentOut:
+        ledger().delete_document(key)
+        return api_types.DocumentOut(document=None)
+
+
+def _put_document(
+    service: Service, key: DocumentKey, body: bytes, version: int | None
+) -> int | None:
+    try:
+        return service.connection.ledger().put_document(key, body.decode(), version)
+    except UnicodeDecodeError:
+        raise HttpError(400, "body: not UTF-8; send the document as JSON in UTF-8") from None
+    except RefusedError as refused:
+        raise HttpError(400, refused.refusals[0].reason) from None

@@ -1,0 +1,288 @@
+"""`MonitoringStore` in the SQL that SQLite and PostgreSQL have in common.
+
+Each revision numbers its summaries in its own row of `activity`. A writer holds that row until it
+commits, so numbers are in the order of commits. The row is never deleted, so no number comes twice.
+
+A row of `review` that had to make room stays without its inputs. So it is not queued a second
+time, and a reviewer's late label is still known to be no fair sample.
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import asdict, fields, replace
+from typing import Any
+
+from sluice_ledger.errors import RefusedError
+from sluice_ledger.label_parser import LabelParser, spell_label
+from sluice_ledger.monitoring import (
+    DOCUMENT_DAYS,
+    MAX_WAITING_REVIEWS,
+    PAGE_BYTES,
+    PAGE_ROWS,
+    SUMMARY_DAYS,
+    Document,
+    DocumentKey,
+    LabelledAnswer,
+    LabelledPage,
+    ReviewPage,
+    ReviewReason,
+    ReviewRow,
+    SummaryPage,
+    SummaryRecord,
+)
+from sluice_ledger.validation import check_document, validate_records
+
+Rows = Sequence[Sequence[Any]]
+Execute = Callable[[str, Mapping[str, Any]], Rows]
+"""Runs a statement with named values in a transaction, and returns its rows."""
+DAY_SECONDS = 86_400
+EXPIRED_AT_ONCE = 2000
+"""Summaries that one transaction deletes."""
+
+_NEXT_SUMMARY = """
+INSERT INTO activity VALUES (:deployment, :revision, 'summary', 1, :now)
+ON CONFLICT (deployment, revision, kind) DO UPDATE SET last = activity.last + 1, arrived = :now
+RETURNING last
+"""
+_INSERT_SUMMARY = """
+INSERT INTO summary VALUES (:deployment, :revision, :sequence, :summary_id, :now, :size, :body)
+ON CONFLICT (summary_id, deployment, revision) DO NOTHING RETURNING sequence
+"""
+SUMMARIES = """
+SELECT {columns} FROM summary
+WHERE deployment = :deployment AND revision = :revision AND sequence > :cursor
+ORDER BY sequence LIMIT :most
+"""
+LABELLED_ANSWERS = """
+SELECT sequence, prediction, confidence, label, at, (
+    SELECT reason <> 'random' AND (inputs IS NOT NULL OR labelled_by <> '') FROM review
+    WHERE review.request_id = answer.request_id AND review.row_index = answer.row_index
+      AND review.deployment = answer.deployment
+)
+FROM labelled_answer AS answer
+WHERE deployment = :deployment AND revision = :revision AND sequence > :cursor
+ORDER BY sequence LIMIT :most
+"""
+
+_GET_DOCUMENT = """
+SELECT body, version FROM document WHERE kind = :kind AND deployment = :deployment AND name = :name
+"""
+_PUT_DOCUMENT = """
+INSERT INTO document VALUES (:kind, :deployment, :name, 1, :now, :body)
+ON CONFLICT (kind, deployment, name) DO UPDATE
+SET version = document.version + CAST(document.body <> excluded.body AS integer),
+    written = :now, body = excluded.body
+RETURNING version
+"""
+_CREATE_DOCUMENT = """
+INSERT INTO document VALUES (:kind, :deployment, :name, 1, :now, :body)
+ON CONFLICT DO NOTHING RETURNING version
+"""
+_REPLACE_DOCUMENT = """
+UPDATE document SET version = version + CAST(body <> :body AS integer), written = :now, body = :body
+WHERE kind = :kind AND deployment = :deployment AND name = :name AND version = :version
+RETURNING version
+"""
+_DELETE_DOCUMENT = """
+DELETE FROM document WHERE kind = :kind AND deployment = :deployment AND name = :name
+"""
+
+_REVIEW_COLUMNS = """
+request_id, row_index, deployment, revision, inputs, prediction, confidence, reason, at, label,
+labelled_by
+"""
+WAITING_REVIEWS = """
+SELECT {columns} FROM review
+WHERE deployment = :deployment AND sequence > :cursor AND inputs IS NOT NULL AND label IS NULL
+ORDER BY sequence LIMIT :most
+"""
+LABELLED_REVIEWS = WAITING_REVIEWS.replace("label IS NULL", "label IS NOT NULL")
+_EVICT_REVIEWS = """
+UPDATE review SET inputs = NULL
+WHERE deployment = :deployment AND reason = :reason AND inputs IS NOT NULL AND label IS NULL
+  AND sequence <= (
+    SELECT sequence FROM review
+    WHERE deployment = :deployment AND reason = :reason AND inputs IS NOT NULL AND label IS NULL
+    ORDER BY sequence DESC LIMIT 1 OFFSET :most
+  )
+"""
+
+_EXPIRE_SUMMARIES = """
+DELETE FROM summary WHERE (deployment, revision, sequence) IN (
+    SELECT deployment, revision, sequence FROM summary WHERE arrived < :before
+    ORDER BY arrived LIMIT :most
+)
+RETURNING sequence
+"""
+_EXPIRE_DOCUMENTS = """
+DELETE FROM document WHERE written < :before AND NOT EXISTS (
+    SELECT 1 FROM activity
+    WHERE activity.deployment = document.deployment AND activity.arrived >= :before
+      AND (activity.revision = document.name OR document.kind = 'state')
+)
+"""
+
+
+class SqlMonitoring(ABC):
+    """A `MonitoringStore`, given transactions and the few statements that differ by database."""
+
+    _name: str
+    _clock: Callable[[], float]
+
+    def append_summaries(self, summaries: Iterable[SummaryRecord]) -> int:
+        """See `MonitoringStore.append_summaries`."""
+        fit, refusals = validate_records(summaries)
+        # writers that lock revisions in the same order cannot deadlock
+        fit.sort(key=lambda one: (one.deployment, one.revision))
+        with self._begin_write() as execute:
+            new = self._insert_summaries(execute, fit)
+        if refusals:
+            raise RefusedError(self._name, refusals)
+        return new
+
+    def read_summaries(self, deployment: str, revision: str, cursor: int) -> SummaryPage:
+        """See `MonitoringStore.read_summaries`."""
+        asked = {"deployment": deployment, "revision": revision, "cursor": cursor}
+        with self._begin_read() as execute:
+            rows, last, has_more = _read_page(execute, SUMMARIES, "body", asked)
+        return SummaryPage(bodies=tuple(body for (body,) in rows), cursor=last, has_more=has_more)
+
+    def read_activity(self, revisions: Sequence[tuple[str, str]]) -> Mapping[str, int]:
+        """See `MonitoringStore.read_activity`."""
+        activity = {revision: 0 for _, revision in revisions}
+        with self._begin_read() as execute:
+            for revision, last in self._select_activity(execute, sorted(set(revisions))):
+                activity[revision] += last
+        return activity
+
+    def read_labelled(self, deployment: str, revision: str, cursor: int) -> LabelledPage:
+        """See `MonitoringStore.read_labelled`."""
+        asked = {"deployment": deployment, "revision": revision, "cursor": cursor}
+        with self._begin_read() as execute:
+            found = execute(LABELLED_ANSWERS, {**asked, "most": PAGE_ROWS + 1})
+            if not found:
+                return LabelledPage(answers=(), cursor=cursor)
+            parser = self._find_parser(execute, deployment, revision)
+        rows = found[:PAGE_ROWS]
+        answers = tuple(
+            LabelledAnswer(
+                prediction=prediction,
+                confidence=confidence,
+                label=spell_label(prediction, label, parser),
+                at=at,
+                is_selected=bool(is_selected),
+            )
+            for _, prediction, confidence, label, at, is_selected in rows
+        )
+        return LabelledPage(answers=answers, cursor=rows[-1][0], has_more=len(found) > len(rows))
+
+    def get_document(self, key: DocumentKey) -> Document | None:
+        """See `MonitoringStore.get_document`."""
+        with self._begin_read() as execute:
+            rows = execute(_GET_DOCUMENT, key.to_dict())
+        return next((Document(body=body, version=version) for body, version in rows), None)
+
+    def put_document(self, key: DocumentKey, body: str, version: int | None = None) -> int | None:
+        """See `MonitoringStore.put_document`."""
+        check_document(self._name, key, body)
+        statement = {None: _PUT_DOCUMENT, 0: _CREATE_DOCUMENT}.get(version, _REPLACE_DOCUMENT)
+        values = {**key.to_dict(), "body": body, "version": version, "now": self._clock()}
+        with self._begin_write() as execute:
+            rows = execute(statement, values)
+        return int(rows[0][0]) if rows else None
+
+    def delete_document(self, key: DocumentKey) -> None:
+        """See `MonitoringStore.delete_document`."""
+        with self._begin_write() as execute:
+            execute(_DELETE_DOCUMENT, key.to_dict())
+
+    def append_reviews(self, rows: Iterable[ReviewRow]) -> int:
+        """See `MonitoringStore.append_reviews`."""
+        fit, refusals = validate_records(rows)
+        values = [
+            {**asdict(one), "reason": str(one.reason), "size": len(one.inputs.encode())}
+            for one in fit
+        ]
+        with self._begin_write() as execute:
+            new = self._insert_reviews(execute, values) if values else 0
+            for deployment, reason in {(one.deployment, str(one.reason)) for one in fit}:
+                queue = {"deployment": deployment, "reason": reason, "most": MAX_WAITING_REVIEWS}
+                execute(_EVICT_REVIEWS, queue)
+        if refusals:
+            raise RefusedError(self._name, refusals)
+        return new
+
+    def read_reviews(self, deployment: str, cursor: int, *, labelled: bool) -> ReviewPage:
+        """See `MonitoringStore.read_reviews`."""
+        query = LABELLED_REVIEWS if labelled else WAITING_REVIEWS
+        asked = {"deployment": deployment, "cursor": cursor}
+        with self._begin_read() as execute:
+            found, last, has_more = _read_page(execute, query, _REVIEW_COLUMNS, asked)
+            rows = [_to_review(one) for one in found]
+            revisions = {one.revision for one in rows}
+            parsers = {one: self._find_parser(execute, deployment, one) for one in revisions}
+        spelled = tuple(_spell_review(one, parsers[one.revision]) for one in rows)
+        return ReviewPage(rows=spelled, cursor=last, has_more=has_more)
+
+    def _insert_summaries(self, execute: Execute, summaries: Sequence[SummaryRecord]) -> int:
+        new = 0
+        for one in summaries:
+            values = {**asdict(one), "now": self._clock(), "size": len(one.body.encode())}
+            ((sequence,),) = execute(_NEXT_SUMMARY, values)
+            new += len(execute(_INSERT_SUMMARY, {**values, "sequence": sequence}))
+        return new
+
+    def _delete_expired(self, execute: Execute) -> bool:
+        """Delete old documents and some old summaries; whether more of these may be left."""
+        now = self._clock()
+        execute(_EXPIRE_DOCUMENTS, {"before": now - DOCUMENT_DAYS * DAY_SECONDS})
+        old = {"before": now - SUMMARY_DAYS * DAY_SECONDS, "most": EXPIRED_AT_ONCE}
+        return len(execute(_EXPIRE_SUMMARIES, old)) == EXPIRED_AT_ONCE
+
+    @abstractmethod
+    def _begin_read(self) -> AbstractContextManager[Execute]:
+        """A transaction that sees one snapshot."""
+
+    @abstractmethod
+    def _begin_write(self) -> AbstractContextManager[Execute]:
+        """A transaction that may write."""
+
+    @abstractmethod
+    def _select_activity(self, execute: Execute, revisions: Sequence[tuple[str, str]]) -> Rows:
+        """Revision and last number of their rows in `activity`."""
+
+    @abstractmethod
+    def _insert_reviews(self, execute: Execute, rows: Sequence[Mapping[str, Any]]) -> int:
+        """Insert the new ones with the labels that they have already; how many they are."""
+
+    @abstractmethod
+    def _find_parser(self, execute: Execute, deployment: str, revision: str) -> LabelParser | None:
+        """How the labels of a revision are read, if it has declared its classes."""
+
+
+def _read_page(
+    execute: Execute, query: str, columns: str, asked: Mapping[str, Any]
+) -> tuple[Rows, int, bool]:
+    """Rows, the next cursor, and whether more follow; only what fits the page is loaded."""
+    sizes = execute(query.format(columns="sequence, size"), {**asked, "most": PAGE_ROWS + 1})
+    count, total, cursor = 0, 0, asked["cursor"]
+    for sequence, size in sizes[:PAGE_ROWS]:
+        total += size
+        if count and total > PAGE_BYTES:
+            break
+        count, cursor = count + 1, sequence
+    rows = execute(query.format(columns=columns), {**asked, "most": count}) if count else ()
+    return rows, cursor, len(sizes) > count
+
+
+def _to_review(row: Sequence[Any]) -> ReviewRow:
+    values = {field.name: value for field, value in zip(fields(ReviewRow), row, strict=True)}
+    values["reason"] = ReviewReason(values["reason"])
+    return ReviewRow(**values)
+
+
+def _spell_review(row: ReviewRow, parser: LabelParser | None) -> ReviewRow:
+    if row.label is None:
+        return row
+    return replace(row, label=spell_label(row.prediction, row.label, parser))

@@ -1,0 +1,78 @@
+"""What is particular to SQLite in its `MonitoringStore`."""
+
+import json
+import sqlite3
+from abc import abstractmethod
+from collections.abc import Generator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from functools import partial
+from typing import Any
+
+from typing_extensions import override
+
+from sluice_ledger.label_parser import LabelParser
+from sluice_ledger.monitoring import SummaryRecord
+from sluice_ledger.sql_monitoring import Execute, Rows, SqlMonitoring
+
+ACTIVITY = """
+SELECT revision, last FROM json_each(:revisions) AS asked CROSS JOIN activity
+WHERE deployment = json_extract(asked.value, '$[0]')
+  AND revision = json_extract(asked.value, '$[1]')
+"""
+_INSERT_REVIEW = """
+INSERT INTO review
+SELECT NULL, :request_id, :row, :deployment, :revision, :prediction, :confidence, :reason, :at,
+       label, COALESCE(labelled_by, ''), :size, :inputs
+FROM (SELECT 1) LEFT JOIN label ON request_id = :request_id AND row = :row WHERE true
+ON CONFLICT DO NOTHING RETURNING sequence
+"""
+
+
+class SqliteMonitoring(SqlMonitoring):
+    """The part of `SqliteLedger` that the monitor lives on."""
+
+    _parsers: dict[tuple[str, str], LabelParser]
+
+    @abstractmethod
+    def _transaction(self, verb: str, kind: str) -> AbstractContextManager[sqlite3.Connection]:
+        """The connection, until the commit."""
+
+    @abstractmethod
+    def _load_targets(self, connection: sqlite3.Connection) -> None:
+        """Bring `_parsers` up to date."""
+
+    @override
+    @contextmanager
+    def _begin_read(self) -> Generator[Execute]:
+        with self._transaction("read", "DEFERRED") as connection:
+            self._load_targets(connection)
+            yield partial(_execute, connection)
+
+    @override
+    @contextmanager
+    def _begin_write(self) -> Generator[Execute]:
+        with self._transaction("write", "IMMEDIATE") as connection:
+            yield partial(_execute, connection)
+
+    @override
+    def _insert_summaries(self, execute: Execute, summaries: Sequence[SummaryRecord]) -> int:
+        """No service looks after a file, so its writers delete what has expired."""
+        new = super()._insert_summaries(execute, summaries)
+        self._delete_expired(execute)
+        return new
+
+    @override
+    def _select_activity(self, execute: Execute, revisions: Sequence[tuple[str, str]]) -> Rows:
+        return execute(ACTIVITY, {"revisions": json.dumps(revisions)})
+
+    @override
+    def _insert_reviews(self, execute: Execute, rows: Sequence[Mapping[str, Any]]) -> int:
+        return sum(len(execute(_INSERT_REVIEW, one)) for one in rows)
+
+    @override
+    def _find_parser(self, execute: Execute, deployment: str, revision: str) -> LabelParser | None:
+        return self._parsers.get((deployment, revision))
+
+
+def _execute(connection: sqlite3.Connection, statement: str, values: Mapping[str, Any]) -> Rows:
+    return connection.execute(statement, values).fetchall()
