@@ -4,8 +4,11 @@ import argparse
 import os
 import sys
 from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from types import MappingProxyType
+
+from sluice_operator.api.crd import RESOURCES
 
 ROOT = Path(__file__).resolve().parents[1]
 sys.path.append(str(ROOT))  # at the end, or `operator/` would stand before the stdlib's module
@@ -33,11 +36,6 @@ TARGETS: Mapping[str, Callable[[], str]] = MappingProxyType(
         "docs/reference/cli.md": command.page,
         "docs/reference/operator-settings.md": setting.page,
         "docs/reference/status.md": deployment.records_page,
-        "manifests/crd/modeldeployments.yaml": manifest.modeldeployments,
-        "manifests/crd/rolloutruns.yaml": manifest.rolloutruns,
-        "manifests/crd/rolloutactions.yaml": manifest.rolloutactions,
-        "manifests/crd/gatetemplates.yaml": manifest.gatetemplates,
-        "manifests/crd/clustergatetemplates.yaml": manifest.clustergatetemplates,
         "manifests/policy/rolloutactions.yaml": manifest.policy,
         "manifests/policy/roles.yaml": manifest.roles,
         "manifests/rbac/role.yaml": permission.roles,
@@ -45,6 +43,7 @@ TARGETS: Mapping[str, Callable[[], str]] = MappingProxyType(
         "pipelines/compiled/flights.yaml": pipeline.flights,
         "pipelines/compiled/flights-objects.yaml": pipeline.flights_objects,
     }
+    | {f"manifests/crd/{r.plural}.yaml": partial(manifest.definition, r) for r in RESOURCES}
     | dict(target.TARGETS)
 )
 

@@ -74,6 +74,10 @@ settings:
   servingTokenKey: serving-token
   # MLflow that knows where `models:/…` lie; without it such models are refused.
   mlflowUrl: ''
+  # Between two lookups of the aliases that deployments follow.
+  mlflowPollSeconds: 15.0
+  # `ReadOnly` writes no outcome of a rollout to MLflow: no alias `champion`, and no tags.
+  mlflowAccess: ReadWrite
   # Admin addresses of Seldon's Envoy replicas; what they report is the truth about traffic.
   envoyAdminUrls: ['http://seldon-mesh:9003']
   # Deployments reconciled in parallel.
@@ -185,3 +189,64 @@ serviceMonitor:
   interval: 15s
   # Labels by which that Prometheus finds it.
   labels: {}
+# The monitor; ledger, namespaces, logs, ports, nodes, NetworkPolicy and ServiceMonitor are as for
+# the operator.
+monitor:
+  # Run it, if the operator has a ledger.
+  enabled: true
+  # Replicas; one leads, the others stand by.
+  replicas: 1
+  # The image of the steps of pipelines, which holds the monitor.
+  image:
+    # Host before the name; the operator's if empty.
+    registry: ''
+    # Name of the image; `sluice-components` in the folder of the operator's if empty.
+    repository: ''
+    # Exact tag; the operator's if empty.
+    tag: ''
+    # Digest; if set, it is used in place of the tag.
+    digest: ''
+  # Settings of the monitor's process.
+  settings:
+    # Between two passes; each checks the deployments that are due.
+    pollSeconds: 30.0
+    # Training runs at the same time, over all deployments.
+    maxRuns: 2
+    # Address of your copy of the runbook, for deployments without `spec.monitor.runbook`.
+    runbookUrl: docs/runbook.md
+  # Its token for the ledger.
+  ledgerToken:
+    # Secret with the token; the operator's if empty.
+    existingSecret: ''
+    # Which of its keys holds it; the token needs the scopes `read` and `monitor`.
+    key: monitor-token
+  # Where it may create Jobs for `spec.retraining`.
+  retraining:
+    # Give it that right; a Job can read every Secret of its namespace.
+    enabled: true
+    # In which namespaces; if empty, those of `settings.namespaces`, else the release's.
+    namespaces: []
+  # Further variables of its Pods, as Kubernetes writes them.
+  extraEnv: []
+  # Its ServiceAccount, to which the generated rights are bound.
+  serviceAccount:
+    # Make one; else `name` must exist.
+    create: true
+    # Its name; that of the chart's objects if empty.
+    name: ''
+    # Annotations, such as those that bind it to an account of a cloud.
+    annotations: {}
+  # Of one replica; memory grows with the deployments and their columns.
+  resources:
+    # Promised.
+    requests:
+      # Cores.
+      cpu: 100m
+      # Bytes.
+      memory: 256Mi
+    # Never exceeded.
+    limits:
+      # Cores.
+      cpu: '1'
+      # Bytes.
+      memory: 2Gi

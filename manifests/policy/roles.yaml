@@ -14,6 +14,9 @@ rules:
   - rolloutactions
   - gatetemplates
   - clustergatetemplates
+  - modelmonitors
+  - incidents
+  - trainingruns
   verbs:
   - get
   - list
@@ -51,6 +54,9 @@ rules:
   - rolloutactions
   - gatetemplates
   - clustergatetemplates
+  - modelmonitors
+  - incidents
+  - trainingruns
   verbs:
   - get
   - list
@@ -61,6 +67,22 @@ rules:
   - rolloutactions
   verbs:
   - create
+  - patch
+- apiGroups:
+  - sluice.dev
+  resources:
+  - trainingruns
+  verbs:
+  - create
+  - patch
+  - delete
+- apiGroups:
+  - sluice.dev
+  resources:
+  - incidents
+  verbs:
+  - patch
+  - update
 - apiGroups:
   - sluice.dev
   resources:

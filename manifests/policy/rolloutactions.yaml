@@ -33,3 +33,70 @@ spec:
   policyName: rolloutactions.sluice.dev
   validationActions:
   - Deny
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: incidents.sluice.dev
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - sluice.dev
+      apiVersions:
+      - v1alpha1
+      operations:
+      - UPDATE
+      resources:
+      - incidents
+  validations:
+  - expression: '[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23,
+      24, 25, 26, 27, 28, 29, 30, 31].all(i, i < oldObject.spec.actions.size() || i >= object.spec.actions.size()
+      || object.spec.actions[i].by == request.userInfo.username)'
+    messageExpression: '''spec.actions[].by: the API server knows you as '' + request.userInfo.username
+      + ''; write that name'''
+    reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: incidents.sluice.dev
+spec:
+  policyName: incidents.sluice.dev
+  validationActions:
+  - Deny
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: trainingruns.sluice.dev
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - sluice.dev
+      apiVersions:
+      - v1alpha1
+      operations:
+      - CREATE
+      resources:
+      - trainingruns
+  validations:
+  - expression: '!(object.spec.cause == ''Manual'') || object.spec.by == request.userInfo.username'
+    messageExpression: '''spec.by: the API server knows you as '' + request.userInfo.username + ''; write
+      that name'''
+    reason: Forbidden
+  - expression: object.spec.cause == 'Manual' || (object.spec.by == '' && authorizer.group('sluice.dev').resource('trainingruns').subresource('status').namespace(request.namespace).check('update').allowed())
+    message: 'spec.cause: only the monitor gives other causes; write Manual'
+    reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: trainingruns.sluice.dev
+spec:
+  policyName: trainingruns.sluice.dev
+  validationActions:
+  - Deny

@@ -55,6 +55,7 @@ rules:
   - sluice.dev
   resources:
   - gatetemplates
+  - modelmonitors
   verbs:
   - list
   - watch

@@ -4,10 +4,13 @@ from collections.abc import Callable, Iterator
 
 import httpx
 import pytest
-from admission_objects import action
+from admission_objects import action, incident, training_run
 from control_plane import ControlPlane
 from eventually import eventually
 from sluice_kinds import Admission, install_kinds, policy_in_force, resource
+from sluice_kube.client import KubernetesClient
+from sluice_kube.login import login
+from sluice_kube.resources import ROLLOUT_ACTION, TRAINING_RUN
 from sluice_operator.api.access_policy import get_rbac_verb
 from sluice_operator.types import ActionVerb
 
@@ -123,3 +126,46 @@ def test_the_status_of_an_action_is_written_whoever_asked(guarded, namespace) ->
             headers={"content-type": "application/merge-patch+json"},
         )
     assert answer.json()["status"]["state"] == "Done"
+
+
+@pytest.fixture
+def releaser(guarded: ControlPlane, namespace: str, asked_by: Asks) -> Iterator[Admission]:
+    """What the API server says to eve, who has the role sluice-releaser."""
+    bind(guarded, namespace, "eve", {"kind": "ClusterRole", "name": "sluice-releaser"})
+    eventually(lambda: asked_by("eve", "Pause") == "", within=20)
+    with guarded.client(guarded.kubeconfig_for("eve")) as client:
+        yield Admission(client, namespace)
+
+
+@pytest.mark.usefixtures("releaser")
+def test_a_releaser_may_create_as_the_commands_do(guarded, namespace) -> None:
+    client = KubernetesClient(login(guarded.kubeconfig_for("eve")))
+    asked = {ROLLOUT_ACTION: action("Pause", by="eve"), TRAINING_RUN: training_run(by="eve")}
+    for kind, body in asked.items():
+        body["metadata"]["namespace"] = namespace
+        assert client.create(kind, body)["spec"]["by"] == "eve"
+
+
+def test_a_releaser_adds_to_an_incident_under_the_own_name(guarded, namespace, releaser) -> None:
+    with guarded.client() as client:
+        assert Admission(client, namespace).creates(incident("ann"), "incidents")
+
+    def says(*signers: str) -> str:
+        return releaser.says_to_edit(incident(*signers), "incidents", "churn-1")
+
+    eventually(lambda: "knows you as eve" in says("ann", "ann", "eve"), within=20)
+    assert says("ann", "eve") == ""
+    assert "cannot be changed or removed" in says()
+    without = {"spec": {"actions": None}}
+    assert "cannot be changed or removed" in releaser.says_to_edit(without, "incidents", "churn-1")
+
+
+def test_a_training_run_says_who_has_asked_for_it(guarded, namespace, releaser) -> None:
+    plural = "trainingruns"
+    eventually(lambda: "you as eve" in releaser.says(training_run(by="ann"), plural), within=20)
+    assert "you as eve" in releaser.says(training_run(), plural)
+    assert "only the monitor" in releaser.says(training_run(cause="Drift"), plural)
+    with guarded.client() as may_write_status:
+        assert (
+            Admission(may_write_status, namespace).says(training_run(cause="Drift"), plural) == ""
+        )

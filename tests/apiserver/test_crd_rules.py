@@ -15,6 +15,8 @@ PLURALS = {
     "ModelDeployment": "modeldeployments",
     "RolloutRun": "rolloutruns",
     "RolloutAction": "rolloutactions",
+    "Incident": "incidents",
+    "TrainingRun": "trainingruns",
 }
 STILL = [case for case in CASES if case.before is None]
 MOVING = [case for case in CASES if case.before is not None]

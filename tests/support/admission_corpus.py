@@ -27,9 +27,11 @@ from admission_objects import (
     action,
     deployment,
     gates,
+    incident,
     named,
     run,
     steps,
+    training_run,
     trial,
     without,
 )
@@ -56,6 +58,18 @@ def _backend(**backend: str) -> Document:
 
 def _called(name: str, **backend: str) -> Document:
     return _backend(**backend) | {"metadata": {"name": name}}
+
+
+def _monitor(**monitor: object) -> Document:
+    return deployment(monitor=monitor)
+
+
+def _kpi(**kpi: str) -> Document:
+    return _monitor(kpis=[FIGURE | kpi])
+
+
+def _retraining(alias: str = "challenger", **retraining: str) -> Document:
+    return deployment(model={"uri": f"models:/churn@{alias}"}, retraining=retraining)
 
 
 _NEXT = {"uri": "models:/churn/4"}
@@ -362,5 +376,52 @@ CASES: tuple[Case, ...] = (
         before=action("Promote"),
         accepted=action("Promote"),
         refused=action("PromoteFull"),
+    ),
+    _pair(
+        "false-alarms-are-allowed",
+        _monitor(falseAlarmsPerMonth="0.01"),
+        _monitor(falseAlarmsPerMonth="0.0"),
+    ),
+    _pair("min-drift-is-a-share", _monitor(minDrift="0.99"), _monitor(minDrift="1")),
+    _pair("checks-are-apart", _monitor(interval="1s"), _monitor(interval="999ms")),
+    _pair(
+        "review-takes-shares", _monitor(review={"random": "1"}), _monitor(review={"unsure": "2"})
+    ),
+    _pair("monitored-kpi-has-a-span", _kpi(lowest="0", highest="9"), _kpi(highest="9")),
+    _pair("monitored-kpi-can-decline", _kpi(minChange="1", better="Lower"), _kpi(minChange="1")),
+    _pair("monitored-kpi-matures", _kpi(maturity="1s"), _kpi(maturity="0s")),
+    Case(
+        rule="incident-keeps-its-subject",
+        before=incident(),
+        accepted=incident("admin"),
+        refused=incident(number=2),
+    ),
+    Case(
+        rule="incident-actions-only-grow",
+        before=incident("ann", "bob"),
+        accepted=incident("ann", "bob", "admin"),
+        refused=incident("ann", "admin", "admin"),
+    ),
+    _pair(
+        "retraining-needs-an-alias",
+        _retraining(cronJob="train"),
+        _retraining("champion", cronJob="train"),
+    ),
+    _pair("retraining-names-what-to-run", _retraining(project="sluice.yaml"), _retraining()),
+    _pair(
+        "retraining-schedule-is-cron",
+        _retraining(cronJob="train", schedule="*/30 4 1-7 Jan,jul mon"),
+        _retraining(cronJob="train", schedule="61 * * * *"),
+    ),
+    _pair(
+        "retraining-times-are-long-enough",
+        _retraining(cronJob="train", minInterval="1s"),
+        _retraining(cronJob="train", minInterval="0s"),
+    ),
+    Case(
+        rule="training-run-never-changes",
+        before=training_run(by="admin"),
+        accepted=training_run(by="admin"),
+        refused=training_run(by="admin", force=True),
     ),
 )

@@ -105,3 +105,25 @@ def action(verb: str, by: str = "admin", name: str = "ask") -> Document:
         "metadata": {"name": name},
         "spec": {"target": "churn", "revision": "churn-1a2b3c4d", "verb": verb, "by": by},
     }
+
+
+def incident(*signers: str, number: int = 1) -> Document:
+    """An Incident with a note of each signer."""
+    actions = [{"verb": "Note", "by": by} for by in signers]
+    about = {"deployment": "churn", "number": number, "revision": "churn-1a2b3c4d"}
+    return {
+        "apiVersion": "sluice.dev/v1alpha1",
+        "kind": "Incident",
+        "metadata": {"name": "churn-1"},
+        "spec": about | {"actions": actions},
+    }
+
+
+def training_run(**spec: Any) -> Document:
+    """A TrainingRun."""
+    return {
+        "apiVersion": "sluice.dev/v1alpha1",
+        "kind": "TrainingRun",
+        "metadata": {"name": "churn-1"},
+        "spec": {"deployment": "churn", **spec},
+    }

@@ -8,16 +8,11 @@ from typing import Any
 import httpx
 from control_plane import ControlPlane
 from eventually import eventually
+from sluice_operator.api.crd import RESOURCES
 
 MANIFESTS = Path(__file__).resolve().parents[2] / "manifests"
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-PLURALS = (
-    "modeldeployments",
-    "rolloutruns",
-    "rolloutactions",
-    "gatetemplates",
-    "clustergatetemplates",
-)
+PLURALS = tuple(resource.plural for resource in RESOURCES)
 
 
 def install_kinds(plane: ControlPlane) -> None:
@@ -60,7 +55,7 @@ def without_rules(plane: ControlPlane, messages: Collection[str]) -> Iterator[No
 
 @contextmanager
 def policy_in_force(plane: ControlPlane) -> Iterator[None]:
-    """The policy on RolloutActions, and its roles; gone afterwards, for other tests sign freely."""
+    """The admission policies and the roles; gone afterwards, for other tests sign freely."""
     files = str(MANIFESTS / "policy")
     applied = plane.kubectl("apply", "--server-side", "-f", files)
     assert applied.returncode == 0, applied.stderr

@@ -6,7 +6,8 @@ from typing import Any
 
 from pydantic import BaseModel
 from sluice_operator import types
-from sluice_operator.api import rolloutaction, v1alpha1
+from sluice_operator.api import incident, monitor, retraining, rolloutaction, trainingrun, v1alpha1
+from sluice_operator.api.modelmonitor import ModelMonitor
 from sluice_operator.api.rolloutaction import RolloutAction
 from sluice_operator.api.rolloutrun import RolloutRun
 from sluice_operator.api.status import ModelDeploymentStatus
@@ -15,8 +16,8 @@ from sluice_operator.api.v1alpha1 import ClusterGateTemplate, GateTemplate, Mode
 from tools.page.code import sentences_of
 from tools.page.mark import marked_json, marked_page
 
-SOURCE = "operator/src/sluice_operator/api/{v1alpha1,gate,metric}.py"
-RECORDS_SOURCE = "operator/src/sluice_operator/api/{status,rolloutrun,rolloutaction}.py"
+SOURCE = "operator/src/sluice_operator/api/{v1alpha1,gate,metric,monitor,retraining}.py"
+RECORDS_SOURCE = "operator/src/sluice_operator/api/"
 Node = dict[str, Any]
 
 HEAD = """\
@@ -28,9 +29,12 @@ refused. [modeldeployment.md](../modeldeployment.md) explains how to work with i
 """
 
 RECORDS_HEAD = """\
-# Status, RolloutRun and RolloutAction, field by field
+# Status and records, field by field
 
-What the operator writes in a cluster, and what people create to steer it. Times are RFC 3339 with
+What the operator and the monitor write, and what people create to steer them: the status of a
+ModelDeployment, [RolloutRun](#rolloutrun), [RolloutAction](#rolloutaction),
+[ModelMonitor](#modelmonitor), [Incident](#incident) and [TrainingRun](#trainingrun).
+Times are RFC 3339 with
 microseconds. [modeldeployment.md](../modeldeployment.md#status) says how to read it.
 """
 
@@ -58,7 +62,8 @@ def _whole(kind: type[BaseModel], told: set[str]) -> Iterator[str]:
 def records_page() -> str:
     """The same for what stands beside the spec; types of an earlier kind are not repeated."""
     lines, told = [RECORDS_HEAD], set[str]()
-    for kind in (ModelDeploymentStatus, RolloutRun, RolloutAction):
+    of_monitor = (ModelMonitor, incident.Incident, trainingrun.TrainingRun)
+    for kind in (ModelDeploymentStatus, RolloutRun, RolloutAction, *of_monitor):
         lines += _whole(kind, told)
     return marked_page("\n".join(lines), source=RECORDS_SOURCE)
 
@@ -105,7 +110,7 @@ def _references(node: Any) -> Iterator[str]:
 
 
 def _values(name: str) -> Iterator[str]:
-    homes = (v1alpha1, rolloutaction, types)
+    homes = (v1alpha1, rolloutaction, monitor, retraining, incident, trainingrun, types)
     members: type[StrEnum] = next(getattr(home, name) for home in homes if hasattr(home, name))
     for value, sentence in sentences_of(members).items():
         yield f"- `{value}`{': ' if sentence else ''}{sentence}"

@@ -73,6 +73,7 @@
   - sluice.dev
   resources:
   - gatetemplates
+  - modelmonitors
   verbs:
   - list
   - watch

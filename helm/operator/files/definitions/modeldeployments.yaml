@@ -134,7 +134,8 @@ spec:
                 - uri
                 properties:
                   uri:
-                    description: 'Where the package is: `models:/NAME/VERSION`, `file:///folder`, `s3://bucket/path`.'
+                    description: 'Where the package is: `models:/NAME/VERSION`, `file:///folder`, `s3://bucket/path`.
+                      With `models:/NAME@ALIAS` a rollout starts whenever the alias moves.'
                     type: string
                     maxLength: 2048
                     minLength: 1
@@ -143,7 +144,8 @@ spec:
                       message: the URI has no scheme, which says how the package is fetched; write for
                         example models:/churn/3 or s3://bucket/path
                   digest:
-                    description: Digest that the package must have; the server refuses any other.
+                    description: Digest that the package must have; the server refuses any other, and
+                      an alias is followed to no other.
                     type: string
                     default: ''
                     maxLength: 80
@@ -174,6 +176,10 @@ spec:
                     type: string
                     maxLength: 253
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                  setChampion:
+                    description: '`false` keeps this deployment from moving the registry''s alias `champion`,
+                      as for staging.'
+                    type: boolean
               strategy:
                 description: How a new model is tried.
                 type: object
@@ -762,6 +768,285 @@ spec:
                     x-kubernetes-validations:
                     - rule: duration(self) <= duration('8760h')
                       message: a duration of a rollout is at most a year; write at most 8760h
+              monitor:
+                description: How the stable revision is watched; without it, by the defaults.
+                type: object
+                properties:
+                  enabled:
+                    description: Whether the deployment is watched at all.
+                    type: boolean
+                    default: true
+                  owner:
+                    description: 'Who gets the alerts: their label `owner`, by which Alertmanager routes.'
+                    type: string
+                    default: ''
+                    maxLength: 253
+                  runbook:
+                    description: Address of the page that alerts link to.
+                    type: string
+                    default: ''
+                    maxLength: 2048
+                  falseAlarmsPerMonth:
+                    description: Most incidents in 30 days while nothing changes, over all columns and
+                      checks together.
+                    type: string
+                    default: '1'
+                    maxLength: 12
+                    pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                    x-kubernetes-validations:
+                    - rule: double(self) > 0.0
+                      message: only a monitor that never raises an alarm has no false ones; write for
+                        example "0.1"
+                  minDrift:
+                    description: Share of the rows that must have moved in a column; a smaller change
+                      is no alarm.
+                    type: string
+                    default: '0.005'
+                    maxLength: 12
+                    pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                    x-kubernetes-validations:
+                    - rule: double(self) < 1.0
+                      message: it is a share of the rows, below 1; write for example "0.02" for 2 %
+                  minDecay:
+                    description: Share by which wrong answers, or the mean absolute error, may grow without
+                      an alarm.
+                    type: string
+                    default: '0.1'
+                    maxLength: 12
+                    pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                  ignoreColumns:
+                    description: Inputs that are shown but raise no alarm, such as a counter or the month.
+                    type: array
+                    default: []
+                    items:
+                      type: string
+                      maxLength: 256
+                    maxItems: 256
+                  warmUp:
+                    description: Time in which a revision's drift raises no alarm, while the cycles of
+                      its traffic are learned; `192h` for weekly ones. Not needed where the project names
+                      a `time` column.
+                    type: string
+                    default: 0s
+                    maxLength: 20
+                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    x-kubernetes-validations:
+                    - rule: duration(self) <= duration('8760h')
+                      message: a duration of a rollout is at most a year; write at most 8760h
+                  interval:
+                    description: Time between two checks; without it, it follows how fast rows come and
+                      change.
+                    type: string
+                    maxLength: 20
+                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    x-kubernetes-validations:
+                    - rule: duration(self) >= duration('1s')
+                      message: checks cannot follow each other faster; write at least 1s, or remove it
+                    - rule: duration(self) <= duration('8760h')
+                      message: a duration of a rollout is at most a year; write at most 8760h
+                  maxAge:
+                    description: Time in charge after which a revision is stale; 0s for never.
+                    type: string
+                    default: 4320h
+                    maxLength: 20
+                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    x-kubernetes-validations:
+                    - rule: duration(self) <= duration('8760h')
+                      message: a duration of a rollout is at most a year; write at most 8760h
+                  maxSilence:
+                    description: Time without a row that raises an alarm; 0s for never. Without it, it
+                      follows the longest pause so far.
+                    type: string
+                    maxLength: 20
+                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    x-kubernetes-validations:
+                    - rule: duration(self) <= duration('8760h')
+                      message: a duration of a rollout is at most a year; write at most 8760h
+                  kpis:
+                    description: Business figures whose events follow answers.
+                    type: array
+                    default: []
+                    items:
+                      description: A business figure per answer, compared with its own past.
+                      type: object
+                      required:
+                      - name
+                      - maturity
+                      properties:
+                        name:
+                          description: Name of the events in the ledger, for example `purchase`.
+                          type: string
+                          maxLength: 120
+                          minLength: 1
+                        maturity:
+                          description: Age at which an answer is counted, with what has followed it until
+                            then.
+                          type: string
+                          maxLength: 20
+                          pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                          x-kubernetes-validations:
+                          - rule: duration(self) > duration('0s')
+                            message: events come after the answer, so 0s would count none; write for example
+                              24h
+                          - rule: duration(self) <= duration('8760h')
+                            message: a duration of a rollout is at most a year; write at most 8760h
+                        lowest:
+                          description: Each answer's sum of values is raised to this. With `highest` the
+                            test needs no assumption about the values; the two come together.
+                          type: string
+                          maxLength: 17
+                          pattern: ^-?[0-9]{1,9}(\.[0-9]{1,6})?$
+                        highest:
+                          description: Each answer's sum of values is cut to this.
+                          type: string
+                          maxLength: 17
+                          pattern: ^-?[0-9]{1,9}(\.[0-9]{1,6})?$
+                        better:
+                          description: Which way the figure is better.
+                          type: string
+                          default: Higher
+                          enum:
+                          - Higher
+                          - Lower
+                        minChange:
+                          description: Share of its usual value by which it may get worse without an alarm.
+                          type: string
+                          default: '0.05'
+                          maxLength: 12
+                          pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                      x-kubernetes-validations:
+                      - rule: has(self.lowest) == has(self.highest) && (!has(self.lowest) || !has(self.highest)
+                          || (double(self.lowest) < double(self.highest) && double(self.highest) > 0.0))
+                        message: highest must be above lowest and above 0; write both, or neither
+                      - rule: self.better == 'Lower' || double(self.minChange) < 1.0
+                        message: minChange is a share of the usual value, below 1; write for example "0.05"
+                          for 5 %
+                    maxItems: 8
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  review:
+                    description: Keeps rows for people to label; without it the ledger holds no inputs.
+                    type: object
+                    properties:
+                      unsure:
+                        description: Share of the hold-out whose confidence counts as unsure, from the
+                          lowest up.
+                        type: string
+                        default: '0.02'
+                        maxLength: 12
+                        pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                      unusual:
+                        description: Whether rows with a new category or a number outside of the training
+                          range are kept.
+                        type: boolean
+                        default: true
+                      random:
+                        description: Share of all rows that is kept by chance.
+                        type: string
+                        default: '0.01'
+                        maxLength: 12
+                        pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                    x-kubernetes-validations:
+                    - rule: double(self.unsure) <= 1.0 && double(self.random) <= 1.0
+                      message: unsure and random are shares, at most 1; write for example "0.02" for 2
+                        %
+              retraining:
+                description: When the next version is trained; without it, never.
+                type: object
+                properties:
+                  project:
+                    description: 'On a laptop: the project file, relative to the file that is applied.'
+                    type: string
+                    maxLength: 2048
+                    minLength: 1
+                  cronJob:
+                    description: 'In a cluster: the suspended CronJob of the same namespace from which
+                      Jobs are made. Its label `sluice.dev/retrains` must name this deployment.'
+                    type: string
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                  triggers:
+                    description: What starts a run besides people and the schedule.
+                    type: array
+                    default:
+                    - Decay
+                    - Drift
+                    items:
+                      description: What starts a run besides people and the schedule.
+                      type: string
+                      enum:
+                      - Decay
+                      - Drift
+                      - NewData
+                      - NewCode
+                      - NewPackages
+                      - NewParameters
+                    maxItems: 6
+                  schedule:
+                    description: Minute, hour, day, month and weekday in UTC, as in `30 4 * * 1`; times
+                      that were missed give one run.
+                    type: string
+                    maxLength: 128
+                  minInterval:
+                    description: Least time between the starts of two runs. After a run without a promoted
+                      model, automatic runs pause that long, and twice as long after each further one.
+                    type: string
+                    default: 6h
+                    maxLength: 20
+                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    x-kubernetes-validations:
+                    - rule: duration(self) <= duration('8760h')
+                      message: a duration of a rollout is at most a year; write at most 8760h
+                  checkInterval:
+                    description: Time between two checks for changed data, code, packages and parameters.
+                    type: string
+                    default: 15m
+                    maxLength: 20
+                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    x-kubernetes-validations:
+                    - rule: duration(self) <= duration('8760h')
+                      message: a duration of a rollout is at most a year; write at most 8760h
+                  timeout:
+                    description: Time after which a run is stopped.
+                    type: string
+                    default: 6h
+                    maxLength: 20
+                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    x-kubernetes-validations:
+                    - rule: duration(self) <= duration('8760h')
+                      message: a duration of a rollout is at most a year; write at most 8760h
+                  maxRunsPerIncident:
+                    description: Most runs that drift and decay start for one incident.
+                    type: integer
+                    default: 3
+                    maximum: 10
+                    minimum: 1
+                  historyLimit:
+                    description: TrainingRuns that are kept of those that were started.
+                    type: integer
+                    default: 20
+                    maximum: 100
+                    minimum: 10
+                  suspend:
+                    description: Starts no run; one that is running goes on.
+                    type: boolean
+                    default: false
+                x-kubernetes-validations:
+                - rule: has(self.project) || has(self.cronJob)
+                  message: 'nothing is named to run; write project: sluice.yaml for a laptop, or cronJob:
+                    NAME for a cluster'
+                - rule: '!has(self.schedule) || self.schedule.matches(''(?i)^([*]|([0-5]?[0-9])(-([0-5]?[0-9]))?)(/[1-9][0-9]?)?(,([*]|([0-5]?[0-9])(-([0-5]?[0-9]))?)(/[1-9][0-9]?)?)*
+                    +([*]|([01]?[0-9]|2[0-3])(-([01]?[0-9]|2[0-3]))?)(/[1-9][0-9]?)?(,([*]|([01]?[0-9]|2[0-3])(-([01]?[0-9]|2[0-3]))?)(/[1-9][0-9]?)?)*
+                    +([*]|(0?[1-9]|[12][0-9]|3[01])(-(0?[1-9]|[12][0-9]|3[01]))?)(/[1-9][0-9]?)?(,([*]|(0?[1-9]|[12][0-9]|3[01])(-(0?[1-9]|[12][0-9]|3[01]))?)(/[1-9][0-9]?)?)*
+                    +([*]|(0?[1-9]|1[0-2]|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(-(0?[1-9]|1[0-2]|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec))?)(/[1-9][0-9]?)?(,([*]|(0?[1-9]|1[0-2]|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(-(0?[1-9]|1[0-2]|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec))?)(/[1-9][0-9]?)?)*
+                    +([*]|([0-7]|sun|mon|tue|wed|thu|fri|sat)(-([0-7]|sun|mon|tue|wed|thu|fri|sat))?)(/[1-9][0-9]?)?(,([*]|([0-7]|sun|mon|tue|wed|thu|fri|sat)(-([0-7]|sun|mon|tue|wed|thu|fri|sat))?)(/[1-9][0-9]?)?)*$'')'
+                  message: the schedule is no cron expression; write minute, hour, day, month and weekday,
+                    for example 30 4 * * 1
+                - rule: duration(self.minInterval) >= duration('1s') && duration(self.checkInterval) >=
+                    duration('1s') && duration(self.timeout) >= duration('1s')
+                  message: minInterval, checkInterval and timeout cannot be turned off; write at least
+                    1s
               suspend:
                 description: Freezes the rollout; a candidate that is proven harmful is still taken back.
                 type: boolean
@@ -862,6 +1147,10 @@ spec:
                 == oldSelf.model.digest)
               message: 'model: behind Ambassador no candidate can be prepared beside stable, for a weight
                 of 0 is dropped and traffic then divided evenly; say backend.ingress: Istio'
+            - rule: '!has(self.retraining) || (self.model.uri.matches(''^models:/[^/@]+@[^/@]+$'') &&
+                !self.model.uri.endsWith(''@champion''))'
+              message: 'retraining: a run moves an alias that the deployment follows, and not champion,
+                which marks the promoted version; write model.uri as models:/NAME@challenger'
           status:
             description: What the operator knows and remembers; written by the operator only.
             type: object
@@ -1245,6 +1534,61 @@ spec:
                       type: string
                       format: date-time
                 maxItems: 50
+              registry:
+                description: 'For models of the registry: what an alias names, and which outcomes were
+                  written back.'
+                type: object
+                properties:
+                  alias:
+                    description: The `models:/NAME@ALIAS` that is followed.
+                    type: string
+                    maxLength: 2048
+                  version:
+                    description: What it named last; that stays desired while the registry is away.
+                    type: object
+                    properties:
+                      uri:
+                        description: '`models:/NAME/VERSION`.'
+                        type: string
+                        maxLength: 2048
+                      digest:
+                        description: Of its package, as registered; empty if none is.
+                        type: string
+                        maxLength: 128
+                      source:
+                        description: Where its package lies.
+                        type: string
+                        maxLength: 2048
+                  pinned:
+                    description: Revisions from before aliases were followed.
+                    type: array
+                    items:
+                      description: 'A revision with an alias as its URI: an earlier operator has resolved
+                        that once.'
+                      type: object
+                      properties:
+                        name:
+                          description: The revision.
+                          type: string
+                          maxLength: 128
+                        source:
+                          description: Where its package lies.
+                          type: string
+                          maxLength: 2048
+                        uri:
+                          description: '`models:/NAME/VERSION` of that package; empty until the alias
+                            is seen to name it.'
+                          type: string
+                          maxLength: 2048
+                    maxItems: 8
+                  reportedAttempt:
+                    description: The last attempt that needs no writing to the registry any more.
+                    type: integer
+                    minimum: 0
+                  reportedOutcome:
+                    description: Its outcome then; a promotion that is undone in its bake is written again.
+                    type: string
+                    maxLength: 128
               conditions:
                 description: Statements for people, `kubectl wait` and GitOps tools.
                 type: array

@@ -1,8 +1,9 @@
-"""ValidatingAdmissionPolicy and ClusterRoles: which user may steer a rollout.
+"""ValidatingAdmissionPolicies and ClusterRoles: who may steer, and under which name.
 
 A RolloutAction is carried out by the operator, which may do anything. So the API server asks at
 admission whether the person may: by custom verbs on ModelDeployments, one for each verb of ours.
-The same policy makes sure that `spec.by` tells the truth.
+The same policy makes sure that `spec.by` tells the truth; two more do that for TrainingRuns and for
+the actions of Incidents.
 
 Source: https://kubernetes.io/docs/reference/access-authn-authz/validating-admission-policy/
 """
@@ -10,17 +11,28 @@ Source: https://kubernetes.io/docs/reference/access-authn-authz/validating-admis
 from sluice_operator.api.crd import (
     GATE_TEMPLATE,
     GROUP,
+    INCIDENT,
     MODEL_DEPLOYMENT,
     RESOURCES,
     ROLLOUT_ACTION,
+    TRAINING_RUN,
     VERSION,
+    Resource,
 )
 from sluice_operator.api.schema import Node
+from sluice_operator.api.validation.monitor import ACTION_INDEXES
 from sluice_operator.types import ActionVerb
 
-POLICY_NAME = "rolloutactions.sluice.dev"
 _READ = ["get", "list", "watch"]
 _WRITE = ["create", "delete", "deletecollection", "patch", "update"]
+_CREATE = ["create", "patch"]
+"""Commands create by server-side apply, which needs both verbs."""
+_SIGNED = "object.spec.by == request.userInfo.username"
+_MANUAL = "object.spec.cause == 'Manual'"
+_NEW_ACTIONS_SIGNED = (
+    f"{ACTION_INDEXES}.all(i, i < oldObject.spec.actions.size() || i >= object.spec.actions.size()"
+    " || object.spec.actions[i].by == request.userInfo.username)"
+)
 _MAY = (
     f"authorizer.group('{GROUP}').resource('{MODEL_DEPLOYMENT.plural}')"
     ".namespace(request.namespace).name(object.spec.target)"
@@ -34,12 +46,24 @@ def get_rbac_verb(verb: ActionVerb) -> str:
 
 
 def build_policy() -> tuple[Node, ...]:
-    """The policy, and the binding that puts it in force everywhere."""
+    """The policies, each with the binding that puts it in force everywhere."""
+    by_hand = _check_requester("spec.by", f"!({_MANUAL}) || {_SIGNED}")
+    return (
+        *_policy(
+            ROLLOUT_ACTION, "CREATE", _check_requester("spec.by", _SIGNED), _check_permission()
+        ),
+        *_policy(INCIDENT, "UPDATE", _check_requester("spec.actions[].by", _NEW_ACTIONS_SIGNED)),
+        *_policy(TRAINING_RUN, "CREATE", by_hand, _check_cause()),
+    )
+
+
+def _policy(resource: Resource, operation: str, *validations: Node) -> tuple[Node, ...]:
+    name = f"{resource.plural}.{GROUP}"
     return (
         {
             "apiVersion": "admissionregistration.k8s.io/v1",
             "kind": "ValidatingAdmissionPolicy",
-            "metadata": {"name": POLICY_NAME},
+            "metadata": {"name": name},
             "spec": {
                 "failurePolicy": "Fail",
                 "matchConstraints": {
@@ -47,28 +71,39 @@ def build_policy() -> tuple[Node, ...]:
                         {
                             "apiGroups": [GROUP],
                             "apiVersions": [VERSION],
-                            "operations": ["CREATE"],
-                            "resources": [ROLLOUT_ACTION.plural],
+                            "operations": [operation],
+                            "resources": [resource.plural],
                         }
                     ]
                 },
-                "validations": [_check_requester(), _check_permission()],
+                "validations": list(validations),
             },
         },
         {
             "apiVersion": "admissionregistration.k8s.io/v1",
             "kind": "ValidatingAdmissionPolicyBinding",
-            "metadata": {"name": POLICY_NAME},
-            "spec": {"policyName": POLICY_NAME, "validationActions": ["Deny"]},
+            "metadata": {"name": name},
+            "spec": {"policyName": name, "validationActions": ["Deny"]},
         },
     )
 
 
-def _check_requester() -> Node:
+def _check_requester(field: str, expression: str) -> Node:
     return {
-        "expression": "object.spec.by == request.userInfo.username",
-        "messageExpression": "'spec.by: the API server knows you as '"
+        "expression": expression,
+        "messageExpression": f"'{field}: the API server knows you as '"
         " + request.userInfo.username + '; write that name'",
+        "reason": "Forbidden",
+    }
+
+
+def _check_cause() -> Node:
+    """The monitor is known by its right to write the status."""
+    return {
+        "expression": f"{_MANUAL} || (object.spec.by == '' && authorizer.group('{GROUP}')"
+        f".resource('{TRAINING_RUN.plural}').subresource('status').namespace(request.namespace)"
+        ".check('update').allowed())",
+        "message": "spec.cause: only the monitor gives other causes; write Manual",
         "reason": "Forbidden",
     }
 
@@ -97,7 +132,9 @@ def build_roles() -> tuple[Node, ...]:
             "sluice-releaser",
             "",
             _rule(everything, _READ),
-            _rule([ROLLOUT_ACTION.plural], ["create"]),
+            _rule([ROLLOUT_ACTION.plural], _CREATE),
+            _rule([TRAINING_RUN.plural], [*_CREATE, "delete"]),
+            _rule([INCIDENT.plural], ["patch", "update"]),
             _rule([MODEL_DEPLOYMENT.plural], sorted(get_rbac_verb(verb) for verb in ActionVerb)),
         ),
     )

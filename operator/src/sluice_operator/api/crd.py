@@ -7,11 +7,14 @@ from typing import Any
 
 from pydantic import BaseModel
 
+from sluice_operator.api.incident import Incident, IncidentSpec, IncidentStatus
+from sluice_operator.api.modelmonitor import ModelMonitor, MonitorSpec, MonitorStatus
 from sluice_operator.api.rolloutaction import ActionSpec, ActionStatus, RolloutAction
 from sluice_operator.api.rolloutrun import RolloutRun, RunSpec, RunStatus
 from sluice_operator.api.scalars import DURATION
 from sluice_operator.api.schema import Node, require_map_keys, structural_schema
 from sluice_operator.api.status import ModelDeploymentStatus
+from sluice_operator.api.trainingrun import TrainingRun, TrainingRunSpec, TrainingRunStatus
 from sluice_operator.api.v1alpha1 import (
     ClusterGateTemplate,
     GateTemplate,
@@ -131,7 +134,61 @@ CLUSTER_GATE_TEMPLATE = Resource(
     columns=_TEMPLATE_COLUMNS,
     namespaced=False,
 )
-RESOURCES = (MODEL_DEPLOYMENT, ROLLOUT_RUN, ROLLOUT_ACTION, GATE_TEMPLATE, CLUSTER_GATE_TEMPLATE)
+MODEL_MONITOR = Resource(
+    whole=ModelMonitor,
+    spec=MonitorSpec,
+    status=MonitorStatus,
+    plural="modelmonitors",
+    short_name="mmon",
+    columns=(  # the operator reads State and Message
+        Column(name="State", path=".status.state"),
+        Column(name="Revision", path=".status.revision"),
+        Column(name="Rows", path=".status.rows", type="integer"),
+        Column(name="Incident", path=".status.incident"),
+        Column(name="Checked", path=".status.checkedAt", type="date"),
+        _AGE,
+        Column(name="Message", path=".status.message", wide=True),
+        Column(name="Retraining", path=".status.retraining", wide=True),
+    ),
+)
+INCIDENT = Resource(
+    whole=Incident,
+    spec=IncidentSpec,
+    status=IncidentStatus,
+    plural="incidents",
+    short_name="minc",
+    columns=(
+        Column(name="Deployment", path=".spec.deployment"),
+        Column(name="State", path=".status.state"),
+        Column(name="Severity", path=".status.severity"),
+        Column(name="Signals", path=".status.signals"),
+        Column(name="Owner", path=".status.owner"),
+        Column(name="Resolution", path=".status.resolution"),
+        _AGE,
+        Column(name="Summary", path=".status.summary", wide=True),
+    ),
+)
+TRAINING_RUN = Resource(
+    whole=TrainingRun,
+    spec=TrainingRunSpec,
+    status=TrainingRunStatus,
+    plural="trainingruns",
+    short_name="trun",
+    columns=(
+        Column(name="Deployment", path=".spec.deployment"),
+        Column(name="Cause", path=".spec.cause"),
+        Column(name="State", path=".status.state"),
+        Column(name="Model", path=".status.model"),
+        Column(name="Verdict", path=".status.verdict"),
+        _AGE,
+        Column(name="By", path=".spec.by", wide=True),
+        Column(name="Message", path=".status.message", wide=True),
+    ),
+)
+RESOURCES = (
+    *(MODEL_DEPLOYMENT, ROLLOUT_RUN, ROLLOUT_ACTION, GATE_TEMPLATE, CLUSTER_GATE_TEMPLATE),
+    *(MODEL_MONITOR, INCIDENT, TRAINING_RUN),
+)
 
 
 def build_definition(resource: Resource) -> Node:

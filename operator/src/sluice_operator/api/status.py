@@ -180,6 +180,43 @@ class ConditionStatus(StatusModel):
     """Generation of the spec that the statement is about."""
 
 
+class VersionStatus(StatusModel):
+    """One version in the model registry."""
+
+    uri: Annotated[str, Field(max_length=2048)] = ""
+    """`models:/NAME/VERSION`."""
+    digest: Word = ""
+    """Of its package, as registered; empty if none is."""
+    source: Annotated[str, Field(max_length=2048)] = ""
+    """Where its package lies."""
+
+
+class PinnedRevision(StatusModel):
+    """A revision with an alias as its URI: an earlier operator has resolved that once."""
+
+    name: Word = ""
+    """The revision."""
+    source: Annotated[str, Field(max_length=2048)] = ""
+    """Where its package lies."""
+    uri: Annotated[str, Field(max_length=2048)] = ""
+    """`models:/NAME/VERSION` of that package; empty until the alias is seen to name it."""
+
+
+class RegistryStatus(StatusModel):
+    """What was read from the model registry, and written to it."""
+
+    alias: Annotated[str, Field(max_length=2048)] = ""
+    """The `models:/NAME@ALIAS` that is followed."""
+    version: VersionStatus | None = None
+    """What it named last; that stays desired while the registry is away."""
+    pinned: tuple[PinnedRevision, ...] = Field(default=(), max_length=8)
+    """Revisions from before aliases were followed."""
+    reported_attempt: Count = 0
+    """The last attempt that needs no writing to the registry any more."""
+    reported_outcome: Word = ""
+    """Its outcome then; a promotion that is undone in its bake is written again."""
+
+
 class ModelDeploymentStatus(StatusModel):
     """What the operator knows and remembers; written by the operator only."""
 
@@ -239,6 +276,8 @@ class ModelDeploymentStatus(StatusModel):
     """What each gate has proven."""
     history: tuple[AttemptStatus, ...] = Field(default=(), max_length=50)
     """Finished attempts, newest last."""
+    registry: RegistryStatus | None = None
+    """For models of the registry: what an alias names, and which outcomes were written back."""
     conditions: tuple[ConditionStatus, ...] = Field(
         default=(), max_length=32, json_schema_extra={"x-kubernetes-list-map-keys": ["type"]}
     )

@@ -24,6 +24,7 @@ from sluice_operator.api.gate import (
 )
 from sluice_operator.api.metric import Comparison, GateRole, Metric
 from sluice_operator.api.monitor import Monitor
+from sluice_operator.api.retraining import Retraining
 from sluice_operator.api.scalars import Duration, Name, Percent, Quantity, SecretName, Uri
 
 __all__ = [
@@ -141,9 +142,11 @@ class Model(ApiModel):
     """The model to serve; another `uri`, `digest` or `requirements` starts a rollout."""
 
     uri: Uri
-    """Where the package is: `models:/NAME/VERSION`, `file:///folder`, `s3://bucket/path`."""
+    """Where the package is: `models:/NAME/VERSION`, `file:///folder`, `s3://bucket/path`. With
+    `models:/NAME@ALIAS` a rollout starts whenever the alias moves."""
     digest: str = Field(default="", max_length=80, pattern=r"^(sha256:[0-9a-f]{64})?$")
-    """Digest that the package must have; the server refuses any other."""
+    """Digest that the package must have; the server refuses any other, and an alias is followed
+    to no other."""
     requirements: tuple[Annotated[str, Field(max_length=63)], ...] = Field(
         default=(), max_length=16
     )
@@ -154,6 +157,8 @@ class Model(ApiModel):
     """Copies of each revision; without it one, or as many as an autoscaler of the Models sets."""
     secret_name: SecretName | None = None
     """Secret of the same namespace with the credentials for `uri`."""
+    set_champion: bool | None = None
+    """`false` keeps this deployment from moving the registry's alias `champion`, as for staging."""
 
 
 class MirrorStep(ApiModel):
@@ -321,6 +326,8 @@ class Spec(ApiModel):
     """How long the way back stays open."""
     monitor: Monitor | None = None
     """How the stable revision is watched; without it, by the defaults."""
+    retraining: Retraining | None = None
+    """When the next version is trained; without it, never."""
     suspend: bool = False
     """Freezes the rollout; a candidate that is proven harmful is still taken back."""
     progress_deadline: Annotated[Duration, Field(ge=timedelta(seconds=30))] = timedelta(minutes=10)

@@ -5,9 +5,9 @@ import socket
 from collections.abc import Mapping
 from difflib import get_close_matches
 from pathlib import Path
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, Final, Literal, TypeVar
 
-from pydantic import Field, ValidationError
+from pydantic import BaseModel, Field, ValidationError
 
 from sluice_operator.errors import SpecError
 from sluice_operator.evidence.prometheus.settings import PrometheusSettings, StringList, Url
@@ -20,6 +20,7 @@ MAY_HOLD_PASSWORDS: Final = ("prometheus_url", "mlflow_url", "ledger")
 
 
 Port = Annotated[int, Field(ge=0, le=65535)]
+T = TypeVar("T", bound=BaseModel)
 
 
 class Settings(PrometheusSettings):
@@ -51,6 +52,10 @@ class Settings(PrometheusSettings):
     """Which of its keys holds it."""
     mlflow_url: Url = ""
     """MLflow that knows where `models:/…` lie; without it such models are refused."""
+    mlflow_poll_seconds: Annotated[float, Field(ge=0.2, le=3600)] = 15.0
+    """Between two lookups of the aliases that deployments follow."""
+    mlflow_access: Literal["ReadWrite", "ReadOnly"] = "ReadWrite"
+    """`ReadOnly` writes no outcome of a rollout to MLflow: no alias `champion`, and no tags."""
     envoy_admin_urls: StringList = ("http://seldon-mesh:9003",)
     """Admin addresses of Seldon's Envoy replicas, separated by commas; what they report is the
     truth about traffic."""
@@ -76,6 +81,11 @@ class Settings(PrometheusSettings):
 
 
 def settings_of(environment: Mapping[str, str]) -> Settings:
+    """Those of the operator; see `read_settings`."""
+    return read_settings(Settings, environment)
+
+
+def read_settings(model: type[T], environment: Mapping[str, str]) -> T:
     """The settings that the environment holds, and the files that it names.
 
     Raises:
@@ -90,9 +100,9 @@ def settings_of(environment: Mapping[str, str]) -> Settings:
         if file := given.pop(f"{field}{FILE}".lower(), ""):
             given[field] = _read(field, Path(file), given)
     try:
-        return Settings.model_validate(given)
+        return model.model_validate(given)
     except ValidationError as broken:
-        raise SpecError("\n".join(_in_words(error) for error in broken.errors())) from None
+        raise SpecError("\n".join(_in_words(error, model) for error in broken.errors())) from None
 
 
 def prometheus_settings(environment: Mapping[str, str], url: str = "") -> Settings:
@@ -132,7 +142,7 @@ def _read(field: str, file: Path, given: Mapping[str, str]) -> str:
         raise SpecError(f"{name}{FILE}: {file} cannot be read: {broken}") from None
 
 
-def _in_words(error: Any) -> str:
+def _in_words(error: Any, model: type[BaseModel]) -> str:
     """What is wrong with one variable; a URL with a login and a header are not repeated."""
     if not error["loc"]:
         return str(error["msg"]).removeprefix("Value error, ")
@@ -142,7 +152,7 @@ def _in_words(error: Any) -> str:
         is_secret = field == "prometheus_headers" or "@" in str(error["input"])
         value = "" if is_secret else f" (it is {error['input']!r})"
         return f"{name}: {error['msg'].removeprefix('Value error, ')}{value}"
-    near = get_close_matches(field, Settings.model_fields, n=1)
+    near = get_close_matches(field, model.model_fields, n=1)
     return f"{name}: no such setting" + (
         f"; did you mean {PREFIX}{near[0].upper()}?" if near else ""
     )

@@ -4,8 +4,9 @@ Every object is a file that `cat` shows: `<plural>/<namespace>/<name>.json`. It 
 not at all, by one process at a time, and reads as the API server would give it; the fields that our
 own manager applied stand in `metadata.managedFields`. Versions count the writes of all kinds.
 
-An object's dependents go with it, but for the records of a ModelDeployment: those stay until
-another one takes its name, so that people can ask why a model that is gone was taken back.
+An object's dependents go with it, but for the records of a ModelDeployment (rollouts, incidents,
+training runs): those stay until another one takes its name, so that people can ask what happened to
+a model that is gone.
 """
 
 import fcntl
@@ -37,7 +38,7 @@ from sluice_kube.interface import (
     require_replace_precondition,
     with_finalizers,
 )
-from sluice_kube.resources import EVENT, LEASE, MODEL_DEPLOYMENT, Kind, Object
+from sluice_kube.resources import EVENT, LEASE, MODEL_DEPLOYMENT, MODEL_MONITOR, Kind, Object
 from sluice_package.atomic_write import write_atomically
 
 from sluice_operator.errors import DamagedError
@@ -390,7 +391,7 @@ class FolderApiServer:
         return restored
 
     def _create(self, kind: Kind, key: Key, fields: Plain, owned: Plain) -> Object:
-        self._remove_dependents(kind, key)
+        self._remove_dependents(kind, key, self._kinds)
         system: Plain = {"name": key[1]} | ({"namespace": key[0]} if kind.namespaced else {})
         system |= {"uid": str(uuid4()), "creationTimestamp": format_timestamp(self._clock())}
         if kind not in WITHOUT_STATUS:
@@ -417,15 +418,15 @@ class FolderApiServer:
         """Take the file away; who was to follow takes the name."""
         key, version = object_key(record.body), self._next_version()
         self.path(kind, key).unlink(missing_ok=True)
-        if kind != MODEL_DEPLOYMENT:
-            self._remove_dependents(kind, key)
+        leaving = {MODEL_MONITOR} if kind == MODEL_DEPLOYMENT else self._kinds
+        self._remove_dependents(kind, key, leaving)
         if record.successor is not None:
             self._create(kind, key, record.successor, owned={})
         return record.with_changes(system=record.system | {"resourceVersion": version}).body
 
-    def _remove_dependents(self, kind: Kind, key: Key) -> None:
+    def _remove_dependents(self, kind: Kind, key: Key, among: Iterable[Kind]) -> None:
         """What was made for the object that had this name."""
-        for other in self._kinds:
+        for other in among:
             for dependent in tuple(self.keys(other, key[0])) if other.namespaced else ():
                 try:
                     record = self._read(other, dependent)

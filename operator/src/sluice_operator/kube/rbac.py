@@ -18,6 +18,7 @@ from sluice_kube.resources import (
     LEASE,
     MANAGED_BY,
     MODEL_DEPLOYMENT,
+    MODEL_MONITOR,
     ROLLOUT_ACTION,
     ROLLOUT_RUN,
     SELDON_DEPLOYMENT,
@@ -61,6 +62,7 @@ PERMISSIONS: tuple[Permission, ...] = (
     Permission(kind=ROLLOUT_ACTION, verbs=READ),
     Permission(kind=ROLLOUT_ACTION, subresource="status", verbs=("update",)),
     Permission(kind=GATE_TEMPLATE, verbs=WATCH),
+    Permission(kind=MODEL_MONITOR, verbs=WATCH),
     Permission(kind=SELDON_MODEL, verbs=MANAGE),
     Permission(kind=SELDON_EXPERIMENT, verbs=MANAGE),
     Permission(kind=SELDON_SERVER, verbs=MANAGE),
@@ -127,11 +129,11 @@ def _role(kind: str, permissions: Iterable[Permission]) -> Plain:
         "apiVersion": "rbac.authorization.k8s.io/v1",
         "kind": kind,
         "metadata": {"name": ROLE_NAME, "labels": dict(MANAGED_BY)},
-        "rules": list(_rules(permissions)),
+        "rules": list(build_rules(permissions)),
     }
 
 
-def _rules(permissions: Iterable[Permission]) -> Iterator[Plain]:
+def build_rules(permissions: Iterable[Permission]) -> Iterator[Plain]:
     """One rule for neighbours of one group with the same verbs."""
     for (group, verbs), same in groupby(permissions, key=lambda p: (p.kind.group, p.verbs)):
         yield {

@@ -12,9 +12,12 @@ from typing import Any
 from sluice_kube.resources import (
     CLUSTER_GATE_TEMPLATE,
     GATE_TEMPLATE,
+    INCIDENT,
     MODEL_DEPLOYMENT,
+    MODEL_MONITOR,
     ROLLOUT_ACTION,
     ROLLOUT_RUN,
+    TRAINING_RUN,
     Kind,
     name_of,
 )
@@ -46,7 +49,10 @@ TEMPLATES = {
     TemplateKind.GATE_TEMPLATE: GATE_TEMPLATE,
     TemplateKind.CLUSTER_GATE_TEMPLATE: CLUSTER_GATE_TEMPLATE,
 }
-KINDS = (MODEL_DEPLOYMENT, ROLLOUT_ACTION, ROLLOUT_RUN, *TEMPLATES.values())
+KINDS = (
+    *(MODEL_DEPLOYMENT, ROLLOUT_ACTION, ROLLOUT_RUN, *TEMPLATES.values()),
+    *(MODEL_MONITOR, INCIDENT, TRAINING_RUN),
+)
 KNOWN_FILES = (
     *("objects", "runs", "spool", "logs", "envoy", "servers", "lock", "looked", "endpoint.json"),
     *("ledger.db*", "earlier", "deployments", "templates", "actions", "status", "view"),

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+from sluice_operator.api.gate import KeyFigure
 from sluice_operator.api.metric import (
     ALPHA,
     COMPARISONS,
@@ -195,11 +196,22 @@ _, _error_is_not_needed = _only_for_metric(Metric.MEAN_ABSOLUTE_ERROR, "error", 
 _, _threshold_is_not_needed = _only_for_metric(Metric.LATENCY_EXCEEDANCE, "threshold", "250ms")
 
 
+KPI_SPAN = (
+    "has(self.lowest) == has(self.highest) && (!has(self.lowest) || !has(self.highest)"
+    " || (double(self.lowest) < double(self.highest) && double(self.highest) > 0.0))"
+)
+"""`has_valid_span` in CEL."""
+
+
+def has_valid_span(kpi: KeyFigure) -> bool:
+    """Whether a figure has no bounds, or two that leave room for values over 0."""
+    if kpi.lowest is None or kpi.highest is None:
+        return kpi.lowest is None and kpi.highest is None
+    return max(kpi.lowest, 0) < kpi.highest
+
+
 def _kpi_has_a_span(gate: Gate) -> str:
-    if gate.kpi is None or (gate.kpi.lowest is None and gate.kpi.highest is None):
-        return ""
-    lowest, highest = gate.kpi.lowest, gate.kpi.highest
-    if lowest is not None and highest is not None and max(lowest, 0) < highest:
+    if gate.kpi is None or has_valid_span(gate.kpi):
         return ""
     return ".kpi: lowest and highest come together, the lower first, the higher over 0; correct it"
 
@@ -320,8 +332,7 @@ FIELD = (
     ),
     _build_rule(
         "kpi-has-a-span",
-        "has(self.lowest) == has(self.highest) && (!has(self.lowest) || !has(self.highest)"
-        " || (double(self.lowest) < double(self.highest) && double(self.highest) > 0.0))",
+        KPI_SPAN,
         "lowest and highest come together, the lower first, the higher over 0; correct or remove"
         " them",
         _kpi_has_a_span,

@@ -11,6 +11,8 @@ from sluice_operator.api.validation.cross_field import (
 )
 from sluice_operator.api.validation.deployment import BACKEND, DEADLINES, MODEL, NAME
 from sluice_operator.api.validation.gate import GATE
+from sluice_operator.api.validation.monitor import INCIDENT, MONITOR, check_unique_kpis
+from sluice_operator.api.validation.retraining import RETRAINING
 from sluice_operator.api.validation.rule import WITH_GATES, Rule
 from sluice_operator.api.validation.strategy import STEP, STRATEGY
 
@@ -47,15 +49,18 @@ RULES: tuple[Rule, ...] = (
     *GATE,
     *CROSS_FIELD,
     *DEADLINES,
+    *MONITOR,
     DURATION_RULE,
     *RECORDS,
+    *INCIDENT,
+    *RETRAINING,
 )
 
 
 def validate_spec(spec: Spec) -> tuple[str, ...]:
     """Every broken rule in words; empty for a spec that can be carried out."""
     broken = (problem for rule in RULES for problem in find_violations(rule, spec))
-    return (*check_unique_names(spec.gates), *broken)
+    return (*check_unique_names(spec.gates), *check_unique_kpis(spec), *broken)
 
 
 def find_violations(rule: Rule, spec: Spec) -> Iterator[str]:
