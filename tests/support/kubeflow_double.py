@@ -154,6 +154,13 @@ class KubeflowDouble:
             raise RefusedError(404, f"run {run} not found")
         return self.runs[run]
 
+    def _terminate_run(self, run: str, *, query: Plain, body: object) -> Plain:
+        found = self._get_run(run, query=query, body=body)
+        if found["state"] not in {"PENDING", "RUNNING", "PAUSED"}:
+            raise RefusedError(400, f"run {run} is not under way")
+        found["state"] = "CANCELING"
+        return {}
+
     def _list_runs(self, *, query: Plain, body: object) -> Plain:
         wanted = query.get("experiment_id")
         held = [r for r in self.runs.values() if r["experiment_id"] == wanted]
@@ -221,6 +228,7 @@ ROUTES = (
     ("POST", "/runs", "create_run"),
     ("GET", "/runs", "list_runs"),
     ("GET", "/runs/([^/]+)", "get_run"),
+    ("POST", "/runs/([^/]+):terminate", "terminate_run"),
     ("POST", "/recurringruns", "create_recurring"),
     ("GET", "/recurringruns", "list_recurring"),
     ("GET", "/recurringruns/([^/]+)", "get_recurring"),

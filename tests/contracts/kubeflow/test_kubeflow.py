@@ -79,6 +79,19 @@ def test_a_run_that_was_started_is_seen(kubeflow, name, uploaded) -> None:
     assert run in kubeflow.find_run_url(run)
 
 
+def test_a_run_is_found_by_the_name_that_it_was_given(kubeflow, name, uploaded) -> None:
+    run = kubeflow.start(uploaded, {}, experiment=name, account=ACCOUNT, name="shop/churn/1")
+    assert [one.id for one in kubeflow.list_runs(name) if one.name == "shop/churn/1"] == [run]
+    assert kubeflow.list_runs(f"{name}-absent") == ()
+
+
+def test_a_run_may_be_terminated_twice(kubeflow, name, uploaded) -> None:
+    run = kubeflow.start(uploaded, {}, experiment=name, account=ACCOUNT)
+    kubeflow.terminate(run)
+    kubeflow.terminate(run)
+    assert kubeflow.get_run_status(run).state in {"CANCELING", "CANCELED", "FAILED"}
+
+
 def test_a_run_that_is_not_there_is_named(kubeflow) -> None:
     with pytest.raises(KubeflowNotFoundError, match="no run, version or schedule has that id"):
         kubeflow.get_run_status(str(uuid4()))

@@ -149,13 +149,14 @@ class Kubeflow:
         *,
         experiment: str,
         account: str,
+        name: str = "",
     ) -> str:
-        """Start a run; its id."""
+        """Start a run, by default under the name of the version; its id."""
         with self._explain_errors():
             held = self._client.create_experiment(experiment)
             run = self._client.run_pipeline(
                 held.experiment_id,
-                uploaded.name,
+                name or uploaded.name,
                 params=dict(parameters),
                 pipeline_id=uploaded.pipeline,
                 version_id=uploaded.version,
@@ -171,6 +172,26 @@ class Kubeflow:
         """
         with self._explain_errors(f"run {run}"):
             return parse_run(self._client.get_run(run))
+
+    def list_runs(self, experiment: str) -> tuple[RunStatus, ...]:
+        """The runs of an experiment, newest first."""
+        with self._explain_errors():
+            try:
+                held = self._client.get_experiment(experiment_name=experiment)
+            except ValueError:  # so the client says that there is none
+                return ()
+            pages = _list_pages(self._client.list_runs, experiment_id=held.experiment_id)
+            return tuple(parse_run(run) for page in pages for run in page.runs or ())
+
+    def terminate(self, run: str) -> None:
+        """Ask a run to end; harmless if it has ended or is ending, where Kubeflow refuses."""
+        try:
+            with self._explain_errors(f"run {run}"):
+                self._client.terminate_run(run)
+        except KubeflowError:
+            seen = self.get_run_status(run)
+            if not seen.has_ended and seen.state != "CANCELING":
+                raise
 
     def schedule(
         self, uploaded: UploadedVersion, cron: str, *, experiment: str, account: str

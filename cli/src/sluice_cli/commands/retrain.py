@@ -1,0 +1,49 @@
+"""`sluice retrain`: ask for the next version of a deployed model, and see the runs so far."""
+
+from typing import Annotated
+
+import typer
+
+from sluice_cli.commands.options import (
+    Output,
+    OutputOption,
+    Target,
+    complete_deployment,
+    with_target,
+)
+
+
+@with_target
+def retrain(  # noqa: PLR0913, PLR0917 - each is an option of the command
+    target: Target,
+    name: Annotated[
+        str, typer.Argument(help="name of the ModelDeployment", autocompletion=complete_deployment)
+    ],
+    reason: Annotated[str, typer.Option("--reason", "-m", help="kept with run and model")] = "",
+    force: Annotated[bool, typer.Option("--force", help="do not wait for minInterval")] = False,
+    wait: Annotated[
+        bool,
+        typer.Option(
+            "--wait",
+            help="follow training and rollout; exit with 0 if the model is stable then, 2 if not,"
+            " 3 if that is still open",
+        ),
+    ] = False,
+    timeout: Annotated[
+        str, typer.Option("--timeout", help="with --wait: stop waiting after this time, as in 30m")
+    ] = "",
+    list_runs: Annotated[bool, typer.Option("--list", help="show the runs; starts none")] = False,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Train the next version of a deployed model and roll it out, or list its training runs."""
+    if list_runs and (reason or force or wait):
+        raise typer.BadParameter("--list starts no run; leave out --reason, --force and --wait")
+    if timeout and not wait:
+        raise typer.BadParameter("--timeout limits the waiting; add --wait")
+    from sluice_cli.retraining import RetrainOptions, request_run, show_runs
+
+    if list_runs:
+        show_runs(target, name, output)
+        return
+    options = RetrainOptions(reason=reason, force=force, wait=wait, timeout=timeout)
+    raise typer.Exit(request_run(target, name, options, output))

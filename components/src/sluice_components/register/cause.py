@@ -1,0 +1,55 @@
+"""Writes into the registry why a model was retrained.
+
+The cause is no part of the package, so that the same inputs give the same version. The TrainingRun
+has it too, so a registry that is unavailable costs a warning and not the model.
+"""
+
+import logging
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from datetime import datetime
+from typing import Final
+
+from sluice_components.credentials import hide_passwords
+from sluice_components.register.mlflow_run import ACCEPTED_TAG, REFUSALS_TAG
+from sluice_components.registry import connect
+
+TAG_PREFIX: Final = "sluice.retraining."
+log = logging.getLogger(__name__)
+
+
+def tag_version(uri: str, name: str, version: str, tags: Mapping[str, str]) -> None:
+    """Tag a version and its run, unless an earlier retraining has made it."""
+    with _warn_on_failure():
+        client = connect(uri)
+        found = client.get_model_version(name, version)
+        if any(key.startswith(TAG_PREFIX) for key in found.tags):
+            return
+        for key, value in tags.items():
+            client.set_model_version_tag(name, version, TAG_PREFIX + key, value)
+            client.set_tag(found.run_id, TAG_PREFIX + key, value)
+
+
+def tag_refused_run(uri: str, name: str, since: datetime, tags: Mapping[str, str]) -> str:
+    """Tag the newest run since then whose model was not accepted; the rules that it broke."""
+    refusals = ""
+    with _warn_on_failure():
+        client = connect(uri)
+        experiment = client.get_experiment_by_name(name)
+        if experiment is None:
+            return ""
+        began = int(since.timestamp() * 1000)
+        chosen = f"tags.`{ACCEPTED_TAG}` = 'false' and attributes.start_time >= {began}"
+        for run in client.search_runs([experiment.experiment_id], chosen, max_results=1):
+            refusals = run.data.tags.get(REFUSALS_TAG, "")
+            for key, value in tags.items():
+                client.set_tag(run.info.run_id, TAG_PREFIX + key, value)
+    return refusals
+
+
+@contextmanager
+def _warn_on_failure() -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:  # noqa: BLE001 - MLflow passes on the errors of its stores
+        log.warning("The cause was not written to the registry: %s", hide_passwords(str(error)))

@@ -1,0 +1,177 @@
+"""The launcher of a cluster: each task is a Job made from a CronJob of the deployment's namespace.
+
+Image, command, account and Secrets are those of the CronJob, whose label says which deployment may
+use it. So the author of a ModelDeployment chooses no code, and the monitor holds no credentials.
+"""
+
+import copy
+import math
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import timedelta
+from typing import Final
+
+from sluice_kube.errors import AlreadyExistsError, ForbiddenError, InvalidError
+from sluice_kube.interface import KubernetesApi, Plain
+from sluice_kube.resources import (
+    MANAGED_BY,
+    MODEL_DEPLOYMENT,
+    POD,
+    TRAINING_RUN,
+    Kind,
+    Object,
+    name_of,
+    namespace_of,
+)
+from sluice_operator.api.trainingrun import TrainingState
+
+from sluice_monitor.retraining.launcher import (
+    REQUEST_VARIABLE,
+    TERMINATION_LOG,
+    LaunchError,
+    Report,
+    Task,
+    parse_report,
+    report_timeout,
+)
+from sluice_monitor.retraining.retrainer import Retrainer
+from sluice_monitor.retraining.runs import build_owner
+
+JOB: Final = Kind(group="batch", version="v1", kind="Job", plural="jobs")
+CRON_JOB: Final = Kind(group="batch", version="v1", kind="CronJob", plural="cronjobs")
+RETRAINS_LABEL: Final = "sluice.dev/retrains"
+CHECK_TTL_SECONDS: Final = 600
+
+
+def build_cluster_retrainer(
+    api: KubernetesApi, namespaces: Sequence[str] = (), max_runs: int = 2
+) -> Retrainer:
+    """The retrainer of a cluster; `max_runs` is the most at once over all deployments."""
+    return Retrainer(api, JobLauncher(api), namespaces=namespaces, max_runs=max_runs)
+
+
+class JobLauncher:
+    """See `Launcher`; Kubernetes ends and removes the Jobs, by deadline, owner and time to live."""
+
+    def __init__(self, api: KubernetesApi) -> None:
+        self._api = api
+
+    def start(self, task: Task) -> str:
+        """See `Launcher`."""
+        namespace, name = namespace_of(task.deployment), task.request.name
+        try:
+            if self._api.get(JOB, namespace, name) is None:
+                with suppress(AlreadyExistsError):
+                    self._api.create(JOB, _build_job(task, self._read_template(task)))
+        except ForbiddenError as refused:
+            raise LaunchError(
+                f"the Job was refused: {refused}; see whether the chart's"
+                f" operator.monitor.retraining is enabled and its namespaces include {namespace}"
+            ) from refused
+        except InvalidError as refused:
+            raise LaunchError(f"the Job was refused: {refused}") from refused
+        return f"kubectl logs --namespace {namespace} job/{name}"
+
+    def poll(self, namespace: str, name: str) -> Report | None:
+        """See `Launcher`."""
+        job = self._api.get(JOB, namespace, name)
+        if job is None:
+            return None
+        selector = f"batch.kubernetes.io/controller-uid={job['metadata']['uid']}"
+        pods = self._api.list(POD, namespace, selector=selector)
+        state = _find_worker_state(pods[-1]) if pods else {}
+        for condition in job.get("status", {}).get("conditions", ()):
+            if condition["type"] in {"Complete", "Failed"} and condition["status"] == "True":
+                return _report_end(job, condition, state.get("terminated", {}))
+        if state and "waiting" not in state:
+            return Report()
+        reason = state.get("waiting", {}).get("reason", "Pending")
+        return Report(
+            message=f"its Pod has not started ({reason}); see"
+            f" `kubectl describe --namespace {namespace} job/{name}`"
+        )
+
+    def release(self, name: str) -> None:
+        """See `Launcher`."""
+
+    def close(self) -> None:
+        """Jobs go on, and the next monitor follows them."""
+
+    def _read_template(self, task: Task) -> Object:
+        namespace, name = namespace_of(task.deployment), task.retraining.cron_job
+        if name is None:
+            raise LaunchError("spec.retraining.cronJob is missing; name a suspended CronJob there")
+        found, deployment = self._api.get(CRON_JOB, namespace, name), name_of(task.deployment)
+        about = f"CronJob {name} in namespace {namespace}"
+        if found is None:
+            raise LaunchError(f"there is no {about}; create it, or correct spec.retraining.cronJob")
+        if found["metadata"].get("labels", {}).get(RETRAINS_LABEL) != deployment:
+            raise LaunchError(
+                f"{about} is not meant for this deployment; label it {RETRAINS_LABEL}={deployment}"
+            )
+        if not found["spec"].get("suspend"):
+            raise LaunchError(
+                f"{about} starts Jobs by itself; set its spec.suspend to true, and write the times"
+                " in spec.retraining.schedule"
+            )
+        template: Object = found["spec"]["jobTemplate"]
+        return template
+
+
+def _build_job(task: Task, template: Object) -> Plain:
+    """One Pod, tried once: the policy decides about further attempts."""
+    pod = copy.deepcopy(template["spec"]["template"])
+    pod["spec"]["restartPolicy"] = "Never"
+    worker = pod["spec"]["containers"][0]
+    # the kubelet would replace $(NAME) in a reason by that variable, which may hold a secret
+    request = task.request.model_dump_json().replace("$", r"\u0024")
+    others = [one for one in worker.get("env", ()) if one["name"] != REQUEST_VARIABLE]
+    worker["env"] = [*others, {"name": REQUEST_VARIABLE, "value": request}]
+    worker["terminationMessagePath"] = TERMINATION_LOG
+    given = template.get("metadata", {})
+    owner = (TRAINING_RUN, task.run) if task.run else (MODEL_DEPLOYMENT, task.deployment)
+    return {
+        "metadata": {
+            "name": task.request.name,
+            "namespace": namespace_of(task.deployment),
+            "labels": given.get("labels", {})
+            | MANAGED_BY
+            | {RETRAINS_LABEL: name_of(task.deployment)},
+            "annotations": given.get("annotations", {}),
+            "ownerReferences": [build_owner(*owner)],
+        },
+        "spec": {
+            "template": pod,
+            "backoffLimit": 0,
+            "activeDeadlineSeconds": math.ceil(task.timeout.total_seconds()),
+            **({} if task.run else {"ttlSecondsAfterFinished": CHECK_TTL_SECONDS}),
+        },
+    }
+
+
+def _find_worker_state(pod: Object) -> Object:
+    """A webhook may have put other containers before the worker."""
+    workers = {
+        container["name"]
+        for container in pod["spec"]["containers"]
+        if any(one["name"] == REQUEST_VARIABLE for one in container.get("env", ()))
+    }
+    statuses = pod.get("status", {}).get("containerStatuses", ())
+    return next((one["state"] for one in statuses if one["name"] in workers), {})
+
+
+def _report_end(job: Object, condition: Object, terminated: Object) -> Report:
+    report = parse_report(terminated.get("message", ""))
+    if condition.get("reason") == "DeadlineExceeded" and not (report and report.model):
+        return report_timeout(timedelta(seconds=job["spec"]["activeDeadlineSeconds"]))
+    if report:
+        return report
+    if terminated.get("reason") == "OOMKilled":
+        message = "its Pod ran out of memory; raise the limit in the CronJob"
+        return Report(state=TrainingState.FAILED, message=message)
+    how = f"exit code {terminated['exitCode']}" if terminated else "its Pod is gone"
+    return Report(
+        state=TrainingState.INTERRUPTED,
+        message=f"Job {name_of(job)} ended without a report ({how}); see its log, and whether its"
+        " first container runs sluice_monitor.retraining.worker",
+    )

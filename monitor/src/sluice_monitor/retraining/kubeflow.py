@@ -1,0 +1,61 @@
+"""A retraining as a run of Kubeflow, started and awaited by the worker under its Job's identity."""
+
+import logging
+from contextlib import suppress
+
+from sluice_components.project.config import Project
+from sluice_components.retry import retry
+from sluice_pipelines.errors import KubeflowError, KubeflowUnavailableError, RunFailedError
+from sluice_pipelines.kubeflow.client import Kubeflow
+from sluice_pipelines.kubeflow.wait import PollSettings, wait_for_run
+from sluice_pipelines.manifest import compile_pipeline
+from sluice_pipelines.pod.run import require_remote_sources
+from sluice_pipelines.progress import OnProgress
+from sluice_pipelines.settings import ClusterSettings
+from sluice_pipelines.train import ClusterTarget
+
+from sluice_monitor.retraining.launcher import Request
+
+log = logging.getLogger(__name__)
+
+
+def train_in_kubeflow(
+    project: Project, settings: ClusterSettings, request: Request, on_progress: OnProgress
+) -> None:
+    """Run the pipeline to its end; a worker that is stopped stops the run.
+
+    Raises:
+        KubeflowError: The run failed, or Kubeflow refused it or stayed unavailable.
+    """
+    require_remote_sources(project, settings.base)
+    kubeflow = Kubeflow(settings.host, namespace=settings.namespace, pages=settings.pages)
+    run = retry(lambda: _start_once(kubeflow, project, settings, request), KubeflowUnavailableError)
+    try:
+        log.warning("Kubeflow run: %s", kubeflow.find_run_url(run))
+        wait_for_run(kubeflow, run, on_progress, PollSettings(notify=log.warning))
+    except BaseException:
+        with suppress(KubeflowError):  # the next worker stops it then
+            kubeflow.terminate(run)
+        raise
+
+
+def _start_once(
+    kubeflow: Kubeflow, project: Project, settings: ClusterSettings, request: Request
+) -> str:
+    """The run named after the request; those that killed workers have left are ended first."""
+    pipeline, prefix = f"train-{project.name}", f"{request.deployment}/"
+    name = prefix + request.name
+    ours = [run for run in kubeflow.list_runs(pipeline) if run.name.startswith(prefix)]
+    for run in ours:
+        if run.name == name:
+            return run.id
+    for left in (run for run in ours if not run.has_ended):
+        kubeflow.terminate(left.id)
+        with suppress(RunFailedError):
+            wait_for_run(kubeflow, left.id, lambda _: None)
+    # without the step `deploy`, which would replace the alias in the deployment by a version
+    text = compile_pipeline(project, ClusterTarget(settings=settings))
+    uploaded = kubeflow.upload(pipeline, text)
+    return kubeflow.start(
+        uploaded, {}, experiment=pipeline, account=settings.service_account, name=name
+    )

@@ -1,0 +1,280 @@
+"""When a run is asked for, and when it may start. Pure: the TrainingRuns are all its memory."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from functools import lru_cache
+from itertools import takewhile
+from typing import Final
+
+from sluice_components.errors import ProjectError
+from sluice_operator.api.incident import Incident
+from sluice_operator.api.modelmonitor import Signal
+from sluice_operator.api.retraining import Retraining, Trigger
+from sluice_operator.api.status import ModelDeploymentStatus
+from sluice_operator.api.trainingrun import Cause, Fingerprints, TrainingRunSpec, TrainingState
+from sluice_operator.rollout.status import IDLE_PHASES, Outcome
+from sluice_pipelines.kubeflow.cron import find_next_time
+
+from sluice_monitor.retraining.runs import ACTIVE_STATES, Run
+
+LONGEST_PAUSE: Final = timedelta(days=7)
+"""Pauses grow up to this, or up to `minInterval` if that is longer."""
+MAX_INTERRUPTIONS: Final = 3
+"""Interrupted runs after which the same inputs are not tried again."""
+KEPT_SKIPPED: Final = 5
+_SIGNALS: Final = {
+    Trigger.DECAY: {Signal.DECAY, Signal.LABEL_SHIFT, Signal.KPI_DECLINE},
+    Trigger.DRIFT: {Signal.INPUT_DRIFT, Signal.ANSWER_DRIFT, Signal.REFUSED_ROWS},
+}
+_ALARMS: Final = frozenset({Cause.DECAY, Cause.DRIFT})
+_INPUTS: Final = {
+    Trigger.NEW_PARAMETERS: "parameters",
+    Trigger.NEW_CODE: "code",
+    Trigger.NEW_PACKAGES: "packages",
+    Trigger.NEW_DATA: "data",
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Observation:
+    """All that the policy knows of one deployment."""
+
+    name: str
+    retraining: Retraining
+    rollout: ModelDeploymentStatus
+    generation: int
+    is_suspended: bool
+    created_at: datetime
+    runs: Sequence[Run]
+    """Oldest first."""
+    incident: Incident | None
+    now: datetime
+
+    @property
+    def started(self) -> list[Run]:
+        """The runs that were started, oldest first."""
+        return [run for run in self.runs if run.status.started_at]
+
+    @property
+    def incident_name(self) -> str:
+        """Of the open incident; empty without one."""
+        return self.incident.metadata.name if self.incident else ""
+
+
+def find_wait(seen: Observation, run: Run | None = None) -> str:
+    """Why a run, by default a new automatic one, cannot start now; empty if it can."""
+    if reason := _find_other_run(seen, run) or find_deployment_wait(seen):
+        return reason
+    if run is None or run.spec.cause is not Cause.MANUAL:
+        return _find_pause(seen) or _find_interval(seen)
+    return "" if run.spec.force else _find_interval(seen)
+
+
+def find_deployment_wait(seen: Observation) -> str:
+    """Why the deployment takes no new model now; empty if it does."""
+    if seen.is_suspended:
+        return "the deployment is suspended or being deleted"
+    if seen.retraining.suspend:
+        return "spec.retraining.suspend is set"
+    if seen.rollout.observed_generation < seen.generation:
+        return "the operator has not taken up the deployment's spec yet"
+    if seen.rollout.phase not in IDLE_PHASES:
+        return "a rollout is under way"
+    return ""
+
+
+def _find_other_run(seen: Observation, run: Run | None) -> str:
+    for other in seen.runs:
+        if other.status.state in ACTIVE_STATES and (run is None or other.name != run.name):
+            return f"run {other.name} is training"
+        if other.status.state is TrainingState.SUCCEEDED and not other.status.verdict:
+            return f"the rollout of {other.status.model} from run {other.name} has not ended"
+    return ""
+
+
+def _find_interval(seen: Observation) -> str:
+    last = seen.started[-1].status.started_at if seen.started else None
+    if last is None or seen.now >= (end := last + seen.retraining.min_interval):
+        return ""
+    return (
+        f"minInterval allows the next run at {format_time(end)};"
+        f" `sluice retrain {seen.name} --force` starts one now"
+    )
+
+
+def _find_pause(seen: Observation) -> str:
+    streak = list(takewhile(lambda run: run.outcome != Outcome.PROMOTED, reversed(seen.started)))
+    if not streak or streak[0].settled_at is None:
+        return ""
+    pause = seen.retraining.min_interval
+    for _ in streak[1:]:
+        pause = max(pause, min(2 * pause, LONGEST_PAUSE))
+    if seen.now >= (end := streak[0].settled_at + pause):
+        return ""
+    return (
+        f"run {streak[0].name} ended as {streak[0].outcome}, so automatic runs pause until"
+        f" {format_time(end)}"
+    )
+
+
+def find_skip(seen: Observation, spec: TrainingRunSpec) -> str:
+    """Why a run that was asked for is not to start at all; empty if it is."""
+    if spec.cause is Cause.MANUAL:
+        return ""
+    if spec.cause is Cause.BASELINE:
+        return "later inputs are compared with these"
+    if spec.cause in _ALARMS and (spec.incident != seen.incident_name or not find_alarm(seen)):
+        return f"incident {spec.incident} asks for no further run"
+    return _find_repeat(seen, spec.fingerprints) if spec.fingerprints else ""
+
+
+def _find_repeat(seen: Observation, inputs: Fingerprints) -> str:
+    """Inputs that gave a good model are tried again only after another model has replaced it."""
+    replaced = {run.name for run in [run for run in seen.started if run.is_in_charge][:-1]}
+    same = [
+        run
+        for run in seen.started
+        if inputs in (run.spec.fingerprints, run.status.fingerprints) and run.name not in replaced
+    ]
+    are_interrupted = all(run.status.state is TrainingState.INTERRUPTED for run in same)
+    if are_interrupted and len(same) < MAX_INTERRUPTIONS:
+        return ""
+    return (
+        f"data, code, packages and parameters are those of run {same[-1].name}"
+        f" ({same[-1].outcome}); change one of them, or run `sluice retrain {seen.name}`"
+    )
+
+
+def find_alarm(seen: Observation) -> Cause | None:
+    """The cause for which the open incident asks for a run."""
+    incident, stable = seen.incident, seen.rollout.stable
+    if incident is None or stable is None or incident.spec.revision != stable.name:
+        return None
+    if incident.status.quiet_since or _has_reached_cap(seen):
+        return None
+    for trigger, signals in _SIGNALS.items():
+        if trigger in seen.retraining.triggers and signals.intersection(incident.status.signals):
+            return Cause(trigger)
+    return None
+
+
+def list_incident_runs(seen: Observation) -> list[Run]:
+    """The runs that the open incident has started."""
+    alarmed = (run for run in seen.started if run.spec.cause in _ALARMS)
+    return [run for run in alarmed if seen.incident and run.spec.incident == seen.incident_name]
+
+
+def _has_reached_cap(seen: Observation) -> bool:
+    return len(list_incident_runs(seen)) >= seen.retraining.max_runs_per_incident
+
+
+def is_exhausted(seen: Observation) -> bool:
+    """Whether the open incident has had all its runs, and none has brought a new stable model."""
+    runs = list_incident_runs(seen)
+    return _has_reached_cap(seen) and all(
+        run.settled_at and run.outcome != Outcome.PROMOTED for run in runs
+    )
+
+
+def find_scheduled_time(seen: Observation) -> datetime | None:
+    """The first time of the schedule that no run has served; None if there is none."""
+    if seen.retraining.schedule is None:
+        return None
+    served = (
+        run.status.started_at or run.status.finished_at
+        for run in seen.runs
+        if run.status.started_at or run.spec.cause is Cause.SCHEDULE
+    )
+    return _find_next(seen.retraining.schedule, max(filter(None, served), default=seen.created_at))
+
+
+@lru_cache(maxsize=4096)
+def _find_next(schedule: str, after: datetime) -> datetime | None:
+    try:
+        return find_next_time(schedule, after.astimezone(UTC))
+    except ProjectError:  # a range that runs backwards holds no time
+        return None
+
+
+def find_due_time(seen: Observation) -> datetime | None:
+    """The time of the schedule that has come."""
+    time = find_scheduled_time(seen)
+    return time if time and time <= seen.now else None
+
+
+def needs_fingerprints(seen: Observation) -> bool:
+    """Whether a run could be asked for now, depending on the inputs."""
+    return bool(_list_watched(seen) or find_alarm(seen) or find_due_time(seen))
+
+
+def _list_watched(seen: Observation) -> list[Trigger]:
+    return [trigger for trigger in _INPUTS if trigger in seen.retraining.triggers]
+
+
+def propose_run(seen: Observation, inputs: Fingerprints) -> TrainingRunSpec | str:
+    """The automatic run to ask for; else why a trigger gets none, or nothing if none has fired.
+
+    A scheduled run is asked for even if it will be skipped: its record marks the time as served.
+    """
+    repeat, alarm, due = _find_repeat(seen, inputs), find_alarm(seen), find_due_time(seen)
+    change = _find_change(seen, inputs)
+    if alarm and seen.incident and not repeat:
+        cause, reason = alarm, seen.incident.status.summary
+    elif due:
+        cause, reason = Cause.SCHEDULE, f"due at {format_time(due)}"
+    elif change and not repeat:
+        cause, reason = change
+    else:
+        return repeat if alarm or change else ""
+    return TrainingRunSpec(
+        deployment=seen.name,
+        cause=cause,
+        reason=reason,
+        incident=seen.incident_name,
+        fingerprints=inputs,
+    )
+
+
+def _find_change(seen: Observation, inputs: Fingerprints) -> tuple[Cause, str] | None:
+    watched = _list_watched(seen)
+    baselines = [run for run in seen.runs if run.spec.cause is Cause.BASELINE]
+    tried = [run for run in seen.started if run.status.state is not TrainingState.INTERRUPTED]
+    last = next((run for run in reversed([*baselines, *tried]) if run.fingerprints), None)
+    if last is None:
+        return (Cause.BASELINE, "") if watched else None
+    changed = [
+        trigger
+        for trigger in watched
+        if getattr(inputs, _INPUTS[trigger]) != getattr(last.fingerprints, _INPUTS[trigger])
+    ]
+    names = ", ".join(_INPUTS[trigger] for trigger in changed)
+    return (Cause(changed[0]), f"{names} changed since run {last.name}") if changed else None
+
+
+def list_waiting(runs: Sequence[Run]) -> list[Run]:
+    """The runs that were asked for and not started; the first one is served."""
+    states = {TrainingState.PENDING, TrainingState.STARTING}
+    return sorted(
+        (run for run in runs if run.status.state in states),
+        key=lambda run: (
+            run.spec.cause is not Cause.MANUAL,
+            not run.spec.force,
+            run.body["metadata"]["creationTimestamp"],
+            run.name,
+        ),
+    )
+
+
+def list_expired(seen: Observation) -> list[Run]:
+    """The runs to delete; skipped ones never push out those that were started."""
+    skipped = [run for run in seen.runs if run.status.state is TrainingState.SKIPPED]
+    last_by_cause = {run.spec.cause: run for run in skipped}
+    needed = {run.name for run in (*last_by_cause.values(), *list_incident_runs(seen))}
+    old = (*seen.started[: -seen.retraining.history_limit], *skipped[:-KEPT_SKIPPED])
+    return [run for run in old if run.name not in needed]
+
+
+def format_time(time: datetime) -> str:
+    """A moment in a message."""
+    return f"{time.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"

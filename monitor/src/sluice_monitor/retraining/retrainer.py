@@ -1,0 +1,306 @@
+"""Carries out the policy: creates, starts and follows the TrainingRuns of a deployment.
+
+A run is first claimed (Starting), then all runs are listed anew, and only if they still allow it is
+it written as Running and launched. Of two claims the later list sees the earlier one, so no two
+runs pass, however many monitors there are. Every write is a compare-and-swap, and any monitor goes
+on from any state.
+"""
+
+import logging
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from typing import Final
+
+from sluice_kube.errors import AlreadyExistsError, ConflictError, NotFoundError, SluiceError
+from sluice_kube.interface import KubernetesApi
+from sluice_kube.resources import MODEL_DEPLOYMENT, TRAINING_RUN, Object, name_of, namespace_of
+from sluice_operator.api.incident import Incident, TimelineEntry
+from sluice_operator.api.retraining import Retraining
+from sluice_operator.api.status import ModelDeploymentStatus
+from sluice_operator.api.trainingrun import TrainingState
+from sluice_operator.controller.metadata import generation, is_deleted
+
+from sluice_monitor.retraining import policy
+from sluice_monitor.retraining.checks import InputChecks
+from sluice_monitor.retraining.launcher import (
+    Launcher,
+    LaunchError,
+    Report,
+    Request,
+    Task,
+    build_task_name,
+)
+from sluice_monitor.retraining.policy import Observation
+from sluice_monitor.retraining.runs import (
+    ACTIVE_STATES,
+    Run,
+    adopt_run,
+    create_run,
+    list_runs,
+    sort_runs,
+    update_status,
+)
+from sluice_monitor.retraining.timeline import build_entries, format_exhausted, format_idle
+from sluice_monitor.retraining.verdict import find_verdict
+
+CLOCK_SKEW: Final = timedelta(minutes=5)
+"""A time further ahead was written before the clock was set back, and is moved to now."""
+RECOUNT_INTERVAL: Final = timedelta(seconds=5)
+"""While the cap on all runs is reached, they are listed no more often than this."""
+_NOT_CONFIGURED: Final = "the deployment has no spec.retraining; add it, and ask again"
+_LOST: Final = Report(
+    state=TrainingState.INTERRUPTED, message="its process or Job is gone and has left no result"
+)
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class RetrainingView:
+    """What the monitor shows of a deployment's retraining."""
+
+    message: str = ""
+    entries: tuple[TimelineEntry, ...] = ()
+    """All that belongs into the timeline of the open incident so far."""
+    is_exhausted: bool = False
+    """The open incident has had all its runs, without a promoted model."""
+
+
+class Retrainer:
+    """Retrains the deployments of some namespaces, or of all; for use by one thread."""
+
+    def __init__(
+        self,
+        api: KubernetesApi,
+        launcher: Launcher,
+        *,
+        namespaces: Sequence[str] = (),
+        max_runs: int = 1,
+    ) -> None:
+        self._api = api
+        self._launcher = launcher
+        self._namespaces = tuple(namespaces) or ("",)
+        self._max_runs = max_runs
+        self._checks = InputChecks(launcher, limit=2 * max_runs)
+        self._full_at: datetime | None = None
+
+    def reconcile(
+        self, deployment: Object, runs: Sequence[Object], incident: Incident | None, now: datetime
+    ) -> RetrainingView:
+        """Take the next step for one deployment, without waiting for a run."""
+        if not runs and not _is_configured(deployment):
+            return RetrainingView()
+        seen, message, blocker = _observe(deployment, (), incident, now), "", ""
+        try:
+            seen = replace(seen, runs=sort_runs(map(Run.parse, runs)))
+            seen = replace(seen, runs=[self._follow(deployment, seen, run) for run in seen.runs])
+            self._prune(seen)
+            if policy.list_waiting(seen.runs):
+                message = self._serve_waiting(deployment, seen)
+            elif _is_configured(deployment):
+                message, blocker = self._request_run(deployment, seen)
+        except (AlreadyExistsError, ConflictError, NotFoundError):
+            message = "A run has just changed"
+        except (SluiceError, OSError) as error:
+            message = f"Cannot retrain: {error}"
+        entries = tuple(build_entries(seen, blocker))
+        if policy.is_exhausted(seen):
+            return RetrainingView(format_exhausted(seen), entries, is_exhausted=True)
+        return RetrainingView(message, entries)
+
+    def close(self) -> None:
+        """End what cannot outlive this process."""
+        self._launcher.close()
+
+    def _follow(self, deployment: Object, seen: Observation, run: Run) -> Run:
+        """Bring the record of a run up to date."""
+        limit = seen.now + CLOCK_SKEW
+        ahead = [name for name, time in run.status if isinstance(time, datetime) and time > limit]
+        changes: dict[str, object] = dict.fromkeys(ahead, seen.now)
+        if seen.incident and run.status.started_at and not run.settled_at:
+            changes["incident"] = seen.incident_name
+        if run.status.state is TrainingState.SUCCEEDED:
+            found = find_verdict(run.status, seen.rollout, seen.now)
+            if found and found[0] != run.status.verdict:
+                changes.update(verdict=found[0], verdict_message=found[1], verdict_at=seen.now)
+        run = update_status(self._api, adopt_run(self._api, run, deployment), **changes)
+        if run.status.state is not TrainingState.RUNNING:
+            return run
+        if not run.status.log:
+            return self._launch(deployment, seen, run)
+        return self._record(run, self._poll(run) or _LOST, seen.now)
+
+    def _poll(self, run: Run) -> Report | None:
+        return self._launcher.poll(namespace_of(run.body), _name_task(run))
+
+    def _launch(self, deployment: Object, seen: Observation, run: Run) -> Run:
+        # a monitor that was killed may have admitted the run long ago
+        if (wait := policy.find_deployment_wait(seen)) and self._poll(run) is None:
+            return update_status(self._api, run, message=wait)
+        try:
+            where = self._launcher.start(_build_task(deployment, seen.retraining, run))
+        except LaunchError as error:
+            report = Report(state=TrainingState.INTERRUPTED, message=str(error))
+            return self._record(run, report, seen.now)
+        log.info("%s: run %s started (%s)", seen.name, run.name, run.spec.cause)
+        return update_status(self._api, run, log=where, started_at=seen.now, message="")
+
+    def _record(self, run: Run, report: Report, now: datetime) -> Run:
+        if not report.has_ended:
+            return update_status(self._api, run, message=report.message)
+        changes = dict(report)
+        if report.model and report.model == run.status.stable:
+            message = f"the model is {report.model} again, which is stable already"
+            changes.update(state=TrainingState.UNCHANGED, message=message)
+        run = update_status(self._api, run, finished_at=now, **changes)
+        log.info("%s: run %s: %s", run.spec.deployment, run.name, run.status.message)
+        return run
+
+    def _prune(self, seen: Observation) -> None:
+        for run in policy.list_expired(seen):
+            self._launcher.release(_name_task(run))
+            uid = run.body["metadata"]["uid"]
+            self._api.delete(TRAINING_RUN, namespace_of(run.body), run.name, uid=uid)
+
+    def _request_run(self, deployment: Object, seen: Observation) -> tuple[str, str]:
+        """Ask for an automatic run if one is due; the message, and what blocks one for long."""
+        if wait := policy.find_wait(seen):
+            return f"No new run: {wait}", ""
+        if not policy.needs_fingerprints(seen):
+            return format_idle(seen), ""
+        last = seen.started[-1].status.number if seen.started else 0
+        occasion = (
+            *(deployment["metadata"]["uid"], seen.generation, last),
+            *(seen.incident_name, policy.find_due_time(seen)),
+        )
+        report = self._checks.read(deployment, seen.retraining, occasion, seen.now)
+        if report is None:
+            return "Checking data, code, packages and parameters for changes", ""
+        if report.fingerprints is None:
+            blocker = f"the project's inputs cannot be read; `sluice monitor {seen.name}` says why"
+            return f"Cannot retrain: {report.message}", blocker
+        proposal = policy.propose_run(seen, report.fingerprints)
+        if isinstance(proposal, str):
+            return f"No new run: {proposal}" if proposal else format_idle(seen), proposal
+        run = create_run(self._api, deployment, proposal, seen.runs)
+        return self._serve_waiting(deployment, replace(seen, runs=[*seen.runs, run])), ""
+
+    def _serve_waiting(self, deployment: Object, seen: Observation) -> str:
+        run, *others = policy.list_waiting(seen.runs)
+        for other in others:
+            self._skip(seen, other, f"run {run.name} trains in its place")
+        run = self._hold_back(deployment, seen, run) or self._claim(deployment, seen, run)
+        return ": ".join(
+            filter(None, (f"Run {run.name} is {run.status.state}", run.status.message))
+        )
+
+    def _hold_back(self, deployment: Object, seen: Observation, run: Run) -> Run | None:
+        """Skip a run or let it wait; None if it may start."""
+        skip = policy.find_skip(seen, run.spec) if _is_configured(deployment) else _NOT_CONFIGURED
+        if skip:
+            return self._skip(seen, run, skip)
+        if wait := policy.find_wait(seen, run) or self._find_capacity_wait(run, seen.now):
+            return update_status(self._api, run, state=TrainingState.PENDING, message=wait)
+        return None
+
+    def _skip(self, seen: Observation, run: Run, reason: str) -> Run:
+        return update_status(
+            self._api,
+            run,
+            state=TrainingState.SKIPPED,
+            message=reason,
+            number=_find_next_number(seen),
+            finished_at=seen.now,
+        )
+
+    def _claim(self, deployment: Object, seen: Observation, run: Run) -> Run:
+        run = update_status(self._api, run, state=TrainingState.STARTING, message="")
+        runs = list_runs(self._api, deployment)
+        fresh = self._api.get(MODEL_DEPLOYMENT, namespace_of(deployment), seen.name)
+        if fresh is None:
+            return self._skip(seen, run, "the deployment was deleted")
+        seen = _observe(fresh, runs, seen.incident, seen.now)
+        if held := self._hold_back(fresh, seen, run):
+            return held
+        run = update_status(
+            self._api,
+            run,
+            state=TrainingState.RUNNING,
+            number=_find_next_number(seen),
+            started_at=seen.now,
+            incident=seen.incident_name,
+            attempt=seen.rollout.attempt,
+            stable=seen.rollout.stable.uri if seen.rollout.stable else "",
+        )
+        return self._launch(fresh, seen, run)
+
+    def _find_capacity_wait(self, run: Run, now: datetime) -> str:
+        if self._full_at is None or abs(now - self._full_at) >= RECOUNT_INTERVAL:
+            self._full_at = now if self._count_others(run) >= self._max_runs else None
+        if self._full_at is None:
+            return ""
+        return f"other deployments are training, and the limit is {self._max_runs} at once"
+
+    def _count_others(self, run: Run) -> int:
+        """Active runs but this one; that of a deleted deployment was ended with it."""
+        return sum(
+            self._api.get(MODEL_DEPLOYMENT, namespace_of(body), body["spec"]["deployment"])
+            is not None
+            for namespace in self._namespaces
+            for body in self._api.list(TRAINING_RUN, namespace)
+            if (body.get("status") or {}).get("state") in ACTIVE_STATES
+            and body["metadata"]["uid"] != run.body["metadata"]["uid"]
+        )
+
+
+def _is_configured(deployment: Object) -> bool:
+    return bool(deployment["spec"].get("retraining"))
+
+
+def _observe(
+    deployment: Object, runs: Sequence[Run], incident: Incident | None, now: datetime
+) -> Observation:
+    return Observation(
+        name=name_of(deployment),
+        retraining=Retraining.model_validate(deployment["spec"].get("retraining") or {}),
+        rollout=ModelDeploymentStatus.model_validate(deployment.get("status") or {}),
+        generation=generation(deployment),
+        is_suspended=bool(deployment["spec"].get("suspend")) or is_deleted(deployment),
+        created_at=datetime.fromisoformat(deployment["metadata"]["creationTimestamp"]),
+        runs=runs,
+        incident=incident,
+        now=now,
+    )
+
+
+def _find_next_number(seen: Observation) -> int:
+    return 1 + max((run.status.number for run in seen.runs), default=0)
+
+
+def _name_task(run: Run) -> str:
+    return build_task_name(run.name, run.body["metadata"]["uid"])
+
+
+def _build_task(deployment: Object, retraining: Retraining, run: Run) -> Task:
+    namespace = namespace_of(deployment)
+    tags = {
+        "run": f"{namespace}/{run.name}",
+        "cause": run.spec.cause.value,
+        "reason": run.spec.reason,
+        "by": run.spec.by,
+        "incident": run.status.incident,
+    }
+    request = Request(
+        name=_name_task(run),
+        deployment=f"{namespace}/{name_of(deployment)}",
+        uri=deployment["spec"]["model"]["uri"],
+        stable=run.status.stable,
+        tags=tuple((key, value) for key, value in tags.items() if value),
+    )
+    return Task(
+        request=request,
+        retraining=retraining,
+        timeout=retraining.timeout,
+        deployment=deployment,
+        run=run.body,
+    )

@@ -1,0 +1,74 @@
+"""Runs in words, for the timeline of an incident and the status of the monitor."""
+
+from collections.abc import Iterator
+
+from sluice_operator.api.incident import TimelineEntry
+
+from sluice_monitor.retraining import policy
+from sluice_monitor.retraining.policy import Observation
+from sluice_monitor.retraining.runs import Run
+
+
+def build_entries(seen: Observation, blocker: str) -> Iterator[TimelineEntry]:
+    """What retraining did in the open incident; an entry is the same whenever it is built.
+
+    Args:
+        seen: The deployment.
+        blocker: Why the incident gets no run although it asks for one.
+    """
+    if seen.incident is None:
+        return
+    runs = [run for run in seen.started if run.status.incident == seen.incident_name]
+    for run in runs:
+        yield from _build_run_entries(run)
+    if policy.is_exhausted(seen):
+        at = policy.list_incident_runs(seen)[-1].settled_at
+        yield TimelineEntry(at=at, reason="RetrainingExhausted", message=format_exhausted(seen))
+    elif blocker and policy.find_alarm(seen):
+        at = runs[-1].settled_at if runs else seen.incident.status.opened_at
+        yield TimelineEntry(at=at, reason="RetrainingBlocked", message=f"No run: {blocker}")
+
+
+def _build_run_entries(run: Run) -> Iterator[TimelineEntry]:
+    spec, status = run.spec, run.status
+    if status.log:
+        cause = ": ".join(filter(None, (spec.cause, spec.reason)))
+        yield TimelineEntry(
+            at=status.started_at,
+            by=spec.by,
+            reason="TrainingStarted",
+            message=f"Run {run.name} started ({cause})",
+        )
+    if status.finished_at:
+        yield TimelineEntry(
+            at=status.finished_at,
+            reason=f"Training{status.state}",
+            message=f"Run {run.name}: {status.message}",
+        )
+    if status.verdict:
+        yield TimelineEntry(
+            at=status.verdict_at,
+            reason=status.verdict,
+            message=f"{status.model} from run {run.name}: {status.verdict_message}",
+        )
+
+
+def format_exhausted(seen: Observation) -> str:
+    """That a person has to take over."""
+    return (
+        f"Incident {seen.incident_name} has reached maxRunsPerIncident"
+        f" ({seen.retraining.max_runs_per_incident}) without a promoted model; see"
+        f" `sluice retrain {seen.name} --list`"
+    )
+
+
+def format_idle(seen: Observation) -> str:
+    """The last run and the next one, while none is due."""
+    parts = ["No run is due"]
+    if seen.started:
+        parts.append(f"the last one, {seen.started[-1].name}, ended as {seen.started[-1].outcome}")
+    if time := policy.find_scheduled_time(seen):
+        parts.append(f"the next is scheduled for {policy.format_time(time)}")
+    elif seen.retraining.schedule:
+        parts.append("spec.retraining.schedule names no time that exists: correct it")
+    return "; ".join(parts)

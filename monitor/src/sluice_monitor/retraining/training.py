@@ -1,0 +1,196 @@
+"""What the worker does: one check or one training of a project, here or through Kubeflow."""
+
+import fcntl
+import logging
+import os
+import re
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Final
+
+from rich.console import Console
+from sluice_components.errors import (
+    AcceptanceError,
+    ComponentError,
+    ProjectError,
+    RegistrationError,
+    RegistryUnavailableError,
+    StoreUnavailableError,
+)
+from sluice_components.ingest.snapshot import keep_snapshots
+from sluice_components.project.config import Project
+from sluice_components.project.load import load_project
+from sluice_components.register.cause import tag_refused_run, tag_version
+from sluice_components.registry import TRACKING_URI, connect, version_by_alias
+from sluice_components.retry import retry
+from sluice_operator.api.trainingrun import TrainingState
+from sluice_pipelines.errors import (
+    KubeflowAccessError,
+    KubeflowUnavailableError,
+    PipelineError,
+    PipelineFailedError,
+    RunFailedError,
+)
+from sluice_pipelines.module_runner import ModuleRunner
+from sluice_pipelines.progress import OnProgress, show_progress
+from sluice_pipelines.settings import FILE, ClusterSettings, load_settings
+
+from sluice_monitor.retraining.fingerprints import take_fingerprints
+from sluice_monitor.retraining.launcher import Report, Request
+
+_OUTAGES: Final = (
+    StoreUnavailableError,
+    RegistryUnavailableError,
+    KubeflowUnavailableError,
+    KubeflowAccessError,
+)
+_OUTAGE_WORDS: Final = re.compile(
+    "does not answer|connection was lost|disk is full|another run is under way"
+)
+"""Of the error of a step, which runs in another process, only the message is left."""
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TrainingOptions:
+    """What the worker's command line says."""
+
+    file: Path
+    workspace: Path
+    is_cluster: bool = False
+    """The cluster.yaml beside the project says where data and registry are."""
+    uses_kubeflow: bool = False
+    runner: ModuleRunner | None = None
+
+
+def carry_out(request: Request, options: TrainingOptions) -> Report:
+    """Take the fingerprints and, unless that is all, train; a known failure is a report, too."""
+    inputs, model = None, ""
+    try:
+        if not request.is_check:
+            _wait_for_workspace(options.workspace)
+        project, settings = _load_project(options.file, request.uri), _load_settings(options)
+        with keep_snapshots():
+            image = settings.image if options.uses_kubeflow else ""
+            inputs = take_fingerprints(project, settings.base or options.file.parent, image)
+            if not request.is_check:
+                model = _Training(request, options, project, settings).run()
+    except (ComponentError, PipelineError, OSError) as error:
+        return Report(state=_classify(error), message=str(error), fingerprints=inputs)
+    message = f"registered {model}" if model else "the fingerprints are taken"
+    return Report(state=TrainingState.SUCCEEDED, message=message, model=model, fingerprints=inputs)
+
+
+def _classify(error: Exception) -> TrainingState:
+    if isinstance(error, AcceptanceError):
+        return TrainingState.REFUSED
+    is_outage = isinstance(error, _OUTAGES) or _OUTAGE_WORDS.search(str(error))
+    return TrainingState.INTERRUPTED if is_outage else TrainingState.FAILED
+
+
+def _wait_for_workspace(root: Path) -> None:
+    """A person's `sluice train` goes first."""
+    with suppress(FileNotFoundError), (root / "run.lock").open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+
+
+def _load_project(file: Path, uri: str) -> Project:
+    """The project, if it moves the alias that the deployment follows."""
+    project = load_project(file)
+    name, _, alias = uri.removeprefix("models:/").partition("@")
+    if name != project.registered_name:
+        raise ProjectError(
+            f"{file}: registers the model {project.registered_name}, but the deployment follows"
+            f" {uri}; name another project, or correct spec.model.uri"
+        )
+    if alias != project.registration.alias:
+        raise ProjectError(
+            f"{file}: moves the alias {project.registration.alias}, but the deployment follows"
+            f" {uri}; write the same alias in both"
+        )
+    return project
+
+
+def _load_settings(options: TrainingOptions) -> ClusterSettings:
+    if not options.is_cluster:
+        return ClusterSettings()
+    file = options.file.parent / FILE
+    settings = load_settings(file, log.warning) if file.exists() else ClusterSettings()
+    uri = settings.tracking_uri or os.environ.get(TRACKING_URI)
+    if not uri:
+        raise ProjectError(
+            f"no registry is named; write tracking_uri in {file}, or set {TRACKING_URI} in the"
+            " CronJob"
+        )
+    # the variable may hold a login, which does not belong into an uploaded pipeline
+    return settings if options.uses_kubeflow else settings.model_copy(update={"tracking_uri": uri})
+
+
+@dataclass(frozen=True, slots=True)
+class _Training:
+    """Imports kfp only when it runs, for a check does without."""
+
+    request: Request
+    options: TrainingOptions
+    project: Project
+    settings: ClusterSettings
+
+    def run(self) -> str:
+        """The registered model."""
+        name, tags = self.project.registered_name, dict(self.request.tags)
+        train = self._train_in_kubeflow if self.options.uses_kubeflow else self._train_here
+        began = datetime.now(UTC)
+        try:
+            with show_progress(Console(stderr=True)) as on_progress:
+                version = train(on_progress)
+        except (PipelineFailedError, RunFailedError) as failed:
+            # Kubeflow's API does not say why a step failed, but the registry does
+            if "register: " in str(failed) and (
+                refusals := tag_refused_run(self._find_registry(), name, began, tags)
+            ):
+                raise AcceptanceError(f"the model was not accepted: {refusals}") from failed
+            raise
+        model = f"models:/{name}/{version}"
+        if model != self.request.stable:
+            tag_version(self._find_registry(), name, version, tags)
+        return model
+
+    def _find_registry(self) -> str:
+        from sluice_pipelines.runner import Workspace  # noqa: PLC0415
+
+        if self.options.is_cluster:
+            return self.settings.tracking_uri
+        return Workspace(root=self.options.workspace.absolute()).tracking_uri
+
+    def _train_here(self, on_progress: OnProgress) -> str:
+        from sluice_pipelines.runner import run_local  # noqa: PLC0415
+
+        try:
+            return run_local(
+                self.project,
+                base=self.options.file.parent,
+                workspace=self.options.workspace,
+                on_progress=on_progress,
+                runner=self.options.runner,
+                settings=self.settings,
+            ).version
+        except PipelineFailedError as failed:
+            if self.options.is_cluster:  # the file goes with the Pod
+                log.warning("%s", Path(failed.log).read_text(encoding="utf-8", errors="replace"))
+            raise
+
+    def _train_in_kubeflow(self, on_progress: OnProgress) -> str:
+        from sluice_monitor.retraining.kubeflow import train_in_kubeflow  # noqa: PLC0415
+
+        train_in_kubeflow(self.project, self.settings, self.request, on_progress)
+        client = retry(lambda: connect(self._find_registry()), RegistryUnavailableError)
+        project = self.project
+        found = version_by_alias(client, project.registered_name, project.registration.alias)
+        if found is None:
+            raise RegistrationError(
+                f"the run has ended, but the registry has no {self.request.uri}; give the CronJob"
+                " the same registry as the steps"
+            )
+        return found.version

@@ -1,0 +1,37 @@
+"""What the rollout made of a run's model, read from the status of the deployment."""
+
+from datetime import datetime, timedelta
+from typing import Final
+
+from sluice_operator.api.status import ModelDeploymentStatus
+from sluice_operator.api.trainingrun import TrainingRunStatus
+from sluice_operator.rollout.status import IDLE_PHASES, Outcome
+
+NOT_ROLLED_OUT: Final = "NotRolledOut"
+PICKUP_LIMIT: Final = timedelta(minutes=15)
+"""Time in which an operator at rest has begun to roll out a moved alias, if it ever does."""
+
+
+def find_verdict(
+    run: TrainingRunStatus, rollout: ModelDeploymentStatus, now: datetime
+) -> tuple[str, str] | None:
+    """The outcome and its cause; None if there is nothing new to say."""
+    attempts = [
+        attempt
+        for attempt in rollout.history
+        if attempt.revision.uri == run.model
+        # a version that was rejected before the run is not tried again
+        and (attempt.number > run.attempt or attempt.revision.name in rollout.rejected)
+    ]
+    if attempts:
+        return attempts[-1].outcome, attempts[-1].cause
+    if run.verdict or rollout.phase not in IDLE_PHASES:
+        return None
+    if rollout.stable and rollout.stable.uri == run.model:
+        return Outcome.PROMOTED, "it is stable"
+    if run.finished_at and now - run.finished_at > PICKUP_LIMIT:
+        return NOT_ROLLED_OUT, (
+            "the operator began no rollout of it; see whether the alias was moved again, and"
+            " whether training and the operator use the same registry"
+        )
+    return None

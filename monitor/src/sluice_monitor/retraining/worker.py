@@ -1,0 +1,75 @@
+"""The program that launchers start: takes the fingerprints of a project, trains it, and reports."""
+
+import argparse
+import os
+import signal
+import sys
+from collections.abc import Sequence
+from contextlib import nullcontext
+from pathlib import Path
+from tempfile import gettempdir
+from typing import Final
+
+from sluice_components.credentials import hide_passwords
+from sluice_operator.api.trainingrun import TrainingState
+from sluice_pipelines.module_runner import fork_module_runner
+
+from sluice_monitor.retraining.launcher import REQUEST_VARIABLE, TERMINATION_LOG, Report, Request
+
+LONGEST_MESSAGE: Final = 1500
+"""Bytes; the kubelet keeps 4,096 of a termination message, and JSON may double a text."""
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Carry out the request in the environment; the exit code."""
+    parser = _build_parser()
+    options = parser.parse_args(arguments)
+    if REQUEST_VARIABLE not in os.environ:
+        parser.error("the monitor starts this program; ask it to with `sluice retrain NAME`")
+    request = Request.model_validate_json(os.environ[REQUEST_VARIABLE])
+    try:
+        report = _run(options, request)
+    except KeyboardInterrupt:
+        report = Report(state=TrainingState.INTERRUPTED, message="it was stopped from outside")
+    message = hide_passwords(" ".join(report.message.split()))
+    sys.stderr.write(f"{report.state}: {message}\n")
+    short = message.encode(errors="replace")[:LONGEST_MESSAGE].decode(errors="ignore")
+    text = report.model_copy(update={"message": short}).model_dump_json()
+    options.report.write_text(text, encoding="utf-8")
+    return int(report.state is not TrainingState.SUCCEEDED)
+
+
+def _build_parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("project", type=Path, help="the project file")
+    parser.add_argument(
+        "--report", type=Path, default=TERMINATION_LOG, help="where the result goes"
+    )
+    where = parser.add_mutually_exclusive_group()
+    where.add_argument("--kubeflow", action="store_true", help="train as a run of Kubeflow")
+    where.add_argument(
+        "--workspace",
+        type=Path,
+        help="train as on a laptop: the registry is there, no cluster.yaml",
+    )
+    return parser
+
+
+def _run(options: argparse.Namespace, request: Request) -> Report:
+    with nullcontext() if request.is_check or options.kubeflow else fork_module_runner() as runner:
+        signal.signal(signal.SIGTERM, signal.default_int_handler)
+        # after the fork, which needs a process without numpy
+        from sluice_monitor.retraining.training import TrainingOptions, carry_out  # noqa: PLC0415
+
+        chosen = TrainingOptions(
+            file=options.project,
+            workspace=options.workspace or Path(gettempdir()) / "workspace",
+            is_cluster=options.workspace is None,
+            uses_kubeflow=options.kubeflow,
+            runner=runner,
+        )
+        return carry_out(request, chosen)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
