@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 from pydantic import BaseModel, ConfigDict
 from sluice_package.answer_profile import AnswerProfile
 from sluice_package.contract import PredictionInterval
+from sluice_package.holdout import HoldoutPerformance
 
 from sluice_components.parameter import pack, unpack
 
@@ -309,6 +310,8 @@ class Evaluation(ReportModel):
     checks: tuple[CheckResult, ...] = ()
     answers: AnswerProfile | None = None
     """What the model said about the hold-out, for the profile of its package."""
+    performance: HoldoutPerformance | None = None
+    """What a monitor compares late labels with; None in records of before there was one."""
     search: Search | None = None
     """None where the project names its estimator itself."""
     selection: FeatureSelection | None = None

@@ -21,6 +21,7 @@ from sluice_components.evaluate.curves import calibration, class_reports, count_
 from sluice_components.evaluate.holdout_check import require_unseen_rows
 from sluice_components.evaluate.importance import importance_metric, importances
 from sluice_components.evaluate.metrics import confusion_table, measure_all
+from sluice_components.evaluate.performance import measure_performance
 from sluice_components.evaluate.predictions import (
     AnyPredictions,
     RegressionPredictions,
@@ -69,6 +70,8 @@ class EvaluationConfig:
     """Features that are used as numbers."""
     slices: tuple[str, ...] = ()
     protected: tuple[str, ...] = ()
+    time: str | None = None
+    """The column that says when each row happened."""
     seed: int = 0
     interval: PredictionInterval | None = None
     """As training found it; None where the model states none."""
@@ -135,7 +138,16 @@ def evaluate(
         champion=compare_with_champion(champion, config.champion, challenger, config.seed),
         checks=run_checks(examined, config.checks),
         answers=predictions.answers,
+        performance=measure_performance(predictions, _read_seconds(frame, config.time)),
     )
+
+
+def _read_seconds(frame: pd.DataFrame, time: str | None) -> NDArray[Any] | None:
+    """Since the epoch; NaN where a row has no time."""
+    if time is None or not pd.api.types.is_datetime64_any_dtype(frame.get(time)):
+        return None
+    since = pd.to_datetime(frame[time], utc=True).dt.as_unit("s").dt.tz_localize(None)
+    return (since - pd.Timestamp("1970-01-01")).dt.total_seconds().to_numpy(dtype=float)
 
 
 def _read_truth(frame: pd.DataFrame, target: str, model: Any) -> NDArray[Any]:

@@ -1,0 +1,154 @@
+"""Whether the mean of a score has risen beyond a margin, and when that is over.
+
+One test serves losses, shares of classes and business figures. Every stretch of time that ends
+with the newest window is tested, so a large change is found in few rows and a small one in many.
+"""
+
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final
+
+import numpy as np
+from pydantic import BaseModel, ConfigDict
+from scipy.special import ndtri
+from sluice_package.shares import Floats
+from sluice_package.variation import DAY
+
+from sluice_monitor.performance.history import INTERVAL_ERRORS, MIN_ROWS, History
+
+MONTH: Final = 30 * DAY
+CHANCES: Final = 40
+"""Overlapping stretches, counted as independent tests within the duration of each."""
+ALPHA_RANGE: Final = (1e-15, 0.01)
+MINOR_FACTOR: Final = 2
+"""A change of less than so many least sizes hardly matters."""
+TINY: Final = 1e-150
+
+
+class Alarm(BaseModel):
+    """A score that has risen."""
+
+    model_config = ConfigDict(frozen=True, use_attribute_docstrings=True)
+
+    score: int
+    since: float
+    """Start of the stretch that shows it."""
+
+
+class AlarmState(BaseModel):
+    """What one test remembers."""
+
+    model_config = ConfigDict(frozen=True, use_attribute_docstrings=True)
+
+    alarm: Alarm | None = None
+    cleared_at: float = 0
+    """Earlier rows belong to an alarm that is over, and raise no other."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Comparison:
+    """Stretches beside what is expected of them.
+
+    Shapes: excess: (stretches, scores); correlations: (periods, scores); the others broadcast.
+    """
+
+    history: History
+    excess: Floats
+    """Mean score less the expected one."""
+    margins: Floats | float
+    variances: Floats
+    """Of one row, as observed."""
+    expected_variances: Floats | float
+    baseline_errors: Floats | float
+    """Standard errors of the expected means."""
+    correlations: Floats
+    false_alarms: float
+    """Per month, of all scores together."""
+    is_baseline_fixed: bool = True
+    """A fixed baseline errs once, and not anew at every look."""
+
+    def update(self, state: AlarmState) -> AlarmState:
+        """End the alarm if it is over, and raise one if there is none."""
+        starts = self.history.starts
+        if state.alarm:
+            healthy = self._count_recovered(state.alarm)
+            if not healthy:
+                return state
+            state = AlarmState(cleared_at=starts[healthy - 1])
+        # a time in the future is that of a clock that has been set back since
+        cleared_at = state.cleared_at if state.cleared_at <= self.history.ends[0] + DAY else 0
+        is_judged = (starts[:, None] >= cleared_at) & (self._rows >= MIN_ROWS)
+        clarity = np.where(is_judged, (self.excess - self.margins) / self._limits, 0)
+        stretch, score = np.unravel_index(clarity.argmax(), clarity.shape)
+        alarm = Alarm(score=int(score), since=starts[stretch]) if clarity.max() > 1 else None
+        return AlarmState(alarm=alarm, cleared_at=cleared_at)
+
+    def _count_recovered(self, alarm: Alarm) -> int:
+        """How many of the newest windows are healthy again; 0 while the alarm lasts."""
+        last = len(select_alarming(self.history, alarm).rows) - 1
+        rows, excess, margins, chance, limits, baseline = (
+            np.broadcast_to(one, self.excess.shape)[: last + 1, alarm.score]
+            for one in (
+                self._rows,
+                self.excess,
+                self.margins,
+                self._thresholds * self._errors,
+                self._limits,
+                self.baseline_errors,
+            )
+        )
+        is_calm = ~np.maximum.accumulate((excess - margins > limits) & (rows >= MIN_ROWS))
+        earlier = (excess[-1] * rows[-1] - excess * rows) / np.maximum(rows[-1] - rows, 1)
+        is_usual = is_calm & (rows >= MIN_ROWS) & (excess <= margins / 2 + baseline)
+        if (is_over := is_usual & (excess + chance < earlier)).any():
+            return int(is_over.argmax()) + 1
+        # or all rows since it began, taken together, no longer show anything
+        return int(is_calm[-1] and excess[-1] <= margins[-1] + baseline[-1])
+
+    @cached_property
+    def _rows(self) -> Floats:
+        return np.cumsum(self.history.rows)[:, None]
+
+    @cached_property
+    def _errors(self) -> Floats:
+        """With the greater variance, neither rare events nor their absence prove too much."""
+        seen, expected = np.maximum(self.variances, 0), self.expected_variances
+        shared = share_variance(self.correlations, self.history.count_periods())
+        own = np.maximum(seen, expected) / self._rows
+        return np.asarray(np.sqrt(own + shared * (seen + expected) / 2))
+
+    @cached_property
+    def _thresholds(self) -> Floats:
+        """In standard errors: a month has many short stretches, so each gets few false alarms."""
+        ends = self.history.ends
+        seconds = np.clip(ends[0] - np.append(ends[1:], self.history.starts[-1]), 1, MONTH)
+        alpha = self.false_alarms * seconds / MONTH / CHANCES / self.excess.shape[1]
+        return np.asarray(-ndtri(np.clip(alpha, *ALPHA_RANGE))[:, None])
+
+    @cached_property
+    def _limits(self) -> Floats:
+        """How far beyond its margin a stretch may be by chance."""
+        limits = self._thresholds * np.hypot(self._errors, self.baseline_errors)
+        if self.is_baseline_fixed:
+            apart = self._thresholds * self._errors + INTERVAL_ERRORS * self.baseline_errors
+            limits = np.minimum(limits, apart)
+        return np.asarray(np.maximum(limits, TINY))
+
+
+def share_variance(correlations: Floats, periods: Floats) -> Floats:
+    """The part of one row's variance that stays in a mean over so many hours and days.
+
+    Shapes: correlations: (periods, scores); periods: (..., periods); result: (..., scores).
+    """
+    return np.asarray((correlations / periods[..., None]).max(axis=-2))
+
+
+def select_alarming(history: History, alarm: Alarm) -> History:
+    """The windows since the alarm began; all if the clock has been set back to before it."""
+    return history.select(slice(np.count_nonzero(history.ends >= alarm.since) or None))
+
+
+def compute_means(history: History) -> Floats:
+    """Of each column, in every stretch that begins with the first window."""
+    sums = np.cumsum(history.sums, axis=0)
+    return sums / sums[:, :1]

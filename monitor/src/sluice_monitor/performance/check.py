@@ -1,0 +1,156 @@
+"""Accuracy or error of one revision: by late labels, and estimated while they are missing.
+
+docs/performance-monitoring.md has the method and its limits.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from pydantic import BaseModel, ConfigDict
+from sluice_ledger.monitoring import LabelledAnswer
+from sluice_operator.api.modelmonitor import FigureStatus, Signal
+from sluice_operator.api.monitor import Monitor
+from sluice_package.reference import Reference
+from sluice_package.summary import Summary
+
+from sluice_monitor.finding import Finding
+from sluice_monitor.performance.alarm import AlarmState
+from sluice_monitor.performance.estimate import MAX_UNSEEN_SHARE, Answers, explain_no_estimate
+from sluice_monitor.performance.evidence import Evidence
+from sluice_monitor.performance.figure import list_estimated, list_measured
+from sluice_monitor.performance.labels import Gap, Labels, Sample
+from sluice_monitor.performance.scores import find_calibration
+
+NO_HOLDOUT: Final = Gap(
+    "NoHoldout",
+    "The package has no figures of a hold-out to compare labels with. Train the model with "
+    "`sluice train`, or seal it with the metrics `rows` and `accuracy` or `mean_absolute_error`.",
+)
+NO_CALIBRATION: Final = Gap(
+    "NoCalibration",
+    "The package does not say which labels its answers let expect. Train the model again.",
+)
+NO_CONFIDENCES: Final = Gap(
+    "NoConfidences",
+    "The answers were recorded without their confidence. Record it with each prediction.",
+)
+
+
+class PerformanceState(BaseModel):
+    """All that is remembered of one revision."""
+
+    model_config = ConfigDict(frozen=True, use_attribute_docstrings=True)
+
+    answers: Answers = Answers()
+    labels: Labels = Labels()
+    decay: AlarmState = AlarmState()
+    shift: AlarmState = AlarmState()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PerformanceReport:
+    """The findings of decay and label shift, and the figure behind them."""
+
+    findings: tuple[Finding, ...]
+    figure: FigureStatus | None
+
+
+def update_performance(
+    state: PerformanceState,
+    reference: Reference,
+    spec: Monitor,
+    summary: Summary,
+    labelled: Sequence[LabelledAnswer],
+) -> PerformanceState:
+    """With the answers and labels that are new; either may be empty."""
+    if summary.rows:
+        state = state.model_copy(update={"answers": state.answers.add(reference, summary)})
+    if not labelled:
+        return state
+    labels = state.labels.add(reference, labelled, state.answers.latest_at)
+    sample = labels.select_sample(reference, spec, state.answers.history)
+    decay, shift = state.decay, state.shift
+    if not sample.gap and (evidence := _build_evidence(state, reference, spec, sample)):
+        decay = evidence.compare_losses().update(decay)
+        shift = evidence.compare_outcomes().update(shift)
+    return PerformanceState(answers=state.answers, labels=labels, decay=decay, shift=shift)
+
+
+def report_performance(
+    state: PerformanceState, reference: Reference, spec: Monitor
+) -> PerformanceReport:
+    """What is known now."""
+    sample = state.labels.select_sample(reference, spec, state.answers.history)
+    is_classifier = bool(reference.contract.classes)
+    figure = FigureStatus(
+        name="accuracy" if is_classifier else "mae",
+        measured=list_measured(sample.history, is_classifier=is_classifier),
+        message=explain_no_estimate(reference),
+    )
+    evidence = _build_evidence(state, reference, spec, sample)
+    if evidence is None:
+        findings = _report_gaps(NO_HOLDOUT)
+        return PerformanceReport(findings=findings, figure=figure if figure.measured else None)
+    decay, shift = _report_gaps(sample.gap) if sample.gap else _judge(state, evidence, sample.note)
+    return PerformanceReport(
+        findings=(decay, shift),
+        figure=FigureStatus(
+            name=figure.name,
+            expected=1 - evidence.holdout.loss if is_classifier else evidence.holdout.loss,
+            measured=figure.measured,
+            estimated=list_estimated(state.answers.select_estimates(), evidence),
+            message=figure.message or _doubt_estimate(state.answers, evidence, shift),
+        ),
+    )
+
+
+def _build_evidence(
+    state: PerformanceState, reference: Reference, spec: Monitor, sample: Sample
+) -> Evidence | None:
+    if reference.performance is None:
+        return None
+    return Evidence(
+        history=sample.history,
+        holdout=reference.performance,
+        calibration=find_calibration(reference),
+        spec=spec,
+        uncertainty=state.answers.uncertainty or 1 / reference.performance.rows,
+    )
+
+
+def _judge(state: PerformanceState, evidence: Evidence, note: str) -> tuple[Finding, ...]:
+    """Labels that stop end no alarm, and prove no health."""
+    decay, shift = evidence.describe_decay(state.decay), evidence.describe_shift(state.shift)
+    if not evidence.calibration.sums:
+        shift = _report_gap(shift.signal, NO_CALIBRATION)
+    elif evidence.calibration.levels > 1 and not state.labels.has_confidences:
+        shift = _report_gap(shift.signal, NO_CONFIDENCES)
+    pause = state.labels.check_pause(state.answers.latest_at)
+    return tuple(
+        _report_gap(one.signal, pause)
+        if pause and not one.alarm
+        else replace(one, message=f"{one.message} {pause.message if pause else note}".strip())
+        for one in (decay, shift)
+    )
+
+
+def _doubt_estimate(answers: Answers, evidence: Evidence, shift: Finding) -> str:
+    if not len(answers.history.rows):
+        return "No estimate: the model has not answered yet."
+    if not len(answers.cells):
+        return f"No estimate. {NO_CONFIDENCES.message}"
+    doubt = ""
+    if shift.alarm is not None:
+        doubt = shift.message if shift.alarm else evidence.find_contradiction()
+    if not doubt and answers.unseen_share > MAX_UNSEEN_SHARE:
+        doubt = f"{answers.unseen_share:.0%} of the latest answers are unlike any on the hold-out."
+    return doubt and f"The estimate is unreliable. {doubt}"
+
+
+def _report_gaps(gap: Gap) -> tuple[Finding, ...]:
+    return _report_gap(Signal.DECAY, gap), _report_gap(Signal.LABEL_SHIFT, gap)
+
+
+def _report_gap(signal: Signal, gap: Gap) -> Finding:
+    return Finding(signal=signal, alarm=None, reason=gap.reason, message=gap.message)

@@ -1,0 +1,133 @@
+"""The loss that answers let expect while their labels are missing.
+
+Each answer counts with the mean loss of like answers on the hold-out. That follows a change of the
+inputs, and cannot see a change of what follows from them.
+"""
+
+from typing import Final
+
+import numpy as np
+from pydantic import BaseModel, ConfigDict
+from sluice_package.bins import NumberBins
+from sluice_package.correlation import ALIKE_PERIODS, PERIODS
+from sluice_package.holdout import Calibration, Expectation
+from sluice_package.reference import PREDICTION, Reference
+from sluice_package.shares import Floats
+from sluice_package.summary import CONFIDENCE_BINS, Summary
+from sluice_package.variation import DAY
+
+from sluice_monitor.arrays import Array
+from sluice_monitor.performance.alarm import TINY, share_variance
+from sluice_monitor.performance.history import History
+from sluice_monitor.performance.scores import find_calibration
+
+ROWS, LOSS, VARIANCE, UNCERTAINTY, SECONDS = range(5)
+"""Columns of the estimates; the last is how long before its end a summary began, for each row."""
+RECENT_ROWS: Final = 5000
+MAX_UNSEEN_SHARE: Final = 0.25
+"""Of recent answers in cells without a row of the hold-out."""
+MAX_PARTS: Final = 100
+
+
+class Answers(BaseModel):
+    """All that is remembered of answers, with or without a label."""
+
+    model_config = ConfigDict(frozen=True, use_attribute_docstrings=True)
+
+    history: History = History()
+    """Rows, and then the columns of the estimates."""
+    latest_at: float = 0
+    cells: Array = np.zeros(0)
+    """Recent answers by cell."""
+    uncertainty: float = 0
+    """One over the rows of the hold-out that effectively stand for these."""
+    unseen_share: float = 0
+
+    def add(self, reference: Reference, summary: Summary) -> "Answers":
+        """With a summary that has rows."""
+        calibration, sums, found = find_calibration(reference), np.zeros(SECONDS + 1), self
+        times, parts = _split_by_day(summary)
+        counts = _count_cells(calibration, reference, summary)
+        if rows := counts.sum():
+            known = calibration.compute_expectation()
+            found = self._add_cells(counts, known)
+            seconds = np.clip(summary.end - (summary.start or summary.end), 0, DAY)
+            sums[:UNCERTAINTY] = rows, counts @ known.losses, counts @ known.variances
+            sums[UNCERTAINTY:] = rows * found.uncertainty, rows * seconds
+        # one summary may just be late; two in a row show that the clock was set back
+        history = self.history.discard_future(max(summary.end, self.latest_at))
+        history = history.add(times, np.outer(parts, [1, *sums / summary.rows]))
+        return found.model_copy(update={"history": history, "latest_at": summary.end})
+
+    def select_estimates(self) -> History:
+        """The windows that have one."""
+        if not len(self.history.rows):
+            return self.history
+        estimates = self.history.model_copy(update={"sums": self.history.sums[:, 1:]})
+        return estimates.select(estimates.rows > 0)
+
+    def _add_cells(self, counts: Floats, known: Expectation) -> "Answers":
+        cells, holdout, variances = counts, known.rows, known.variances + TINY
+        if len(self.cells) == len(counts):
+            cells = counts + self.cells * np.exp(-counts.sum() / RECENT_ROWS)
+        # two answers of one cell share the error of its mean
+        pairs = cells * np.maximum(cells - 1, 0) * variances / (cells @ variances) / cells.sum()
+        return Answers(
+            cells=cells,
+            uncertainty=max(np.sum(pairs / np.maximum(holdout, 1)), 1 / holdout.sum()),
+            unseen_share=cells[holdout == 0].sum() / cells.sum(),
+        )
+
+
+def estimate_losses(
+    points: History, correlations: Floats, holdout: Floats
+) -> tuple[Floats, Floats]:
+    """Mean loss of each window, and its standard error as a forecast of what labels will show.
+
+    Args:
+        points: Windows of estimates.
+        correlations: Of the loss less the expected one; shape (periods, 1).
+        holdout: Independent hours and days of the hold-out.
+    """
+    means = points.sums / points.rows[:, None]
+    seconds = points.ends - points.starts + means[:, SECONDS]
+    lengths = np.maximum(seconds[:, None] / [one.seconds for one in PERIODS], 1)
+    periods = 1 + (lengths - 1) / ALIKE_PERIODS
+    shared = share_variance(correlations, periods) + share_variance(correlations, holdout)
+    factors = 1 / points.rows + means[:, UNCERTAINTY] + shared[:, 0]
+    return means[:, LOSS], np.sqrt(means[:, VARIANCE] * factors)
+
+
+def explain_no_estimate(reference: Reference) -> str:
+    """Why this package allows none; empty if it does."""
+    calibration, bins = find_calibration(reference), reference.answers.get(PREDICTION)
+    if reference.contract.classes:
+        if calibration.sums and calibration.levels == CONFIDENCE_BINS:
+            return ""
+        if set(reference.answers) == {PREDICTION}:
+            return "No estimate: the model states no probabilities."
+    elif calibration.sums and isinstance(bins, NumberBins) and bins.edges == calibration.edges:
+        return ""
+    return "No estimate: the package has no calibration from a hold-out. Train the model again."
+
+
+def _count_cells(calibration: Calibration, reference: Reference, summary: Summary) -> Floats:
+    counts = np.zeros(calibration.shape[0])
+    if explain_no_estimate(reference):
+        return counts
+    if not calibration.classes:
+        return counts + summary.answers.get(PREDICTION, 0)
+    places = calibration.place_classes(summary.confidences)
+    for place, levels in zip(places, summary.confidences.values(), strict=True):
+        counts.reshape(-1, CONFIDENCE_BINS)[place] += levels
+    return counts
+
+
+def _split_by_day(summary: Summary) -> tuple[Floats, Floats]:
+    """The end of its part of each day, and its rows in that part if they came evenly."""
+    start, end = summary.start or summary.end, summary.end
+    if not 0 < end // DAY - start // DAY < MAX_PARTS:
+        return np.array([end]), np.array([summary.rows], dtype=np.float64)
+    cuts = np.unique([start, *np.arange(start // DAY + 1, end // DAY + 1) * DAY, end])
+    rows = np.diff(np.round((cuts - start) / (end - start) * summary.rows))
+    return np.nextafter(cuts[1:], 0), rows

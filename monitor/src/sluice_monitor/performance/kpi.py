@@ -1,0 +1,185 @@
+"""Whether a business figure has got worse than its own past."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Final
+
+import numpy as np
+from pydantic import BaseModel, ConfigDict
+from sluice_ledger.records import WorthOutcomes
+from sluice_operator.api.modelmonitor import FigureStatus, Signal
+from sluice_operator.api.monitor import Direction, Monitor, MonitoredKpi
+from sluice_package.shares import Floats
+from sluice_package.variation import DAY
+
+from sluice_monitor.finding import Finding
+from sluice_monitor.performance.alarm import (
+    MINOR_FACTOR,
+    AlarmState,
+    Comparison,
+    compute_means,
+    select_alarming,
+    share_variance,
+)
+from sluice_monitor.performance.history import INTERVAL_ERRORS, MIN_ROWS, History
+from sluice_monitor.performance.scores import MAX_NUMBER
+
+ROWS, VALUE, SQUARES, PERIODS = range(4)
+"""Columns of windows; a past has means in them, and then its independent hours and days."""
+LEARNING_SECONDS: Final = 9 * DAY
+"""Until a weekend has passed, a decline may be part of a cycle."""
+MAX_CYCLE: Final = 0.4
+"""A greater decline matters even then."""
+
+
+class KpiState(BaseModel):
+    """All that is remembered of one business figure."""
+
+    model_config = ConfigDict(frozen=True, use_attribute_docstrings=True)
+
+    definition: str = ""
+    """A figure that is counted in another way starts anew."""
+    history: History = History()
+    decline: AlarmState = AlarmState()
+    past: tuple[float, ...] = ()
+    """During an alarm: the time before it, so that a lasting decline never becomes usual."""
+    is_unreadable: bool = False
+    """Whether the latest values were too great to be summed."""
+
+
+def update_kpi(
+    state: KpiState, kpi: MonitoredKpi, outcomes: WorthOutcomes, now: float, false_alarms: float
+) -> KpiState:
+    """With the answers that have come of age; `false_alarms` are per month, of this figure."""
+    definition = f"{kpi.maturity} {kpi.lowest} {kpi.highest} {kpi.better}"
+    if state.definition != definition:
+        state = KpiState(definition=definition)
+    if not outcomes.count:
+        return state
+    sums = np.array([[outcomes.count, outcomes.total, outcomes.squares]], dtype=np.float64)
+    if not (np.abs(sums) < MAX_NUMBER**2).all():
+        return state.model_copy(update={"is_unreadable": True})
+    answered_at = now - kpi.maturity.total_seconds()
+    history = state.history.discard_future(answered_at).add(np.array([answered_at]), sums)
+    pasts = np.array([state.past]) if state.past else _list_pasts(history)
+    decline, past = _compare(history, pasts, kpi, false_alarms).update(state.decline), ()
+    if decline.alarm:
+        stretch = len(select_alarming(history, decline.alarm).rows) - 1
+        past = pasts[0 if state.past else stretch].tolist()
+    return KpiState(definition=definition, history=history, decline=decline, past=past)
+
+
+def report_kpis(
+    states: Mapping[str, KpiState], spec: Monitor
+) -> tuple[Finding, tuple[FigureStatus, ...]]:
+    """One finding for all figures of the spec, and each figure; `states` are by name."""
+    if not spec.kpis:
+        return _report_gap("NoKpis", "No business figure is named in `monitor.kpis`."), ()
+    known = [(states.get(kpi.name) or KpiState(), kpi) for kpi in spec.kpis]
+    findings = [_judge(state, kpi) for state, kpi in known]
+    worst = (
+        [one for one in findings if one.alarm]
+        or [one for one in findings if one.alarm is None]
+        or findings
+    )
+    together = replace(
+        worst[0],
+        message=" ".join(one.message for one in worst),
+        causes={name: size for one in worst for name, size in one.causes.items()},
+        is_minor=all(one.is_minor for one in worst),
+    )
+    return together, tuple(
+        _build_figure(state, kpi, found)
+        for (state, kpi), found in zip(known, findings, strict=True)
+    )
+
+
+def _list_pasts(history: History) -> Floats:
+    """For each stretch all that came before it; the longest is compared with itself."""
+    rising = history.select(slice(None, None, -1))
+    means = compute_means(rising)[:, VALUE:]
+    pasts = np.column_stack([np.cumsum(rising.rows), means, rising.count_periods()])
+    return np.roll(pasts[::-1], -1, axis=0)
+
+
+def _compare(history: History, pasts: Floats, kpi: MonitoredKpi, false_alarms: float) -> Comparison:
+    means, rows, usual = compute_means(history), pasts[:, [ROWS]], pasts[:, [VALUE]]
+    seen, before = _compute_variances(means), _compute_variances(pasts)
+    correlations = history.measure_correlations(
+        history.sums[:, [VALUE]], history.sums[:, [SQUARES]]
+    )
+    shared = share_variance(correlations, pasts[:, PERIODS:])
+    sign = -1 if kpi.better is Direction.HIGHER else 1
+    return Comparison(
+        history=history,
+        excess=np.where(rows >= MIN_ROWS, sign * (means[:, [VALUE]] - usual), 0),
+        margins=max(kpi.min_change, 1e-9) * np.abs(usual),  # rounding is no decline
+        variances=seen,
+        expected_variances=before,
+        baseline_errors=np.sqrt(np.maximum(seen, before) / rows + before * shared),
+        correlations=correlations,
+        false_alarms=false_alarms,
+        is_baseline_fixed=False,
+    )
+
+
+def _compute_variances(means: Floats) -> Floats:
+    return np.asarray(np.maximum(means[:, [SQUARES]] - means[:, [VALUE]] ** 2, 0))
+
+
+def _judge(state: KpiState, kpi: MonitoredKpi) -> Finding:
+    history, name = state.history, repr(kpi.name)
+    if state.decline.alarm:
+        return _describe_decline(state, kpi, select_alarming(history, state.decline.alarm))
+    if state.is_unreadable:
+        advice = "Set `lowest` and `highest`."
+        return _report_gap("UnreadableValues", f"Values of {name} are too great to sum. {advice}")
+    if history.rows.sum() - history.select_latest(MIN_ROWS).rows.sum() < MIN_ROWS:
+        count = f"{history.rows.sum():,.0f} answers have reached its `maturity`"
+        return _report_gap("TooFewAnswers", f"{name} has no past to compare with yet: {count}.")
+    if not history.sums[:, SQUARES].any():
+        advice = "Check the name, and send events to the ledger's `/v1/events`."
+        return _report_gap("NoEvents", f"No event {name} has followed an answer. {advice}")
+    message = f"{name} is not proven worse than its usual {_find_usual(state):.4g} per answer."
+    return Finding(signal=Signal.KPI_DECLINE, alarm=False, reason="NoDecline", message=message)
+
+
+def _describe_decline(state: KpiState, kpi: MonitoredKpi, since: History) -> Finding:
+    (rows, total, _), usual = since.sums.sum(axis=0).tolist(), _find_usual(state)
+    size = abs(total / rows / usual - 1) if usual else 1.0
+    may_be_cycle = float(np.ptp(state.history.ends)) < LEARNING_SECONDS and size < MAX_CYCLE
+    message = (
+        f"{kpi.name!r} is {total / rows:.4g} per answer in the latest {rows:,.0f} answers, and was "
+        f"{usual:.4g} before{'; its daily and weekly cycles are not known yet' * may_be_cycle}."
+    )
+    return Finding(
+        signal=Signal.KPI_DECLINE,
+        alarm=True,
+        reason="Declined",
+        message=message,
+        causes={kpi.name: size},
+        is_minor=may_be_cycle or size < MINOR_FACTOR * kpi.min_change,
+    )
+
+
+def _find_usual(state: KpiState) -> float:
+    return state.past[VALUE] if state.past else float(compute_means(state.history)[-1, VALUE])
+
+
+def _build_figure(state: KpiState, kpi: MonitoredKpi, found: Finding) -> FigureStatus:
+    points, message = state.history.merge_to_points(), found.message * (found.alarm is None)
+    if not len(points.rows):
+        return FigureStatus(name=kpi.name, message=message)
+    means = points.sums / points.rows[:, None]
+    half = INTERVAL_ERRORS * np.sqrt(_compute_variances(means)[:, 0] / points.rows)
+    values = means[:, VALUE]
+    return FigureStatus(
+        name=kpi.name,
+        expected=_find_usual(state),
+        measured=points.to_measurements(values, values - half, values + half),
+        message=message,
+    )
+
+
+def _report_gap(reason: str, message: str) -> Finding:
+    return Finding(signal=Signal.KPI_DECLINE, alarm=None, reason=reason, message=message)

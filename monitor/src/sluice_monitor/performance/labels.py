@@ -1,0 +1,192 @@
+"""The labels so far, and which of them are a fair sample of the answers."""
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+import numpy as np
+from pydantic import BaseModel, ConfigDict
+from sluice_ledger.monitoring import LabelledAnswer
+from sluice_operator.api.monitor import Monitor
+from sluice_package.reference import Reference
+from sluice_package.shares import Floats
+from sluice_package.variation import DAY, HOUR
+
+from sluice_monitor.performance.delays import Delays
+from sluice_monitor.performance.history import MIN_ROWS, History
+from sluice_monitor.performance.scores import (
+    EXPECTED,
+    OBSERVED,
+    ROWS,
+    UNREADABLE,
+    find_calibration,
+    score_answers,
+)
+
+PAUSE_FACTOR: Final = 3
+"""Labels have stopped after so many times their longest pause, and a day at least."""
+MISSED_LABELS: Final = 8
+"""A class of which so many labels are expected does not stay away by chance."""
+NEARLY_ALL: Final = 0.9
+HAND_IN: Final = "Hand labels in with `sluice ledger label FILE`."
+
+
+class Gap(NamedTuple):
+    """Why nothing can be judged."""
+
+    reason: str
+    message: str
+
+
+class Sample(NamedTuple):
+    """Windows that stand for all answers of their time."""
+
+    history: History
+    gap: Gap | None = None
+    note: str = ""
+    """What has been left out."""
+
+
+class Labels(BaseModel):
+    """All that is remembered of labels; the time of the latest answer serves as the clock."""
+
+    model_config = ConfigDict(frozen=True, use_attribute_docstrings=True)
+
+    history: History = History()
+    """The columns of `scores` twice: of ordinary rows, then of those selected for review."""
+    delays: Delays = Delays()
+    arrived_at: float = 0
+    longest_pause: float = 0
+    has_confidences: bool = False
+
+    def add(self, reference: Reference, new: Sequence[LabelledAnswer], now: float) -> "Labels":
+        """With some more; `now` is 0 while no answer has been counted."""
+        sums, kinds = score_answers(reference, new)
+        times = np.array([one.at for one in new], dtype=np.float64)
+        is_fair = np.array([not one.is_selected for one in new])
+        arrived_at = max(now, times.max())
+        history = self.history.discard_future(arrived_at) if now else self.history
+        behind = np.maximum(history.ends[history.rows > 0].max(initial=0) - times, 0)
+        both = np.hstack([sums * is_fair[:, None], sums * ~is_fair[:, None]])
+        pause = now - self.arrived_at if self.arrived_at else 0
+        return Labels(
+            history=history.add(times, both),
+            delays=self.delays.add(kinds[is_fair], behind[is_fair]),
+            arrived_at=arrived_at,
+            longest_pause=max(self.longest_pause, pause),
+            has_confidences=self.has_confidences or any(a.confidence is not None for a in new),
+        )
+
+    def check_pause(self, now: float) -> Gap | None:
+        """Whether labels have stopped while answers go on."""
+        pause = now - self.arrived_at
+        if not self.arrived_at or pause <= max(PAUSE_FACTOR * self.longest_pause, DAY):
+            return None
+        return Gap("LabelsStopped", f"No label has come for {format_span(pause)}. {HAND_IN}")
+
+    def select_sample(self, reference: Reference, spec: Monitor, answers: History) -> Sample:
+        """What can be judged, given how many rows were answered when."""
+        if not len(self.history.rows):
+            return Sample(History(), Gap("NoLabels", f"No answer has a label yet. {HAND_IN}"))
+        fair, selected = np.hsplit(self.history.sums, 2)
+        whole = self.history.model_copy(update={"sums": fair + selected})
+        unlabelled = answers.rows.sum() - whole.rows.sum() if len(answers.rows) else np.inf
+        random = spec.review.random if spec.review else 0
+        weights = _weigh_selected(self.history, selected[:, ROWS], answers, random)
+        history = whole.model_copy(update={"sums": fair + weights[:, None] * selected})
+        history = history.select(history.rows > 0)
+        gap = _check_readable(whole, reference) or _check_classes(history, reference, unlabelled)
+        if gap:
+            return Sample(History(), gap)
+        history = history.select(~_is_unreadable(history.sums) | (history.rows < MISSED_LABELS))
+        note = _describe_unreadable(whole, reference)
+        if history.rows.sum() < MIN_ROWS:
+            return Sample(history, _describe_few(history.rows.sum(), selected[:, ROWS].sum()), note)
+        wait = self.delays.compute_wait() if unlabelled > 0 else 0
+        return _select_settled(history, wait, note) if wait else Sample(history, note=note)
+
+
+def format_span(seconds: float) -> str:
+    """In the greatest unit of which it has two."""
+    units = ((DAY, "days"), (HOUR, "hours"), (60, "minutes"))
+    size, name = next((one for one in units if seconds >= 2 * one[0]), (1, "seconds"))
+    return f"{seconds / size:.0f} {name}"
+
+
+def _weigh_selected(fair: History, selected: Floats, answers: History, random: float) -> Floats:
+    """Weights that give selected rows the share in a window that they have in its day's answers.
+
+    The `random` share of the answers is drawn first and has unsure rows of its own already.
+    """
+    if not selected.any():
+        return selected
+    days = fair.starts[:, None] // DAY
+    answered = (days == answers.starts // DAY) @ answers.rows
+    chosen, others = (days == days.T) @ selected, (days == days.T) @ fair.rows
+    lacking = np.maximum(1 - random * answered / np.maximum(others, 1), 0)
+    due = fair.rows * lacking * chosen / np.maximum(answered - chosen, 1)
+    is_whole = (chosen + others >= answered) | (chosen >= NEARLY_ALL * answered)
+    weights = np.where(is_whole, 1, np.minimum(due / np.maximum(selected, 1), 1))
+    return np.where(answered >= chosen, weights, 0)
+
+
+def _select_settled(history: History, wait: float, note: str) -> Sample:
+    settled = history.select(history.ends <= history.ends[0] - wait)
+    why = (
+        "Some outcomes get their labels sooner than others, so answers are judged after "
+        f"{format_span(wait)}."
+    )
+    if settled.rows.sum() < MIN_ROWS:
+        return Sample(settled, Gap("LabelsIncomplete", f"{why} Too few are that old yet."))
+    return Sample(settled, note=f"{note} {why}".strip())
+
+
+def _is_unreadable(sums: Floats) -> np.ndarray:
+    return np.asarray(2 * sums[..., UNREADABLE] > sums[..., ROWS])
+
+
+def _check_readable(history: History, reference: Reference) -> Gap | None:
+    latest = history.select_latest(MIN_ROWS).sums.sum(axis=0)
+    if not _is_unreadable(latest):
+        return None
+    what = (
+        "class of the model" if reference.contract.classes else "number, or their answers are none"
+    )
+    return Gap(
+        "UnreadableLabels",
+        f"{latest[UNREADABLE]:,.0f} of the latest labels are no {what}. Write labels as the "
+        f"training data had {reference.contract.target!r}.",
+    )
+
+
+def _describe_unreadable(history: History, reference: Reference) -> str:
+    if not (count := history.sums[:, UNREADABLE].sum()):
+        return ""
+    if reference.contract.classes:
+        return f"Labels that are no class of the model: {count:,.0f}."
+    return f"Rows left out because label or answer is no number: {count:,.0f}."
+
+
+def _check_classes(history: History, reference: Reference, unlabelled: float) -> Gap | None:
+    """Whether a class has no label, while its rows may be among those that still wait for one."""
+    classes, sums = find_calibration(reference).classes, history.sums.sum(axis=0)
+    if not classes or sums[ROWS] < MIN_ROWS or unlabelled <= 0:
+        return None
+    seen, expected = sums[OBSERVED][1:-1], sums[EXPECTED][1:-1]
+    is_missed = (seen == 0) & (expected >= MISSED_LABELS) & (expected <= 2 * unlabelled)
+    if seen.max() >= sums[ROWS]:
+        what = f"All {sums[ROWS]:,.0f} labels are of class {classes[seen.argmax()]!r}"
+    elif is_missed.any():
+        what = f"None of {sums[ROWS]:,.0f} labels is of class {classes[is_missed.argmax()]!r}"
+    else:
+        return None
+    return Gap("MissingClass", f"{what}, so they are no fair sample. Hand in those of all classes.")
+
+
+def _describe_few(rows: float, selected: float) -> Gap:
+    if selected > rows:
+        return Gap(
+            "SelectedLabelsOnly",
+            f"{selected:,.0f} labels are of unsure or unusual rows, which are no fair sample. "
+            f"Label {MIN_ROWS} rows chosen by chance, too: see `monitor.review.random`.",
+        )
+    return Gap("TooFewLabels", f"Labels so far: {int(rows)} of the {MIN_ROWS} needed. {HAND_IN}")

@@ -1,0 +1,73 @@
+"""Labelled answers as numbers that can be summed."""
+
+import math
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+import numpy as np
+from sluice_ledger.monitoring import LabelledAnswer
+from sluice_package.holdout import MAX_CLASSES, Calibration, Places
+from sluice_package.reference import Reference
+from sluice_package.shares import Floats
+
+ROWS, UNREADABLE, LOSS, LOSS_SQUARES, CAPPED, CAPPED_SQUARES = range(6)
+OBSERVED, EXPECTED, VARIANCE, RESIDUAL_SQUARES = (slice(k, None, 4) for k in range(6, 10))
+"""Further columns: each of the loss, and then of every outcome."""
+MAX_NUMBER: Final = 1e60
+"""Squares of greater numbers, and their products, would overflow."""
+
+
+class Scores(NamedTuple):
+    """Shapes: sums: (rows, columns); kinds: (rows,)."""
+
+    sums: Floats
+    kinds: Places
+    """Twice the outcome, plus 1 for a wrong class: what the delay of a label may depend on."""
+
+
+def find_calibration(reference: Reference) -> Calibration:
+    """That of the hold-out, or one without sums."""
+    known = reference.performance.calibration if reference.performance else None
+    return known or Calibration(classes=reference.contract.classes[:MAX_CLASSES])
+
+
+def score_answers(reference: Reference, answers: Sequence[LabelledAnswer]) -> Scores:
+    """A label that is no class makes its answer wrong; one that is no number leaves it out."""
+    calibration, count = find_calibration(reference), len(answers)
+    cap = reference.performance.cap if reference.performance else MAX_NUMBER
+    if classes := {*reference.contract.classes, *calibration.classes}:
+        is_unreadable = np.array([one.label not in classes for one in answers])
+        losses = np.array([one.label != one.prediction for one in answers], dtype=np.float64)
+        outcomes = calibration.place_classes(one.label for one in answers)
+        confidences = np.array([one.confidence for one in answers], dtype=np.float64)
+        said = calibration.place_classes(one.prediction for one in answers)
+        cells, kinds = calibration.place_confidences(said, confidences), 2 * outcomes + (losses > 0)
+        has_cell = np.isfinite(confidences) | (calibration.levels == 1)
+    else:
+        predicted = np.array([_parse_number(one.prediction) for one in answers])
+        errors = np.array([_parse_number(one.label) for one in answers]) - predicted
+        is_unreadable, outcomes = np.isnan(errors), (errors > 0).astype(np.intp)
+        losses, has_cell = np.abs(np.nan_to_num(errors)), ~is_unreadable
+        cells, kinds = calibration.place_numbers(predicted), 2 * outcomes
+    observed = np.column_stack([losses, np.eye(calibration.shape[1])[outcomes]])
+    expected, variances = observed.copy(), np.zeros_like(observed)
+    if calibration.sums:
+        known, cells = calibration.compute_expectation(), cells[has_cell]
+        shares = known.outcomes[cells]
+        expected[has_cell] = np.column_stack([known.losses[cells], shares])
+        variances[has_cell] = np.column_stack([known.variances[cells], shares * (1 - shares)])
+    capped = np.minimum(losses, cap)
+    further = np.stack([observed, expected, variances, (observed - expected) ** 2], axis=2)
+    first = [np.ones(count), is_unreadable, losses, losses**2, capped, capped**2]
+    sums = np.column_stack([*first, further.reshape(count, -1)])
+    if not classes:
+        sums[is_unreadable] = np.eye(sums.shape[1])[UNREADABLE]
+    return Scores(sums, kinds)
+
+
+def _parse_number(text: str) -> float:
+    try:
+        number = float(text)
+    except ValueError:
+        return math.nan
+    return number if abs(number) < MAX_NUMBER else math.nan

@@ -1,0 +1,131 @@
+"""Answers with their truth, and the watch of performance that is fed with them."""
+
+from dataclasses import dataclass, field
+
+import numpy as np
+from scipy.special import expit
+from sluice_components.evaluate.performance import measure_performance
+from sluice_components.evaluate.predictions import (
+    AnyPredictions,
+    Predictions,
+    RegressionPredictions,
+)
+from sluice_ledger.monitoring import LabelledAnswer
+from sluice_ledger.records import WorthOutcomes
+from sluice_monitor.performance.check import (
+    PerformanceReport,
+    PerformanceState,
+    report_performance,
+    update_performance,
+)
+from sluice_operator.api.monitor import Monitor
+from sluice_package.contract import Contract
+from sluice_package.reference import CONFIDENCE, PREDICTION, Reference, build_bins
+from sluice_package.schema import Column, ColumnType, Schema
+from sluice_package.shares import Floats
+from sluice_package.summary import Summary, summarize
+from sluice_package.variation import DAY
+
+START = 20_000 * DAY
+
+
+def classify(stated: Floats, truth: np.ndarray) -> Predictions:
+    """The answers of a model that states these probabilities, of all classes or of the second."""
+    table = np.column_stack([1 - stated, stated]) if stated.ndim == 1 else stated
+    return Predictions(
+        classes=tuple(map(str, range(table.shape[1]))),
+        truth=truth.astype(np.int64),
+        predicted=table.argmax(axis=1),
+        probability=table,
+        ranking=table,
+    )
+
+
+def draw_classes(
+    rng: np.random.Generator,
+    rows: int,
+    *,
+    centre: float = -1.5,
+    rate: "float | Floats" = 1,
+    flipped: "float | Floats" = 0,
+) -> Predictions:
+    """A calibrated model; `centre` moves its inputs, `rate` and `flipped` only the truth."""
+    stated = expit(rng.normal(centre, 1.5, rows))
+    return classify(stated, (rng.random(rows) < rate * stated) ^ (rng.random(rows) < flipped))
+
+
+def draw_numbers(
+    rng: np.random.Generator, rows: int, *, centre: float = 0, scale: float = 1, bias: float = 0
+) -> RegressionPredictions:
+    """A regression whose errors have heavy tails, and grow with its answers."""
+    said = rng.lognormal(centre, 0.5, rows)
+    errors = said * (scale * rng.standard_t(2.5, rows) + bias) / 10
+    return RegressionPredictions(truth=said + errors, predicted=said)
+
+
+def sum_worth(values: np.ndarray) -> WorthOutcomes:
+    """What a ledger says of answers that were worth this."""
+    total, squares = float(values.sum()), float((values**2).sum())
+    return WorthOutcomes(count=len(values), total=total, squares=squares, cursor=0)
+
+
+def build_reference(holdout: AnyPredictions, times: Floats | None = None) -> Reference:
+    """That of a package with this hold-out."""
+    answers = holdout.answers
+    sketches = {PREDICTION: answers.prediction, CONFIDENCE: answers.confidence}
+    return Reference(
+        contract=Contract(
+            input=Schema(columns=(Column(name="x", type=ColumnType.FLOAT),)),
+            target="y",
+            classes=holdout.classes if isinstance(holdout, Predictions) else (),
+        ),
+        rows=holdout.rows,
+        inputs={},
+        answers={name: build_bins(one) for name, one in sketches.items() if one},
+        performance=measure_performance(holdout, times),
+    )
+
+
+@dataclass
+class Watch:
+    """Calls the check as the controller does."""
+
+    reference: Reference
+    spec: Monitor = field(default_factory=Monitor)
+    state: PerformanceState = field(default_factory=PerformanceState)
+    now: float = START
+
+    def answer(self, said: AnyPredictions, seconds: float = 3600) -> list[LabelledAnswer]:
+        """Count answers that come evenly in so much time; their labels, not yet handed in."""
+        times = self.now + seconds * np.arange(said.rows) / said.rows
+        self.now += seconds
+        return self.answer_at(said, times)
+
+    def answer_at(self, said: AnyPredictions, times: Floats) -> list[LabelledAnswer]:
+        """The same at these times."""
+        sure = None
+        if isinstance(said, Predictions) and said.probability is not None:
+            sure = said.probability[np.arange(said.rows), said.predicted]
+        summary = summarize(self.reference, {}, said.predicted, sure, (times.min(), times.max()))
+        self.state = update_performance(self.state, self.reference, self.spec, summary, ())
+        columns = (said.predicted, np.full(said.rows, None) if sure is None else sure, said.truth)
+        return [
+            LabelledAnswer(prediction=str(answer), confidence=confidence, label=str(truth), at=at)
+            for answer, confidence, truth, at in zip(
+                *(one.tolist() for one in (*columns, times)), strict=True
+            )
+        ]
+
+    def label(self, labels: list[LabelledAnswer]) -> tuple[bool, bool]:
+        """Hand labels in; whether decay and label shift raise an alarm then."""
+        self.state = update_performance(self.state, self.reference, self.spec, Summary(), labels)
+        return self.state.decay.alarm is not None, self.state.shift.alarm is not None
+
+    def play(self, said: AnyPredictions, seconds: float = 3600) -> tuple[bool, bool]:
+        """Answers whose labels all come at once."""
+        return self.label(self.answer(said, seconds))
+
+    def report(self) -> PerformanceReport:
+        """From the state as it is read from a ledger."""
+        state = PerformanceState.model_validate_json(self.state.model_dump_json())
+        return report_performance(state, self.reference, self.spec)

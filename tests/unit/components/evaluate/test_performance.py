@@ -1,0 +1,41 @@
+"""What evaluation leaves in the metrics for a monitor."""
+
+import numpy as np
+import pandas as pd
+import pytest
+from sluice_components.evaluate.stage import EvaluationConfig, evaluate
+from sluice_package.holdout import parse_performance
+from training_rows import FEATURES, TARGET, examples, fitted, trips
+
+TRAIN, HOLDOUT = trips(600), trips(1000, seed=9)
+
+
+def write_metrics(holdout: pd.DataFrame, time: str | None = None) -> dict:
+    config = EvaluationConfig(target=TARGET, features=FEATURES.names, time=time)
+    found = evaluate(fitted(TRAIN).model, examples(TRAIN), examples(holdout), config)
+    return found.model_dump(mode="json")
+
+
+@pytest.mark.parametrize(("absent", "levels"), [("", 50), ("performance", 1)])
+def test_the_calibration_adds_up_to_the_accuracy_also_of_earlier_packages(absent, levels):
+    metrics = write_metrics(HOLDOUT)
+    metrics.pop(absent, None)
+    found = parse_performance(metrics, is_classifier=True)
+    cells = found.calibration.compute_expectation()
+    assert found.calibration.levels == levels
+    assert 1 - cells.rows @ cells.losses / 1000 == pytest.approx(metrics["metrics"]["accuracy"])
+    assert (cells.rows @ cells.outcomes)[:2] == pytest.approx(np.sum(metrics["confusion"], axis=1))
+
+
+def test_an_earlier_regression_has_the_variance_of_its_errors():
+    errors = {"mean_absolute_error": 3, "root_mean_squared_error": 5}
+    found = parse_performance({"rows": 9, "metrics": errors}, is_classifier=False)
+    assert (found.loss, found.variance, found.calibration) == (3, 16, None)
+
+
+@pytest.mark.parametrize("are_days_alike", [True, False])
+def test_the_time_column_tells_how_much_days_differ(are_days_alike):
+    days = np.arange(1000) % 10 * 4 + 2 * pd.factorize(HOLDOUT[TARGET])[0] * (not are_days_alike)
+    times = pd.to_datetime(np.append(days[:-1], np.nan) + np.arange(1000) // 500, unit="D")
+    found = write_metrics(HOLDOUT.assign(at=times), "at")["performance"]
+    assert (max(found["correlations"][1]) == 0) is are_days_alike

@@ -1,0 +1,271 @@
+"""Decay, label shift and the estimate, from answers whose truth is known."""
+
+from dataclasses import replace
+from itertools import groupby
+
+import numpy as np
+import pytest
+from labelled_traffic import START, Watch, build_reference, classify, draw_classes, draw_numbers
+from sluice_operator.api.monitor import Monitor, Review
+from sluice_package.holdout import parse_performance
+from sluice_package.variation import DAY, HOUR
+
+pytestmark = pytest.mark.filterwarnings("error::RuntimeWarning")
+QUIET = (False, False)
+
+
+@pytest.fixture
+def rng():
+    return np.random.default_rng(7)
+
+
+@pytest.fixture
+def watch(rng):
+    return Watch(build_reference(draw_classes(rng, 20_000)))
+
+
+@pytest.fixture
+def regression(rng):
+    return Watch(build_reference(draw_numbers(rng, 20_000)))
+
+
+def list_alarms(watch):
+    return tuple(one.alarm for one in watch.report().findings)
+
+
+def find_gap(watch):
+    assert list_alarms(watch) == (None, None)
+    return watch.report().findings[0].reason
+
+
+def test_a_model_as_good_as_on_its_holdout_raises_no_alarm(watch, rng):
+    assert {watch.play(draw_classes(rng, 300)) for _ in range(100)} == {QUIET}
+    assert list_alarms(watch) == QUIET
+    assert watch.report().figure.message == ""
+
+
+def test_windows_are_by_the_time_of_the_answer_in_whatever_order_labels_come(watch, rng):
+    days = [draw_classes(rng, 500, flipped=share) for share in (0, 0.2, 0.4)]
+    labels = [one for day in days for one in watch.answer(day, DAY)]
+    for page in np.array_split(rng.permutation(labels), 5):
+        watch.label(list(page))
+    measured = watch.report().figure.measured
+    assert [one.value for one in measured] == [(d.truth == d.predicted).mean() for d in days]
+    assert list_alarms(watch)[0]
+
+
+def test_an_alarm_lasts_as_long_as_the_decay(watch, rng):
+    shares = [0] * 30 + [0.2] * 60 + [0] * 60
+    alarms = [watch.play(draw_classes(rng, 500, flipped=share))[0] for share in shares]
+    assert (any(alarms[:30]), all(alarms[32:90]), any(alarms[96:])) == (False, True, False)
+
+
+def test_a_decay_just_over_the_least_size_is_one_minor_alarm(watch, rng):
+    alarms = [watch.play(draw_classes(rng, 500, flipped=0.06))[0] for _ in range(200)]
+    assert [alarm for alarm, _ in groupby(alarms)] == [False, True]
+    assert watch.report().findings[0].is_minor
+
+
+@pytest.mark.parametrize(("least", "alarm"), [(0.1, True), (0.5, False)])
+def test_a_decay_below_the_least_size_is_no_alarm(watch, rng, least, alarm):
+    watch.spec = Monitor(min_decay=least)
+    assert watch.play(draw_classes(rng, 30_000, flipped=0.12))[0] is alarm
+
+
+def test_a_halved_base_rate_is_a_label_shift_and_discredits_the_estimate(watch, rng):
+    watch.play(draw_classes(rng, 1000, rate=0.5))
+    assert list_alarms(watch) == (False, True)
+    assert watch.report().figure.message.startswith("The estimate is unreliable. Label shift: ")
+
+
+def test_harder_inputs_are_estimated_without_labels_and_are_no_label_shift(watch, rng):
+    labels = watch.answer(draw_classes(rng, 10_000, centre=0))
+    figure = watch.report().figure
+    assert find_gap(watch) == "NoLabels"
+    assert figure.estimated[-1].upper < figure.expected - 0.04
+    assert watch.label(labels) == (True, False)
+
+
+@pytest.mark.parametrize(("draw", "centre"), [(draw_classes, -0.5), (draw_numbers, 0.3)])
+def test_nine_of_ten_intervals_hold_what_labels_show_later(rng, draw, centre):
+    held = []
+    for _ in range(200):
+        watch, said = Watch(build_reference(draw(rng, 1000))), draw(rng, 500, centre=centre)
+        watch.answer(said)
+        point, loss = watch.report().figure.estimated[-1], abs(said.truth - said.predicted).mean()
+        held.append(point.lower <= (1 - loss if draw is draw_classes else loss) <= point.upper)
+    assert 0.85 <= np.mean(held) <= 0.96
+
+
+def test_answers_beyond_those_of_the_holdout_discredit_the_estimate(regression, rng):
+    regression.answer(draw_numbers(rng, 1000, centre=3))
+    assert "unlike any on the hold-out" in regression.report().figure.message
+
+
+@pytest.mark.parametrize("has_times", [True, False])
+def test_a_bad_day_is_no_alarm_where_the_holdout_had_such_days(rng, has_times):
+    holdout = draw_classes(rng, 20_000, flipped=np.repeat(rng.uniform(0, 0.4, 20), 1000))
+    times = START + np.arange(20_000) * DAY / 1000
+    watch = Watch(build_reference(holdout, times if has_times else None))
+    alarms = [watch.play(draw_classes(rng, 2000, flipped=0.45), DAY)[0] for _ in range(30)]
+    assert (alarms[0], alarms[-1]) == (not has_times, True)
+
+
+def test_bad_weekends_are_learned_from_the_labels(rng):
+    watch = Watch(build_reference(draw_classes(rng, 20_000, flipped=0.25 * 2 / 7)))
+    days = (draw_classes(rng, 2000, flipped=0.25 * (day % 7 > 4)) for day in range(42))
+    alarms = [watch.play(day, DAY)[0] for day in days]
+    assert (any(alarms[:7]), any(alarms[10:])) == (True, False)
+
+
+@pytest.mark.parametrize(("flipped", "alarm"), [(0, None), (0.4, True)])
+def test_labels_that_stop_prove_no_health_and_end_no_alarm(watch, rng, flipped, alarm):
+    watch.play(draw_classes(rng, 1000, flipped=flipped))
+    watch.answer(draw_classes(rng, 1000), 3 * DAY)
+    decay = watch.report().findings[0]
+    assert (decay.alarm, "No label has come for 3 days" in decay.message) == (alarm, True)
+
+
+def test_few_labels_are_shown_but_not_judged(watch, rng):
+    watch.play(draw_classes(rng, 1))
+    assert (find_gap(watch), watch.report().figure.measured[0].rows) == ("TooFewLabels", 1)
+
+
+def test_labels_of_one_class_only_are_not_judged(watch, rng):
+    watch.label([one for one in watch.answer(draw_classes(rng, 3000)) if one.label == "1"])
+    assert (find_gap(watch), watch.report().figure.measured) == ("MissingClass", ())
+
+
+def test_one_class_is_the_truth_when_every_answer_has_its_label(watch, rng):
+    assert watch.play(draw_classes(rng, 1000, rate=0))[1]
+
+
+@pytest.mark.parametrize("is_fixed", [True, False])
+@pytest.mark.parametrize("flipped", [0, 0.3])
+def test_answers_wait_for_the_class_whose_labels_come_later(watch, rng, is_fixed, flipped):
+    due, alarms = {}, set()
+    for step in range(80):
+        for one in watch.answer(draw_classes(rng, 300, flipped=flipped), 6 * HOUR):
+            delay = (8 if is_fixed else int(rng.exponential(8))) * (one.label == "0")
+            due.setdefault(step + delay, []).append(one)
+        alarms.add(any(watch.label(due.pop(step))))
+    assert (True in alarms, list_alarms(watch)[0]) == (flipped > 0, flipped > 0)
+    assert "sooner than others" in watch.report().findings[0].message
+
+
+def test_labels_that_are_no_class_are_named_and_leave_no_alarm_behind(watch, rng):
+    watch.label([replace(one, label="late") for one in watch.answer(draw_classes(rng, 3000))])
+    assert find_gap(watch) == "UnreadableLabels"
+    watch.play(draw_classes(rng, 3000))
+    assert list_alarms(watch) == QUIET
+    assert "no class of the model: 3,000" in watch.report().findings[0].message
+
+
+@pytest.mark.parametrize("labelled", [0, 0.3, 1])
+def test_rows_selected_for_review_do_not_bias_the_accuracy(watch, rng, labelled):
+    watch.spec = Monitor(review=Review(random=0.1))
+    labels = []
+    for one in watch.answer(draw_classes(rng, 60_000), 3 * DAY):
+        is_random = rng.random() < 0.1
+        is_selected = not is_random and one.confidence < 0.65
+        if is_random or is_selected or rng.random() < labelled:
+            labels.append(replace(one, is_selected=is_selected))
+    assert watch.label(labels) == QUIET
+    figure = watch.report().figure
+    assert np.mean([one.value for one in figure.measured]) == pytest.approx(figure.expected, 0.02)
+
+
+def test_selected_rows_alone_are_not_judged(watch, rng):
+    labels = watch.answer(draw_classes(rng, 5000))
+    watch.label([replace(one, is_selected=True) for one in labels if one.confidence < 0.6])
+    assert find_gap(watch) == "SelectedLabelsOnly"
+
+
+def test_a_rare_class_raises_an_alarm_only_when_it_grows(rng):
+    watch = Watch(build_reference(draw_classes(rng, 5000, centre=-7)))
+    assert {watch.play(draw_classes(rng, 300, centre=-7)) for _ in range(100)} == {QUIET}
+    assert watch.play(draw_classes(rng, 10_000, centre=-7, rate=10))[1]
+
+
+def test_of_many_classes_the_one_that_shifts_is_named(rng):
+    stated = rng.dirichlet(1 / np.arange(1, 31), 12_000)
+    said = classify(stated, (stated.cumsum(axis=1) < rng.random((12_000, 1))).sum(axis=1))
+    holdout, same, later = map(said.at, np.split(np.arange(12_000), 3))
+    watch = Watch(build_reference(holdout))
+    assert watch.play(same) == QUIET
+    assert watch.play(replace(later, truth=np.where(rng.random(4000) < 0.2, 3, later.truth)))[1]
+    assert "of class '3'" in watch.report().findings[1].message
+
+
+def test_a_perfect_holdout_makes_no_alarm_of_a_few_errors(rng):
+    truth = rng.random(500) < 0.5
+    watch = Watch(build_reference(classify(1.0 * truth, truth)))
+    assert watch.play(classify(1.0 * truth, truth ^ (np.arange(500) < 3))) == QUIET
+    assert watch.report().figure.estimated[-1].lower < 1
+    watch.play(classify(1.0 * truth, ~truth))
+    assert list_alarms(watch)[0]
+
+
+def test_absurd_labels_neither_raise_nor_hide_an_alarm(regression, rng):
+    for scale in (1, 2):
+        labels = regression.answer(draw_numbers(rng, 2000, scale=scale))
+        absurd = [replace(labels[-1], label=text) for text in ("1e50", "1e300", "nan", "x")]
+        assert regression.label(labels + absurd) == (scale > 1, False)
+    assert "no number: 6" in regression.report().findings[0].message
+
+
+def test_a_regression_without_a_number_among_its_labels_says_so(regression, rng):
+    regression.label([replace(a, label="x") for a in regression.answer(draw_numbers(rng, 200))])
+    assert find_gap(regression) == "UnreadableLabels"
+
+
+def test_a_regression_that_says_too_little_has_a_label_shift(regression, rng):
+    assert regression.play(draw_numbers(rng, 3000, bias=0.5))[1]
+    assert "lie above the prediction" in regression.report().findings[1].message
+
+
+def test_a_model_without_probabilities_is_judged_but_not_estimated(rng):
+    watch = Watch(build_reference(replace(draw_classes(rng, 5000), probability=None)))
+    watch.play(replace(draw_classes(rng, 2000, flipped=0.4), probability=None))
+    figure = watch.report().figure
+    assert (list_alarms(watch), figure.estimated) == ((True, True), ())
+    assert figure.message == "No estimate: the model states no probabilities."
+
+
+def test_answers_recorded_without_confidence_show_decay_only(watch, rng):
+    watch.play(replace(draw_classes(rng, 2000, flipped=0.4), probability=None))
+    assert list_alarms(watch) == (True, None)
+
+
+@pytest.mark.parametrize(
+    ("metrics", "alarms"),
+    [
+        ({}, (None, None)),
+        ({"rows": "many", "accuracy": 0.8}, (None, None)),
+        ({"rows": 1000, "accuracy": 80}, (None, None)),
+        ({"rows": 1000, "metrics": [0.8]}, (None, None)),
+        ({"rows": 1000, "accuracy": 0.8}, (True, None)),
+    ],
+)
+def test_a_package_sealed_by_hand_is_judged_as_far_as_it_allows(watch, rng, metrics, alarms):
+    known = parse_performance(metrics, is_classifier=True)
+    watch = Watch(watch.reference.model_copy(update={"performance": known}))
+    assert list_alarms(watch) == (None, None)
+    watch.play(draw_classes(rng, 2000, flipped=0.4))
+    assert (list_alarms(watch), bool(watch.report().figure.measured)) == (alarms, True)
+
+
+@pytest.mark.parametrize("jump", [-400 * DAY, 400 * DAY])
+def test_alarms_begin_and_end_after_the_clock_has_jumped(watch, rng, jump):
+    for flipped in (0, 0.4, 0, 0.4):
+        watch.now += jump
+        for _ in range(3):
+            watch.play(draw_classes(rng, 1000, flipped=flipped))
+        assert list_alarms(watch)[0] is (flipped > 0)
+
+
+def test_the_state_stays_small(watch, rng):
+    for seconds in [DAY] * 300 + [HOUR] * 72 + [1] * 200:
+        watch.play(draw_classes(rng, 100), seconds)
+    assert len(watch.state.model_dump_json()) < 40_000
+    assert len(watch.report().figure.measured) == 48

@@ -1,0 +1,73 @@
+"""A business figure beside its own past."""
+
+from datetime import timedelta
+
+import numpy as np
+import pytest
+from labelled_traffic import START, sum_worth
+from sluice_monitor.performance.kpi import KpiState, report_kpis, update_kpi
+from sluice_operator.api.monitor import Direction, Monitor, MonitoredKpi
+from sluice_package.variation import DAY, HOUR
+
+pytestmark = pytest.mark.filterwarnings("error::RuntimeWarning")
+PURCHASE = MonitoredKpi(name="purchase", maturity=timedelta(hours=1))
+
+
+def play(rates, seconds=HOUR, kpi=PURCHASE):
+    """The last state, and the finding after each window of 5,000 answers."""
+    rng, state, findings = np.random.default_rng(7), KpiState(), []
+    for step, rate in enumerate(rates):
+        worth = sum_worth((rng.random(5000) < rate) * rng.lognormal(0, 0.5, 5000))
+        state = update_kpi(state, kpi, worth, START + step * seconds, 0.1)
+        state = KpiState.model_validate_json(state.model_dump_json())
+        findings.append(report_kpis({kpi.name: state}, Monitor(kpis=(kpi,)))[0])
+    return state, findings
+
+
+def test_a_decline_lasts_until_the_figure_is_back_and_never_becomes_usual():
+    _, findings = play([0.1] * 20 + [0.05] * 120 + [0.1] * 10, DAY)
+    assert [one.alarm for one in findings[:140]] == [None] + [False] * 19 + [True] * 120
+    assert findings[139].causes == {"purchase": pytest.approx(0.5, abs=0.03)}
+    assert not any(one.alarm for one in findings[142:])
+
+
+@pytest.mark.parametrize("better", Direction)
+def test_only_a_change_for_the_worse_is_an_alarm(better):
+    _, findings = play([0.1] * 5 + [0.2], kpi=PURCHASE.model_copy(update={"better": better}))
+    assert findings[-1].alarm is (better is Direction.LOWER)
+
+
+def test_a_decline_below_the_least_size_is_no_alarm():
+    _, findings = play([0.2] * 9 + [0.1] * 9, kpi=PURCHASE.model_copy(update={"min_change": 0.6}))
+    assert not any(one.alarm for one in findings)
+
+
+def test_nights_are_a_minor_alarm_at_first_and_then_usual():
+    _, findings = play(0.3 + 0.06 * np.cos(np.arange(240) * 2 * np.pi / 24))
+    assert {one.is_minor for one in findings if one.alarm} == {True}
+    assert not any(one.alarm for one in findings[48:])
+
+
+def test_events_that_stop_are_a_decline_and_those_that_never_came_are_missing_data():
+    assert play([0.1, 0.1, 0])[1][-1].alarm
+    never = play([0] * 3)[1][-1]
+    assert (never.alarm, never.reason) == (None, "NoEvents")
+
+
+def test_a_figure_without_data_is_not_hidden_by_a_healthy_one():
+    spec = Monitor(kpis=(PURCHASE, PURCHASE.model_copy(update={"name": "refund"})))
+    found, figures = report_kpis({"purchase": play([0.1] * 3)[0]}, spec)
+    assert (found.alarm, "'refund'" in found.message) == (None, True)
+    assert [len(one.measured) for one in figures] == [3, 0]
+
+
+def test_a_figure_that_is_counted_in_another_way_starts_anew():
+    cut = PURCHASE.model_copy(update={"lowest": 0, "highest": 0.01})
+    state = update_kpi(play([0.1] * 5)[0], cut, sum_worth(np.full(5000, 0.01)), START + DAY, 0.1)
+    assert report_kpis({"purchase": state}, Monitor(kpis=(cut,)))[0].reason == "TooFewAnswers"
+
+
+def test_values_that_no_sum_holds_are_named():
+    state = update_kpi(play([0.1] * 3)[0], PURCHASE, sum_worth(np.array([np.inf])), START, 0.1)
+    found, _ = report_kpis({"purchase": state}, Monitor(kpis=(PURCHASE,)))
+    assert (found.alarm, found.reason) == (None, "UnreadableValues")
