@@ -1,4 +1,4 @@
-# What Kubeflow starts for each step of a pipeline. Build from the root of the repository:
+# What Kubeflow starts for each step of a pipeline; the monitor runs from it, too. Build from the root of the repository:
 #   docker build -f components/Dockerfile --tag sluice-components:0.1.0 .
 ARG BASE_IMAGE=python:3.11-slim-bookworm
 
@@ -22,12 +22,16 @@ COPY pipelines/pyproject.toml pipelines/
 COPY monitor/pyproject.toml monitor/
 COPY cli/pyproject.toml cli/
 RUN --mount=type=cache,target=/var/cache/uv \
-    uv sync --quiet --frozen --no-dev --no-install-workspace --package sluice-components --all-extras
+    uv sync --quiet --frozen --no-dev --no-install-workspace --package sluice-components --package sluice-monitor --all-extras
 COPY package/ package/
+COPY ledger/ ledger/
 COPY kube/ kube/
+COPY operator/ operator/
 COPY components/ components/
+COPY pipelines/ pipelines/
+COPY monitor/ monitor/
 RUN --mount=type=cache,target=/var/cache/uv \
-    uv sync --quiet --frozen --no-dev --no-editable --package sluice-components --all-extras
+    uv sync --quiet --frozen --no-dev --no-editable --package sluice-components --package sluice-monitor --all-extras
 
 FROM ${BASE_IMAGE}
 RUN useradd --uid 65532 --no-create-home --home-dir /tmp --shell /usr/sbin/nologin sluice
@@ -44,7 +48,7 @@ USER 65532:65532
 ARG VERSION=0.1.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="sluice-components" \
-      org.opencontainers.image.description="Steps of the pipelines of Sluice" \
+      org.opencontainers.image.description="Steps of the pipelines of Sluice, and its monitor" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}" \
       org.opencontainers.image.licenses="Apache-2.0"

@@ -1,0 +1,1 @@
+"""The monitor as a process: settings, leader election, probes and metrics."""

@@ -1,0 +1,92 @@
+"""The one place where the parts of the monitor's process are put together."""
+
+import logging
+import os
+import signal
+import sys
+import threading
+from contextlib import ExitStack, closing
+
+from sluice_kube.client import ClientOptions, KubernetesClient
+from sluice_kube.errors import SluiceError
+from sluice_kube.interface import KubernetesApi
+from sluice_kube.login import login
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.url import open_ledger
+from sluice_operator.controller.health import HealthServer, MetricsServer
+from sluice_operator.controller.log import configure_logging
+from sluice_operator.controller.settings import read_settings
+from sluice_operator.errors import SpecError
+from sluice_operator.kube.leader_election import MAX_UNSEEN_SECONDS, LeaderElector
+from sluice_operator.text import format_message
+
+from sluice_monitor.controller import ControllerSettings, MonitorController
+from sluice_monitor.retraining.job import build_cluster_retrainer
+from sluice_monitor.server.metrics import MonitorCollector, build_registry
+from sluice_monitor.server.replica import Replica
+from sluice_monitor.server.settings import Settings
+
+_log = logging.getLogger(__name__)
+
+
+def main() -> int:
+    """Run until SIGTERM or SIGINT; the exit status is 2 for wrong settings."""
+    stop = threading.Event()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, lambda *_: stop.set())
+    with ExitStack() as servers:
+        try:
+            settings = read_settings(Settings, os.environ)
+            configure_logging(settings.log_format, settings.log_level)
+            replica = _build_replica(settings)
+            _start_servers(settings, replica, servers)
+        except (SluiceError, LedgerError) as wrong:
+            sys.stderr.write(f"{format_message(str(wrong))}\n")
+            return 2
+        _log.info("Started %s", settings.identity)
+        replica.run(stop)
+    _log.info("Stopped %s", settings.identity)
+    return 0
+
+
+def _build_replica(settings: Settings) -> Replica:
+    if not settings.ledger:
+        raise SpecError(
+            "SLUICE_LEDGER is not set: name the ledger that the model servers write to,"
+            " for example http://sluice-ledger:8080"
+        )
+    ledger = open_ledger(settings.ledger)
+    client, lease = (
+        KubernetesClient(login(settings.kubeconfig), options)
+        for options in (
+            ClientOptions(user_agent="sluice-monitor"),
+            ClientOptions(user_agent="sluice-monitor/lease", read_seconds=MAX_UNSEEN_SECONDS),
+        )
+    )
+    scope = ControllerSettings(namespaces=settings.namespaces, poll_seconds=settings.poll_seconds)
+
+    def build_controller(api: KubernetesApi) -> MonitorController:
+        retrainer = build_cluster_retrainer(api, settings.namespaces, settings.max_runs)
+        return MonitorController(api, ledger, scope, retrainer)
+
+    elector = LeaderElector(lease, settings.lease_namespace, settings.lease_name, settings.identity)
+    return Replica(client, elector, build_controller)
+
+
+def _start_servers(settings: Settings, replica: Replica, servers: ExitStack) -> None:
+    # ready while blind, too: an upgrade must not wait for the ledger, and alerts tell of it
+    probes = dict.fromkeys(("/healthz", "/readyz"), replica.find_liveness_error)
+    collector = MonitorCollector(
+        get_controller=replica.get_controller,
+        installation=f"{settings.lease_namespace}/{settings.lease_name}",
+        runbook=settings.runbook_url,
+    )
+    host, registry = settings.bind, build_registry(collector)
+    try:
+        servers.enter_context(closing(MetricsServer((host, settings.metrics_port), registry)))
+        servers.enter_context(closing(HealthServer((host, settings.health_port), probes)))
+    except OSError as taken:
+        raise SpecError(
+            f"Cannot listen on {host}, ports {settings.metrics_port} and {settings.health_port}:"
+            f" {taken.strerror}. Change SLUICE_BIND, SLUICE_METRICS_PORT or SLUICE_HEALTH_PORT."
+        ) from None

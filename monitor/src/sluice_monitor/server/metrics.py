@@ -1,0 +1,174 @@
+"""What the monitor has found, as series for Prometheus; alerts are made of them.
+
+No series is about a column, so their number does not grow with the width of a model.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Final, Protocol
+
+from prometheus_client import CollectorRegistry, Metric
+from prometheus_client.core import GaugeMetricFamily
+from prometheus_client.registry import Collector
+from sluice_operator.api.incident import Incident
+from sluice_operator.controller.health import MetricsServer
+from sluice_operator.controller.metrics import MOST_DEPLOYMENTS
+from sluice_operator.text import format_message, to_one_line
+from typing_extensions import override
+
+from sluice_monitor.controller import Watched
+from sluice_monitor.server.settings import RUNBOOK
+
+STATES: Final = ("Ok", "Alarm", "Waiting", "Unknown")
+GROUP_MINUTES: Final = 10
+"""Incidents of one owner that open within the same so many minutes share a notification."""
+FAMILIES: Final = {
+    "leading": "1 while this replica holds the lease.",
+    "last_pass_seconds": "When the last pass ended (Unix time); absent before the first.",
+    "deployments": "Watched deployments by state.",
+    "incident": "1 for each incident that is not closed; its labels are the text of the alert.",
+    "retraining_exhausted": "1 for each deployment whose retraining has given up.",
+    "alarms": "Signals of a deployment that raise an alarm; absent while that is not known.",
+    "rows": "Rows that the stable revision has answered.",
+    "drift_impact": "Change times importance, summed over the inputs.",
+    "performance": "Accuracy or mean absolute error: expected, measured and estimated.",
+}
+"""Gauges, without the prefix `sluice_monitor_`."""
+
+Sample = tuple[str, dict[str, str], float]
+"""Family, labels and value."""
+
+
+class SnapshotSource(Protocol):
+    """What is read of a `MonitorController`."""
+
+    @property
+    def last_pass_at(self) -> datetime | None:
+        """None until the snapshot is complete."""
+        ...
+
+    def snapshot(self) -> Sequence[Watched]:
+        """Every watched deployment."""
+        ...
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MonitorCollector(Collector):
+    """Makes the series at each scrape, so that a deleted deployment has none."""
+
+    get_controller: Callable[[], SnapshotSource | None]
+    """Gives None while another replica leads."""
+    installation: str = "local"
+    """Tells this monitor and its replicas from others that the same Prometheus scrapes."""
+    flags: str | None = None
+    """What commands need to find a deployment; None for its namespace in a cluster."""
+    runbook: str = RUNBOOK
+    """For deployments that name none."""
+
+    @override
+    def collect(self) -> Iterator[Metric]:
+        families = {
+            name: GaugeMetricFamily(f"sluice_monitor_{name}", meaning)
+            for name, meaning in FAMILIES.items()
+        }
+        for name, labels, value in self._list_samples():
+            family = families[name]
+            family.add_sample(family.name, {"installation": self.installation, **labels}, value)
+        yield from families.values()
+
+    def _list_samples(self) -> Iterator[Sample]:
+        controller = self.get_controller()
+        yield "leading", {}, controller is not None
+        # the rules take an incident for closed when it is missing beside `last_pass_seconds`
+        if controller is None or (last_pass_at := controller.last_pass_at) is None:
+            return
+        yield "last_pass_seconds", {}, last_pass_at.timestamp()
+        snapshot = sorted(controller.snapshot(), key=lambda one: (one.namespace, one.name))
+        states = Counter(one.status.state or "Unknown" for one in snapshot)
+        for state in STATES:
+            yield "deployments", {"state": state}, states[state]
+        for watched in snapshot:
+            yield from self._list_alerts(watched)
+        for watched in snapshot[:MOST_DEPLOYMENTS]:
+            yield from _list_figures(watched)
+
+    def _list_alerts(self, watched: Watched) -> Iterator[Sample]:
+        if (incident := watched.incident) is not None:
+            section = next(iter(incident.status.signals), "signals")
+            yield "incident", self._address(watched, section) | _describe(incident), 1
+        if watched.retraining_exhausted:
+            labels = self._address(watched, "SluiceRetrainingExhausted")
+            yield "retraining_exhausted", labels | {"summary": _clean(watched.status.retraining)}, 1
+
+    def _address(self, watched: Watched, section: str) -> dict[str, str]:
+        """Labels that say who is told, and where to look."""
+        return {
+            "namespace": watched.namespace,
+            "deployment": watched.name,
+            "owner": _clean(watched.spec.owner),
+            "runbook": to_one_line(watched.spec.runbook) or f"{self.runbook}#{section.lower()}",
+            "flags": f"--namespace {watched.namespace}" if self.flags is None else self.flags,
+        }
+
+
+def build_registry(collector: MonitorCollector) -> CollectorRegistry:
+    """A registry with nothing else in it."""
+    registry = CollectorRegistry()
+    registry.register(collector)
+    return registry
+
+
+def serve_metrics(
+    controller: SnapshotSource, port: int, host: str = "127.0.0.1", flags: str = ""
+) -> MetricsServer:
+    """Serve `/metrics` of a laptop's monitor until closed; `flags` end the commands in alerts.
+
+    Raises:
+        OSError: The port is taken.
+    """
+    collector = MonitorCollector(get_controller=lambda: controller, flags=flags)
+    return MetricsServer((host, port), build_registry(collector))
+
+
+def _describe(incident: Incident) -> dict[str, str]:
+    status = incident.status
+    return {
+        "incident": incident.metadata.name,
+        "severity": status.severity or "warning",
+        "state": status.state.value,
+        "opened": _format_period(status.opened_at) if status.opened_at else "",
+        "signals": ", ".join(status.signals),
+        "summary": _clean(status.summary),
+    }
+
+
+def _format_period(moment: datetime) -> str:
+    utc = moment.astimezone(UTC)
+    return f"{utc.replace(minute=utc.minute - utc.minute % GROUP_MINUTES):%Y-%m-%dT%H:%MZ}"
+
+
+def _list_figures(watched: Watched) -> Iterator[Sample]:
+    status = watched.status
+    labels = {"namespace": watched.namespace, "deployment": watched.name}
+    yield "rows", labels, status.rows
+    if status.state not in {"Ok", "Alarm"}:
+        return
+    yield "alarms", labels, sum(one.status == "True" for one in status.conditions)
+    if status.history:
+        yield "drift_impact", labels, status.history[-1].impact
+    if (figure := status.performance) is None:
+        return
+    values = {
+        "expected": figure.expected,
+        "measured": figure.measured[-1].value if figure.measured else None,
+        "estimated": figure.estimated[-1].value if figure.estimated else None,
+    }
+    for kind, value in values.items():
+        if value is not None:
+            yield "performance", labels | {"figure": figure.name, "kind": kind}, value
+
+
+def _clean(text: str) -> str:
+    return format_message(to_one_line(text))

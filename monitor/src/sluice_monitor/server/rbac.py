@@ -1,0 +1,36 @@
+"""Every right that the monitor uses; the chart's roles and `sluice doctor` read these tables.
+
+A creation is a server-side apply, hence `patch` beside `create`.
+"""
+
+from typing import Final
+
+from sluice_kube.resources import (
+    INCIDENT,
+    LEASE,
+    MODEL_DEPLOYMENT,
+    MODEL_MONITOR,
+    POD,
+    TRAINING_RUN,
+)
+from sluice_operator.kube.rbac import Permission
+
+from sluice_monitor.retraining.job import CRON_JOB, JOB
+
+_MANAGE: Final = ("get", "list", "create", "patch", "delete")
+PERMISSIONS: Final = (
+    Permission(kind=MODEL_DEPLOYMENT, verbs=("get", "list")),
+    Permission(kind=MODEL_MONITOR, verbs=("create", "patch", "delete")),
+    Permission(kind=INCIDENT, verbs=_MANAGE),
+    Permission(kind=TRAINING_RUN, verbs=(*_MANAGE, "update")),
+    Permission(kind=MODEL_MONITOR, subresource="status", verbs=("update",)),
+    Permission(kind=INCIDENT, subresource="status", verbs=("update",)),
+    Permission(kind=TRAINING_RUN, subresource="status", verbs=("update",)),
+    Permission(kind=LEASE, verbs=("get", "create", "patch", "update"), lease_only=True),
+)
+RETRAINING_PERMISSIONS: Final = (
+    Permission(kind=CRON_JOB, verbs=("get",)),
+    Permission(kind=JOB, verbs=("get", "create", "patch")),
+    Permission(kind=POD, verbs=("list",)),
+)
+"""Given in named namespaces only: a Job can read every Secret of its namespace."""

@@ -1,0 +1,81 @@
+"""One replica of the monitor: it stands by, and runs a controller while it holds the Lease."""
+
+import logging
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+from sluice_kube.interface import KubernetesApi
+from sluice_operator.controller.leader_only_client import LeaderOnlyClient
+from sluice_operator.kube.leader_election import LeaderElector
+
+from sluice_monitor.controller import MonitorController
+
+ELECTION_SECONDS: Final = 1.0
+"""Between two looks at the Lease."""
+STOP_SECONDS: Final = 10.0
+"""For the check that is under way when the process is asked to end."""
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Term:
+    controller: MonitorController
+    thread: threading.Thread
+    stop: threading.Event
+
+
+class Replica:
+    """Each term as leader has a new controller: another replica may have moved on meanwhile."""
+
+    def __init__(
+        self,
+        api: KubernetesApi,
+        elector: LeaderElector,
+        build_controller: Callable[[KubernetesApi], MonitorController],
+    ) -> None:
+        self._api = api
+        self._elector = elector
+        self._build_controller = build_controller
+        self._term: _Term | None = None
+
+    def get_controller(self) -> MonitorController | None:
+        """None while another replica leads; for any thread."""
+        term = self._term
+        return term.controller if term is not None and self._elector.is_leading else None
+
+    def find_liveness_error(self) -> str:
+        """Why this process should be started anew; an absent ledger or API server is no reason."""
+        term = self._term
+        return "the controller has ended" if term and not term.thread.is_alive() else ""
+
+    def run(self, stop: threading.Event) -> None:
+        """Until `stop` is set; then a standby may take over at once."""
+        try:
+            while not stop.is_set():
+                is_leading = self._elector.step()
+                if is_leading and self._term is None:
+                    self._start_term()
+                elif not is_leading and self._term is not None:
+                    _log.warning("Lost the lease; standing by")
+                    self._end_term()
+                stop.wait(ELECTION_SECONDS)
+        finally:
+            self._end_term()
+            self._elector.release()
+
+    def _start_term(self) -> None:
+        stop = threading.Event()
+        api = LeaderOnlyClient(self._api, lambda: self._elector.is_leading and not stop.is_set())
+        controller = self._build_controller(api)
+        thread = threading.Thread(target=controller.run, args=(stop,), name="monitor", daemon=True)
+        thread.start()
+        self._term = _Term(controller=controller, thread=thread, stop=stop)
+
+    def _end_term(self) -> None:
+        term, self._term = self._term, None
+        if term is not None:
+            term.stop.set()
+            term.thread.join(STOP_SECONDS)
