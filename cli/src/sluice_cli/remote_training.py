@@ -16,7 +16,7 @@ from sluice_components.project.config import Project
 from sluice_components.project.load import load_project
 from sluice_pipelines.errors import KubeflowAccessError, KubeflowUnavailableError
 from sluice_pipelines.git import find_commit
-from sluice_pipelines.kubeflow.client import Kubeflow, Schedule, UploadedVersion
+from sluice_pipelines.kubeflow.client import Kubeflow, Schedule
 from sluice_pipelines.kubeflow.cron import ZONE, find_next_time, to_kubeflow_cron
 from sluice_pipelines.kubeflow.run_status import RunStatus
 from sluice_pipelines.kubeflow.wait import PollSettings, wait_for_run
@@ -109,15 +109,18 @@ def train_in_kubeflow(options: PipelineOptions, *, wait: bool) -> Plain:
     """Upload, start a run, and wait for it if told to; where it is and how it stands."""
     project, cluster = load_project(options.file), options.load_cluster()
     require_remote_sources(project, cluster.settings.base)
-    kubeflow = _connect(cluster.settings)
-    uploaded = _upload_pipeline(kubeflow, project, cluster)
     commit = find_commit(options.file.parent)
-    run = kubeflow.start(
-        uploaded,
-        {"commit": commit} if commit else {},
-        experiment=_pipeline_name(project),
-        account=cluster.settings.service_account,
-    )
+    text, parameters = compile_pipeline(project, cluster), {"commit": commit} if commit else {}
+    return start_run(cluster.settings, _pipeline_name(project), text, parameters, wait=wait)
+
+
+def start_run(
+    settings: ClusterSettings, name: str, text: str, parameters: dict[str, str], *, wait: bool
+) -> Plain:
+    """The same for any compiled pipeline."""
+    kubeflow = _connect(settings)
+    uploaded = kubeflow.upload(name, text)
+    run = kubeflow.start(uploaded, parameters, experiment=name, account=settings.service_account)
     _print_note(f"{uploaded.name}: run {run}")
     _print_note(kubeflow.find_run_url(run))
     return (
@@ -165,24 +168,39 @@ def compile_for_cluster(options: PipelineOptions, *, objects: bool) -> str:
 
 def replace_schedule(options: PipelineOptions, cron: str) -> Plain:
     """Train whenever the time comes, in place of the schedule before."""
+    times = parse_times(cron)
+    project, cluster = load_project(options.file), options.load_cluster()
+    require_remote_sources(project, cluster.settings.base)
+    text = compile_pipeline(project, cluster)
+    return schedule_runs(cluster.settings, _pipeline_name(project), text, times)
+
+
+def parse_times(cron: str) -> str:
+    """A schedule as Kubeflow writes it.
+
+    Raises:
+        ProjectError: It is none, or never fires.
+    """
     times = to_kubeflow_cron(cron)
     if find_next_time(times, datetime.now(UTC)) is None:
         raise ProjectError(f"{cron!r}: there is no such day; correct day or month")
-    project, cluster = load_project(options.file), options.load_cluster()
-    require_remote_sources(project, cluster.settings.base)
-    kubeflow = _connect(cluster.settings)
-    uploaded = _upload_pipeline(kubeflow, project, cluster)
-    account = cluster.settings.service_account
-    made = kubeflow.schedule(uploaded, times, experiment=_pipeline_name(project), account=account)
+    return times
+
+
+def schedule_runs(settings: ClusterSettings, name: str, text: str, times: str) -> Plain:
+    """Run a compiled pipeline at these times, in place of the schedule of that name."""
+    kubeflow = _connect(settings)
+    uploaded = kubeflow.upload(name, text)
+    made = kubeflow.schedule(uploaded, times, experiment=name, account=settings.service_account)
     return _schedule_to_dict(made) | {"version": uploaded.name}
 
 
-def find_schedules(options: PipelineOptions) -> list[Plain]:
-    """What is scheduled for the project."""
+def find_schedules(options: PipelineOptions, name: str = "") -> list[Plain]:
+    """What is scheduled for the project, or under the name of a batch."""
     kubeflow = _connect(options.load_cluster().settings)
     return [
         _schedule_to_dict(one)
-        for one in kubeflow.schedules(_pipeline_name(load_project(options.file)))
+        for one in kubeflow.schedules(name or _pipeline_name(load_project(options.file)))
     ]
 
 
@@ -197,22 +215,16 @@ def _schedule_to_dict(schedule: Schedule) -> Plain:
     }
 
 
-def delete_schedules(options: PipelineOptions) -> tuple[int, int]:
-    """Take every schedule of the project away; how many went, and how many are disabled yet."""
+def delete_schedules(options: PipelineOptions, name: str = "") -> tuple[int, int]:
+    """Take these schedules away; how many went, and how many are disabled yet."""
     kubeflow = _connect(options.load_cluster().settings)
-    found = kubeflow.schedules(_pipeline_name(load_project(options.file)))
+    found = kubeflow.schedules(name or _pipeline_name(load_project(options.file)))
     gone = [kubeflow.unschedule(one.id) for one in found]
     return gone.count(True), gone.count(False)
 
 
 def _connect(settings: ClusterSettings) -> Kubeflow:
     return Kubeflow(settings.host, namespace=settings.namespace, pages=settings.pages)
-
-
-def _upload_pipeline(
-    kubeflow: Kubeflow, project: Project, cluster: ClusterTarget
-) -> UploadedVersion:
-    return kubeflow.upload(_pipeline_name(project), compile_pipeline(project, cluster))
 
 
 def _pipeline_name(project: Project) -> str:

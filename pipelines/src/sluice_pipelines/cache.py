@@ -16,7 +16,7 @@ from sluice_components.project.config import Project
 _WITHOUT_FILE: Final = frozenset({"system.Metrics", "system.ClassificationMetrics"})
 
 
-def content_key(project: Project, base: Path) -> str:
+def content_key(project: Project, base: Path | str) -> str:
     """sha256 over sources, our own code and the environment; a missing source counts as such."""
     return digest_json(
         {

@@ -10,6 +10,7 @@ POD_MARK: Final = "Pod failed: "
 """Begins the line that says what was wrong with the Pod of a step, which no program in it can."""
 _OURS: Final = (
     "sluice_components.errors.",
+    "sluice_components.predict.errors.",
     "sluice_kube.errors.",
     "sluice_package.errors.",
     "sluice_package.error.",

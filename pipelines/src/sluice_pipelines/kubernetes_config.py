@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from kfp import kubernetes
 from sluice_components.notify.stage import WEBHOOK
+from sluice_components.predict.job import LEDGER_URL
 from sluice_components.registry import TRACKING_URI
 
 from sluice_pipelines.settings import ClusterSettings, StepSettings
@@ -25,10 +26,16 @@ MLFLOW_SECRETS: Final = (
     "MLFLOW_TRACKING_TOKEN",
 )
 MLFLOW_ADDRESSES: Final = (TRACKING_URI, "MLFLOW_S3_ENDPOINT_URL")
-SOURCE_STEPS: Final = frozenset({"fingerprint", "ingest"})
+SOURCE_STEPS: Final = frozenset({"fingerprint", "ingest", "predict"})
 """Steps that read sources."""
-REGISTRY_STEPS: Final = frozenset({"champion", "evaluate", "register"})
+REGISTRY_STEPS: Final = frozenset({"champion", "evaluate", "register", "predict"})
 """Steps that ask MLflow, and read or write packages where it keeps them."""
+LEDGER_STEPS: Final = {
+    "predict": "serving-token",
+    "fingerprint-reviews": "training-token",
+    "add-reviews": "training-token",
+}
+"""Steps that use the ledger, each with the key of its token in the ledger's Secret."""
 
 
 def configure_task(
@@ -63,14 +70,15 @@ def secret_keys(step: str) -> tuple[str, ...]:
 
 def config_map_keys(step: str) -> tuple[str, ...]:
     """Keys of the ConfigMap that a step is shown."""
-    return _select_keys(step, S3_ADDRESSES, MLFLOW_ADDRESSES)
+    ledger = (LEDGER_URL,) if step in LEDGER_STEPS else ()
+    return (*_select_keys(step, S3_ADDRESSES, MLFLOW_ADDRESSES), *ledger)
 
 
 def _select_keys(step: str, store: tuple[str, ...], registry: tuple[str, ...]) -> tuple[str, ...]:
-    if step in SOURCE_STEPS:
-        return store
     # MLflow hands packages over by itself, unless its server was told to send clients to the store
-    return (*store, *registry) if step in REGISTRY_STEPS else ()
+    if step in REGISTRY_STEPS:
+        return (*store, *registry)
+    return store if step in SOURCE_STEPS else ()
 
 
 def _set_resources(task: Any, limits: StepSettings) -> None:
@@ -112,6 +120,9 @@ def _set_environment(task: Any, step: str, settings: ClusterSettings) -> None:
         secrets = {}
     if secrets:
         kubernetes.use_secret_as_env(task, settings.secret, secrets, optional=True)
+    if step in LEDGER_STEPS:
+        token = {LEDGER_STEPS[step]: "SLUICE_LEDGER_TOKEN"}
+        kubernetes.use_secret_as_env(task, settings.ledger_secret, token, optional=True)
     addresses = _map_to_themselves(config_map_keys(step))
     if settings.tracking_uri and addresses.pop(TRACKING_URI, ""):
         task.set_env_variable(TRACKING_URI, settings.tracking_uri)

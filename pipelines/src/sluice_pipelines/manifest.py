@@ -24,9 +24,14 @@ def write_pipeline(project: Project, path: Path, cluster: ClusterTarget | None =
 
 def compile_pipeline(project: Project, cluster: ClusterTarget | None = None) -> str:
     """The IR YAML as text: a document of tasks, and one of what Kubernetes has to know."""
+    return format_pipeline(training_pipeline(project, cluster=cluster or ClusterTarget()))
+
+
+def format_pipeline(pipeline: Any) -> str:
+    """The IR YAML of any pipeline."""
     with TemporaryDirectory() as folder:
         path = Path(folder) / "pipeline.yaml"
-        write_pipeline(project, path, cluster)
+        compiler.Compiler().compile(pipeline, str(path))
         return path.read_text(encoding="utf-8")
 
 

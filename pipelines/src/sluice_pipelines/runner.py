@@ -32,6 +32,7 @@ from sluice_pipelines.kfp_output import (
 )
 from sluice_pipelines.module_runner import ModuleRunner, start_module_runner
 from sluice_pipelines.progress import OnProgress
+from sluice_pipelines.settings import ClusterSettings
 from sluice_pipelines.train import training_pipeline
 
 
@@ -125,13 +126,14 @@ class TrainingResult:
         return Path(self.source)
 
 
-def run_local(
+def run_local(  # noqa: PLR0913 - all but the project are named, and half have defaults
     project: Project,
     *,
     base: Path,
     workspace: Path,
     on_progress: OnProgress = lambda _: None,
     runner: ModuleRunner | None = None,
+    settings: ClusterSettings | None = None,
 ) -> TrainingResult:
     """Train, evaluate, package and register; steps whose content is unchanged are reused.
 
@@ -141,6 +143,7 @@ def run_local(
         workspace: Folder for everything that is made; created if absent.
         on_progress: Told of every change of a step.
         runner: Runs the steps; one that was started earlier has read more libraries by now.
+        settings: Their `base`, `tracking_uri` and `artifacts` hold in place of the local ones.
 
     Raises:
         PipelineFailedError: A step failed; nothing was registered.
@@ -148,33 +151,24 @@ def run_local(
     """
     place = Workspace(root=workspace.absolute())
     make_workspace(place.root)
+    remote = settings or ClusterSettings()
     with lock_workspace(place.root), keep_snapshots(place.root):
-        return _run_in_workspace(project, base, place, on_progress, runner)
-
-
-def _run_in_workspace(
-    project: Project,
-    base: Path,
-    place: Workspace,
-    on_progress: OnProgress,
-    runner: ModuleRunner | None,
-) -> TrainingResult:
-    pipeline = training_pipeline(project, content_key=content_key(project, base))
-    with _use_or_start(runner) as used:
-        with (
-            capture_kfp_output(pipeline, place.logs, on_progress) as parser,
-            stop_children_on_interrupt(),
-            _prepare_registry(place, used),
-            _local_kubeflow(place),
-            run_steps_in_forks(used),
-        ):
-            finished = pipeline(
-                base=str(base.absolute()),
-                tracking_uri=place.tracking_uri,
-                artifacts=str(place.artifacts),
-                commit=find_commit(base),
-            )
-        return build_result(finished.outputs, parser, place.reports, used)
+        pipeline = training_pipeline(project, content_key=content_key(project, remote.base or base))
+        with _use_or_start(runner) as used:
+            with (
+                capture_kfp_output(pipeline, place.logs, on_progress) as parser,
+                stop_children_on_interrupt(),
+                contextlib.nullcontext() if remote.tracking_uri else _prepare_registry(place, used),
+                use_local_kubeflow(place),
+                run_steps_in_forks(used),
+            ):
+                finished = pipeline(
+                    base=remote.base or str(base.absolute()),
+                    tracking_uri=remote.tracking_uri or place.tracking_uri,
+                    artifacts=remote.artifacts if remote.tracking_uri else str(place.artifacts),
+                    commit=find_commit(base),
+                )
+            return build_result(finished.outputs, parser, place.reports, used)
 
 
 @contextlib.contextmanager
@@ -186,7 +180,8 @@ def capture_kfp_output(
     Raises:
         PipelineFailedError: A step failed inside.
     """
-    log = logs / f"train-{datetime.now(UTC):%Y%m%dT%H%M%S.%fZ}.log"
+    kind = pipeline.name.partition("-")[0]
+    log = logs / f"{kind}-{datetime.now(UTC):%Y%m%dT%H%M%S.%fZ}.log"
     logs.mkdir(parents=True, exist_ok=True)
     with log.open("w", encoding="utf-8") as file:
         parser = KfpOutputParser(
@@ -233,7 +228,8 @@ def _prepare_registry(place: Workspace, runner: ModuleRunner) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def _local_kubeflow(place: Workspace) -> Iterator[None]:
+def use_local_kubeflow(place: Workspace) -> Iterator[None]:
+    """A pipeline that is called inside runs on this machine."""
     prepare_cache(place.cache, place.outputs)
     local.init(
         local.SubprocessRunner(use_venv=False),

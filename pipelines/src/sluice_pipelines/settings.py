@@ -98,6 +98,8 @@ class ClusterSettings(Section):
     """Secret with credentials, keyed by the variables that steps read; absent keys are no error."""
     config_map: Name = "sluice-pipeline"
     """ConfigMap with addresses, keyed alike."""
+    ledger_secret: Name = "sluice-ledger"  # noqa: S105 - the name of an object
+    """Secret of the ledger: `serving-token` for batches, `training-token` for reviews."""
     claims: dict[MountPath, Name] = Field(default_factory=dict)
     """PersistentVolumeClaims by the path at which every step finds them."""
     outputs_claim: str = ""
@@ -152,6 +154,8 @@ STEPS: Final = {
     "ingest": StepSettings(memory="1Gi", retries=3),
     "validate": StepSettings(memory="1Gi"),
     "split": StepSettings(memory="1Gi"),
+    "fingerprint-reviews": _small_step(),
+    "add-reviews": StepSettings(memory="1Gi", retries=3),
     "train": StepSettings.model_validate(
         {"cpu": "1", "cpu_limit": "4", "memory": "2Gi", "memory_limit": "8Gi", "timeout": "6h"}
     ),
@@ -163,6 +167,7 @@ STEPS: Final = {
     "package": StepSettings(),
     "register": _small_step(memory="512Mi"),
     "deploy": _small_step(retries=1, timeout="6h"),
+    "predict": StepSettings.model_validate({"cpu": "1", "memory": "1Gi", "timeout": "12h"}),
     "notify": _small_step(retries=2, timeout="5m"),
 }
 """Every step with its defaults. Those that only compute are tried twice, for the sake of nodes that

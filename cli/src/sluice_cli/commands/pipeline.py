@@ -15,6 +15,12 @@ from sluice_cli.commands.options import (
 )
 
 app = typer.Typer(help="The training pipeline in Kubeflow.", no_args_is_help=True)
+BatchOption = Annotated[
+    str,
+    typer.Option(
+        "--name", help="in place of the project: a name that `predict --schedule` printed"
+    ),
+]
 
 
 @app.command("compile")
@@ -78,11 +84,12 @@ def schedule_pipeline(
     if output is Output.JSON:
         print_json(made)
     else:
-        print_line(f"{_format_schedule(made)}, version {made['version']}")
+        print_line(f"{format_schedule(made)}, version {made['version']}")
 
 
 @app.command("schedules")
 def list_schedules(
+    name: BatchOption = "",
     file: ProjectOption = Path("sluice.yaml"),
     settings: SettingsOption = None,
     host: HostOption = "",
@@ -92,17 +99,18 @@ def list_schedules(
     from sluice_cli.output import print_json, print_line
     from sluice_cli.remote_training import PipelineOptions, find_schedules
 
-    found = find_schedules(PipelineOptions(file=file, settings=settings, host=host))
+    found = find_schedules(PipelineOptions(file=file, settings=settings, host=host), name)
     if output is Output.JSON:
         print_json(found)
         return
     for one in found:
-        print_line(_format_schedule(one))
+        print_line(format_schedule(one))
     if not found:
         print_line("nothing; `sluice pipeline schedule CRON` makes one")
 
 
-def _format_schedule(one: dict[str, Any]) -> str:
+def format_schedule(one: dict[str, Any]) -> str:
+    """A schedule on one line."""
     times = f"{one['name']}: {one['cron']} (seconds first, {one['timezone']})"
     if not one["enabled"]:
         return f"{times}, disabled"
@@ -113,6 +121,7 @@ def _format_schedule(one: dict[str, Any]) -> str:
 
 @app.command("unschedule")
 def unschedule_pipeline(
+    name: BatchOption = "",
     file: ProjectOption = Path("sluice.yaml"),
     settings: SettingsOption = None,
     host: HostOption = "",
@@ -121,7 +130,7 @@ def unschedule_pipeline(
     from sluice_cli.output import print_line
     from sluice_cli.remote_training import PipelineOptions, delete_schedules
 
-    gone, kept = delete_schedules(PipelineOptions(file=file, settings=settings, host=host))
+    gone, kept = delete_schedules(PipelineOptions(file=file, settings=settings, host=host), name)
     if gone or not kept:
         print_line(f"{gone} taken away" if gone else "there was none")
     if kept:

@@ -46,6 +46,10 @@ class Converted:
     """The text of the cells that are not of the type; missing everywhere else."""
 
 
+class SettledFormat(TableFormat):
+    """The format of one column after all of it was seen: no piece of it decides anything anew."""
+
+
 def convert_column(
     column: pa.ChunkedArray, wanted: ColumnType, where: str, written: TableFormat | None = None
 ) -> Converted:
@@ -66,7 +70,8 @@ def convert_column(
     column = _without_nan(column)
     values = _values(column, wanted, written or TableFormat())
     unreadable = _unreadable(column, values, wanted)
-    _require_some_of_type(values, unreadable, wanted, where)
+    if not isinstance(written, SettledFormat):
+        _require_some_of_type(values, unreadable, wanted, where)
     return Converted(values=values, unreadable=unreadable)
 
 
@@ -224,7 +229,8 @@ def _plain_numbers(text: pa.ChunkedArray, written: TableFormat, open_sign: str) 
     The column decides, if it can; then the source. With neither, `1,234` is no number, nor is
     `40.000` where whole ones are wanted.
     """
-    style = NumberEvidence.count(text).style or written.number_style
+    proven = None if isinstance(written, SettledFormat) else NumberEvidence.count(text).style
+    style = proven or written.number_style
     if style is None:
         open_cells = pc.match_substring_regex(
             strip_notation(text), rf"^[-+]?[1-9][0-9]{{0,2}}{open_sign}[0-9]{{3}}$"
@@ -246,7 +252,7 @@ def _booleans(text: pa.ChunkedArray, _: TableFormat) -> pa.ChunkedArray:
 
 
 def _timestamps(text: pa.ChunkedArray, written: TableFormat) -> pa.ChunkedArray:
-    if written.dates is not None and "%" in written.dates:
+    if isinstance(written, SettledFormat) or "%" in (written.dates or ""):
         return to_moments(text, written.dates, written.last_year)
     return to_moments(text, DateEvidence.count(text).order or written.dates, written.last_year)
 

@@ -1,8 +1,7 @@
 """Reads text files whose fields are parted by a sign: CSV and its relatives."""
 
 import csv
-import io
-import re
+from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from itertools import islice
@@ -19,6 +18,8 @@ from sluice_components.table.file import (
     LimitedStream,
     TableFile,
     Utf8Stream,
+    decode_stream,
+    iter_lines,
     open_content,
 )
 from sluice_components.table.layout import BLANKS, Layout
@@ -58,15 +59,17 @@ def read_delimited(
     return table, _find_lines(file, layout, table.num_rows)
 
 
-def iter_delimited(file: TableFile, layout: Layout, positions: Positions) -> Iterator[pa.Table]:
+def iter_delimited(
+    file: TableFile, layout: Layout, positions: Positions, block_bytes: int = _BLOCK_BYTES
+) -> Iterator[pa.Table]:
     """The same as `read_delimited`, piece by piece."""
     if layout.separator == BLANKS:
         yield from _iter_blank_separated(file, layout, positions)
         return
     with _arrow_errors(file, layout) as on_row, open_text(file, layout) as stream:
-        reader = pacsv.open_csv(
-            _mark_end(stream, file, layout), **_options(layout, positions, on_row, threads=False)
-        )
+        options = _options(layout, positions, on_row, threads=False)
+        options["read_options"].block_size = block_bytes
+        reader = pacsv.open_csv(_mark_end(stream, file, layout), **options)
         yield from (pa.table(batch) for batch in reader)
 
 
@@ -213,15 +216,32 @@ def _arrow_errors(file: TableFile, layout: Layout) -> Iterator[Any]:
 def _refuse_text(file: TableFile, wrong: pa.ArrowInvalid) -> SourceError:
     what = str(wrong).partition("\n")[0][:200]
     message = f"{file.name}: cannot be read as a table of text"
+    if "straddl" in what:
+        message = f"{file.name}: a row is megabytes long; look for a quote that is never closed"
     if "invalid UTF8" in what:
         message = f"{file.name}: only a part of the file is UTF-8; save it again as UTF-8"
     return SourceError(f"{message}: {what}", without_data=message)
 
 
-def _refuse_open_quote(file: TableFile, layout: Layout) -> SourceError:
+def _iter_text_lines(file: TableFile, layout: Layout) -> Iterator[str]:
     with open_text(file, layout) as stream:
-        text = io.StringIO(stream.read().decode(errors="replace"), newline="")
-    reader = csv.reader(text, delimiter=layout.separator)
+        yield from decode_stream(stream, "utf-8", errors="replace")
+
+
+def _find_row(file: TableFile, layout: Layout, text: str) -> int:
+    """The line on which a row with this text begins; the first row's if there is none."""
+    wanted = deque(line.decode() for line in text.encode().splitlines())
+    last = deque[str](maxlen=len(wanted))
+    lines = enumerate(_iter_text_lines(file, layout), 1)
+    for number, line in islice(lines, layout.first_line, None):
+        last.append(line.removesuffix("\n"))
+        if last == wanted:
+            return number - len(wanted) + 1
+    return layout.first_line + 1
+
+
+def _refuse_open_quote(file: TableFile, layout: Layout) -> SourceError:
+    reader = csv.reader(_iter_text_lines(file, layout), delimiter=layout.separator)
     start = end = 0
     try:
         for _ in reader:
@@ -237,12 +257,7 @@ def _refuse_open_quote(file: TableFile, layout: Layout) -> SourceError:
 def _build_error(file: TableFile, layout: Layout, row: Any) -> SourceError:
     if f"\n{_END_MARK}" in row.text:
         return _refuse_open_quote(file, layout)
-    with open_text(file, layout) as stream:
-        content = re.sub(rb"\r\n?", b"\n", stream.read())
-    *_, below = content.split(b"\n", layout.first_line)
-    wrong = b"\n".join(row.text.encode().splitlines())
-    found = re.search(rb"(?m)^%b$" % re.escape(wrong), below)
-    line = layout.first_line + below.count(b"\n", 0, found.start() if found else 0) + 1
+    line = _find_row(file, layout, row.text)
     text = row.text if len(row.text) <= _SHOWN else f"{row.text[:_SHOWN]}…"
     fault = (
         f"{file.name}:{line}: this line has {row.actual_columns} fields, and "
@@ -258,11 +273,8 @@ def _build_error(file: TableFile, layout: Layout, row: Any) -> SourceError:
 def _iter_blank_separated(
     file: TableFile, layout: Layout, positions: Positions
 ) -> Iterator[pa.Table]:
-    """Arrow knows no separator of several signs. Such files are small."""
-    with open_content(file) as stream:
-        text = io.StringIO(
-            stream.read().decode(layout.encoding).removeprefix("\ufeff"), newline=None
-        )
+    """Arrow knows no separator of several signs."""
+    text = iter_lines(file, layout.encoding)
     lines = (line.replace("\t", BLANKS).strip() for line in islice(text, layout.first_line, None))
     reader = csv.reader(lines, delimiter=BLANKS, skipinitialspace=True, strict=True)
     rows = (_fill_row(row, len(layout.names)) for row in reader if row)

@@ -4,6 +4,7 @@ import bz2
 import codecs
 import gzip
 import hashlib
+import io
 import lzma
 import re
 import zipfile
@@ -15,6 +16,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import pyarrow as pa
+from typing_extensions import override
 
 from sluice_components.errors import SourceError
 from sluice_components.table.format import FileType
@@ -191,6 +193,39 @@ class Utf8Stream(ConvertedStream):
         super().__init__(stream, lambda block: decoder.decode(block, final=not block).encode())
 
 
+class _RawStream(io.RawIOBase):
+    """A stream of ours as `io` wants it."""
+
+    def __init__(self, stream: Any) -> None:
+        self._stream = stream
+
+    @override
+    def readable(self) -> bool:
+        return True
+
+    @override
+    def readinto(self, buffer: Any) -> int:
+        block = self._stream.read(len(buffer))
+        buffer[: len(block)] = block
+        return len(block)
+
+
+def decode_stream(stream: Any, encoding: str, errors: str = "strict") -> io.TextIOWrapper:
+    """The text of a stream, every end of a line as a line feed."""
+    text = io.TextIOWrapper(io.BufferedReader(_RawStream(stream)), encoding, errors)
+    # each read of an object in a store is a request
+    text._CHUNK_SIZE = _BLOCK_BYTES  # type: ignore[attr-defined]  # noqa: SLF001
+    return text
+
+
+def iter_lines(file: TableFile, encoding: str) -> Iterator[str]:
+    """The lines of a text file, without a mark of the byte order."""
+    with open_content(file) as stream:
+        text = decode_stream(stream, encoding)
+        yield text.readline().removeprefix("\ufeff")
+        yield from text
+
+
 def find_type(file: TableFile) -> FileType:
     """The type of a file by its first bytes, compressed or not.
 
@@ -211,7 +246,8 @@ def find_type(file: TableFile) -> FileType:
     )  # UTF-16
     if _WEB_PAGE.match(text):
         raise SourceError(f"{file.name}: this is a web page; a download may have needed a login")
-    if text[:1] == b"{" or text[:2] in {b"[{", b"[\n", b"[\r", b"[ ", b"[["}:
+    is_list = text[:2] in {b"[{", b"[\n", b"[\r", b"[ ", b"[["} or text.rstrip() == b"[]"
+    if is_list or text[:1] == b"{":
         return FileType.JSON
     return FileType.JSON if _COMMENTED_JSON.match(text) else FileType.CSV
 

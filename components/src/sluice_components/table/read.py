@@ -21,6 +21,7 @@ from sluice_components.table.records import read_avro, read_json
 from sluice_components.table.workbook import read_workbook
 
 _CELL_BYTES: Final = 8
+_BUFFER_BYTES: Final = 2**20
 _SHOWN: Final = 60
 
 
@@ -38,7 +39,7 @@ class LoadedTable:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Opened:
+class OpenedFile:
     """One file whose columns are known."""
 
     file: TableFile
@@ -58,7 +59,7 @@ def find_columns(
     Raises:
         SourceError: The file holds no table.
     """
-    return _open(file, stated, expected).names
+    return open_table(file, stated, expected).names
 
 
 def read_table(
@@ -69,7 +70,7 @@ def read_table(
     Raises:
         SourceError: A file is empty or broken, lacks a column, or has it twice.
     """
-    parts = [_read(_open(file, stated, columns), stated, columns) for file in files]
+    parts = [_read(open_table(file, stated, columns), stated, columns) for file in files]
     tables = [table for table, _ in parts]
     return LoadedTable(
         table=pa.concat_tables(_unify(tables)),
@@ -87,12 +88,12 @@ def iter_table(files: Sequence[TableFile], stated: TableFormat) -> Iterator[pa.T
     """
     columns: list[str] = []
     for file in files:
-        opened = _open(file, stated, columns)
+        opened = open_table(file, stated, columns)
         columns = columns or [name for name in opened.names if _is_usable(name, opened.names)]
         if opened.layout is None:
             yield _read(opened, stated, columns)[0]
             continue
-        places = _find_places(opened, columns)
+        places = find_places(opened, columns)
         for piece in iter_delimited(file, opened.layout, places):
             cleaned = _clean(piece.rename_columns(columns), stated)
             yield cleaned.filter(pa.array(_find_filled_rows(cleaned)))
@@ -102,13 +103,24 @@ def _is_usable(name: str, names: Sequence[str]) -> bool:
     return bool(name) and names.count(name) == 1 and not name.startswith("__index_level_")
 
 
-def _open(file: TableFile, stated: TableFormat, expected: Sequence[str]) -> _Opened:
+def choose_type(file: TableFile, stated: TableFormat) -> FileType:
+    """As what a file is read; a workbook that was renamed is still a workbook."""
     kind = find_type(file)
     if kind is FileType.CSV or (kind is FileType.JSON and stated.format is not FileType.CSV):
-        kind = stated.format or kind  # a workbook that was renamed is still a workbook
+        return stated.format or kind
+    return kind
+
+
+def open_table(file: TableFile, stated: TableFormat, expected: Sequence[str]) -> OpenedFile:
+    """A file with its columns; the expected ones help to find the header.
+
+    Raises:
+        SourceError: The file holds no table.
+    """
+    kind = choose_type(file, stated)
     if kind is FileType.CSV:
         layout = find_layout(file, stated, expected)
-        return _Opened(file=file, names=layout.names, layout=layout)
+        return OpenedFile(file=file, names=layout.names, layout=layout)
     if kind is FileType.PARQUET:
         return _open_parquet(file)
     if kind is FileType.EXCEL:
@@ -116,13 +128,13 @@ def _open(file: TableFile, stated: TableFormat, expected: Sequence[str]) -> _Ope
     else:
         records = read_json(file, stated.encoding) if kind is FileType.JSON else read_avro(file)
     names = tuple(records.table.column_names)
-    return _Opened(file=file, names=names, table=records.table, lines=records.lines)
+    return OpenedFile(file=file, names=names, table=records.table, lines=records.lines)
 
 
-def _open_parquet(file: TableFile) -> _Opened:
+def _open_parquet(file: TableFile) -> OpenedFile:
     try:
         with file.open() as stream:
-            return _Opened(file=file, names=tuple(_leaves(pq.read_schema(stream))))
+            return OpenedFile(file=file, names=tuple(_leaves(pq.read_schema(stream))))
     except (pa.ArrowException, OSError) as broken:
         raise _broken_parquet(file, broken) from broken
 
@@ -143,9 +155,9 @@ def _broken_parquet(file: TableFile, broken: Exception) -> SourceError:
 
 
 def _read(
-    opened: _Opened, stated: TableFormat, columns: Sequence[str]
+    opened: OpenedFile, stated: TableFormat, columns: Sequence[str]
 ) -> tuple[pa.Table, NDArray[np.int64]]:
-    places = _find_places(opened, columns)
+    places = find_places(opened, columns)
     if opened.layout is not None:
         table, lines = _read_text(opened, stated, places)
     elif opened.table is not None:
@@ -164,7 +176,7 @@ def _read(
 
 
 def _read_text(
-    opened: _Opened, stated: TableFormat, places: list[int]
+    opened: OpenedFile, stated: TableFormat, places: list[int]
 ) -> tuple[pa.Table, NDArray[np.int64]]:
     """The columns without the rows that hold nothing at all: old programs end files with them."""
     assert opened.layout is not None
@@ -190,12 +202,32 @@ def _read_parquet(file: TableFile, names: list[str]) -> pa.Table:
             table = reader.read(columns=names)
     except (pa.ArrowException, OSError) as broken:
         raise _broken_parquet(file, broken) from broken
+    return _select_leaves(table, names)
+
+
+def iter_parquet(file: TableFile, names: list[str], rows: int) -> Iterator[pa.Table]:
+    """Some columns of a Parquet file, so many rows at a time, however large its row groups are."""
+    try:
+        with file.open() as stream:
+            reader = pq.ParquetFile(stream, buffer_size=_BUFFER_BYTES, pre_buffer=False)
+            for batch in reader.iter_batches(rows, columns=names, use_threads=False):
+                yield _select_leaves(pa.table(batch), names)
+    except (pa.ArrowException, OSError) as broken:
+        raise _broken_parquet(file, broken) from broken
+
+
+def _select_leaves(table: pa.Table, names: list[str]) -> pa.Table:
     while any(pa.types.is_struct(field.type) for field in table.schema):
         table = table.flatten()
     return table.select(names)
 
 
-def _find_places(opened: _Opened, columns: Sequence[str]) -> list[int]:
+def find_places(opened: OpenedFile, columns: Sequence[str]) -> list[int]:
+    """The position of each column in the file.
+
+    Raises:
+        SourceError: It lacks one, or has it twice.
+    """
     names = [" ".join(name.split()) for name in opened.names]
     places = []
     for column in columns:
@@ -218,7 +250,7 @@ def _find_places(opened: _Opened, columns: Sequence[str]) -> list[int]:
     return places
 
 
-def _find_cause(opened: _Opened, column: str) -> str:
+def _find_cause(opened: OpenedFile, column: str) -> str:
     """Why a column may seem to be absent; empty if nothing speaks for a mistake."""
     layout = opened.layout
     if layout is not None and not layout.has_header:

@@ -1,21 +1,32 @@
 """Reads JSON, JSON Lines and Avro: records whose nested fields become columns `a.b`."""
 
 import json
+import re
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, date, datetime
 from decimal import Decimal
-from typing import Any, Final
+from typing import Any, Final, TextIO
 
 import pyarrow as pa
 
 from sluice_components.errors import SourceError
 from sluice_components.table.cells import EXACT_FLOAT
-from sluice_components.table.file import TableFile, open_content, read_head
+from sluice_components.table.file import (
+    TableFile,
+    decode_stream,
+    iter_lines,
+    open_content,
+    read_head,
+)
 from sluice_components.table.layout import find_encoding
 
 _INT64: Final = range(-(2**63), 2**63)
 _MOST_PARTS: Final = 16
+_LONGEST_RECORD: Final = 2**22
+"""Characters, in a list that is read record by record."""
+_FIRST_RECORD, _NEXT_RECORD = re.compile(r"\s*(?=\{)"), re.compile(r"\s*,\s*(?=\{)")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,10 +44,52 @@ def read_json(file: TableFile, encoding: str | None = None) -> Records:
         SourceError: A line is not JSON, or the document holds no table.
     """
     encoding = encoding or find_encoding(file, read_head(file))
-    try:
+    with _explain_text_errors(file, encoding):
         with open_content(file) as stream:
             text = stream.read().decode(encoding).removeprefix("\ufeff")
         return _parse_text(file, text if "\n" in text else text.replace("\r", "\n"))
+
+
+def iter_json(file: TableFile, encoding: str | None = None) -> Iterator[dict[str, Any]]:
+    """The same, record by record; a document that is no list is in memory as a whole."""
+    head = read_head(file)
+    encoding = encoding or find_encoding(file, head)
+    start = head.decode(encoding, errors="replace").removeprefix("\ufeff").strip()
+    first, *others = re.split(r"[\r\n]", start, maxsplit=1)
+    with _explain_text_errors(file, encoding):
+        if start.startswith("["):
+            with open_content(file) as stream:
+                yield from _iter_list(file, decode_stream(stream, encoding))
+        elif _is_json(first) and (others or not find_records(json.loads(first))):
+            lines = enumerate(iter_lines(file, encoding), 1)
+            yield from (_parse_line(file, number, line) for number, line in lines if line.strip())
+        else:
+            yield from read_json(file, encoding).table.to_pylist()
+
+
+def _iter_list(file: TableFile, stream: TextIO) -> Iterator[dict[str, Any]]:
+    text = stream.read(_LONGEST_RECORD).partition("[")[2]
+    decoder, at, count = json.JSONDecoder(), 0, 0
+    while found := (_NEXT_RECORD if count else _FIRST_RECORD).match(text, at):
+        try:
+            record, at = decoder.raw_decode(text, found.end())
+        except json.JSONDecodeError:
+            break
+        count += 1
+        yield record
+        if len(text) - at < _LONGEST_RECORD and (more := stream.read(_LONGEST_RECORD)):
+            text, at = text[at:] + more, 0
+    if text[at:].strip() != "]":
+        raise SourceError(
+            f"{file.name}: record {count + 1} of the list is no JSON object, or megabytes long; "
+            "correct it, or wait until the file is written"
+        )
+
+
+@contextmanager
+def _explain_text_errors(file: TableFile, encoding: str) -> Iterator[None]:
+    try:
+        yield
     except UnicodeDecodeError as wrong:
         raise SourceError(
             f"{file.name}: the file is not written in {encoding}, or not whole; correct `encoding`"
@@ -74,20 +127,25 @@ def read_avro(file: TableFile) -> Records:
     Raises:
         SourceError: The file is broken, or larger than allowed once its blocks are unpacked.
     """
+    records = list(iter_avro(file))
+    return Records(table=build_table(records), lines=list(range(1, len(records) + 1)))
+
+
+def iter_avro(file: TableFile) -> Iterator[Any]:
+    """The same, record by record."""
     import fastavro  # noqa: PLC0415 - few tables need it
 
-    records, size = list[Any](), 0
+    size = 0
     with open_content(file) as stream:
         try:
             for block in fastavro.block_reader(stream):  # type: ignore[arg-type]  # it reads
                 size += block.bytes_.getbuffer().nbytes  # type: ignore[attr-defined]  # untyped
                 file.require_size(size)
-                records.extend(block)
+                yield from block
         except (ValueError, EOFError, TypeError, KeyError, IndexError) as broken:
             raise SourceError(
                 f"{file.name}: the Avro file is broken or not whole: {broken}"
             ) from broken
-    return Records(table=build_table(records), lines=list(range(1, len(records) + 1)))
 
 
 def build_table(records: Sequence[dict[str, Any]]) -> pa.Table:

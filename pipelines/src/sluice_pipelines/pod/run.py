@@ -1,4 +1,4 @@
-"""Runs the training pipeline in a cluster without Kubeflow's back end: a Pod for each step.
+"""Runs a pipeline in a cluster without Kubeflow's back end: a Pod for each step.
 
 What a step writes lies in `outputs` of the workspace, which every Pod finds at the same path: a
 folder of the node, or a claim that is mounted here as well. Data and registry are reached over the
@@ -11,6 +11,7 @@ import os
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 from kfp import local
 from sluice_components.errors import ProjectError
@@ -20,7 +21,8 @@ from sluice_kube.client import KubernetesClient
 
 from sluice_pipelines.cache import prepare_cache
 from sluice_pipelines.git import find_commit
-from sluice_pipelines.manifest import compile_pipeline
+from sluice_pipelines.kfp_output import KfpOutputParser
+from sluice_pipelines.manifest import format_pipeline
 from sluice_pipelines.pod.executor import PodExecutor, PodTimeouts
 from sluice_pipelines.pod.handler import StepConfigs, run_steps_as_pods
 from sluice_pipelines.pod.parallel_tasks import run_alike_tasks_together
@@ -66,10 +68,16 @@ def run_pods(
     quiet = run.cluster.settings.model_copy(update={"notify": None})
     cluster = ClusterTarget(settings=quiet, manifest=run.cluster.manifest)
     pipeline = training_pipeline(project, cluster=cluster)
-    place, steps = (
-        Workspace(root=run.workspace.absolute()),
-        StepConfigs.read(compile_pipeline(project, cluster)),
-    )
+    with use_pods(pipeline, run, on_progress) as parser:
+        finished = pipeline(commit=find_commit(folder))
+    return build_result(finished.outputs, parser, Workspace(root=run.workspace.absolute()).reports)
+
+
+@contextlib.contextmanager
+def use_pods(pipeline: Any, run: PodRun, on_progress: OnProgress) -> Iterator[KfpOutputParser]:
+    """When the pipeline is called inside, each of its steps runs as a Pod."""
+    place = Workspace(root=run.workspace.absolute())
+    steps = StepConfigs.read(format_pipeline(pipeline))
     with (
         lock_workspace(place.root),
         capture_kfp_output(pipeline, place.logs, on_progress) as parser,
@@ -81,8 +89,7 @@ def run_pods(
             run_steps_as_pods(executor, steps),
             run_alike_tasks_together(pipeline, executor.stop),
         ):
-            finished = pipeline(commit=find_commit(folder))
-    return build_result(finished.outputs, parser, place.reports)
+            yield parser
 
 
 def require_remote_sources(project: Project, base: str) -> None:

@@ -17,7 +17,7 @@ CONTAINER: Final = "main"
 PIPELINE_LABEL: Final = "sluice.dev/pipeline"
 WORKSPACE_LABEL: Final = "sluice.dev/workspace"
 STEP_LABEL: Final = "sluice.dev/step"
-STEPS_WITH_TOKEN: Final = frozenset({"deploy", "notify"})
+STEPS_WITH_TOKEN: Final = frozenset({"deploy", "notify", "predict"})
 """Steps whose Pods get a token of their account."""
 _OUTPUTS: Final = "outputs"
 _TRANSLATED: Final = frozenset(

@@ -1,0 +1,63 @@
+"""A batch in a cluster: as a Pod, as a run of Kubeflow, on a schedule, or compiled for later."""
+
+from pathlib import Path
+
+from rich.markup import escape
+from sluice_components.cluster import OPTIONS
+from sluice_components.predict.job import BatchJob
+from sluice_components.predict.target import check_target
+from sluice_kube.client import KubernetesClient
+from sluice_kube.login import login
+from sluice_pipelines.manifest import format_pipeline
+from sluice_pipelines.pod.run import PodRun
+from sluice_pipelines.predict import locate_in_cluster, name_pipeline, prediction_pipeline
+from sluice_pipelines.predict_runner import predict_in_pod
+from sluice_pipelines.progress import show_progress
+from sluice_pipelines.train import ClusterTarget
+
+from sluice_cli.commands.pipeline import format_schedule
+from sluice_cli.output import err_console, print_json, print_line
+from sluice_cli.predict.options import PredictOptions
+from sluice_cli.predict.result import print_result
+from sluice_cli.remote_training import PipelineOptions, parse_times, schedule_runs, start_run
+
+
+def predict_remote(options: PredictOptions) -> int:
+    """Do it in the way that is asked for, and print what came of it; the exit status."""
+    cluster = PipelineOptions(
+        file=Path("sluice.yaml"), settings=options.settings, host=options.host, image=options.image
+    ).load_cluster()
+    job = locate_in_cluster(options.build_job(), cluster.settings)
+    check_target(job)
+    if options.pods:
+        return _run_pod(job, cluster, options)
+    name, text = name_pipeline(job), format_pipeline(prediction_pipeline(job, cluster.settings))
+    if options.compile_to:
+        options.compile_to.write_text(text, encoding="utf-8")
+        result, line = (
+            {"name": name, "file": str(options.compile_to)},
+            f"{options.compile_to}: written",
+        )
+    elif options.schedule:
+        result = schedule_runs(cluster.settings, name, text, parse_times(options.schedule))
+        line = f"{format_schedule(result)}; `sluice pipeline unschedule --name {name}` ends it"
+    else:
+        result = start_run(cluster.settings, name, text, {}, wait=not options.no_wait)
+        line = f"{job.target_title}: run {result['run']}, {result['state']}"
+    if options.as_json:
+        print_json(result)
+    else:
+        print_line(escape(line))
+    return 0
+
+
+def _run_pod(job: BatchJob, cluster: ClusterTarget, options: PredictOptions) -> int:
+    run = PodRun(
+        cluster=cluster,
+        api=KubernetesClient(login(options.place.kubeconfig, options.place.context), OPTIONS),
+        workspace=options.workspace,
+        claim=cluster.settings.outputs_claim,
+    )
+    with show_progress(err_console) as on_progress:
+        report = predict_in_pod(job, run, on_progress)
+    return print_result(report, options)

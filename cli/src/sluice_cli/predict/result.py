@@ -1,0 +1,83 @@
+"""What came of a batch, and its drift: for people, or as JSON."""
+
+from dataclasses import asdict
+from typing import Any, Final
+
+from rich.markup import escape
+from sluice_components.predict.job import BatchReport
+from sluice_monitor.drift import DriftReport, check_batch
+from sluice_operator.api.monitor import Monitor
+
+from sluice_cli.monitor.screen import render_columns
+from sluice_cli.output import console, print_json, print_line, print_warning
+from sluice_cli.predict.options import PredictOptions
+
+NEEDS_ATTENTION: Final = 2
+"""What `--exit-code` makes of refused rows and of drift; 1 is an error of the command."""
+_SHOWN_REASONS: Final = 5
+_STATES: Final = {True: "[bold red]alarm[/]", False: "ok", None: "unknown"}
+
+
+def print_result(
+    report: BatchReport, options: PredictOptions, monitor: Monitor | None = None
+) -> int:
+    """Print it; the exit status.
+
+    Raises:
+        BatchError: Afterwards, if no row was answered or the ledger lacks the batch.
+    """
+    drift = check_batch(report.reference, report.summary, monitor)
+    for warning in report.warnings:
+        print_warning(warning)
+    if options.as_json:
+        print_json(_to_plain(report, drift))
+    else:
+        _print_text(report, drift, options)
+    if options.report:
+        from sluice_cli.monitor.report import write_batch_report  # noqa: PLC0415 - slow to import
+
+        write_batch_report(options.report, f"{report.model.uri} on {report.source}", drift)
+    report.require_success()
+    needs_attention = report.reasons or any(finding.alarm for finding in drift.findings)
+    return NEEDS_ATTENTION if options.exit_code and needs_attention else 0
+
+
+def _print_text(report: BatchReport, drift: DriftReport, options: PredictOptions) -> None:
+    answered = report.summary.rows
+    print_line(
+        f"{escape(report.target)}: {report.rows:,} rows written by {escape(report.model.uri)}, "
+        f"{answered:,} answered, {report.rows - answered:,} refused"
+    )
+    for reason, rows in list(report.reasons.items())[:_SHOWN_REASONS]:
+        print_line(f"{rows:>9,}  {escape(reason)}")
+    if len(report.reasons) > _SHOWN_REASONS:
+        print_line(f"and {len(report.reasons) - _SHOWN_REASONS} more reasons; each row has its own")
+    for finding in drift.findings:
+        print_line(f"{finding.signal} {_STATES[finding.alarm]}: {escape(finding.message)}")
+    if drifted := [column for column in drift.inputs if column.alarm]:
+        console.print(render_columns(drifted))
+    if report.recorded:
+        command = options.place.format_command("monitor", report.model.deployment)
+        print_line(f"recorded for `{escape(command)}`; labels join by the column request_id")
+
+
+def _to_plain(report: BatchReport, drift: DriftReport) -> dict[str, Any]:
+    model, answered = report.model, report.summary.rows
+    plots = {"bins", "expected", "observed"}
+    return {
+        "model": model.uri,
+        "digest": model.digest,
+        "deployment": model.deployment or None,
+        "revision": model.revision or None,
+        "source": report.source,
+        "target": report.target,
+        "rows": {"read": report.rows, "answered": answered, "refused": report.rows - answered},
+        "reasons": report.reasons,
+        "warnings": report.warnings,
+        "recorded": report.recorded,
+        "drift": {
+            "findings": [asdict(finding) for finding in drift.findings],
+            "inputs": [column.model_dump(exclude=plots) for column in drift.inputs],
+            "answers": [column.model_dump(exclude=plots) for column in drift.answers],
+        },
+    }

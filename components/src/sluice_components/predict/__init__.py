@@ -1,0 +1,1 @@
+"""Batch prediction: every row of a table answered, or refused with its reason."""

@@ -1,0 +1,141 @@
+"""From the cells of a source to the model's inputs, with the columns that its project joins."""
+
+from collections.abc import Mapping, Sequence
+
+import numpy as np
+import pandas as pd
+import pyarrow as pa
+import pyarrow.compute as pc
+from sluice_package.schema import Column, ColumnType
+
+from sluice_components.dataset import content_digest
+from sluice_components.errors import JoinError, SourceError
+from sluice_components.ingest.reader import read_source
+from sluice_components.ingest.source_file import join_address
+from sluice_components.predict.source import SourceRows
+from sluice_components.predict.training_source import TrainingSource
+from sluice_components.project.config import Join, Source
+from sluice_components.table.cells import clean_text
+from sluice_components.table.convert import Converted, convert_without_doubt
+from sluice_components.table.settle import ColumnEvidence, count_evidence
+
+Cells = dict[str, Converted]
+
+
+class InputReader:
+    """Converts each piece as training would have converted the whole."""
+
+    def __init__(
+        self,
+        rows: SourceRows,
+        source: Source,
+        training: TrainingSource,
+        inputs: Sequence[Column],
+        base: str,
+    ) -> None:
+        """Settle how each column is written, and read the tables with inputs that the source lacks.
+
+        Raises:
+            SourceError: A key of a join is absent, or its table.
+            JoinError: A key stands twice in a joined table.
+        """
+        types = {
+            key: ColumnType.STRING for join in training.joins for key in (*join.on, *join.names)
+        }
+        types |= {column.name: column.type for column in (*training.columns, *inputs)}
+        needed, self._lookups = {column.name for column in inputs}, list[_Lookup]()
+        for join in reversed(training.joins):
+            if lacking := needed.intersection(join.names).difference(rows.schema.names):
+                self._lookups.insert(0, _Lookup(join, sorted(lacking), types, base))
+                needed = (needed - lacking) | set(join.on)
+        rows.require_columns(sorted(needed), "by which the model's project joins another table")
+        self._title = rows.title
+        self._types = {name: types[name] for name in sorted(needed)}
+        stated = training.inherit_cells(source)
+        evidence = count_evidence(rows.pieces, self._types, stated)
+        self._formats = {name: one.settle(stated) for name, one in evidence.items()}
+        self.warnings = [] if source.number_style else _find_doubts(evidence, stated)
+
+    @property
+    def joined(self) -> dict[str, str]:
+        """The digests of the tables that were read, by where they lie."""
+        return {lookup.address: lookup.digest for lookup in self._lookups}
+
+    def convert(self, piece: pa.Table) -> Cells:
+        """The inputs of some rows in their types."""
+        cells = {name: self._convert_column(piece, name) for name in self._types}
+        for lookup in self._lookups:
+            cells |= lookup.find(cells)
+        return cells
+
+    def _convert_column(self, piece: pa.Table, name: str) -> Converted:
+        written, where = self._formats[name], f"{self._title}: the column {name!r}"
+        if name in piece.schema.names:
+            column = clean_text(piece[name], written.missing)
+        else:
+            column = pa.chunked_array([pa.nulls(len(piece), pa.string())])
+        return convert_without_doubt(column, self._types[name], where, written)
+
+
+def _find_doubts(evidence: Mapping[str, ColumnEvidence], trained: Source) -> list[str]:
+    """Columns that are read in training's style, though others show that the file has another."""
+    style = trained.number_style
+    if style is None or all(one.numbers.style is not style.other for one in evidence.values()):
+        return []
+    return [
+        f"{name}: read with the decimal sign '{style}' as in training, but other columns have "
+        f"'{style.other}'; if this one has too, pass --source decimal='{style.other}'"
+        for name, one in evidence.items()
+        if one.numbers.is_open
+    ]
+
+
+class _Lookup:
+    """Some columns of a joined table by its keys, in memory."""
+
+    def __init__(
+        self, join: Join, names: list[str], types: Mapping[str, ColumnType], base: str
+    ) -> None:
+        self.address = join_address(base, join.source.path)
+        self._keys = join.on
+        renamed = dict(zip(join.names, join.columns, strict=True))
+        there = {key: key for key in join.on} | {name: renamed[name] for name in names}
+        try:
+            table = read_source(base, join.source, list(dict.fromkeys(there.values()))).table
+        except SourceError as absent:
+            raise type(absent)(
+                f"the source lacks {', '.join(names)}, which training joined from "
+                f"{join.source.title}; add them, or name the project's folder with --base "
+                f"({absent.without_data})"
+            ) from None
+        self.digest = content_digest(table)
+        where = f"{join.source.title}: the column"
+        cells = {
+            name: convert_without_doubt(table[old], types[name], f"{where} {old!r}", join.source)
+            for name, old in there.items()
+        }
+        keys = self._join_keys(cells)
+        self._index = keys.dropna()
+        complete = pa.array(np.flatnonzero(keys.notna()))
+        self._cells = {name: _take(cells[name], complete) for name in names}
+        if not self._index.is_unique:
+            raise JoinError(
+                f"{join.source.title}: a key of {', '.join(join.on)} stands in more than one row, "
+                "so the join would multiply rows; make the table unique on its keys"
+            )
+
+    def find(self, cells: Cells) -> Cells:
+        """The columns for some rows; missing where no key matches."""
+        places = self._index.get_indexer(self._join_keys(cells))
+        found = pa.array(places, mask=places < 0)
+        return {name: _take(column, found) for name, column in self._cells.items()}
+
+    def _join_keys(self, cells: Cells) -> "pd.Index[str]":
+        texts = [cells[key].values.cast(pa.string()) for key in self._keys]  # noqa: PD011 - Arrow
+        return pd.Index(pc.binary_join_element_wise(*texts, "\x1f").to_numpy(), dtype=object)
+
+
+def _take(column: Converted, places: pa.Array) -> Converted:
+    return Converted(
+        values=pc.take(column.values, places), unreadable=column.unreadable.take(places)
+    )

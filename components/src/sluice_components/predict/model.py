@@ -1,0 +1,122 @@
+"""Finds the package of a model: in a folder or a store, in the registry, behind a deployment."""
+
+import os
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+from sluice_kube.errors import UnavailableError
+from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of, namespace_of
+from sluice_package.package import ModelPackage
+
+from sluice_components import registry
+from sluice_components.credentials import hide_passwords, read_secret_files
+from sluice_components.errors import RegistryUnavailableError
+from sluice_components.object_store import disable_extra_checksums
+from sluice_components.predict.errors import UnknownModelError
+from sluice_components.predict.job import ModelChoice
+from sluice_components.retry import retry
+
+REGISTRY_PREFIX: Final = "models:"
+_REGISTERED: Final = re.compile(r"models:/(?P<name>[^/@]+)(/(?P<number>[0-9]+)|@(?P<alias>[^/@]+))")
+
+
+def choose_stable(deployment: Object) -> ModelChoice:
+    """The stable revision of a ModelDeployment.
+
+    Raises:
+        UnknownModelError: It has none yet.
+    """
+    name, stable = name_of(deployment), deployment.get("status", {}).get("stable") or {}
+    if not stable.get("uri"):
+        raise UnknownModelError(
+            f"{name}: the deployment has no stable revision yet; see `sluice rollout get {name}`, "
+            "or name the model as models:/NAME/NUMBER"
+        )
+    return ModelChoice(
+        uri=stable["uri"],
+        digest=stable.get("digest", ""),
+        deployment=name,
+        namespace=namespace_of(deployment),
+        revision=stable["name"],
+    )
+
+
+@contextmanager
+def open_model(
+    choice: ModelChoice, tracking_uri: str
+) -> Iterator[tuple[ModelChoice, ModelPackage]]:
+    """The exact version and its verified package; what was downloaded goes when the block ends.
+
+    Raises:
+        UnknownModelError: There is no such model.
+        PackageError: The package is not the one that was sealed, registered or deployed.
+    """
+    choice = choice if choice.uri else _ask_cluster(choice)
+    uri, source, digest = choice.uri, choice.uri, choice.digest
+    if uri.startswith(REGISTRY_PREFIX):
+        found = _ask_registry(uri, tracking_uri)
+        uri, source = f"models:/{found.name}/{found.version}", found.source
+        digest = digest or found.digest
+    with TemporaryDirectory(prefix="sluice-model-") as downloads:
+        package = ModelPackage.open(_fetch(source, tracking_uri, downloads), digest or None)
+        yield choice.model_copy(update={"uri": uri, "digest": package.digest}), package
+
+
+def _ask_cluster(choice: ModelChoice) -> ModelChoice:
+    from sluice_kube.login import own_namespace  # noqa: PLC0415 - slow to import
+
+    from sluice_components.cluster import connect  # noqa: PLC0415 - slow to import
+
+    name, namespace = choice.deployment, choice.namespace or own_namespace() or "default"
+    found = retry(lambda: connect().get(MODEL_DEPLOYMENT, namespace, name), UnavailableError)
+    if found is None:
+        raise UnknownModelError(
+            f"{namespace}/{name}: no such deployment; correct its name, or --namespace"
+        )
+    return choose_stable(found)
+
+
+def _ask_registry(uri: str, tracking_uri: str) -> registry.RegisteredVersion:
+    named = _REGISTERED.fullmatch(uri)
+    if named is None:
+        raise UnknownModelError(
+            f"{uri}: names no version; write models:/NAME/NUMBER or models:/NAME@ALIAS"
+        )
+    store = registry.sqlite_file(tracking_uri)
+    if store is not None and not store.exists():
+        raise UnknownModelError(
+            f"{store.parent}: nothing was trained there yet; run `sluice train`, or pass the right "
+            "--workspace or --registry"
+        )
+    client = retry(lambda: registry.connect(tracking_uri), RegistryUnavailableError)
+    find = registry.version_by_alias if named["alias"] else registry.version_by_number
+    found = find(client, named["name"], named["alias"] or named["number"])
+    if found is None:
+        raise UnknownModelError(
+            f"{uri}: the registry has no such version; `sluice runs` lists those of a workspace"
+        )
+    return found
+
+
+def _fetch(source: str, tracking_uri: str, downloads: str) -> Path:
+    if ":/" not in source or source.startswith("file:"):
+        return registry.folder_at(source)
+    # must be set before the import; sends nothing anywhere
+    os.environ.setdefault("MLFLOW_DISABLE_TELEMETRY", "true")
+    from mlflow.artifacts import download_artifacts  # noqa: PLC0415 - slow to import
+
+    read_secret_files()
+    disable_extra_checksums()
+    try:
+        return Path(
+            download_artifacts(source, dst_path=downloads, tracking_uri=tracking_uri or None)
+        )
+    except Exception as failed:  # each store's client has errors of its own
+        raise UnknownModelError(
+            hide_passwords(f"{source}: the package cannot be downloaded: {failed}")
+            + "; check its address and the keys of the store"
+        ) from failed

@@ -1,0 +1,66 @@
+"""The table that a batch writes: the source's columns, then what the model says of each row."""
+
+from typing import Final
+
+import numpy as np
+import pyarrow as pa
+
+from sluice_components.predict.answers import Answers
+from sluice_components.predict.errors import OutputError
+from sluice_components.predict.job import BatchJob
+from sluice_components.predict.model import REGISTRY_PREFIX
+from sluice_components.predict.source import SourceRows, fit_column
+
+VERSION: Final = "model_version"
+REQUEST_ID: Final = "request_id"
+REASON: Final = "refusal_reason"
+
+
+class OutputTable:
+    """Puts answers beside their rows."""
+
+    def __init__(
+        self, job: BatchJob, rows: SourceRows, outputs: pa.Schema, *, has_ids: bool
+    ) -> None:
+        """Settle the columns.
+
+        Raises:
+            SourceError: A column that is to be kept is absent.
+            OutputError: One has the name of a column that is added.
+        """
+        kept = rows.schema.names if job.keep is None else list(dict.fromkeys(job.keep))
+        rows.require_columns(kept, "which --keep names")
+        self._kept = [rows.schema.field(name) for name in kept]
+        is_registered = job.model.uri.startswith(REGISTRY_PREFIX)
+        self._version = job.model.uri if is_registered else job.model.digest
+        texts = [REQUEST_ID, VERSION, REASON] if has_ids else [VERSION, REASON]
+        fields = [*outputs, *(pa.field(name, pa.string()) for name in texts)]
+        added = [field.with_name(job.prefix + field.name) for field in fields]
+        # to databases and spreadsheets, names that differ in case alone are the same
+        taken = {field.name.casefold() for field in added}
+        if clashes := [name for name in kept if name.casefold() in taken]:
+            raise OutputError(
+                f"{rows.title}: the column {clashes[0]!r} has the name of one that is added; leave "
+                f"it out with --keep, or name the added ones otherwise: --prefix new_{job.prefix}"
+            )
+        self.schema = pa.schema([*self._kept, *added])
+
+    def build(self, piece: pa.Table, answers: Answers, ids: pa.Array | None) -> pa.Table:
+        """A row for each row of the piece; `ids` are those of the answered ones."""
+        said = answers.outputs if ids is None else answers.outputs.append_column(REQUEST_ID, ids)
+        refused = answers.refusals.by_row
+        reasons = pa.array(["; ".join(texts) for texts in refused.values()], pa.string())
+        columns = [
+            *(fit_column(piece, field) for field in self._kept),
+            *said.take(_invert(answers.inputs.index.tolist(), len(piece))).columns,
+            pa.repeat(self._version, len(piece)),
+            reasons.take(_invert(list(refused), len(piece))),
+        ]
+        return pa.Table.from_arrays(columns, schema=self.schema)
+
+
+def _invert(positions: list[int], rows: int) -> pa.Array:
+    """For each row, where it stands among the positions; missing if it does not."""
+    places = np.full(rows, -1)
+    places[positions] = np.arange(len(positions))
+    return pa.array(places, mask=places < 0)

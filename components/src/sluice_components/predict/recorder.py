@@ -1,0 +1,152 @@
+"""Tells the ledger of a deployment's batch, after its target is written.
+
+All ids follow from the content, so a batch that is run again counts once.
+"""
+
+import math
+from collections.abc import Callable
+from contextlib import closing
+from typing import Any, Final
+
+import numpy as np
+import pandas as pd
+import pyarrow as pa
+from sluice_ledger.interface import Ledger
+from sluice_ledger.monitoring import (
+    MAX_WAITING_REVIEWS,
+    DocumentKey,
+    DocumentKind,
+    ReviewReason,
+    ReviewRow,
+    SummaryRecord,
+)
+from sluice_ledger.records import Prediction, Target, canonical_text
+from sluice_ledger.url import open_ledger
+from sluice_ledger.validation import MAX_CLASSES
+from sluice_package.reference import CONFIDENCE, PREDICTION
+from sluice_package.review_policy import REASONS, ReviewPolicy, ReviewSelector
+from sluice_package.summary import Summary
+
+from sluice_components.environment import digest_json
+from sluice_components.predict.answers import Answers, BatchModel
+from sluice_components.predict.batch_revision import name_batch_revision
+from sluice_components.predict.job import ModelChoice
+from sluice_components.predict.output import REQUEST_ID
+from sluice_components.table.spool import TableSpool
+
+_WRITE_ROWS: Final = 5_000
+"""Predictions that are written at once; model servers write in between."""
+_ID_DIGITS: Final = 16
+_INPUTS: Final = "inputs"
+
+
+class BatchRecorder:
+    """Keeps answers on disk until they can be told."""
+
+    def __init__(
+        self, choice: ModelChoice, model: BatchModel, content: Any, spool: TableSpool
+    ) -> None:
+        """`content` is a plain value that differs whenever the rows do."""
+        self._choice = choice
+        self._model = model
+        self._spool = spool
+        self._revision = name_batch_revision(choice.revision)
+        self._id = digest_json([choice.revision, choice.digest, content])[-_ID_DIGITS:]
+
+    def add(self, answers: Answers, rows_before: int) -> pa.Array:
+        """Keep the answered rows of a piece; their request ids, which end with their number."""
+        numbers = (answers.inputs.index + rows_before + 1).tolist()
+        ids = pa.array([f"batch-{self._id}-{number}" for number in numbers], pa.string())
+        if numbers:
+            inputs = pa.Table.from_pandas(answers.inputs, preserve_index=False).to_struct_array()
+            self._spool.add(
+                answers.outputs.append_column(REQUEST_ID, ids).append_column(_INPUTS, inputs)
+            )
+        return ids
+
+    def record(self, url: str, summary: Summary, on_rows: Callable[[int], None]) -> None:
+        """Write reference, predictions, rows for review, and last the summary.
+
+        Raises:
+            LedgerError: Some of it was not taken.
+        """
+        choice, done = self._choice, 0
+        with closing(open_ledger(url)) as ledger:
+            self._declare(ledger)
+            selector = self._read_policy(ledger)
+            for part in (part for piece in self._spool for part in piece.to_batches(_WRITE_ROWS)):
+                rows = part.drop_columns([_INPUTS]).to_pylist()
+                predictions = [self._build_prediction(row, summary.end) for row in rows]
+                ledger.append_predictions(predictions)
+                if selector is not None:
+                    inputs = pa.Table.from_struct_array(part[_INPUTS]).to_pandas()
+                    ledger.append_reviews(self._select_reviews(selector, inputs, predictions))
+                done += len(part)
+                on_rows(done)
+            record = SummaryRecord(
+                summary_id=f"batch-{self._id}",
+                deployment=choice.deployment,
+                revision=choice.revision,
+                body=summary.model_dump_json(),
+            )
+            ledger.append_summaries([record])
+
+    def _build_key(self, kind: DocumentKind) -> DocumentKey:
+        return DocumentKey(
+            kind=kind, deployment=self._choice.deployment, name=self._choice.revision
+        )
+
+    def _declare(self, ledger: Ledger) -> None:
+        reference = self._model.reference
+        ledger.put_document(self._build_key(DocumentKind.REFERENCE), reference.model_dump_json())
+        target = Target(
+            deployment=self._choice.deployment,
+            revision=self._revision,
+            classes=reference.contract.classes,
+            are_texts=self._model.predictor.has_text_classes,
+        )
+        if len(target.classes) <= MAX_CLASSES:
+            ledger.declare_targets([target])
+
+    def _read_policy(self, ledger: Ledger) -> ReviewSelector | None:
+        found = ledger.get_document(self._build_key(DocumentKind.REVIEW_POLICY))
+        if found is None:
+            return None
+        policy = ReviewPolicy.model_validate_json(found.body)
+        rng = np.random.default_rng(int(self._id, 16))
+        return ReviewSelector(policy, self._model.reference, self._model.package.profile, rng)
+
+    def _build_prediction(self, row: dict[str, Any], at: float) -> Prediction:
+        return Prediction(
+            request_id=row[REQUEST_ID],
+            row=0,
+            deployment=self._choice.deployment,
+            revision=self._revision,
+            prediction=canonical_text(row[PREDICTION]),
+            confidence=row.get(CONFIDENCE),
+            mirrored=False,
+            at=at,
+        )
+
+    def _select_reviews(
+        self, selector: ReviewSelector, inputs: pd.DataFrame, answers: list[Prediction]
+    ) -> list[ReviewRow]:
+        """Each part gets its share of the queue, or the end of a file would crowd out the rest."""
+        limit = math.ceil(MAX_WAITING_REVIEWS * len(answers) / self._spool.rows)
+        has_confidence = self._model.predictor.has_confidence
+        confidences = np.array([one.confidence for one in answers]) if has_confidence else None
+        selected = selector.select(inputs, confidences, dict.fromkeys(REASONS, limit))
+        return [
+            ReviewRow(
+                request_id=answer.request_id,
+                row=answer.row,
+                deployment=answer.deployment,
+                revision=answer.revision,
+                inputs=one.inputs,
+                prediction=answer.prediction,
+                confidence=answer.confidence,
+                reason=ReviewReason(one.reason),
+                at=answer.at,
+            )
+            for one, answer in ((one, answers[one.position]) for one in selected)
+        ]

@@ -1,0 +1,131 @@
+"""Reads the source of a batch once, to its end: a broken one fails before any row is answered."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from difflib import get_close_matches
+from typing import Final
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from sluice_components.environment import digest_json
+from sluice_components.errors import SourceError
+from sluice_components.ingest.open_source import watch_files
+from sluice_components.ingest.snapshot import keep_snapshots
+from sluice_components.predict.job import BatchJob
+from sluice_components.predict.training_source import TrainingSource
+from sluice_components.table.arrow_types import has_text, to_text
+from sluice_components.table.cells import EXACT_FLOAT
+from sluice_components.table.format import TableFormat
+from sluice_components.table.records import format_cell
+from sluice_components.table.spool import TableSpool
+from sluice_components.table.stream import iter_pieces
+
+_ANY_SIZE: Final = 2**62
+"""The rows of a query wait on disk, so the limit that guards training's memory does not hold."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SourceRows:
+    """All rows of a source, as they stand there."""
+
+    pieces: TableSpool
+    schema: pa.Schema
+    """Each column of any piece, in a type that holds all its cells."""
+    title: str
+    digest: str
+    """Of the content and of how it is read; empty unless the batch is a deployment's."""
+
+    def require_columns(self, names: Sequence[str], purpose: str) -> None:
+        """Make sure that the columns are there.
+
+        Raises:
+            SourceError: One is not.
+        """
+        for name in (name for name in names if name not in self.schema.names):
+            near = get_close_matches(name, self.schema.names, n=1)
+            hint = f"did you mean {near[0]!r}?" if near else "add it, or correct its name"
+            raise SourceError(f"{self.title}: there is no column {name!r}, {purpose}; {hint}")
+
+
+@keep_snapshots()
+def read_rows(
+    job: BatchJob,
+    training: TrainingSource,
+    inputs: Sequence[str],
+    spool: TableSpool,
+    on_rows: Callable[[int], None],
+) -> SourceRows:
+    """Copy the columns that are kept or that the model needs into the spool.
+
+    Raises:
+        SourceError: The source is absent, broken, changing or without rows, or lacks an input.
+    """
+    source, types = job.source, _ColumnTypes()
+    if source.query is not None and source.max_unpacked is None:
+        source = source.model_copy(update={"max_unpacked": _ANY_SIZE})
+    joined = [name for join in training.joins for name in join.names]
+    keys = [key for join in training.joins for key in join.on]
+    needed = [name for name in inputs if name not in joined]
+    others = None if job.keep is None else [*job.keep, *joined, *keys]
+    with watch_files("", source) as files:
+        for file in files:
+            for piece in iter_pieces(
+                file, training.inherit_layout(source, file, needed), needed, others
+            ):
+                spool.add(piece)
+                types.add(piece)
+                on_rows(spool.rows)
+        contents = [file.digest() for file in files] if job.model.deployment else []
+    if not spool.rows:
+        raise SourceError(
+            f"{source.title}: the source has no rows, so {job.target_title} was not written; "
+            "check the program that fills the source"
+        )
+    stated = source.model_dump(mode="json", include=set(TableFormat.model_fields))
+    digest = digest_json([contents, stated]) if contents else ""
+    rows = SourceRows(pieces=spool, schema=types.unify(), title=source.title, digest=digest)
+    rows.require_columns(needed, "which the model needs")
+    return rows
+
+
+def fit_column(piece: pa.Table, field: pa.Field) -> pa.ChunkedArray:
+    """A column of a piece in the type of the whole table; missing where the piece lacks it."""
+    if field.name not in piece.schema.names or piece[field.name].null_count == len(piece):
+        return pa.chunked_array([pa.nulls(len(piece), field.type)])
+    column = piece[field.name]
+    return format_column(column) if pa.types.is_string(field.type) else column.cast(field.type)
+
+
+def format_column(column: pa.ChunkedArray) -> pa.ChunkedArray:
+    """Cells of any type as text: lists as JSON, bytes as hexadecimal digits."""
+    if has_text(column.type):
+        return to_text(column)
+    return pa.chunked_array([[format_cell(cell) for cell in column.to_pylist()]], pa.string())
+
+
+class _ColumnTypes:
+    """The types that columns have in the pieces that go by."""
+
+    def __init__(self) -> None:
+        self._first = dict[str, pa.DataType]()
+        self._filled = dict[str, set[pa.DataType]]()
+        self._beyond_floats = set[str]()
+
+    def add(self, piece: pa.Table) -> None:
+        for name, column in zip(piece.column_names, piece.columns, strict=True):
+            self._first.setdefault(name, column.type)
+            if column.null_count == len(column):
+                continue
+            self._filled.setdefault(name, set()).add(column.type)
+            if column.type == pa.int64() and pc.max(pc.abs(column)).as_py() > EXACT_FLOAT:
+                self._beyond_floats.add(name)
+
+    def unify(self) -> pa.Schema:
+        return pa.schema([(name, self._choose(name)) for name in self._first])
+
+    def _choose(self, name: str) -> pa.DataType:
+        found = self._filled.get(name, {self._first[name]})
+        if found == {pa.int64(), pa.float64()} and name not in self._beyond_floats:
+            return pa.float64()
+        return next(iter(found)) if len(found) == 1 else pa.string()

@@ -1,0 +1,169 @@
+"""The work of predict: read the source, answer its rows, write the target, tell the ledger."""
+
+import os
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
+from sluice_ledger.errors import LedgerError, StoreError
+from sluice_package.summary import Summary
+
+from sluice_components.errors import DataError, StoreUnavailableError
+from sluice_components.parameter import unpack
+from sluice_components.personal import find_personal
+from sluice_components.predict.answers import BatchModel
+from sluice_components.predict.inputs import InputReader
+from sluice_components.predict.job import LEDGER_URL, BatchJob, BatchReport, Locations
+from sluice_components.predict.model import open_model
+from sluice_components.predict.output import OutputTable
+from sluice_components.predict.progress import OnRows, ProgressLog
+from sluice_components.predict.recorder import BatchRecorder
+from sluice_components.predict.source import SourceRows, read_rows
+from sluice_components.predict.target import check_target, open_target, require_apart
+from sluice_components.predict.training_source import TrainingSource
+from sluice_components.retry import retry
+from sluice_components.table.spool import open_spool
+
+
+def predict(
+    job: BatchJob,
+    locations: Locations,
+    on_rows: OnRows = lambda *_: None,
+    clock: Callable[[], float] = time.time,
+) -> BatchReport:
+    """Write a row to the target for each row of the source; after an error it is as it was.
+
+    Raises:
+        UnknownModelError: There is no such model.
+        PackageError: Its package is damaged, or cannot run here.
+        DataError: The source is absent, broken or empty, or lacks a column.
+        OutputError: The target cannot be written.
+    """
+    job = job.fill_date(datetime.fromtimestamp(clock(), UTC).date())
+    check_target(job)
+    with ExitStack() as stack:
+        choice, package = stack.enter_context(open_model(job.model, locations.tracking_uri))
+        require_apart(job, str(package.folder))
+        training = TrainingSource.from_package(package)
+        batch = _Batch(
+            job.model_copy(update={"model": choice}), locations, BatchModel(package), on_rows
+        )
+        try:
+            batch.write(training, stack)
+        except DataError as wrong:
+            if not find_personal([*training.columns, *batch.model.columns]):
+                raise
+            # without its cause, which quotes the data as well
+            raise type(wrong)(wrong.without_data) from None
+        return batch.record(clock())
+
+
+def predict_plain(job: dict[str, Any], locations: dict[str, str], report: str) -> dict[str, Any]:
+    """`predict` with its arguments as a pipeline hands them over; the counts as plain values."""
+    wanted = BatchJob.model_validate(unpack(job))
+    ledger = locations["ledger"] or os.environ.get(LEDGER_URL, "")
+    places = Locations.model_validate(locations | {"ledger": ledger})
+    log = ProgressLog(lambda line: print(line, flush=True))  # noqa: T201 - to the log
+    done = retry(lambda: predict(wanted, places, log.show), StoreUnavailableError)
+    for warning in done.warnings:
+        log.write(f"warning: {warning}")
+    Path(report).write_text(done.model_dump_json(), encoding="utf-8")
+    done.require_success()
+    return {"model": done.model.uri, "rows": done.rows, "answered": done.summary.rows}
+
+
+@dataclass(slots=True)
+class _Batch:
+    """One run, with what it has counted so far."""
+
+    job: BatchJob
+    locations: Locations
+    model: BatchModel
+    on_rows: OnRows
+    recorder: BatchRecorder | None = None
+    rows: int = 0
+    summary: Summary = field(default_factory=Summary)
+    reasons: Counter[str] = field(default_factory=Counter)
+    hints: dict[str, str] = field(default_factory=dict)
+    warnings: list[str] = field(default_factory=list)
+
+    def write(self, training: TrainingSource, stack: ExitStack) -> None:
+        job, columns = self.job, self.model.columns
+        with open_target(job) as write, open_spool() as spool:
+            names = [column.name for column in columns]
+            rows = read_rows(job, training, names, spool, lambda n: self.on_rows("read", n, None))
+            reader = InputReader(rows, job.source, training, columns, self.locations.base)
+            for address in () if job.table else reader.joined:
+                require_apart(job, address)
+            self._start_recorder([rows.digest, *reader.joined.values()], stack)
+            output = OutputTable(job, rows, self.model.outputs, has_ids=self.recorder is not None)
+            self.warnings += reader.warnings + write(
+                output.schema, self._answer(rows, reader, output)
+            )
+
+    def _start_recorder(self, digests: list[str], stack: ExitStack) -> None:
+        choice = self.job.model
+        if not (choice.deployment and self.job.record):
+            return
+        if self.locations.ledger:
+            self.recorder = BatchRecorder(
+                choice, self.model, digests, stack.enter_context(open_spool())
+            )
+        else:
+            self.warnings.append(
+                f"{choice.deployment}: no ledger is known, so the monitor does not see this batch; "
+                f"pass --ledger, or set {LEDGER_URL}"
+            )
+
+    def _answer(
+        self, rows: SourceRows, reader: InputReader, output: OutputTable
+    ) -> Iterator[pa.Table]:
+        for piece in rows.pieces:
+            answers = self.model.answer(reader.convert(piece))
+            ids = self.recorder.add(answers, self.rows) if self.recorder else None
+            yield output.build(piece, answers, ids)
+            self.rows += len(piece)
+            self.summary = self.summary.merge(answers.summary)
+            self.reasons += answers.refusals.by_reason
+            self.hints = answers.refusals.hints | self.hints
+            self.on_rows("predicted", self.rows, rows.pieces.rows)
+
+    def record(self, now: float) -> BatchReport:
+        reference = self.model.reference
+        # rows that come at once stand for the time in which training's data had so many
+        seconds = self.rows / reference.rows * reference.variation.seconds if reference.rows else 0
+        summary = self.summary.model_copy(update={"start": now - seconds, "end": now})
+        error = self._tell_ledger(self.recorder, summary) if self.recorder else ""
+        hints = [
+            f"{name}: {hint} (here as --source KEY=VALUE)" for name, hint in self.hints.items()
+        ]
+        return BatchReport(
+            model=self.job.model,
+            source=self.job.source.title,
+            target=self.job.target_title,
+            reference=reference,
+            summary=summary,
+            rows=self.rows,
+            reasons=dict(self.reasons.most_common()),
+            warnings=(*self.warnings, *hints),
+            recorded=self.recorder is not None and not error,
+            ledger_error=error,
+        )
+
+    def _tell_ledger(self, recorder: BatchRecorder, summary: Summary) -> str:
+        """Why the ledger lacks the batch; empty if it has it."""
+
+        def show(rows: int) -> None:
+            self.on_rows("recorded", rows, summary.rows)
+
+        try:
+            retry(lambda: recorder.record(self.locations.ledger, summary, show), StoreError)
+        except LedgerError as failed:
+            return str(failed)
+        return ""

@@ -1,0 +1,125 @@
+"""Where the answers go. A target holds what it held before, or all of the batch."""
+
+import fcntl
+import os
+import shutil
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
+from fnmatch import fnmatchcase
+from functools import partial
+from pathlib import Path
+from tempfile import NamedTemporaryFile
+from typing import Final
+
+import pyarrow as pa
+
+from sluice_components.credentials import hide_passwords, shows_secret
+from sluice_components.ingest.source_file import upload_file
+from sluice_components.predict.errors import OutputError
+from sluice_components.predict.file_formats import FORMATS, WriteFile
+from sluice_components.predict.job import BatchJob
+from sluice_components.table.file import TableFile
+
+WriteTable = Callable[[pa.Schema, Iterable[pa.Table]], list[str]]
+"""Returns warnings."""
+_S3: Final = "s3://"
+
+
+def check_target(job: BatchJob) -> None:
+    """Say what is wrong with a target before anything is read.
+
+    Raises:
+        OutputError: It is of no known kind, holds a password, or is a part of the source.
+    """
+    target, source = job.target, job.source
+    if shows_secret(target):
+        raise OutputError(
+            f"{hide_passwords(target).partition('?')[0]}: the target holds a login; set a variable "
+            "to the password, and write its name there, in single quotes: "
+            "'postgresql://writer:$SHOP_PASSWORD@host/shop'"
+        )
+    is_address = "://" in target and not target.startswith(_S3)
+    is_file = not is_address and Path(target).suffix.lower() in FORMATS
+    if is_file == bool(job.table) or (job.table and target.startswith(_S3)):
+        raise OutputError(
+            f"{job.target_title}: a target is a file or an s3:// object that ends with "
+            f"{', '.join(FORMATS)}, or a database with --table; --json prints the result as JSON"
+        )
+    if not job.table or job.table.casefold() == (source.query or "").strip().casefold():
+        require_apart(job, source.path)
+
+
+def require_apart(job: BatchJob, path: str) -> None:
+    """Keep the target away from a file, a folder or a pattern that is read.
+
+    Raises:
+        OutputError: The batch would write over its own input, or the next would read its answers.
+    """
+    target, read = (
+        one.rstrip("/") if "://" in one else os.path.realpath(one) for one in (job.target, path)
+    )
+    folder, name = os.path.split(target)
+    beside, pattern = os.path.split(read)
+    if read in {target, folder} or (folder == beside and fnmatchcase(name, pattern)):
+        raise OutputError(
+            f"{job.target_title}: the target is what the batch reads, or a part of it; write the "
+            "answers to another place"
+        )
+
+
+def open_target(job: BatchJob) -> AbstractContextManager[WriteTable]:
+    """A function that writes the table; readers see it when the block has ended without an error.
+
+    Raises:
+        OutputError: The target cannot be written, or another batch is writing it.
+    """
+    check_target(job)
+    if job.table:
+        from sluice_components.predict.database import open_table  # noqa: PLC0415 - slow to import
+
+        return open_table(job)
+    write = FORMATS[Path(job.target).suffix.lower()]
+    if job.target.startswith(_S3):
+        return _open_object(job.target, write)
+    return _open_file(Path(job.target).resolve(), write)
+
+
+@contextmanager
+def _open_object(address: str, write: WriteFile) -> Iterator[WriteTable]:
+    """A store shows an object when its upload is complete."""
+    with NamedTemporaryFile(prefix="sluice-answers-") as file:
+        yield partial(write, file.file)
+        file.flush()
+        upload_file(TableFile.from_path(Path(file.name)), address)
+
+
+@contextmanager
+def _open_file(path: Path, write: WriteFile) -> Iterator[WriteTable]:
+    """The hidden file beside the target is also its lock; that of a killed batch is taken over."""
+    if path.exists() and not path.is_file():
+        raise OutputError(f"{path}: this is no plain file; name a file as the target")
+    path.parent.mkdir(parents=True, exist_ok=True)
+    part = path.with_name(f".{path.name}.partial")
+    with os.fdopen(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o666), "wb") as file:
+        if not _lock(file.fileno(), part):
+            raise OutputError(f"{path}: another batch is writing it; wait, or name another target")
+        try:
+            file.truncate()
+            with suppress(FileNotFoundError):
+                shutil.copymode(path, part)
+            yield partial(write, file)
+            file.flush()
+            os.fsync(file.fileno())
+            part.replace(path)
+        except BaseException:
+            part.unlink(missing_ok=True)
+            raise
+
+
+def _lock(descriptor: int, path: Path) -> bool:
+    """Whether the file is ours: the batch that had it may have renamed it since it was opened."""
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        return os.path.samestat(os.fstat(descriptor), path.stat())
+    except (BlockingIOError, FileNotFoundError):
+        return False

@@ -1,0 +1,88 @@
+"""How a model's training data were read, as its package tells: batches are read alike."""
+
+import codecs
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import Any, Final, Self
+
+from pydantic import BaseModel, ConfigDict, Field
+from sluice_package.package import ModelPackage
+from sluice_package.schema import Column
+
+from sluice_components.errors import SourceError
+from sluice_components.project.config import Join, Source, Target
+from sluice_components.table.file import TableFile, read_head
+from sluice_components.table.format import FileType
+from sluice_components.table.layout import find_encoding
+from sluice_components.table.read import choose_type, find_places, open_table
+
+_NUMBER_KEYS: Final = frozenset({"decimal", "thousands"})
+_CELL_KEYS: Final = _NUMBER_KEYS | {"dates", "last_year", "missing"}
+_LAYOUT_KEYS: Final = frozenset({"separator", "skip", "sheet"})
+_GUESSED_ENCODING: Final = "cp1252"
+"""What any text is taken for that is no Unicode."""
+
+
+class TrainingSource(BaseModel):
+    """Sections of the model's project; empty for a package that was sealed by hand."""
+
+    model_config = ConfigDict(frozen=True)
+
+    source: Source = Source(path=".")
+    joins: tuple[Join, ...] = ()
+    columns: tuple[Column, ...] = Field(default=(), alias="schema")
+    target: Target | None = None
+
+    @classmethod
+    def from_package(cls, package: ModelPackage) -> Self:
+        """From the lineage."""
+        recorded = package.lineage.get("parameters")
+        return cls.model_validate(recorded.get("values", {}) if isinstance(recorded, dict) else {})
+
+    def inherit_cells(self, source: Source) -> Source:
+        """The source with what training stated of numbers, dates and missing values."""
+        keys = _CELL_KEYS - _NUMBER_KEYS if source.number_style else _CELL_KEYS
+        return _fill(source, self.source.model_dump(include=set(keys)))
+
+    def inherit_layout(self, source: Source, file: TableFile, needed: Sequence[str]) -> Source:
+        """The source with training's layout if the file has it: it may be of another program."""
+        kind = choose_type(file, source)
+        if kind in {FileType.CSV, FileType.JSON} and source.encoding is None:
+            with suppress(SourceError):  # reading says so, if the bytes stand where they matter
+                source = source.model_copy(update={"encoding": self._choose_encoding(file)})
+        if kind not in {FileType.CSV, FileType.EXCEL}:
+            return source
+        tried = (_fill(source, keys) for keys in self._list_layouts(source, file))
+        return next((one for one in tried if _has_columns(file, one, needed)), source)
+
+    def _choose_encoding(self, file: TableFile) -> str:
+        found, trained = find_encoding(file, read_head(file)), self.source.encoding or "utf-8"
+        is_unicode = codecs.lookup(trained).name.startswith(("utf", "ascii"))
+        return trained if found == _GUESSED_ENCODING and not is_unicode else found
+
+    def _list_layouts(self, source: Source, file: TableFile) -> Iterator[dict[str, Any]]:
+        layout = self.source.model_dump(include=set(_LAYOUT_KEYS), exclude_none=True)
+        if (header := self.source.header) is not None:
+            first = open_table(file, _fill(source, layout), header).names
+            truth = self.target and self.target.column
+            # a first line with some of the names is a header; those of no header are numbered
+            is_header = any(name in header and not name.startswith("column_") for name in first)
+            for names in (header, tuple(name for name in header if name != truth)):
+                if len(names) == len(first) and not is_header:
+                    yield layout | {"header": names}
+        if layout:
+            yield layout
+
+
+def _fill(source: Source, keys: dict[str, Any]) -> Source:
+    return source.model_copy(
+        update={key: keys[key] for key in keys.keys() - source.model_fields_set}
+    )
+
+
+def _has_columns(file: TableFile, source: Source, needed: Sequence[str]) -> bool:
+    try:
+        find_places(open_table(file, source, needed), needed)
+    except SourceError:
+        return False
+    return True

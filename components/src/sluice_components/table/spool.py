@@ -1,0 +1,45 @@
+"""Pieces of a table that wait on disk, in a file without a name: no end of a process leaves it."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from tempfile import TemporaryFile
+from typing import IO, Final
+
+import pyarrow as pa
+
+_COMPRESSED: Final = pa.ipc.IpcWriteOptions(compression="lz4", use_threads=False)
+
+
+class TableSpool:
+    """Is written first, then read any number of times; pieces may differ in their columns."""
+
+    def __init__(self, file: IO[bytes]) -> None:
+        self._file = file
+        self._sizes = list[int]()
+        self.rows = 0
+
+    def add(self, piece: pa.Table) -> None:
+        """Keep the next rows.
+
+        Raises:
+            OSError: The folder for temporary files is full.
+        """
+        content = pa.BufferOutputStream()
+        with pa.ipc.new_stream(content, piece.schema, options=_COMPRESSED) as writer:
+            writer.write_table(piece)
+        self._sizes.append(self._file.write(content.getvalue()))
+        self.rows += piece.num_rows
+
+    def __iter__(self) -> Iterator[pa.Table]:
+        offset = 0
+        for size in self._sizes:
+            self._file.seek(offset)
+            offset += size
+            yield pa.ipc.open_stream(self._file.read(size)).read_all()
+
+
+@contextmanager
+def open_spool() -> Iterator[TableSpool]:
+    """An empty spool in the folder for temporary files."""
+    with TemporaryFile() as file:
+        yield TableSpool(file)

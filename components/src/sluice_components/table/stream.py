@@ -1,0 +1,100 @@
+"""Reads a file of any size piece by piece, with every row and its cells as they stand."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice
+from typing import Any, Final
+
+import pyarrow as pa
+
+from sluice_components.table.arrow_types import simplify_type
+from sluice_components.table.delimited import iter_delimited
+from sluice_components.table.file import TableFile
+from sluice_components.table.format import FileType, TableFormat
+from sluice_components.table.read import (
+    OpenedFile,
+    choose_type,
+    find_places,
+    iter_parquet,
+    open_table,
+)
+from sluice_components.table.records import build_table, iter_avro, iter_json
+
+PIECE_ROWS: Final = 2**16
+PIECE_BYTES: Final = 2**23
+"""A piece ends when it has reached either."""
+_READ_ROWS: Final = 2**13
+_READ_BYTES: Final = 2**21
+"""Of a text file, and so its longest row; Arrow reads up to 32 such blocks ahead."""
+
+
+def iter_pieces(
+    file: TableFile, stated: TableFormat, needed: Sequence[str], others: Sequence[str] | None = None
+) -> Iterator[pa.Table]:
+    """The rows of a file in their order; pieces of JSON and Avro have the fields of their records.
+
+    Args:
+        file: What to read.
+        stated: How it is written.
+        needed: Columns that its header must have.
+        others: Columns to read besides, if they are there; None for all.
+
+    Raises:
+        SourceError: The file is broken, or its header lacks a column.
+    """
+    kind = choose_type(file, stated)
+    if kind is FileType.JSON:
+        parts = _build_tables(iter_json(file, stated.encoding))
+    elif kind is FileType.AVRO:
+        parts = _build_tables(iter_avro(file))
+    else:
+        parts = _iter_columns(open_table(file, stated, needed), needed, others)
+    for piece in _gather(parts):
+        columns = [simplify_type(column) for column in piece.columns]
+        yield pa.Table.from_arrays(columns, names=piece.column_names).combine_chunks()
+
+
+def _build_tables(records: Iterator[dict[str, Any]]) -> Iterator[pa.Table]:
+    while some := list(islice(records, _READ_ROWS)):
+        table = build_table(some)
+        # records without any field are rows, too
+        yield table if table.num_columns else pa.table({"column_1": pa.nulls(len(some))})
+
+
+def _iter_columns(
+    opened: OpenedFile, needed: Sequence[str], others: Sequence[str] | None
+) -> Iterator[pa.Table]:
+    named = enumerate(_name_columns(opened.names))
+    names = {place: name for place, name in named if others is None or name in others}
+    names |= dict(zip(find_places(opened, needed), needed, strict=True))
+    places = sorted(names)
+    if opened.layout is not None:
+        parts = iter_delimited(opened.file, opened.layout, places, _READ_BYTES)
+    elif opened.table is not None:
+        parts = map(pa.table, opened.table.select(places).to_batches(_READ_ROWS))
+    else:
+        parts = iter_parquet(opened.file, [opened.names[place] for place in places], _READ_ROWS)
+    return (part.rename_columns([names[place] for place in places]) for part in parts)
+
+
+def _name_columns(header: Sequence[str]) -> list[str]:
+    """A name for each column: one that has none, or that of an earlier one, gets its position."""
+    names = list[str]()
+    for position, given in enumerate(header, 1):
+        name = given
+        while not name or name in names or (name != given and name in header):
+            name = f"{name or 'column'}_{position}"
+        names.append(name)
+    return names
+
+
+def _gather(parts: Iterable[pa.Table]) -> Iterator[pa.Table]:
+    """Small parts that are alike as one piece: each call of a model has its price."""
+    held = list[pa.Table]()
+    for part in filter(len, parts):
+        is_full = sum(map(len, held)) >= PIECE_ROWS or sum(t.nbytes for t in held) >= PIECE_BYTES
+        if held and (is_full or part.schema != held[0].schema):
+            yield pa.concat_tables(held)
+            held = []
+        held.append(part)
+    if held:
+        yield pa.concat_tables(held)

@@ -1,0 +1,197 @@
+"""A batch reads what training reads, as training reads it."""
+
+import json
+import sqlite3
+from contextlib import closing
+
+import fastavro
+import pandas as pd
+import pyarrow as pa
+import pytest
+from batches import HEADER, TWO_LOANS, answer, run_batch, seal_project
+from packages import loan_model, loans
+from sluice_components.errors import JoinError, SourceError
+from sluice_components.table import records, stream
+from sluice_components.table.convert import convert_column
+from sluice_components.table.format import TableFormat
+from sluice_components.table.settle import count_evidence
+from sluice_package.schema import ColumnType
+from workbooks import workbook
+
+MODEL = loan_model()
+
+
+@pytest.fixture(autouse=True)
+def small_pieces(monkeypatch):
+    """So that a few rows are many pieces."""
+    monkeypatch.setattr(stream, "PIECE_ROWS", 20)
+    monkeypatch.setattr(stream, "_READ_ROWS", 20)
+    monkeypatch.setattr(stream, "_READ_BYTES", 512)
+    monkeypatch.setattr(records, "_LONGEST_RECORD", 256)
+
+
+def confidence_of(amount, age=30):
+    row = pd.DataFrame({"amount": [amount], "age": age, "region": "north", "member": True})
+    return pytest.approx(MODEL.predict_proba(row).max())
+
+
+def write_avro(rows, path):
+    types = {
+        "amount": "double",
+        "age": "long",
+        "region": "string",
+        "member": "boolean",
+        "id": "string",
+    }
+    fields = [{"name": name, "type": kind} for name, kind in types.items()]
+    with path.open("wb") as file:
+        fastavro.writer(
+            file, {"type": "record", "name": "loan", "fields": fields}, rows.to_dict("records")
+        )
+
+
+def write_folder(rows, path):
+    path.mkdir()
+    rows[:30].to_csv(path / "1.csv", index=False)
+    rows[:0].to_csv(path / "2.csv", index=False)
+    rows[30:].iloc[:, ::-1].to_parquet(path / "3.parquet", index=False)
+
+
+def write_sqlite(rows, path):
+    with closing(sqlite3.connect(path)) as database:
+        rows.to_sql("loans", database, index=False)
+
+
+WRITERS = {
+    "in.csv.gz": lambda rows, path: rows.to_csv(path, index=False),
+    "german.csv": lambda rows, path: rows.to_csv(path, sep=";", decimal=",", encoding="utf-16"),
+    "blanks.txt": lambda rows, path: rows.to_csv(path, sep=" ", na_rep="NA", index=False),
+    "in.parquet": lambda rows, path: rows.to_parquet(path),
+    "in.jsonl": lambda rows, path: rows.to_json(path, orient="records", lines=True),
+    "list.json": lambda rows, path: rows.to_json(path, orient="records", indent=1),
+    "split.json": lambda rows, path: rows.to_json(path, orient="split"),
+    "in.xlsx": lambda rows, path: path.write_bytes(
+        workbook([list(rows), *rows.astype(object).fillna("").to_numpy().tolist()])
+    ),
+    "in.avro": write_avro,
+    "days": write_folder,
+    "in.db": write_sqlite,
+}
+
+
+@pytest.mark.parametrize("name", WRITERS)
+def test_every_kind_of_source_gets_the_models_answers_in_order(tmp_path, name):
+    rows = loans(70).assign(id=[f"{n:04}" for n in range(70)])
+    WRITERS[name](rows, tmp_path / name)
+    report = run_batch(tmp_path, name, source={"query": "loans"} if name == "in.db" else {})
+    written = pd.read_parquet(tmp_path / "out.parquet")
+    assert list(written["id"]) == list(rows["id"])
+    assert list(written["prediction"]) == list(MODEL.predict(rows))
+    assert list(written["confidence"]) == pytest.approx(MODEL.predict_proba(rows).max(axis=1))
+    assert (report.rows, report.summary.rows, sum(report.summary.inputs["age"])) == (70, 70, 70)
+
+
+@pytest.mark.parametrize(
+    ("wanted", "cells"),
+    [
+        (ColumnType.FLOAT, ["1,234", "1.234", "0,5"]),
+        (ColumnType.FLOAT, ["0,5", "1,234", "0.5", "7.25", "x"]),
+        (ColumnType.FLOAT, ["0,5", "1,234", "0.5"]),
+        (ColumnType.INTEGER, ["40.000", "7", "1.000.000"]),
+        (ColumnType.TIMESTAMP, ["03/04/2025", "25/04/2025", "04/25/2025", "04/26/2025"]),
+    ],
+)
+@pytest.mark.parametrize("stated", [TableFormat(), TableFormat(decimal=",", dates="day-first")])
+def test_a_column_in_pieces_is_read_as_the_whole(wanted, cells, stated):
+    pieces = [pa.table({"a": [cell]}) for cell in cells]
+    settled = count_evidence(pieces, {"a": wanted}, stated)["a"].settle(stated)
+    parts = [convert_column(piece["a"], wanted, "a", settled).values for piece in pieces]
+    whole = convert_column(pa.chunked_array([cells]), wanted, "a", stated).values
+    assert [cell for part in parts for cell in part.to_pylist()] == whole.to_pylist()
+
+
+def test_the_last_row_says_what_the_first_one_means(tmp_path):
+    text = HEADER + '1,"4,321",30,north,1\n' * 60
+    assert answer(tmp_path, text + '2,"0,5",30,north,1\n')["confidence"][0] == confidence_of(4.321)
+    assert answer(tmp_path, text + "2,0.5,30,north,1\n")["confidence"][0] == confidence_of(4321)
+    assert answer(tmp_path, text)["refusal_reason"][0] == "amount: '4,321' is not a number"
+    assert 'thousands: ","' in run_batch(tmp_path).warnings[0]
+
+
+def test_what_training_stated_holds_unless_the_batch_states_otherwise(tmp_path):
+    stated = {"path": "a.csv", "separator": ";", "skip": 1, "decimal": ",", "missing": ["?"]}
+    seal_project(tmp_path, source=stated)
+    text = f"{HEADER}1,4.321,30,north,1\n2,?,30,north,1\n"
+    assert list(answer(tmp_path, text)["confidence"]) == [confidence_of(4321), confidence_of(None)]
+    assert answer(tmp_path, text, source={"decimal": "."})["confidence"][0] == confidence_of(4.321)
+
+
+def test_a_file_without_header_and_truth_has_the_names_and_encoding_of_training(tmp_path):
+    header = ["id", "late", "amount", "age", "region", "member"]
+    stated = {"path": "a.csv", "header": header, "skip": 0, "encoding": "cp1251"}
+    seal_project(tmp_path, source=stated, target={"column": "late"})
+    (tmp_path / "old.csv").write_text("Юля,5,30,north,1\n" * 2, encoding="cp1251")
+    assert run_batch(tmp_path, "old.csv").summary.rows == 2
+    assert list(pd.read_parquet(tmp_path / "out.parquet")["id"]) == ["Юля"] * 2
+    assert list(answer(tmp_path, f"{HEADER}Юля,5,30,north,1\n")["id"]) == ["Юля"]
+
+
+def test_no_cell_row_or_column_of_the_source_is_lost(tmp_path):
+    written = answer(tmp_path, f",id,{HEADER}0,NA, 01 ,5,30,north,1\n,,,,,,\n")
+    assert written.iloc[0, :3].to_dict() == {"column_1": "0", "id": "NA", "id_3": " 01 "}
+    assert list(written["prediction"].notna()) == [True, False]
+
+
+def test_fields_of_json_may_come_late_and_change_their_type(tmp_path):
+    first = {"age": 30, "region": "north", "member": True, "size": 1, "id": 2**60 + 1}
+    rows = [*[first] * 20, first | {"amount": 5, "size": 1.5, "id": 0.5}]
+    (tmp_path / "in.jsonl").write_text("\n".join(map(json.dumps, rows)))
+    assert run_batch(tmp_path, "in.jsonl").summary.rows == 21
+    written = pd.read_parquet(tmp_path / "out.parquet")
+    assert (written["id"][0], written["size"][20], written["amount"][20]) == (
+        str(2**60 + 1),
+        1.5,
+        5,
+    )
+
+
+def test_inputs_that_the_source_lacks_are_joined_as_in_training(tmp_path):
+    join = {
+        "source": {"path": "people.csv"},
+        "on": ["id"],
+        "columns": ["years"],
+        "rename": {"years": "age"},
+    }
+    seal_project(tmp_path, joins=[join])
+    text = "id,amount,region,member\nb,5,north,1\n,5,north,1\nc,5,north,1\n"
+    assert answer(tmp_path, TWO_LOANS)["prediction"].notna().all()
+    with pytest.raises(SourceError, match=r"lacks age, which training joined from people\.csv"):
+        answer(tmp_path, text)
+    (tmp_path / "people.csv").write_text("id,years\n,50\na,20\nb,70\n")
+    written = answer(tmp_path, text, keep=["amount"])
+    assert written["confidence"][0] == confidence_of(5, age=70)
+    assert written["refusal_reason"][1:].str.startswith("age: is missing").all()
+    (tmp_path / "people.csv").write_text("id,years\nb,20\nb,70\n")
+    with pytest.raises(JoinError, match="more than one row"):
+        answer(tmp_path, text)
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("", "the file is empty"),
+        (HEADER, "has no rows, so .* was not written"),
+        (HEADER.strip(), "has no rows"),
+        ("[]", "has no rows"),
+        (TWO_LOANS.replace("age", "aeg"), "no column 'age'; did you mean 'aeg'"),
+        ('{"age": 3}', "no column 'amount', which the model needs"),
+        (HEADER + "1,5,30,north,1\n" * 90 + "2,5", r"in\.csv:92: this line has 2 fields"),
+        ('[{"age": 3}, {"age": 4}', "record 3 of the list"),
+    ],
+    ids=lambda value: value[-20:],
+)
+def test_an_empty_or_broken_source_leaves_the_target_as_it_was(tmp_path, text, message):
+    (tmp_path / "out.parquet").write_text("yesterday")
+    with pytest.raises(SourceError, match=message):
+        answer(tmp_path, text)
+    assert (tmp_path / "out.parquet").read_text() == "yesterday"

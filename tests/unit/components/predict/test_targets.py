@@ -1,0 +1,166 @@
+"""A target holds what it held before, or the whole batch."""
+
+import json
+import resource
+from datetime import date
+from decimal import Decimal
+
+import pandas as pd
+import pytest
+import sqlalchemy as sa
+from batches import HEADER, TWO_LOANS, answer, build_job, run_batch
+from object_store import object_store
+from packages import loans
+from postgres_server import postgres
+from sluice_components.errors import SourceError
+from sluice_components.predict.errors import OutputError
+from sluice_components.predict.job import Locations
+from sluice_components.predict.stage import predict
+
+
+@pytest.fixture(autouse=True)
+def source(tmp_path):
+    (tmp_path / "in.csv").write_text(TWO_LOANS)
+
+
+@pytest.fixture(scope="module")
+def server():
+    with postgres() as running:
+        yield running
+
+
+@pytest.fixture(params=["sqlite", "postgres"])
+def database(request, tmp_path):
+    if request.param == "sqlite":
+        return str(tmp_path / "shop.db")
+    return request.getfixturevalue("server").database()
+
+
+def select(database, query):
+    engine = sa.create_engine(
+        database if "://" in database else f"sqlite:///{database}", poolclass=sa.NullPool
+    )
+    with engine.connect() as connection:
+        return connection.exec_driver_sql(query).all()
+
+
+def interrupt(verb, *_):
+    if verb == "predicted":
+        raise KeyboardInterrupt
+
+
+def test_ctrl_c_leaves_the_file_as_it_was_and_nothing_beside_it(tmp_path):
+    (tmp_path / "out.csv").write_text("yesterday")
+    with pytest.raises(KeyboardInterrupt):
+        predict(build_job(tmp_path, write="out.csv"), Locations(), interrupt)
+    assert [path.read_text() for path in tmp_path.glob("*out*")] == ["yesterday"]
+
+
+def test_a_disk_that_takes_no_more_leaves_the_file_as_it_was(tmp_path):
+    (tmp_path / "out.csv").write_text("yesterday")
+    loans(20_000).to_csv(tmp_path / "in.csv")
+    job, limits = build_job(tmp_path, write="out.csv"), resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (2_000_000, limits[1]))
+    try:
+        with pytest.raises(OSError, match="File too large"):
+            predict(job, Locations())
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+    assert [path.read_text() for path in tmp_path.glob("*out*")] == ["yesterday"]
+
+
+def test_what_a_killed_batch_left_is_taken_over_and_a_private_target_stays_so(tmp_path):
+    (tmp_path / ".out.csv.partial").write_text("x\n" * 9999)
+    (tmp_path / "out.csv").touch(mode=0o600)
+    run_batch(tmp_path, "in.csv", "out.csv")
+    (written,) = tmp_path.glob("*out*")
+    assert (len(pd.read_csv(written)), written.stat().st_mode & 0o777) == (2, 0o600)
+
+
+@pytest.mark.parametrize("table", ["", "answers"])
+def test_of_two_batches_at_once_the_second_is_refused(tmp_path, server, table):
+    job = build_job(tmp_path, write=server.database() if table else "out.csv", table=table)
+    refused = []
+
+    def run_second(verb, *_):
+        if verb == "predicted":
+            refused.append(pytest.raises(OutputError, predict, job, Locations()))  # noqa: RUF061
+
+    predict(job, Locations(), run_second)
+    assert refused[0].match("another batch is writing it")
+    assert (
+        len(select(job.target, "select * from answers") if table else pd.read_csv(job.target)) == 2
+    )
+
+
+@pytest.mark.parametrize(
+    ("read", "write"),
+    [
+        ("in.csv", "in.csv"),
+        ("in.csv", "link.csv"),
+        (".", "o.csv"),
+        ("*.csv", "o.csv"),
+        ("in.csv", "model/o.csv"),
+    ],
+)
+def test_the_target_is_no_part_of_what_is_read(tmp_path, read, write):
+    (tmp_path / "link.csv").symlink_to("in.csv")
+    with pytest.raises(OutputError, match="what the batch reads"):
+        run_batch(tmp_path, read, write)
+
+
+def test_no_column_of_the_source_is_taken_for_an_answer(tmp_path):
+    text = TWO_LOANS.replace("id", "Prediction")
+    with pytest.raises(OutputError, match=r"'Prediction'.*--prefix new_"):
+        answer(tmp_path, text)
+    assert {"Prediction", "new_prediction"} < set(answer(tmp_path, text, prefix="new_"))
+    with pytest.raises(SourceError, match="'regoin', which --keep names"):
+        answer(tmp_path, text, keep=["regoin"])
+
+
+def test_formulas_stay_text_in_csv_and_that_is_said(tmp_path):
+    ids = ["=1+1", "-5", "+49 30 1", "007"]
+    (tmp_path / "in.csv").write_text(HEADER + "".join(f"{one},5,30,north,1\n" for one in ids))
+    (warning,) = run_batch(tmp_path, "in.csv", "out.csv").warnings
+    assert list(pd.read_csv(tmp_path / "out.csv")["id"]) == ["'=1+1", *ids[1:]]
+    assert warning.startswith("id: 1 cells")
+
+
+def test_cells_of_any_type_reach_every_target(tmp_path, database):
+    odd = {"tags": [[1, 2]], "day": [date(2025, 1, 2)], "a %(b)s": [Decimal("1.10")]}
+    odd |= {"far": [float("inf")], "ean": [4006381333931.0], "none": [None], "at": pd.Timestamp(0)}
+    loans(1).assign(**odd).to_parquet(tmp_path / "in.parquet")
+    for target in ("out.csv", "out.jsonl"):
+        run_batch(tmp_path, "in.parquet", target, keep=list(odd))
+    run_batch(tmp_path, "in.parquet", database, table="answers")
+    assert '"[1, 2]",2025-01-02,1.10,"inf","4006381333931",' in (tmp_path / "out.csv").read_text()
+    row = json.loads((tmp_path / "out.jsonl").read_text())
+    assert list(row.values())[:4] == [[1, 2], "2025-01-02", "1.10", "Infinity"]
+    assert select(database, "select tags, ean from answers") == [("[1, 2]", 4006381333931)]
+
+
+def test_a_table_is_replaced_as_a_whole_and_only_if_it_is_one_of_answers(tmp_path, database):
+    for _ in range(2):
+        run_batch(tmp_path, "in.csv", database, table="answers")
+    (tmp_path / "in.csv").write_text(f"{HEADER}9,5,30,north,1\n")
+    with pytest.raises(KeyboardInterrupt):
+        predict(build_job(tmp_path, write=database, table="answers"), Locations(), interrupt)
+    with pytest.raises(OutputError, match="exists with other columns"):
+        run_batch(tmp_path, "in.csv", database, table="answers", keep=["id"])
+    with pytest.raises(OutputError, match="what the batch reads"):
+        run_batch(tmp_path, database, database, table="answers", source={"query": "answers"})
+    run_batch(tmp_path, database, database, table="again", source={"query": "answers"}, keep=["id"])
+    assert select(database, "select id, prediction from again") == [("007", 1), ("008", 0)]
+
+
+def test_the_object_of_the_day_is_read_and_written(tmp_path, monkeypatch):
+    with object_store(tmp_path / "store") as store:
+        for name, value in store.environment.items():
+            monkeypatch.setenv(name, value)
+        store.put("loans", "in/1970-01-02.csv", TWO_LOANS.encode())
+        job = build_job(tmp_path, "s3://loans/in/{date}.csv", "s3://loans/{date}.parquet")
+        with pytest.raises(KeyboardInterrupt):
+            predict(job, Locations(), interrupt, clock=lambda: 86_400)
+        assert not list(store.root.rglob("*.parquet"))
+        predict(job, Locations(), clock=lambda: 86_400)
+    assert list(pd.read_parquet(store.root / "loans/1970-01-02.parquet")["prediction"]) == [1, 0]
