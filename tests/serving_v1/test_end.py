@@ -1,7 +1,10 @@
 """Seldon's wrapper leaves its children behind; the entry point leaves nothing."""
 
+import json
 import os
 import signal
+import sqlite3
+from contextlib import closing
 
 import pytest
 from eventually import eventually
@@ -26,10 +29,23 @@ def test_sigterm_leaves_no_process_and_loses_no_answer(wrapper):
     assert len(wrapper.processes()) >= 6
     for number in range(20):
         wrapper.ask(TRIP, x_request_id=f"trip-{number}").raise_for_status()
+    gap = {"data": TRIP["data"] | {"ndarray": [[900.0, None, "BB"]]}}
+    assert wrapper.ask(gap).status_code == 422
     assert wrapper.stop() == 0
     assert wrapper.processes() == []
     once = {(f"trip-{number}", 0): 1 for number in range(20)}
     assert recorded(wrapper.folder / "ledger.db") == once
+    with closing(sqlite3.connect(wrapper.folder / "ledger.db")) as ledger:
+        summaries = [json.loads(body) for (body,) in ledger.execute("SELECT body FROM summary")]
+        reference = json.loads(ledger.execute("SELECT body FROM document").fetchone()[0])
+    bins = reference["inputs"]
+    places = {
+        "carrier": 3 + bins["carrier"]["categories"].index("BB"),
+        "hour": 1 + sum(edge <= 20 for edge in bins["hour"]["edges"]),
+    }
+    for name, place in places.items():
+        assert sum(one["inputs"][name][place] for one in summaries if one["rows"]) == 20
+    assert summaries[-1]["refused_columns"] == {"hour": 1}
 
 
 def test_sigkill_leaves_no_process_either(wrapper):

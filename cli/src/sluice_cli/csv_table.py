@@ -63,13 +63,16 @@ class TableRow:
     """By column, without blanks around them; empty for a column that is not there."""
 
 
-def read_csv_table(file: Path, columns: Sequence[str], encoding: str | None) -> list[TableRow]:
+def read_csv_table(
+    file: Path, columns: Sequence[str], encoding: str | None, optional: Sequence[str] = ("row",)
+) -> list[TableRow]:
     """Every line that is not blank.
 
     Args:
         file: A pipe will do, too.
-        columns: Those that must be there, that of the ids first; `row` may be there.
+        columns: Those that must be there, that of the ids first.
         encoding: As Python names it; None for what the file itself says, or else UTF-8.
+        optional: Those whose cells may be empty; they may be absent, unless they are in `columns`.
 
     Raises:
         LedgerError: It is no table with these columns, or a line of it is wrong.
@@ -82,7 +85,7 @@ def read_csv_table(file: Path, columns: Sequence[str], encoding: str | None) -> 
         last = text.count("\n") + 1
         _check_is_complete(f"{file}:{last}", len(content), state)
     separator, head = _find_header(file, text, columns)
-    return list(_parse_rows(file, _read_rows(file, text, separator), columns, head))
+    return list(_parse_rows(file, _read_rows(file, text, separator), columns, head, optional))
 
 
 def _read_content(file: Path) -> tuple[bytes, os.stat_result]:
@@ -202,11 +205,11 @@ def _normalize_name(name: str) -> str:
 
 
 def _parse_rows(
-    file: Path, rows: Iterator[Row], columns: Sequence[str], head: int
+    file: Path, rows: Iterator[Row], columns: Sequence[str], head: int, optional: Sequence[str]
 ) -> Iterator[TableRow]:
     header = next(cells for number, cells in rows if number == head)
     names = [_normalize_name(cell) for cell in header]
-    twice = [name for name in (*columns, "row") if names.count(_normalize_name(name)) > 1]
+    twice = [name for name in (*columns, *optional) if names.count(_normalize_name(name)) > 1]
     repeated = []
     for number, cells in rows:
         if cells == header:
@@ -216,7 +219,7 @@ def _parse_rows(
             _check_cells(location, cells, len(names))
             for name in twice:
                 _check_agreement(location, name, zip(names, cells, strict=False))
-            values = _parse_values(location, names, cells, columns)
+            values = _parse_values(location, names, cells, columns, optional)
             _check_is_no_header(location, values, columns)
             yield TableRow(location=location, values=values)
     if repeated:
@@ -255,16 +258,20 @@ def _check_is_no_header(location: str, values: Mapping[str, str], columns: Seque
 
 
 def _parse_values(
-    location: str, names: Sequence[str], cells: Sequence[str], columns: Sequence[str]
+    location: str,
+    names: Sequence[str],
+    cells: Sequence[str],
+    columns: Sequence[str],
+    optional: Sequence[str],
 ) -> Mapping[str, str]:
     found = {name: cell.strip() for name, cell in zip(names, cells, strict=False)}
-    values = {name: found.get(_normalize_name(name), "") for name in (*columns, "row")}
+    values = {name: found.get(_normalize_name(name), "") for name in (*columns, *optional)}
     for name, value in values.items():
         if _UNREADABLE.search(value):
             raise LedgerError(
                 f"{location}: {name} cannot be read as UTF-8; save the file as UTF-8, or name its"
                 " encoding, for example --encoding cp1252"
             )
-        if not value and name != "row":
+        if not value and name not in optional:
             raise LedgerError(f"{location}: {name} is empty; fill it in, or remove the line")
     return values

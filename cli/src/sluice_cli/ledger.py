@@ -69,13 +69,13 @@ def submit_labels(
     if correct:
         _check_one_label_per_row(labels)
     _check_records(labels)
-    with closing(_open_ledger(home, url)) as opened:
+    with closing(open_named_ledger(home, url)) as opened:
         if not doubtful:
-            return _submit("labels", (labels, opened.take_labels))
+            return submit_records("labels", (labels, opened.take_labels))
         sure = [one for one in labels if one.record.request_id not in doubtful]
         others = [one for one in labels if one.record.request_id in doubtful]
         take_answered = partial(opened.take_labels, answered_only=True)
-        return _submit("labels", (sure, opened.take_labels), (others, take_answered))
+        return submit_records("labels", (sure, opened.take_labels), (others, take_answered))
 
 
 def submit_events(file: Path, home: Path, url: str | None, encoding: str | None) -> int:
@@ -92,11 +92,11 @@ def submit_events(file: Path, home: Path, url: str | None, encoding: str | None)
     lines = read_thousands(lines, "value")
     events = [LocatedRecord(line.location, _parse_event(line)) for line in lines]
     _check_records(events)
-    with closing(_open_ledger(home, url)) as opened:
-        return _submit("events", (events, opened.take_events))
+    with closing(open_named_ledger(home, url)) as opened:
+        return submit_records("events", (events, opened.take_events))
 
 
-def _open_ledger(folder: Path, url: str | None) -> Ledger:
+def open_named_ledger(folder: Path, url: str | None) -> Ledger:
     """That of a URL must be there; that of a home is made by who comes first."""
     if url:
         file = find_sqlite_file(url)
@@ -241,7 +241,7 @@ def _check_records(records: Sequence[LocatedRecord[Record]]) -> None:
         raise LedgerError(f"{location}: {reason} (nothing of this file was taken)")
 
 
-def _submit(
+def submit_records(
     what: str,
     *parts: tuple[Sequence[LocatedRecord[Record]], Callable[[Iterable[Record]], BatchResult]],
 ) -> int:
@@ -339,7 +339,9 @@ def _format_contradictions(
     lines: dict[tuple[str, int, str], str] = {}
     for location, record in records:
         key = (record.request_id, record.row, getattr(record, "label", ""))
-        lines[key] = "" if key in lines else f" (line {location.rpartition(':')[2]})"
+        place = location.rpartition(":")[2]
+        named = f" (line {place})" if place.isdecimal() else f" ({place})"
+        lines[key] = "" if key in lines else named
     for one in contradictions:
         found = (lines.get((one.request_id, one.row, said)) for said in (one.refused, ""))
         line = next(filter(None, found), "")

@@ -11,6 +11,7 @@ from sluice_components.evaluation_report import NOT_MEASURED, format_value
 from sluice_components.hints import find_hints
 from sluice_components.project.config import Project
 from sluice_components.project.load import load_project
+from sluice_components.reviewed_rows import ReviewReport, read_review_report
 from sluice_components.row_use import describe_row_use
 from sluice_pipelines.module_runner import ModuleRunner
 from sluice_pipelines.progress import show_progress
@@ -55,7 +56,8 @@ def print_result(
         to.print(f"warning: {warning}", markup=False, soft_wrap=True)
     if result.dropped:
         to.print(_format_dropped(result.dropped), markup=False, soft_wrap=True)
-    to.print(_format_rows(result, project), markup=False, soft_wrap=True)
+    reviewed = _read_reviewed(result) if project and project.reviewed else None
+    to.print(_format_rows(result, project, reviewed), markup=False, soft_wrap=True)
     return {
         "model": f"models:/{result.model_name}/{result.version}",
         "digest": result.digest,
@@ -70,6 +72,7 @@ def print_result(
             "kept": result.rows.kept,
             "quarantined": result.rows.quarantined,
         },
+        **({"reviewed": reviewed.model_dump(exclude={"keys"})} if reviewed else {}),
         "report": str(result.report),
         "quarantine": str(result.quarantine),
         "artifacts": {name: str(path) for name, path in result.artifacts.items()},
@@ -100,7 +103,15 @@ def _format_dropped(names: Sequence[str]) -> str:
     return f"features dropped, for they do not help: {shown}; the report says why"
 
 
-def _format_rows(result: TrainingResult, project: Project | None) -> str:
+def _read_reviewed(result: TrainingResult) -> ReviewReport | None:
+    """From the head of the training table, which needs no pandas."""
+    head = pq.read_schema(result.artifacts["train"]).pandas_metadata or {}
+    return read_review_report(head.get("attributes", {}))
+
+
+def _format_rows(
+    result: TrainingResult, project: Project | None, reviewed: ReviewReport | None
+) -> str:
     """Where the rows went, and what to open."""
     rows = result.rows
     lines = [f"{rows.read:,} rows read, {rows.kept:,} kept, {rows.quarantined:,} in quarantine"]
@@ -110,7 +121,11 @@ def _format_rows(result: TrainingResult, project: Project | None) -> str:
         sides = {
             side: pq.read_metadata(result.artifacts[side]).num_rows for side in ("train", "holdout")
         }
+        sides["train"] -= reviewed.rows if reviewed else 0
         lines.insert(1, describe_row_use(project, kept=rows.kept, **sides))
+    if reviewed is not None:
+        where = "; if you have labelled some, set `reviewed.deployment` and `reviewed.ledger`"
+        lines.append(reviewed.describe() + ("" if reviewed.keys else where))
     return "\n".join([*lines, str(result.report)])
 
 

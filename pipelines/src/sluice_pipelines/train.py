@@ -24,6 +24,8 @@ from sluice_components.project.config import (
     as_parameter,
 )
 from sluice_components.register.component import champion, register
+from sluice_components.reviews.component import add_reviews, fingerprint_reviews
+from sluice_components.reviews.plan import plan_reviews
 from sluice_components.split.component import split
 from sluice_components.train.component import train
 from sluice_components.tune.component import run_trials, tune
@@ -86,6 +88,8 @@ class PipelineTasks:
     split: Any
     evaluate: Any
     register: Any
+    reviews: Any = None
+    """Has the training rows in place of `split`, where reviewed ones are added."""
 
 
 def training_pipeline(
@@ -170,14 +174,16 @@ class _PipelineBuilder:
     def build_tasks(self, parameters: PipelineParameters) -> PipelineTasks:
         """All tasks from the sources to the registered package, or to its deployment."""
         ingest_task, validate_task, split_task = self._prepare_data(parameters.base)
-        train_task = self._train(split_task.outputs["train"], parameters.tracking_uri)
-        evaluate_task = self._evaluate(train_task, split_task, parameters.tracking_uri)
+        reviews_task = self._add_reviews(split_task, parameters.base)
+        rows, holdout = (reviews_task or split_task).outputs["train"], split_task.outputs["holdout"]
+        train_task = self._train(rows, parameters.tracking_uri)
+        evaluate_task = self._evaluate(train_task, rows, holdout, parameters.tracking_uri)
         package_task = self._task(
             "package",
             package(
                 model=train_task.outputs["model"],
                 raw=ingest_task.outputs["raw"],
-                train=split_task.outputs["train"],
+                train=rows,
                 evaluation=evaluate_task.outputs["evaluation"],
                 quarantine=validate_task.outputs["quarantine"],
                 project=self._arguments.project,
@@ -193,6 +199,7 @@ class _PipelineBuilder:
             split=split_task,
             evaluate=evaluate_task,
             register=register_task,
+            reviews=reviews_task,
         )
 
     def _task(self, step: str, task: Any, *, cached: bool = True) -> Any:
@@ -227,6 +234,21 @@ class _PipelineBuilder:
             "fingerprint", fingerprint(base=base, sources=sources), cached=False
         ).output
 
+    def _add_reviews(self, split_task: Any, base: Any) -> Any:
+        """The task that adds what people have labelled, if the project wants that."""
+        plan = plan_reviews(self._project)
+        if plan is None:
+            return None
+        digest = fingerprint_reviews(base=base, reviewed=pack(as_parameter(plan.reviewed)))
+        added = add_reviews(
+            rows=split_task.outputs["train"],
+            holdout=split_task.outputs["holdout"],
+            base=base,
+            plan=pack(as_parameter(plan)),
+            content=self._task("fingerprint-reviews", digest, cached=False).output,
+        )
+        return self._task("add-reviews", added)
+
     def _train(self, rows: Any, tracking_uri: Any) -> Any:
         """The task that makes the model, after a search if the project wants one."""
         plan, search = self._arguments.train, self._arguments.search
@@ -256,13 +278,13 @@ class _PipelineBuilder:
             found = {f"found_{n}": task.outputs["found"] for n, task in enumerate(tasks, 1)}
         return found
 
-    def _evaluate(self, train_task: Any, split_task: Any, tracking_uri: Any) -> Any:
+    def _evaluate(self, train_task: Any, rows: Any, holdout: Any, tracking_uri: Any) -> Any:
         return self._task(
             "evaluate",
             evaluate(
                 model=train_task.outputs["model"],
-                train=split_task.outputs["train"],
-                holdout=split_task.outputs["holdout"],
+                train=rows,
+                holdout=holdout,
                 demands=self._arguments.demands,
                 champion=self._find_champion(tracking_uri),
                 title=f"{self._project.name}: evaluation",
@@ -308,7 +330,7 @@ def _collect_outputs(tasks: PipelineTasks) -> Outputs:
         report=tasks.evaluate.outputs["report"],
         verdict=tasks.evaluate.outputs["verdict"],
         quarantine=tasks.validate.outputs["quarantine"],
-        train=tasks.split.outputs["train"],
+        train=(tasks.reviews or tasks.split).outputs["train"],
         holdout=tasks.split.outputs["holdout"],
     )
 
@@ -343,6 +365,7 @@ def build_arguments(project: Project) -> TaskArguments:
                 "features": list(project.features.names),
                 "numeric": list(project.features.numeric),
             }
+            | _select_sections(whole, "time")
         ),
         project=pack(whole),
     )

@@ -29,6 +29,9 @@ from sluice_components.ingest.stage import ingest_plain
 from sluice_components.model_inputs import select_inputs
 from sluice_components.package.stage import package_plain
 from sluice_components.project.config import Project, as_parameter
+from sluice_components.reviewed_rows import REPORT_KEY, ReviewReport
+from sluice_components.reviews.plan import ReviewPlan, plan_reviews
+from sluice_components.reviews.stage import add_reviews_plain
 from sluice_components.split.stage import split_plain
 from sluice_components.train.stage import train_plain
 from sluice_components.validate.stage import validate_plain
@@ -142,7 +145,9 @@ class _Remake:
         """Set the hold-out apart."""
         train, holdout = self._path("train"), self._path("holdout")
         found = split_plain(self._path("clean"), self._arguments.plan, train, holdout)
-        if self._is_other("training", found["train_digest"]):
+        if plan := plan_reviews(self._project):
+            yield from self._add_reviews(plan)
+        elif self._is_other("training", found["train_digest"]):
             counts = _format_counts(self._data.get("training_rows"), found["train"])
             yield f"the model learns from other rows{counts}"
         if self._is_other("holdout", found["holdout_digest"]):
@@ -196,6 +201,18 @@ class _Remake:
         for part in ("input", "target", "classes"):
             if getattr(then, part) != getattr(now, part):
                 yield f"the contract has another `{part}`"
+
+    def _add_reviews(self, plan: ReviewPlan) -> Iterator[str]:
+        """The rows that were labelled then, as the ledger has them now."""
+        then = ReviewReport.model_validate(self._data.get(REPORT_KEY, {}))
+        train = self._path("train")
+        paths = {"rows": train, "holdout": self._path("holdout"), "train": train}
+        found = add_reviews_plain(paths, str(self._base), as_parameter(plan), then.keys.split())
+        if self._is_other("training", found["digest"]):
+            yield (
+                "the model learns from other rows; reviewed ones may have been corrected or erased,"
+                f" or be in another ledger{_format_counts(then.rows, found['reviewed'])}"
+            )
 
     def _path(self, name: str) -> str:
         return str(self._folder / name)

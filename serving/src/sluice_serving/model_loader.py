@@ -1,97 +1,24 @@
-"""The model inside of a package: found by MLflow's description, unpickled as it was pickled.
+"""The package's loader, with the errors of a server."""
 
-Its law: bytes are unpickled only after they were compared with the manifest.
-"""
-
-import pickle
-from importlib.metadata import version
 from typing import Any
 
-import yaml
-from sluice_package.layout import MODEL
+from sluice_package import model_loader
+from sluice_package.model_loader import UnusableModelError, format_exception, format_versions
 from sluice_package.package import ModelPackage
 
 from sluice_serving.errors import RefusedPackageError
-from sluice_serving.text import escape_line
 
-PICKLE_FORMATS = frozenset({"pickle", "cloudpickle"})
+__all__ = ["format_exception", "format_versions", "load_model"]
 
 
 def load_model(package: ModelPackage) -> Any:
     """The unpickled model of a package that was opened, and so verified.
 
     Raises:
-        RefusedPackageError: The description names no pickled scikit-learn model, or unpickling it
-            fails here.
+        RefusedPackageError: It is no pickled scikit-learn model, or unpickling it fails here.
         DifferentContentError: A file changed since the package was opened.
     """
-    path = _find_pickle(package)
-    content = package.read(path)
     try:
-        package.import_code()
-        # cloudpickle writes pickles that plain pickle reads, as long as cloudpickle is installed
-        return pickle.loads(content)  # noqa: S301 - the digest of these bytes was just compared
-    except ModuleNotFoundError as absent:
-        library = escape_line(str(absent.name)).partition(".")[0]
-        raise RefusedPackageError(
-            f"{package.folder}: {path} cannot be unpickled here: it needs the library {library}, "
-            "which this server lacks; install it at the version that the package's "
-            "requirements.txt names, or train without it and without modules of your own"
-        ) from absent
-    except (Exception, SystemExit) as raised:
-        raise RefusedPackageError(
-            f"{package.folder}: {path} cannot be unpickled here: {format_exception(raised)};"
-            f" {format_versions(package)}, without modules of your own"
-        ) from raised
-
-
-def format_exception(raised: BaseException) -> str:
-    """What a model raised, in one line."""
-    return escape_line(f"{type(raised).__name__}: {raised}")
-
-
-def format_versions(package: ModelPackage) -> str:
-    """With which scikit-learn the model was made and is served, and the way out."""
-    made = _load_sklearn_flavour(package).get("sklearn_version", "an unknown version")
-    return (
-        f"it was made with scikit-learn {made} and is served with {version('scikit-learn')}:"
-        " train and package it with the versions that serving/uv.lock pins"
-    )
-
-
-def _find_pickle(package: ModelPackage) -> str:
-    flavour = _load_sklearn_flavour(package)
-    form = flavour.get("serialization_format", "pickle")
-    if form not in PICKLE_FORMATS:
-        raise _unsupported_model_error(
-            package, f"serialization_format is {form}; save it as pickle or cloudpickle"
-        )
-    if flavour.get("code") and not package.code:
-        raise _unsupported_model_error(
-            package, "it brings code_paths; register own modules with cloudpickle instead"
-        )
-    path = flavour.get("pickled_model")
-    if not isinstance(path, str):
-        raise _unsupported_model_error(
-            package, "flavors.sklearn.pickled_model is missing; save the model again"
-        )
-    return path
-
-
-def _load_sklearn_flavour(package: ModelPackage) -> dict[str, Any]:
-    try:
-        document = yaml.safe_load(package.read(MODEL))
-        flavour = document["flavors"]["sklearn"]
-    except (yaml.YAMLError, KeyError, TypeError) as wrong:
-        raise _unsupported_model_error(
-            package, "there is no sklearn flavour; save a scikit-learn model"
-        ) from wrong
-    if not isinstance(flavour, dict):
-        raise _unsupported_model_error(
-            package, "the sklearn flavour is no mapping; save the model again"
-        )
-    return flavour
-
-
-def _unsupported_model_error(package: ModelPackage, problem: str) -> RefusedPackageError:
-    return RefusedPackageError(f"{package.folder}: {MODEL}: {problem}")
+        return model_loader.load_model(package)
+    except UnusableModelError as unusable:
+        raise RefusedPackageError(str(unusable)) from unusable.__cause__

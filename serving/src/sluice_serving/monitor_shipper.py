@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from math import inf
 
-from sluice_ledger.errors import LedgerError, RefusedError, StoreError
+from sluice_ledger.errors import LedgerError, OutdatedServiceError, RefusedError, StoreError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import DocumentKey, DocumentKind, ReviewRow, SummaryRecord
 from sluice_ledger.shipper import backoff_seconds
@@ -99,9 +99,9 @@ class MonitorShipper:
         try:
             self._ledger = self._ledger or open_ledger(self._settings.ledger)
             task.run(self._ledger)
-        except StoreError:
-            raise
-        except Exception as refused:  # noqa: BLE001 - must not hold up the other tasks
+        except Exception as refused:
+            if isinstance(refused, StoreError) and not isinstance(refused, OutdatedServiceError):
+                raise
             self._metrics.errors.inc()
             logger.warning("Could not %s, will try again: %s", task.name, escape_line(str(refused)))
             task.due = now + REFUSED_SECONDS

@@ -16,10 +16,10 @@ from sluice_package.review_policy import REASONS, ReviewPolicy, ReviewSelector, 
 from sluice_serving.recorder import AnsweredRequest, RevisionLabels
 from sluice_serving.traffic_batch import TrafficBatch
 
-ROWS_PER_SECOND = 1.0
-"""Of each reason; more than people can label."""
+ROWS_PER_SECOND = 1 / 60
+"""Of each reason; over a day that is more than a person labels."""
 BURST_ROWS = 100
-MAX_INPUT_CHARACTERS = 32 << 10
+MAX_INPUT_CHARACTERS = 16 << 10
 """A row with longer inputs is not kept."""
 
 

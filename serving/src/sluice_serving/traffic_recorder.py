@@ -33,7 +33,7 @@ SUMMARY_SECONDS = 55.0
 LOCAL_SUMMARY_SECONDS = 3.0
 MAX_WAITING_VALUES = 20_000_000
 """Far more than a server parses in a tick."""
-CLOSE_SECONDS = 2.0
+CLOSE_SECONDS = 4.0
 logger = logging.getLogger("mlserver.sluice")
 
 

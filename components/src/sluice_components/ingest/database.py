@@ -88,9 +88,9 @@ def iter_query(address: str, query: str | None) -> Iterator[pa.Table]:
         StoreUnavailableError: It does not answer.
     """
     name = strip_login(address)
-    engine = _create_engine(address, name)
+    engine = create_engine(address, name)
     try:
-        with _connect(engine, name) as connection:
+        with connect(engine, name) as connection:
             yield from _iter_rows(connection, query or _ask_for_query(connection, name), name)
     except DBAPIError as failed:
         raise _build_error(failed, name) from None
@@ -106,7 +106,8 @@ def _knows_dialect(address: str) -> bool:
     return True
 
 
-def _create_engine(address: str, name: str) -> sa.Engine:
+def create_engine(address: str, name: str) -> sa.Engine:
+    """The engine of a database, or of an SQLite file to read; `name` is for messages."""
     if "://" not in address:
         file = quote(str(Path(address).resolve()))
         return sa.create_engine(f"sqlite:///file:{file}?mode=ro&uri=true")
@@ -126,7 +127,8 @@ def _create_engine(address: str, name: str) -> sa.Engine:
         ) from None
 
 
-def _connect(engine: sa.Engine, name: str) -> sa.Connection:
+def connect(engine: sa.Engine, name: str) -> sa.Connection:
+    """A connection, or an error that names the database and the cause."""
     try:
         return engine.connect()
     except DBAPIError as failed:
@@ -172,7 +174,7 @@ def _ask_for_query(connection: sa.Connection, name: str) -> NoReturn:
 
 def _build_error(failed: DBAPIError, name: str) -> SourceError:
     """Why no more rows come."""
-    causes = _format_cause(failed), _format_fault(failed.orig)
+    causes = _format_cause(failed), format_fault(failed.orig)
     if failed.connection_invalidated:
         return StoreUnavailableError(*(f"{name}: the connection was lost: {one}" for one in causes))
     return SourceError(*(f"{name}: the query fails: {one}; correct `query`" for one in causes))
@@ -183,7 +185,7 @@ def _format_cause(failed: DBAPIError) -> str:
     return " ".join(str(failed.orig).split())[:_LONGEST]
 
 
-def _format_fault(cause: Any) -> str:
+def format_fault(cause: Any) -> str:
     """The same without anything that stands in the data, which databases quote."""
     state, told = getattr(cause, "sqlstate", None) or "", getattr(cause, "diag", None)
     # within a function, also a name may come from the data

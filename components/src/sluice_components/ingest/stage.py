@@ -143,14 +143,14 @@ def _convert_columns(
             columns.pop(name), column.type, f"{where}: the column {name!r}", source
         )
         values = _to_series(found.values, find_dtype(column, nullable=True))
-        padded = _find_padded_categories(column)
+        padded = find_padded_categories(column)
         series[name] = values.replace(padded) if padded else values
         if found.unreadable.null_count < len(found.unreadable):
             series[f"{UNREADABLE}{name}"] = _to_series(found.unreadable, "str")
     return pd.DataFrame(series, copy=False)
 
 
-def _find_padded_categories(column: Column) -> dict[str, str]:
+def find_padded_categories(column: Column) -> dict[str, str]:
     """Categories with blanks or quotes around them in the contract, by the text that was read.
 
     So they stand in files with a blank behind each comma, and callers of the model send them so.

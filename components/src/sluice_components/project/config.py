@@ -750,6 +750,26 @@ class TableRules(Section):
     """The time that `freshness` goes by; by default that of the clock."""
 
 
+class Reviewed(Section):
+    """Where the rows are that people have labelled with `sluice review`."""
+
+    deployment: DnsLabel | None = None
+    """The deployment that answered them; by default the name of the registered model."""
+    ledger: str | None = Field(default=None, min_length=1)
+    """URL of its ledger; by default that of the variable `SLUICE_LEDGER_URL`, else the ledger in
+    `SLUICE_HOME` or in `.sluice` beside the project file."""
+
+    @field_validator("ledger")
+    @classmethod
+    def _has_no_login(cls, value: str | None) -> str | None:
+        if value is not None and shows_secret(value):
+            raise ValueError(
+                "holds a login, which all who see the pipeline could read; put the token into"
+                " SLUICE_LEDGER_TOKEN, or the whole URL into SLUICE_LEDGER_URL"
+            )
+        return value
+
+
 class Project(Section):
     """One model and all that leads to it."""
 
@@ -777,6 +797,8 @@ class Project(Section):
     """The columns that the model sees."""
     split: Split
     """How the hold-out is set apart."""
+    reviewed: Reviewed | None = None
+    """Adds the rows that people have labelled to the training rows; `{}` for the defaults."""
     estimator: Estimator
     """The learner."""
     tune: Tune | None = None
@@ -844,6 +866,13 @@ class Project(Section):
     def variables(self) -> tuple[str, ...]:
         """The variables with passwords and keys that reading the sources needs."""
         return tuple(dict.fromkeys(name for source in self.sources for name in source.variables))
+
+    @property
+    def review_source(self) -> Reviewed | None:
+        """The section `reviewed`, with its deployment named."""
+        if self.reviewed is None or self.reviewed.deployment:
+            return self.reviewed
+        return self.reviewed.model_copy(update={"deployment": self.registered_name})
 
     @property
     def registered_name(self) -> str:

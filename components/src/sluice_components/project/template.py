@@ -41,6 +41,7 @@ features:
   categorical: [plan]
   unseen: ignore""",
     "split": "split: {{method: temporal, holdout: 0.2, gap: 0s}}",
+    "reviewed": "#reviewed: {{deployment: {name}}}",
     "estimator": """\
 estimator:
   class: sklearn.linear_model.LogisticRegression

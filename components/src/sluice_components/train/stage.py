@@ -21,6 +21,7 @@ from sluice_components.model_inputs import read_labelled_rows, select_inputs, se
 from sluice_components.owners import identify_owners
 from sluice_components.parameter import unpack
 from sluice_components.project.config import Estimator, Features, as_parameter
+from sluice_components.reviewed_rows import drop_reviewed
 from sluice_components.train.columns import plan_columns
 from sluice_components.train.estimator import build_estimator
 from sluice_components.train.feature_selection import select_features
@@ -138,6 +139,7 @@ def part_rows(frame: pd.DataFrame, plan: Plain) -> tuple[pd.DataFrame, pd.DataFr
     """The rows that the model of the intervals learns from, and those that calibrate them."""
     if not plan.get("interval"):
         return frame, frame.iloc[:0]
+    frame = drop_reviewed(frame)
     chosen = choose_calibration_rows(frame, plan["interval"], plan.get("time"), plan.get("by", ()))
     return frame[~chosen], frame[chosen]
 
@@ -155,7 +157,7 @@ def drop_features(frame: pd.DataFrame, plan: Plain) -> tuple[Plain, Plain]:
     Raises:
         TrainingError: No feature is left.
     """
-    features = Features.model_validate(plan["features"])
+    frame, features = drop_reviewed(frame), Features.model_validate(plan["features"])
     if not features.select or frame.empty:
         return plan, {}
     target, seed = plan["target"], int(plan["seed"])

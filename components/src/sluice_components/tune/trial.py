@@ -37,6 +37,7 @@ from sluice_components.project.config import (
     Metric,
     RegressionMetric,
 )
+from sluice_components.reviewed_rows import drop_reviewed
 from sluice_components.train.prediction_interval import choose_calibration_rows
 from sluice_components.train.stage import train
 
@@ -193,7 +194,7 @@ def _predict(model: Any, held: pd.DataFrame, trials: Trials) -> Any:
 
 @lru_cache(maxsize=1)
 def _read_folds(trials: Trials) -> tuple[pd.DataFrame, tuple[tuple[Mask, Mask], ...]]:
-    frame = read_frame(trials.source)
+    frame = drop_reviewed(read_frame(trials.source))
     if trials.interval:
         unseen = choose_calibration_rows(frame, trials.interval, trials.time, trials.by)
         frame = frame[~unseen]

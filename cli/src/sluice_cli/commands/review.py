@@ -1,0 +1,111 @@
+"""`sluice review`: label the answers that are worth a look."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from sluice_cli.commands.ledger import CONTRADICTED, EncodingOption, ExitCodeOption, LedgerOption
+from sluice_cli.commands.options import HOME, HomeOption, Output, OutputOption, complete_deployment
+
+app = typer.Typer(help="Label the answers that are worth a look.", no_args_is_help=True)
+NameArgument = Annotated[
+    str, typer.Argument(help="the deployment", autocompletion=complete_deployment)
+]
+ByOption = Annotated[
+    str, typer.Option("--by", help="who gives the labels", show_default="your login name")
+]
+LimitOption = Annotated[
+    int, typer.Option("--limit", min=0, help="only so many of the newest rows; 0 for all")
+]
+
+
+@app.command("list")
+def list_rows(  # noqa: PLR0913 - each is an option of the command
+    name: NameArgument,
+    *,
+    labelled: Annotated[
+        bool, typer.Option("--labelled", help="the rows that have a label, and who gave it")
+    ] = False,
+    limit: LimitOption = 20,
+    output: OutputOption = Output.TEXT,
+    home: HomeOption = HOME,
+    ledger: LedgerOption = None,
+) -> None:
+    """Show the rows that wait for a label, the newest first."""
+    from sluice_cli.review.listing import print_rows
+    from sluice_cli.review.queue import open_queue
+
+    with open_queue(home, ledger) as queue:
+        print_rows(name, queue.read(name, labelled=labelled), limit, output, labelled=labelled)
+
+
+@app.command()
+def label(
+    name: NameArgument,
+    *,
+    by: ByOption = "",
+    port: Annotated[
+        int, typer.Option("--port", min=0, max=65535, help="on 127.0.0.1; 0 for a free one")
+    ] = 0,
+    home: HomeOption = HOME,
+    ledger: LedgerOption = None,
+) -> None:
+    """Serve a page on this machine that asks for one label after the other, until Ctrl-C."""
+    from sluice_cli.review.page import serve_page
+    from sluice_cli.review.queue import find_login, open_queue
+    from sluice_cli.review.session import LabellingSession
+
+    with open_queue(home, ledger) as queue:
+        serve_page(LabellingSession(queue, name, by.strip() or find_login()), port)
+
+
+@app.command()
+def export(
+    name: NameArgument,
+    file: Annotated[Path, typer.Argument(help="FILE.csv, or FILE.json for Label Studio")],
+    *,
+    limit: LimitOption = 0,
+    home: HomeOption = HOME,
+    ledger: LedgerOption = None,
+) -> None:
+    """Write the rows that wait into a new file, for a spreadsheet or Label Studio.
+
+    For Label Studio, the labelling configuration is written beside the tasks, as FILE.xml.
+    """
+    from sluice_cli.review.files import export_rows
+    from sluice_cli.review.queue import open_queue
+
+    with open_queue(home, ledger) as queue:
+        export_rows(queue, name, file, limit)
+
+
+@app.command("import")
+def import_file(  # noqa: PLR0913 - each is an option of the command
+    file: Annotated[
+        Path, typer.Argument(help="the filled-in CSV, or Label Studio's JSON or JSON-MIN export")
+    ],
+    *,
+    by: Annotated[
+        str, typer.Option("--by", help="who gave the labels, where the file has no name")
+    ] = "",
+    correct: Annotated[
+        bool, typer.Option("--correct", help="replace earlier labels that say something else")
+    ] = False,
+    encoding: EncodingOption = None,
+    exit_code: ExitCodeOption = False,
+    home: HomeOption = HOME,
+    ledger: LedgerOption = None,
+) -> None:
+    """Hand in the labels of an exported file; handing it in twice is harmless.
+
+    Rows without a label go on waiting. A label that is not a class of the model is refused alone,
+    and named. The exit status is then 1.
+    """
+    from sluice_cli.review.files import import_labels, read_labels
+    from sluice_cli.review.queue import open_queue
+
+    labels = read_labels(file, by.strip(), encoding)
+    with open_queue(home, ledger) as queue:
+        contradicting = import_labels(queue, labels, correct=correct)
+    raise typer.Exit(CONTRADICTED if exit_code and contradicting else 0)

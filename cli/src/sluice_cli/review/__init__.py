@@ -1,0 +1,1 @@
+"""`sluice review`: people label the answers that are worth a look."""

@@ -1,0 +1,111 @@
+"""`sluice review export` and `sluice review import`."""
+
+import json
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+
+from rich.markup import escape
+from sluice_ledger.batch import BatchResult
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.label_parser import labels_agree
+from sluice_ledger.monitoring import ReviewRow
+from sluice_ledger.records import Label
+
+from sluice_cli.ledger import LocatedRecord, submit_records
+from sluice_cli.output import print_line, print_warning
+from sluice_cli.review import label_studio, spreadsheet
+from sluice_cli.review.queue import HOW_TO_FILL, GivenLabel, ReviewQueue
+
+
+def export_rows(queue: ReviewQueue, deployment: str, file: Path, limit: int) -> None:
+    """Write the rows that wait, in the format that the name of the file says.
+
+    Raises:
+        LedgerError: No row waits, the format is unknown, or the file is there already.
+    """
+    if file.suffix.lower() not in {".csv", ".json"}:
+        raise LedgerError(f"{file}: name it .csv for a spreadsheet, or .json for Label Studio")
+    if file.exists():
+        raise LedgerError(f"{file}: exists, and may hold labels; remove it, or name another file")
+    rows = queue.read(deployment)[: limit or None]
+    if not rows:
+        raise LedgerError(f"no rows of {deployment} wait for a label; {HOW_TO_FILL}")
+    if _is_json(file):
+        config = _write_tasks(queue, rows, file)
+        step = f"import it into a project of Label Studio with the configuration {config}"
+    else:
+        spreadsheet.write_rows(rows, file)
+        step = "fill in the column label"
+    then = "then hand in the labels with `sluice review import`"
+    print_line(escape(f"{len(rows):,} rows in {file}; {step}, {then}"))
+
+
+def _write_tasks(queue: ReviewQueue, rows: Sequence[ReviewRow], file: Path) -> Path:
+    known = [contract.classes if contract else () for contract in map(queue.find_contract, rows)]
+    classes = list(dict.fromkeys(one for some in known for one in some)) if all(known) else []
+    config, text = file.with_suffix(".xml"), label_studio.build_config(classes).encode()
+    if config.exists() and config.read_bytes() != text:
+        raise LedgerError(f"{config}: exists with other content; remove it, or name another file")
+    config.write_bytes(text)
+    tasks = [label_studio.build_task(row, classes) for row in rows]
+    file.write_text(json.dumps(tasks, indent=1), encoding="utf-8")
+    return config
+
+
+def read_labels(file: Path, by: str, encoding: str | None) -> list[GivenLabel]:
+    """The labels of a file, without its skipped rows.
+
+    Raises:
+        LedgerError: It cannot be read, or has no label.
+    """
+    if _is_json(file):
+        found = label_studio.read_export(file, by)
+    else:
+        found = spreadsheet.read_rows(file, by, encoding)
+    given = [one for one in found if one.label]
+    if not given:
+        raise LedgerError(
+            f"{file}: none of its {len(found):,} rows has a label; fill in `label` and save the"
+            " file, or export the annotated tasks from Label Studio"
+        )
+    if skipped := len(found) - len(given):
+        print_warning(f"{file}: no label in {skipped:,} of {len(found):,} rows; they go on waiting")
+    return given
+
+
+def import_labels(queue: ReviewQueue, given: Sequence[GivenLabel], *, correct: bool) -> int:
+    """Hand them in; how many rows have labels that contradict each other or an earlier one.
+
+    Raises:
+        LedgerError: Some were refused; the others were taken.
+    """
+    rows = {(one.row.request_id, one.row.row): one.row for one in given}
+
+    def take(labels: Iterable[Label]) -> BatchResult:
+        batch = list(labels)
+        result = queue.ledger.take_labels(batch)
+        queue.restore([rows[one.request_id, one.row] for one in batch])
+        return result
+
+    agreed = [
+        LocatedRecord(one.location, one.to_label(correct=correct)) for one in _drop_disputed(given)
+    ]
+    return submit_records("labels", (agreed, take)) + len(rows) - len(agreed)
+
+
+def _drop_disputed(given: Iterable[GivenLabel]) -> Iterator[GivenLabel]:
+    """One label for each row; where people disagree, the order of a file must not decide."""
+    by_row = defaultdict(list)
+    for one in given:
+        by_row[one.row.request_id, one.row.row].append(one)
+    for first, *others in by_row.values():
+        if all(labels_agree(first.label, other.label, ()) for other in others):
+            yield first
+        else:
+            said = ", ".join(f"{one.label!r} by {one.by}" for one in (first, *others))
+            print_warning(f"{first.location}: not taken, its labels differ: {said}; keep one")
+
+
+def _is_json(file: Path) -> bool:
+    return file.suffix.lower() == ".json"

@@ -1,0 +1,112 @@
+"""Rows of the queue as tasks of Label Studio, and the labels in its exports.
+
+Source: Label Studio's guide to exports, and the converter of label-studio-sdk.
+"""
+
+import json
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any, Final
+from xml.sax.saxutils import quoteattr
+
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.monitoring import ReviewRow
+from sluice_ledger.records import canonical_text
+
+from sluice_cli.review.packed_row import FIELD, pack_row, unpack_row
+from sluice_cli.review.queue import GivenLabel, format_inputs
+
+_LABEL: Final = "label"
+_INPUTS: Final = "inputs"
+Plain = dict[str, Any]
+
+
+def build_config(classes: Sequence[str]) -> str:
+    """The labelling configuration: a table of the inputs, and choices or a field for a number."""
+    names = f'name="{_LABEL}" toName="{_INPUTS}" required="true"'
+    choices = "".join(f"    <Choice {_format_choice(one)}/>\n" for one in classes)
+    control = f'<Choices {names} choice="single">\n{choices}  </Choices>'
+    if not classes:
+        control = f'<TextArea {names} maxSubmissions="1" editable="true"/>'
+    return f'<View>\n  <Table name="{_INPUTS}" value="${_INPUTS}"/>\n  {control}\n</View>\n'
+
+
+def _format_choice(name: str) -> str:
+    """A `$` would name a field of the task; results hold the alias."""
+    shown = name.replace("$", "\N{FULLWIDTH DOLLAR SIGN}")
+    return f"value={quoteattr(shown)}" + ("" if shown == name else f" alias={quoteattr(name)}")
+
+
+def build_task(row: ReviewRow, classes: Sequence[str]) -> Plain:
+    """With the model's answer as a prediction."""
+    kind, key = ("choices", "choices") if classes else ("textarea", "text")
+    result = {
+        "from_name": _LABEL,
+        "to_name": _INPUTS,
+        "type": kind,
+        "value": {key: [row.prediction]},
+    }
+    score = {} if row.confidence is None else {"score": row.confidence}
+    return {
+        "data": {
+            _INPUTS: format_inputs(row),
+            "reason": row.reason.value,
+            "request": row.request_id,
+            FIELD: pack_row(row),
+        },
+        "predictions": [{"model_version": row.revision, "result": [result], **score}],
+    }
+
+
+def read_export(file: Path, by: str) -> list[GivenLabel]:
+    """One for each annotation, and an empty one for a task without; predictions are no labels.
+
+    Raises:
+        LedgerError: It is no export of our tasks as JSON or JSON-MIN.
+    """
+    location, labels = str(file), list[GivenLabel]()
+    try:
+        tasks = json.loads(file.read_bytes())
+        for number, task in enumerate(tasks if isinstance(tasks, list) else [tasks], 1):
+            location = f"{file}:task {task.get('id', number)}"
+            row = unpack_row(task.get("data", task)[FIELD], location)
+            labels += [
+                GivenLabel(row, _parse_value(value), _name_annotator(who, by), location)
+                for value, who in _list_annotations(task)
+            ] or [GivenLabel(row, "", by, location)]
+    except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as odd:
+        cause = f"no field {odd}" if isinstance(odd, KeyError) else odd
+        raise LedgerError(
+            f"{location}: cannot be read ({cause}); label the tasks of `sluice review export` with"
+            " its configuration, and export them as JSON or JSON-MIN (nothing was taken)"
+        ) from odd
+    return labels
+
+
+def _list_annotations(task: Plain) -> Iterator[tuple[Any, Any]]:
+    """What was said and by whom; JSON-MIN has one entry for each, beside the task's data."""
+    if _LABEL in task:
+        yield task[_LABEL], task.get("annotator")
+    done = [one for one in task.get("annotations", ()) if not one.get("was_cancelled")]
+    for one in [one for one in done if one.get("ground_truth")] or done:
+        if values := {part.get("from_name"): part.get("value") for part in one["result"] or ()}:
+            yield values[_LABEL], one.get("completed_by")
+
+
+def _parse_value(value: Any) -> str:
+    """Of the controls Choices, TextArea and Number."""
+    match value:
+        case {"choices": inner} | {"text": inner} | {"number": inner} | [inner]:
+            return _parse_value(inner)
+        case str() | int() | float():
+            return canonical_text(value).strip()
+        case _:
+            raise ValueError("an annotation must have exactly one label")
+
+
+def _name_annotator(who: Any, by: str) -> str:
+    """Exports have an e-mail address, or only the number of the user."""
+    name = who.get("email") or who.get("id") if isinstance(who, dict) else who
+    if name and isinstance(name, str):
+        return name
+    return by or (f"label-studio-user-{name}" if name else "label-studio")

@@ -1,0 +1,52 @@
+"""`sluice review list`."""
+
+import json
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import asdict
+from datetime import UTC, datetime
+
+from rich.markup import escape
+from rich.table import Table
+from rich.text import Text
+from sluice_ledger.monitoring import ReviewRow
+
+from sluice_cli.commands.options import Output
+from sluice_cli.output import console, print_json, print_line
+from sluice_cli.review.queue import HOW_TO_FILL
+
+_HEADS = ("ANSWERED (UTC)", "REQUEST", "ROW", "REASON", "PREDICTION", "CONFIDENCE")
+
+
+def print_rows(
+    deployment: str, rows: Sequence[ReviewRow], limit: int, output: Output, *, labelled: bool
+) -> None:
+    """The first rows, and how many there are for each reason."""
+    shown, reasons = rows[: limit or None], Counter(row.reason.value for row in rows)
+    if output is Output.JSON:
+        plain = [asdict(row) | {"inputs": json.loads(row.inputs)} for row in shown]
+        print_json({"total": len(rows), "reasons": reasons, "rows": plain})
+        return
+    state = "have a label" if labelled else "wait for a label"
+    if not rows:
+        print_line(escape(f"no rows of {deployment} {state}; {HOW_TO_FILL}"))
+        return
+    table = Table(*_HEADS, *(("LABEL", "BY") if labelled else ()), box=None, pad_edge=False)
+    for row in shown:
+        table.add_row(*map(Text, _format_cells(row)))
+    console.print(table)
+    counts = ", ".join(f"{count:,} {reason}" for reason, count in reasons.most_common())
+    more = "; --limit 0 shows all" if len(shown) < len(rows) else ""
+    print_line(escape(f"{len(rows):,} rows of {deployment} {state}: {counts}{more}"))
+
+
+def _format_cells(row: ReviewRow) -> tuple[str, ...]:
+    return (
+        f"{datetime.fromtimestamp(row.at, UTC):%Y-%m-%d %H:%M}",
+        row.request_id,
+        str(row.row),
+        row.reason.value,
+        row.prediction,
+        "-" if row.confidence is None else f"{row.confidence:.2f}",
+        *(() if row.label is None else (row.label, row.labelled_by or "-")),
+    )

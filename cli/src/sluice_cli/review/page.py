@@ -1,0 +1,124 @@
+"""The labelling page, on loopback.
+
+Its address holds a secret, so that no other site in the browser and no other user of the machine
+can read rows or give labels.
+"""
+
+import re
+import secrets
+import threading
+from contextlib import suppress
+from http import HTTPStatus
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any, Final
+from urllib.parse import parse_qs
+
+from jinja2 import Environment, PackageLoader
+from sluice_ledger.errors import LedgerError
+from typing_extensions import override
+
+from sluice_cli.output import print_line
+from sluice_cli.review.queue import HOW_TO_FILL, format_inputs
+from sluice_cli.review.session import LabellingSession
+
+_HOST: Final = re.compile(r"(127\.0\.0\.1|localhost)(:[0-9]+)?")
+"""Any port: it may be forwarded."""
+_PATH: Final = re.compile(r"/([\w-]+)/([0-9]{1,9})", re.ASCII)
+_LENGTH: Final = re.compile(r"[0-9]{1,5}")
+_TEMPLATES: Final = Environment(loader=PackageLoader("sluice_cli.review", "."), autoescape=True)
+
+
+class PageServer(ThreadingHTTPServer):
+    """Serves one session."""
+
+    def __init__(self, session: LabellingSession, port: int) -> None:
+        super().__init__(("127.0.0.1", port), _Handler)
+        self.session = session
+        self.lock = threading.Lock()
+        self.secret = secrets.token_urlsafe(16)
+        self.url = f"http://127.0.0.1:{self.server_port}/{self.secret}/0"
+
+
+def serve_page(session: LabellingSession, port: int) -> None:
+    """Until the user interrupts.
+
+    Raises:
+        LedgerError: The port is taken.
+    """
+    try:
+        server = PageServer(session, port)
+    except OSError as taken:
+        raise LedgerError(f"--port {port}: {taken.strerror}; leave it out for a free one") from None
+    with server, suppress(KeyboardInterrupt):
+        print_line(f"{len(session.rows):,} rows wait; open {server.url} (Ctrl-C ends)")
+        server.serve_forever()
+    print_line(f"{len(session.given):,} labels given")
+
+
+class _Handler(BaseHTTPRequestHandler):
+    server: PageServer
+    timeout = 30
+
+    def do_GET(self) -> None:
+        if (number := self._authorize()) is not None:
+            self._send_page(number)
+
+    def do_POST(self) -> None:
+        if (number := self._authorize()) is None:
+            return
+        length = self.headers.get("content-length", "")
+        if not _LENGTH.fullmatch(length):
+            self.send_error(HTTPStatus.REQUEST_ENTITY_TOO_LARGE)
+            return
+        form = parse_qs(self.rfile.read(int(length)).decode(errors="replace"))
+        try:
+            with self.server.lock:
+                self.server.session.label(number, form.get("label", [""])[0])
+        except LedgerError as refused:
+            self._send_page(number, f"Not saved: {refused}")
+            return
+        self.send_response(HTTPStatus.SEE_OTHER)
+        self.send_header("location", str(number + 1))
+        self.end_headers()
+
+    @override
+    def log_message(self, format: str, *args: Any) -> None:
+        """A line for each key that is pressed says nothing."""
+
+    def _authorize(self) -> int | None:
+        """The number of the row that is asked for; None after the request was refused."""
+        host, path = self.headers.get("host", ""), _PATH.fullmatch(self.path)
+        is_ours = _HOST.fullmatch(host) and self.headers.get("origin") in {None, f"http://{host}"}
+        if is_ours and path and secrets.compare_digest(path[1], self.server.secret):
+            return int(path[2])
+        self.send_error(HTTPStatus.FORBIDDEN, "Open the address that `sluice review label` printed")
+        return None
+
+    def _send_page(self, number: int, error: str = "") -> None:
+        session, nonce = self.server.session, secrets.token_urlsafe(16)
+        row, contract = None, None
+        with self.server.lock:
+            try:
+                row = session.find_row(number)
+                contract = session.queue.find_contract(row) if row else None
+            except LedgerError as away:
+                error = error or str(away)
+        page = _TEMPLATES.get_template("page.html.jinja").render(
+            session=session,
+            number=number,
+            row=row,
+            inputs=format_inputs(row) if row else {},
+            contract=contract,
+            error=error,
+            hint=HOW_TO_FILL,
+            nonce=nonce,
+        )
+        self.send_response(HTTPStatus.UNPROCESSABLE_ENTITY if error else HTTPStatus.OK)
+        self.send_header("content-type", "text/html; charset=utf-8")
+        self.send_header("cache-control", "no-store")
+        self.send_header(
+            "content-security-policy",
+            f"default-src 'nonce-{nonce}'; form-action 'self'; frame-ancestors 'none'",
+        )
+        self.end_headers()
+        self.wfile.write(page.encode(errors="replace"))

@@ -1,0 +1,45 @@
+"""One person's way through the queue: rows keep their number, so that one can go back."""
+
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.monitoring import ReviewRow
+
+from sluice_cli.review.queue import GivenLabel, ReviewQueue
+
+
+class LabellingSession:
+    """For one thread at a time; each method may raise a `LedgerError`."""
+
+    def __init__(self, queue: ReviewQueue, deployment: str, by: str) -> None:
+        self.queue = queue
+        self.deployment = deployment
+        self.by = by
+        self.rows = queue.read(deployment)
+        self.given: dict[int, str] = {}
+        """Labels by the number of their row."""
+        self._own: set[int] = set()
+
+    def find_row(self, number: int) -> ReviewRow | None:
+        """Behind the last row follow those that have come since; None where there are none."""
+        if number >= len(self.rows):
+            known = set(self.rows)
+            self.rows += [row for row in self.queue.read(self.deployment) if row not in known]
+        return self.rows[number] if number < len(self.rows) else None
+
+    def label(self, number: int, text: str) -> None:
+        """Hand in a label; it replaces one of this session, and no other."""
+        if number >= len(self.rows) or not text.strip():
+            raise LedgerError("there is no label to save; enter one, or skip the row")
+        row = self.rows[number]
+        label = GivenLabel(row, text, self.by).to_label(correct=number in self._own)
+        result = self.queue.ledger.take_labels([label])
+        if result.refused:
+            raise LedgerError(result.refused[0].reason)
+        if result.contradictions:
+            kept = result.contradictions[0].kept
+            raise LedgerError(f"this row got the label {kept!r} meanwhile, which stays; skip it")
+        if result.erased:
+            raise LedgerError("this request was erased meanwhile; skip it")
+        if result.new:
+            self._own.add(number)
+        self.given[number] = text
+        self.queue.restore([row])

@@ -1,0 +1,47 @@
+"""Rows of the queue as CSV for a spreadsheet, and the labels that come back in it."""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+import pandas as pd
+from sluice_components.quarantine import write_spreadsheet
+from sluice_ledger.monitoring import ReviewRow
+
+from sluice_cli.csv_table import TableRow, read_csv_table
+from sluice_cli.review.packed_row import FIELD, MAX_CELL, pack_row, unpack_row
+from sluice_cli.review.queue import GivenLabel, find_login, format_inputs
+from sluice_cli.thousands import read_thousands
+
+
+def write_rows(rows: Sequence[ReviewRow], file: Path) -> None:
+    """The columns to fill in come first; inputs have a prefix, for they may have any name."""
+    lines = [
+        {
+            "label": "",
+            "by": "",
+            "prediction": row.prediction,
+            "confidence": "" if row.confidence is None else f"{row.confidence:.2f}",
+            "reason": row.reason.value,
+            "request": row.request_id,
+            "position": row.row,
+            **{f"input.{name}": text[:MAX_CELL] for name, text in format_inputs(row).items()},
+        }
+        for row in rows
+    ]
+    write_spreadsheet(pd.DataFrame(lines).assign(**{FIELD: list(map(pack_row, rows))}), file)
+
+
+def read_rows(file: Path, by: str, encoding: str | None) -> list[GivenLabel]:
+    """One for each line.
+
+    Raises:
+        LedgerError: A line cannot be read.
+    """
+    lines = read_csv_table(file, (FIELD, "label"), encoding, optional=("label", "by"))
+    return [_parse_line(line, by) for line in read_thousands(lines, "label")]
+
+
+def _parse_line(line: TableRow, by: str) -> GivenLabel:
+    cells = line.values  # noqa: PD011 - no frame
+    row = unpack_row(cells[FIELD], line.location)
+    return GivenLabel(row, cells["label"], cells["by"] or by or find_login(), line.location)

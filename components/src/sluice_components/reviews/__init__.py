@@ -1,0 +1,1 @@
+"""Adds the rows that people have labelled to the training rows."""

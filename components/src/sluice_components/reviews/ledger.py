@@ -1,0 +1,89 @@
+"""The rows that people have labelled, read from the ledger."""
+
+import hashlib
+import os
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any, Final
+
+from sluice_ledger.errors import LedgerError, StoreError
+from sluice_ledger.interface import Ledger
+from sluice_ledger.monitoring import ReviewRow
+from sluice_ledger.url import find_sqlite_file, open_ledger, sqlite_url
+
+from sluice_components.environment import digest_json
+from sluice_components.errors import SourceError, StoreUnavailableError
+from sluice_components.parameter import unpack
+from sluice_components.project.config import Reviewed
+
+URL_VARIABLE: Final = "SLUICE_LEDGER_URL"
+_KEY_DIGITS: Final = 12
+
+
+def iterate_reviews(ledger: Ledger, deployment: str, *, labelled: bool) -> Iterator[ReviewRow]:
+    """The rows of all pages, in the order of their arrival."""
+    cursor, has_more = 0, True
+    while has_more:
+        page = ledger.read_reviews(deployment, cursor, labelled=labelled)
+        yield from page.rows
+        cursor, has_more = page.cursor, page.has_more
+
+
+def find_ledger(base: Path | str, reviewed: Reviewed) -> str | None:
+    """Its URL; None where none is named, and nothing was served from the project's folder yet.
+
+    Raises:
+        SourceError: The one that is named is not there, or one has to be named.
+    """
+    if url := reviewed.ledger or os.environ.get(URL_VARIABLE):
+        file = find_sqlite_file(url)
+        if file is not None and not Path(base, file).exists():
+            raise SourceError(
+                f"reviewed: there is no ledger at {Path(base, file)}; correct `reviewed.ledger` or"
+                f" {URL_VARIABLE}"
+            )
+        return url if file is None else sqlite_url(Path(base, file))
+    if "://" in str(base):
+        raise SourceError(f"reviewed: no ledger is named; set `reviewed.ledger` or {URL_VARIABLE}")
+    file = Path(os.environ.get("SLUICE_HOME") or Path(base, ".sluice"), "ledger.db")
+    return sqlite_url(file) if file.exists() else None
+
+
+def read_reviews(base: Path | str, reviewed: Reviewed) -> dict[str, ReviewRow]:
+    """Rows whose label a person gave in a review, in the order of keys that show no request id.
+
+    Raises:
+        SourceError: The ledger cannot be read.
+    """
+    url = find_ledger(base, reviewed)
+    if url is None:
+        return {}
+    assert reviewed.deployment is not None, "`Project.review_source` names it"
+    try:
+        with closing(open_ledger(url)) as ledger:
+            labelled = iterate_reviews(ledger, reviewed.deployment, labelled=True)
+            rows = {_build_key(row): row for row in labelled if row.labelled_by}
+    except LedgerError as failed:
+        kind = StoreUnavailableError if isinstance(failed, StoreError) else SourceError
+        raise kind(f"cannot read the reviewed rows of {reviewed.deployment}: {failed}") from failed
+    return {key: rows[key] for key in sorted(rows)}
+
+
+def digest_reviews(base: Path | str, reviewed: Reviewed) -> str:
+    """Changes with every label that is given, corrected or erased.
+
+    Raises:
+        SourceError: The ledger cannot be read.
+    """
+    rows = read_reviews(base, reviewed)
+    return digest_json({key: [one.inputs, one.label, one.labelled_by] for key, one in rows.items()})
+
+
+def digest_reviews_plain(base: str, reviewed: dict[str, Any]) -> str:
+    """`digest_reviews` with its arguments as a pipeline hands them over."""
+    return digest_reviews(base, Reviewed.model_validate(unpack(reviewed)))
+
+
+def _build_key(row: ReviewRow) -> str:
+    return hashlib.sha256(f"{row.row} {row.request_id}".encode()).hexdigest()[:_KEY_DIGITS]

@@ -1,0 +1,106 @@
+"""The work of reviews: labelled rows join the training rows, unless they give away the hold-out."""
+
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+import numpy as np
+import pandas as pd
+from numpy.typing import NDArray
+from sluice_ledger.monitoring import ReviewRow
+
+from sluice_components.dataset import read_frame, write_frame
+from sluice_components.model_inputs import select_inputs
+from sluice_components.owners import identify_owners
+from sluice_components.parameter import unpack
+from sluice_components.reviewed_rows import REPORT_KEY, REVIEWED_BY, ReviewReport
+from sluice_components.reviews.ledger import read_reviews
+from sluice_components.reviews.plan import ReviewPlan
+from sluice_components.reviews.row_parser import RowParser, UnfitRowError
+
+_NULLABLE: Final = {"int64": "Int64", "bool": "boolean"}
+
+
+def add_reviews(
+    train: pd.DataFrame, holdout: pd.DataFrame, rows: Mapping[str, ReviewRow], plan: ReviewPlan
+) -> tuple[pd.DataFrame, ReviewReport]:
+    """The training rows and then the reviewed ones; each is added or counted as left out."""
+    parser = RowParser(plan.features, train[plan.target], plan.number)
+    groups, left_out = defaultdict(list), Counter[str]()
+    for row in rows.values():
+        try:
+            values = parser.parse(row)
+            groups[tuple(values)].append(values)
+        except UnfitRowError as unfit:
+            left_out[str(unfit)] += 1
+    source = _allow_missing(train, plan.target)
+    parts, lacking = [source], Counter[str]()
+    for names, records in groups.items():
+        part = pd.DataFrame(records, columns=source.columns, dtype=object).astype(source.dtypes)
+        known = [one.name for one in plan.features if one.name in names]
+        leaks = _is_held_out(part, train, holdout, known)
+        if plan.owner and set(plan.owner) <= set(known):
+            leaks |= _is_held_out(part, train, holdout, plan.owner)
+        parts.append(part[~leaks])
+        left_out["in the hold-out"] += int(leaks.sum())
+        lacking.update({one.name: len(parts[-1]) for one in plan.features if one.name not in names})
+    whole = pd.concat(parts, ignore_index=True)
+    report = ReviewReport(
+        by=_rank(Counter(whole[REVIEWED_BY].dropna())),
+        left_out=_rank(left_out),
+        lacking=_rank(lacking),
+        keys=" ".join(rows),
+    )
+    whole.attrs = {**train.attrs, REPORT_KEY: report.model_dump_json()}
+    return whole, report
+
+
+def add_reviews_plain(
+    paths: Mapping[str, str], base: str, plan: dict[str, Any], keys: Sequence[str] | None = None
+) -> dict[str, Any]:
+    """`add_reviews` with its arguments as a pipeline hands them over.
+
+    Args:
+        paths: Of `rows` and `holdout`, as split wrote them, and of `train` to write.
+        base: Folder of the project file.
+        plan: A `ReviewPlan`.
+        keys: To make a model again: only the rows that its report names.
+
+    Raises:
+        SourceError: The ledger cannot be read.
+    """
+    wanted = ReviewPlan.model_validate(unpack(plan))
+    rows = read_reviews(base, wanted.reviewed) if keys is None or keys else {}
+    if keys is not None:
+        rows = {key: rows[key] for key in keys if key in rows}
+    train, holdout = read_frame(paths["rows"]), read_frame(paths["holdout"])
+    whole, report = add_reviews(train, holdout, rows, wanted)
+    return {"digest": write_frame(whole, paths["train"]).digest, "reviewed": report.rows}
+
+
+def _allow_missing(train: pd.DataFrame, target: str) -> pd.DataFrame:
+    """With room for rows that have only features, the target and who gave it."""
+    types = train.dtypes.drop(target).map(lambda kind: _NULLABLE.get(str(kind), kind))
+    return train.astype(types).assign(**{REVIEWED_BY: pd.Series(index=train.index, dtype="str")})
+
+
+def _is_held_out(
+    part: pd.DataFrame, train: pd.DataFrame, holdout: pd.DataFrame, names: Sequence[str]
+) -> NDArray[np.bool_]:
+    """Requests of yesterday are often in the source of today.
+
+    Values that training has as well name no row, as in a table of few categories.
+    """
+    asked, learned, held = (_hash_inputs(frame, names) for frame in (part, train, holdout))
+    return np.isin(asked, held) & ~np.isin(asked, learned)
+
+
+def _hash_inputs(frame: pd.DataFrame, names: Sequence[str]) -> NDArray[np.uint64]:
+    """The same for a row that was sent as FP32."""
+    floats = [name for name in names if pd.api.types.is_float_dtype(frame[name].dtype)]
+    with np.errstate(over="ignore"):
+        return identify_owners(select_inputs(frame, names).astype(dict.fromkeys(floats, "float32")))
+
+
+def _rank(counts: Counter[str]) -> dict[str, int]:
+    return dict((+counts).most_common())

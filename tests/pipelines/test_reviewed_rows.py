@@ -1,0 +1,64 @@
+"""Labels of a review reach the model, its card and its cache, and it can be made again."""
+
+import io
+from contextlib import closing
+
+import pandas as pd
+import pytest
+from review_rows import enqueue, review_row
+from rich.console import Console
+from sluice_cli.training import print_result
+from sluice_ledger.records import Label
+from sluice_ledger.url import open_ledger, sqlite_url
+from sluice_package.package import ModelPackage
+from sluice_pipelines.manifest import compile_pipeline
+from sluice_pipelines.module_runner import start_module_runner
+from sluice_pipelines.runner import run_local
+from sluice_pipelines.verification import make_again
+from training_projects import tumour_project, tumour_rows
+
+pytestmark = pytest.mark.timeout(900)
+
+
+def test_reviewed_rows_are_learned_from_and_accounted_for(tmp_path):
+    project = tumour_project(tmp_path, reviewed={})
+    asked = tumour_rows().head(5).assign(radius=99.0).to_dict("records")
+    (tmp_path / ".sluice").mkdir()
+
+    def label(number, by, text="1"):
+        given = Label(request_id=f"r{number}", row=0, label=text, at=1.0, by=by, correction=True)
+        ledger.take_labels([given])
+
+    def train():
+        return run_local(project, base=tmp_path, workspace=tmp_path / "work", runner=runner)
+
+    url = sqlite_url(tmp_path / ".sluice" / "ledger.db")
+    with closing(open_ledger(url)) as ledger, start_module_runner() as runner:
+        rows = [review_row(f"r{n}", row, deployment="tumours") for n, row in enumerate(asked)]
+        enqueue(ledger, rows)
+        for number, by in enumerate(("ann", "ann", "bo", "")):
+            label(number, by)
+        first, text = train(), io.StringIO()
+        package = ModelPackage.open(first.package_path)
+        told = print_result(first, Console(file=text), project)
+        assert told["reviewed"]["by"] == {"ann": 2, "bo": 1}
+        for said in (text.getvalue(), package.card):
+            assert "398 rows for training, 171 held out" in said
+            assert "3 reviewed rows added for training, labelled by ann 2, bo 1" in said
+        assert package.profile.rows == 398
+        assert train().seconds["train"] == 0
+
+        label(4, "cy")
+        second = train()
+        assert len(pd.read_parquet(second.artifacts["train"])) == 402
+        assert second.artifacts["holdout"] == first.artifacts["holdout"]
+        assert second.metrics != first.metrics
+        assert make_again(package, base=tmp_path).digest == package.digest
+
+        label(0, "ann", "0")
+        assert "corrected or erased" in make_again(package, base=tmp_path).differences[0]
+
+
+def test_in_a_cluster_both_steps_get_the_token_of_the_ledger(tmp_path):
+    compiled = compile_pipeline(tumour_project(tmp_path, reviewed={}))
+    assert compiled.count("envVar: SLUICE_LEDGER_TOKEN") == 2

@@ -1,0 +1,206 @@
+"""`sluice review` on a real ledger: list, page, spreadsheet and Label Studio."""
+
+import csv
+import json
+import threading
+from contextlib import closing
+from functools import partial
+from xml.etree import ElementTree as ET
+
+import httpx
+import pytest
+from command_line import sluice
+from ledger_service import service, token_of
+from ledger_world import shared_postgres
+from packages import LOAN_CONTRACT
+from review_rows import enqueue, review_row
+from sluice_cli.review.label_studio import build_config
+from sluice_cli.review.page import PageServer
+from sluice_cli.review.queue import ReviewQueue
+from sluice_cli.review.session import LabellingSession
+from sluice_ledger.monitoring import MAX_WAITING_REVIEWS, DocumentKey, DocumentKind
+from sluice_ledger.records import Label, Target
+from sluice_ledger.url import open_ledger, sqlite_url
+from sluice_package.reference import Reference
+
+IDS = ("=1+1", "00123456789012345678", "[bold]<i>ä")
+"""In the order of the queue."""
+INPUTS = {"label": "=SUM(A1)", "<u>": "<script>alert(1)</script>", "age": None, "a": 'x,"y"\nz'}
+
+
+def fill(ledger, classes=("0", "1")):
+    contract = LOAN_CONTRACT.model_copy(update={"classes": classes})
+    key = DocumentKey(kind=DocumentKind.REFERENCE, deployment="loans", name="loans-1")
+    ledger.put_document(key, Reference(contract=contract, rows=0, inputs={}).model_dump_json())
+    ledger.declare_targets([Target(deployment="loans", revision="loans-1", classes=classes)])
+    enqueue(ledger, [review_row(name, INPUTS, row=2) for name in reversed(IDS)])
+
+
+@pytest.fixture
+def ledger(tmp_path, request):
+    (tmp_path / ".sluice").mkdir()
+    with closing(open_ledger(sqlite_url(tmp_path / ".sluice" / "ledger.db"))) as opened:
+        fill(opened, getattr(request, "param", ("0", "1")))
+        yield opened
+
+
+@pytest.fixture
+def review(tmp_path):
+    return partial(sluice, tmp_path, "review")
+
+
+def read_labels(ledger):
+    rows = ledger.read_reviews("loans", 0, labelled=True).rows
+    return {row.request_id: (row.label, row.labelled_by) for row in rows}
+
+
+def edit(file, *changes):
+    """Fill in cells, and save with semicolons in cp1252; the lines as they were."""
+    with file.open(encoding="utf-8-sig", newline="") as opened:
+        lines = list(csv.DictReader(opened))
+    with file.open("w", encoding="cp1252", newline="") as opened:
+        writer = csv.DictWriter(opened, lines[0], delimiter=";")
+        writer.writeheader()
+        for line, change in zip(lines, changes, strict=False):
+            writer.writerow(line | {"request": "1,23457E+17"} | change)
+    return lines
+
+
+def test_the_list_has_the_newest_rows_and_counts_all(ledger, review):
+    assert IDS[2] in review("list", "loans").stdout
+    listed = json.loads(review("list", "loans", "--limit", "1", "-o", "json").stdout)
+    assert listed["reasons"] == {"unsure": 3}
+    assert [(one["request_id"], one["inputs"]) for one in listed["rows"]] == [(IDS[0], INPUTS)]
+    assert "monitor: {review: {}}" in review("list", "other").stdout
+    assert "there is no ledger in" in review("list", "loans", "--home", "elsewhere").stderr
+
+
+def test_labels_come_back_from_a_spreadsheet_and_count_for_gates(ledger, review, tmp_path):
+    review("export", "loans", "q.csv")
+    lines = edit(tmp_path / "q.csv", {"label": "WAHR"}, {"label": "0", "by": "bo"}, {})
+    assert not [cell for line in lines for cell in line.values() if cell.startswith("=")]
+    assert "may hold labels" in review("export", "loans", "q.csv").stderr
+    done = review("import", "q.csv", "--by", "ann")
+    assert (done.stdout, done.returncode) == ("2 new labels\n", 0)
+    assert "no label in 1 of 3 rows" in done.stderr
+    assert review("import", "q.csv").stdout == "0 new labels\n"
+    assert read_labels(ledger) == {IDS[0]: ("1", "ann"), IDS[1]: ("0", "bo")}
+    counted = ledger.arm_outcomes("loans", "loans-1", 0)
+    assert (counted.total, counted.wrong) == (2, 1)
+    assert "ann" in review("list", "loans", "--labelled").stdout
+
+
+@pytest.mark.parametrize(
+    ("change", "said", "taken"),
+    [
+        ({"label": "maybe"}, "q.csv:2: label 'maybe' is no class", 1),
+        ({"label": "1", "sluice_row": "eJwr"}, "q.csv:2: sluice_row is not what", 0),
+    ],
+)
+def test_a_wrong_line_is_named(ledger, tmp_path, change, said, taken):
+    sluice(tmp_path, "review", "export", "loans", "q.csv")
+    edit(tmp_path / "q.csv", change, {"label": "1"})
+    done = sluice(tmp_path, "review", "import", "q.csv")
+    assert said in done.stderr
+    assert (done.returncode, len(read_labels(ledger))) == (1, taken)
+
+
+def test_an_earlier_label_is_replaced_only_on_request(ledger, review, tmp_path):
+    review("export", "loans", "q.csv")
+    ledger.take_labels([Label(request_id=IDS[0], row=2, label="0", at=1.0, by="bo")])
+    edit(tmp_path / "q.csv", {"label": "1", "by": "ann"})
+    assert review("import", "q.csv", "--exit-code").returncode == 2
+    review("import", "q.csv", "--correct")
+    assert read_labels(ledger) == {IDS[0]: ("1", "ann")}
+
+
+def test_a_reviewer_of_the_service_labels_a_row_that_has_left_the_queue(review, tmp_path):
+    with service(shared_postgres().database(), tmp_path) as address, address.ledger() as ledger:
+        fill(ledger)
+        remote = partial(review, SLUICE_LEDGER_TOKEN=token_of("reviewer"))
+        for file in ("q.csv", "q.json"):
+            assert not remote("export", "loans", file, "--ledger", address.url).stderr
+        ledger.append_reviews([review_row(f"r{n}", {}) for n in range(MAX_WAITING_REVIEWS)])
+        edit(tmp_path / "q.csv", {"label": "1", "by": "ann"})
+        assert not remote("import", "q.csv", "--ledger", address.url).stderr
+        (row,) = ledger.read_reviews("loans", 0, labelled=True).rows
+    assert (json.loads(row.inputs), row.labelled_by) == (INPUTS, "ann")
+
+
+def annotate(label, who=7, **more):
+    result = {"from_name": "label", "type": "choices", "value": {"choices": [label]}}
+    return {"completed_by": who, "result": [result], **more}
+
+
+def test_label_studio_gives_only_what_people_have_agreed_on(ledger, review, tmp_path):
+    review("export", "loans", "q.json")
+    assert (tmp_path / "q.xml").read_text() == build_config(("0", "1"))
+    assert "none of its 3 rows has a label" in review("import", "q.json").stderr
+    tasks = json.loads((tmp_path / "q.json").read_text())
+    assert tasks[0]["predictions"][0]["result"][0]["value"] == {"choices": ["1"]}
+    tasks[0]["annotations"] = [annotate("1", was_cancelled=True), annotate("0", {"email": "a@b.c"})]
+    tasks[1]["annotations"] = [annotate("1", 8), annotate("0", ground_truth=True)]
+    tasks[2]["annotations"] = [annotate("1", 8), annotate("0")]
+    (tmp_path / "done.json").write_text(json.dumps(tasks))
+    done = review("import", "done.json", "--exit-code")
+    assert "task 3: not taken, its labels differ" in done.stderr
+    assert done.returncode == 2
+    assert read_labels(ledger) == {IDS[0]: ("0", "a@b.c"), IDS[1]: ("0", "label-studio-user-7")}
+
+
+@pytest.mark.parametrize("ledger", [()], indirect=True)
+def test_numbers_come_back_from_json_min(ledger, review, tmp_path):
+    review("export", "loans", "q.json")
+    assert "<TextArea" in (tmp_path / "q.xml").read_text()
+    tasks = [task["data"] for task in json.loads((tmp_path / "q.json").read_text())]
+    tasks[0] |= {"label": "12,5", "annotator": 1}
+    tasks[1] |= {"label": [{"number": 0}], "annotator": "a@b.c"}
+    (tmp_path / "done.json").write_text(json.dumps(tasks))
+    review("import", "done.json", "--by", "ann")
+    assert read_labels(ledger) == {IDS[0]: ("12.5", "ann"), IDS[1]: ("0", "a@b.c")}
+
+
+@pytest.mark.parametrize("text", ["", "[1]", '[{"data": {}}]', '[{"sluice_row": 3}]', "[{"])
+def test_other_json_is_refused(review, tmp_path, text):
+    (tmp_path / "q.json").write_text(text)
+    assert "export them as JSON or JSON-MIN" in review("import", "q.json").stderr
+
+
+def test_classes_stay_text_in_the_labelling_configuration():
+    classes = ['<=50K & "more"', "$cheap"]
+    choices = ET.fromstring(build_config(classes)).iter("Choice")
+    assert [one.get("alias", one.get("value")) for one in choices] == classes
+
+
+@pytest.fixture
+def page(ledger):
+    with PageServer(LabellingSession(ReviewQueue(ledger), "loans", "ann"), 0) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        with httpx.Client(base_url=server.url[:-1], follow_redirects=True, trust_env=False) as user:
+            yield user
+        server.shutdown()
+
+
+def test_the_page_takes_labels_and_corrects_only_its_own(ledger, page):
+    assert "is no class" in page.post("0", data={"label": "maybe"}).text
+    assert "Row 2 of 3" in page.post("0", data={"label": "1"}).text
+    page.post("0", data={"label": "0"})
+    ledger.take_labels([Label(request_id=IDS[1], row=2, label="0", at=1.0, by="bo")])
+    assert "meanwhile" in page.post("1", data={"label": "1"}).text
+    assert read_labels(ledger) == {IDS[0]: ("0", "ann"), IDS[1]: ("0", "bo")}
+    assert "No more rows" in page.get("3").text
+    enqueue(ledger, [review_row("later", INPUTS, revision="loans-1.batch")])
+    assert 'value="0" data-key="0"' in page.get("3").text
+
+
+def test_the_page_shows_values_as_text(page):
+    text = page.get("2").text
+    assert all(f"&lt;{tag}&gt;" in text and f"<{tag}>" not in text for tag in ("script", "u", "i"))
+
+
+def test_the_page_answers_only_at_its_own_address(ledger, page):
+    others = ("0", {"host": "other.example"}), ("0", {"origin": "null"}), ("../wrong/0", {})
+    for path, headers in others:
+        assert page.get(path, headers=headers).status_code == 403
+        assert page.post(path, headers=headers, data={"label": "1"}).status_code == 403
+    assert read_labels(ledger) == {}

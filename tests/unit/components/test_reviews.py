@@ -1,0 +1,91 @@
+"""Labelled rows join the training rows, or are counted with the reason why not."""
+
+import numpy as np
+import pandas as pd
+import pytest
+from review_rows import review_row
+from sluice_components.errors import SourceError
+from sluice_components.project.config import Reviewed
+from sluice_components.reviewed_rows import REVIEWED_BY
+from sluice_components.reviews.ledger import read_reviews
+from sluice_components.reviews.plan import ReviewPlan
+from sluice_components.reviews.stage import add_reviews
+from sluice_components.train.stage import part_rows
+from sluice_package.schema import Column
+
+FEATURES = (
+    Column(name="size", type="float", minimum=0),
+    Column(name="shop", type="integer"),
+    Column(name="plan", type="string", categories=("a", "b"), nullable=True),
+    Column(name="ill", type="boolean", personal=True),
+    Column(name="since", type="timestamp"),
+)
+ROWS = pd.DataFrame(
+    {
+        "size": np.arange(100) / 10,
+        "shop": np.arange(100) // 10,
+        "plan": "a",
+        "ill": False,
+        "since": pd.Timestamp("2024-01-01"),
+        "time": pd.date_range("2024-01-01", periods=100),
+        "y": [0, 1] * 50,
+    }
+)
+INPUTS = {"size": 50.5, "shop": 1, "plan": "a", "ill": "***", "since": "2024-01-01T01:00:00+01:00"}
+
+
+def add(inputs, label="yes", rows=ROWS, **plan):
+    wanted = ReviewPlan(reviewed=Reviewed(), features=FEATURES, target="y", **plan)
+    labelled = {"key": review_row("r", inputs, label=label, labelled_by="ann")}
+    return add_reviews(rows[:80], rows[80:], labelled, wanted)
+
+
+def test_a_row_has_its_inputs_its_label_and_who_gave_it():
+    whole, report = add(INPUTS | {"plan": None, "other": 1})
+    expected = {"size": 50.5, "shop": 1, "since": ROWS["since"][0], "y": 1, REVIEWED_BY: "ann"}
+    assert whole.iloc[80].dropna().to_dict() == expected
+    assert (report.by, report.left_out, report.lacking) == ({"ann": 1}, {}, {"ill": 1})
+
+
+@pytest.mark.parametrize(
+    ("inputs", "label", "reason"),
+    [
+        (INPUTS, "2", "label is no class of the source"),
+        (INPUTS | {"size": -1}, "1", "size: below its minimum"),
+        (INPUTS | {"size": None}, "1", "size: missing"),
+        (INPUTS | {"shop": 1.5}, "1", "shop: not of type integer"),
+        (INPUTS | {"plan": "c"}, "1", "plan: not one of the categories"),
+        ({"other": 1}, "1", "without any of the features"),
+        (INPUTS | {"size": float(np.float32(9.1)), "shop": 9}, "1", "in the hold-out"),
+    ],
+)
+def test_a_row_that_does_not_fit_is_counted(inputs, label, reason):
+    whole, report = add(inputs, label)
+    assert (len(whole), report.left_out) == (80, {reason: 1})
+
+
+def test_a_held_out_owner_stays_unseen_and_common_values_give_nothing_away():
+    assert add(INPUTS | {"shop": 9}, owner=("shop",))[1].rows == 0
+    assert add(INPUTS | {"shop": 9})[1].rows == 1
+    assert add({"plan": "a"})[1].rows == 1
+
+
+def test_classes_that_are_texts_differ_wherever_a_letter_does():
+    assert add(INPUTS, "07", ROWS.assign(y=["7", "07"] * 50))[0]["y"][80] == "07"
+
+
+def test_a_reviewed_number_is_learned_and_calibrates_no_interval():
+    number = Column(name="y", type="float")
+    whole, _ = add(INPUTS, "12,5", ROWS.astype({"y": float}), number=number)
+    assert whole["y"][80] == pytest.approx(12.5)
+    _, unseen = part_rows(whole, {"interval": 0.9, "time": "time"})
+    assert unseen.index.tolist() == list(range(64, 80))
+
+
+def test_only_the_ledger_of_a_project_that_was_never_served_may_be_absent(tmp_path):
+    assert read_reviews(tmp_path, Reviewed(deployment="loans")) == {}
+    with pytest.raises(SourceError, match="there is no ledger at"):
+        read_reviews(tmp_path, Reviewed(deployment="loans", ledger="sqlite:///typo.db"))
+    with pytest.raises(SourceError, match="no ledger is named"):
+        read_reviews("s3://bucket", Reviewed(deployment="loans"))
+    assert not list(tmp_path.iterdir())
