@@ -47,6 +47,10 @@ class Screen:
         """Wait for words on the screen."""
         eventually(lambda: words in self._read(), within)
 
+    def type(self, keys: str) -> None:
+        """Press these keys."""
+        os.write(self._ours, keys.encode())
+
     def ctrl_c(self) -> None:
         """Type it: the terminal tells everybody in its foreground."""
         os.write(self._ours, CTRL_C)

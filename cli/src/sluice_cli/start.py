@@ -14,9 +14,10 @@ def main() -> None:
     except KeyboardInterrupt:
         sys.exit(130)
     if os.environ.get("_SLUICE_COMPLETE") and Path(sys.argv[0]).name == "sluice":
-        from sluice_cli.completion import lighten_typer  # noqa: PLC0415 - for a shell alone
+        from sluice_cli import completion  # noqa: PLC0415 - for a shell alone
 
-        lighten_typer()
+        completion.lighten_typer()
+        completion.join_bash_words()
     run()
 
 

@@ -1,6 +1,8 @@
 """Options that several commands have."""
 
 import inspect
+import os
+import shlex
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum
@@ -69,6 +71,33 @@ class Target:
     def is_cluster(self) -> bool:
         """Whether a cluster is meant."""
         return bool(self.kubeconfig or self.context or self.namespace)
+
+    def format_command(self, *words: str) -> str:
+        """A command of `sluice` about the same place, ready to be pasted."""
+        cluster = {"--kubeconfig": self.kubeconfig, "--context": self.context, "-n": self.namespace}
+        options = [word for flag, value in cluster.items() if value for word in (flag, str(value))]
+        if not options and self.home != HOME:
+            options = ["--home", str(self.home)]
+        return shlex.join(["sluice", *words, *options])
+
+
+def expand_path(typed: str | Path) -> Path:
+    """A shell that completes has expanded neither `~` nor variables."""
+    return Path(os.path.expanduser(os.path.expandvars(typed)))  # noqa: PTH111 - never raises
+
+
+def read_target(context: typer.Context) -> Target:
+    """The place that a command line names so far."""
+    fields = {name: context.params[name] for name in _TARGET if context.params.get(name)}
+    paths = fields.keys() & {"home", "kubeconfig"}
+    return Target(**fields | {name: expand_path(fields[name]) for name in paths})
+
+
+def complete_deployment(context: typer.Context, incomplete: str) -> list[str]:
+    """Deployments that a name on the command line could become."""
+    from sluice_cli.completion import complete_names
+
+    return complete_names(read_target(context), incomplete)
 
 
 _TARGET = {

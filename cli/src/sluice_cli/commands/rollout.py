@@ -13,24 +13,15 @@ from sluice_cli.commands.options import (
     OutputOption,
     Target,
     WorkspaceOption,
+    complete_deployment,
     with_target,
 )
 
 app = typer.Typer(help="Rollouts: watch, explain, take part.", no_args_is_help=True)
 
 
-def _complete_name(context: typer.Context, incomplete: str) -> list[str]:
-    """Deployments that a name on the command line could become."""
-    from sluice_cli.completion import complete_names
-
-    given = {name: value for name, value in context.params.items() if value is not None}
-    fields = {name: given[name] for name in Target.__slots__ if name in given}
-    fields |= {name: Path(fields[name]) for name in ("home", "kubeconfig") if name in fields}
-    return complete_names(Target(**fields), incomplete)
-
-
 NameArgument = Annotated[
-    str, typer.Argument(help="name of the ModelDeployment", autocompletion=_complete_name)
+    str, typer.Argument(help="name of the ModelDeployment", autocompletion=complete_deployment)
 ]
 ReasonOption = Annotated[str, typer.Option("--reason", "-m", help="kept in the record")]
 AttemptOption = Annotated[int, typer.Option(help="number of the attempt; 0 is the last")]

@@ -1,0 +1,84 @@
+"""`sluice incidents`: the records of alarms, and what people add to them."""
+
+from typing import Annotated
+
+import typer
+
+from sluice_cli.commands.options import (
+    Output,
+    OutputOption,
+    Target,
+    complete_deployment,
+    read_target,
+    with_target,
+)
+
+app = typer.Typer(help="Incidents: list, read, acknowledge, close.")
+
+
+def _complete_incident(context: typer.Context, incomplete: str) -> list[str]:
+    from sluice_kube.resources import INCIDENT
+
+    from sluice_cli.completion import complete_names
+
+    return complete_names(read_target(context), incomplete, INCIDENT)
+
+
+IncidentArgument = Annotated[
+    str,
+    typer.Argument(help="name of the Incident: DEPLOYMENT-N", autocompletion=_complete_incident),
+]
+ReasonOption = Annotated[str, typer.Option("--reason", "-m", help="kept in the record")]
+
+
+@app.callback(invoke_without_command=True)
+@with_target
+def list_incidents(
+    target: Target,
+    line: typer.Context,
+    deployment: Annotated[
+        str, typer.Option(help="only those of this deployment", autocompletion=complete_deployment)
+    ] = "",
+    only_open: Annotated[bool, typer.Option("--open", help="leave out closed ones")] = False,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Without a command: every incident, the open ones first."""
+    if line.invoked_subcommand is None:
+        from sluice_cli.incidents import show_incidents
+
+        show_incidents(target, deployment, output, only_open=only_open)
+        return
+    # passed over, a `--context` would let the command act on another place
+    sources = map(line.get_parameter_source, line.params)
+    if any(source and source.name == "COMMANDLINE" for source in sources):
+        raise typer.BadParameter(f"write options after `{line.invoked_subcommand}`")
+
+
+@app.command()
+@with_target
+def get(target: Target, name: IncidentArgument, output: OutputOption = Output.TEXT) -> None:
+    """What raised an incident, and what has happened since."""
+    from sluice_cli.incidents import show_incident
+
+    show_incident(target, name, output)
+
+
+def _add_command(command: str, verb: str, text: str) -> None:
+    @app.command(command, help=text)
+    @with_target
+    def act(
+        target: Target,
+        name: IncidentArgument,
+        reason: ReasonOption = "",
+        output: OutputOption = Output.TEXT,
+    ) -> None:
+        from sluice_cli.incidents import record_action
+
+        record_action(target, name, verb, reason, output)
+
+
+_add_command("ack", "Acknowledge", "Record that you have taken it on.")
+_add_command("note", "Note", "Add the text of -m to its record.")
+_add_command(
+    "close", "Close", "End it; its alarms open no other one unless they double, or end and return."
+)

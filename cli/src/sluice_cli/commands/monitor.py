@@ -1,0 +1,41 @@
+"""`sluice monitor`: how deployed models are doing."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from sluice_cli.commands.options import (
+    Output,
+    OutputOption,
+    Target,
+    complete_deployment,
+    with_target,
+)
+
+
+@with_target
+def monitor(
+    target: Target,
+    name: Annotated[
+        str,
+        typer.Argument(
+            help="name of the ModelDeployment; without it, a line for each",
+            autocompletion=complete_deployment,
+            show_default=False,
+        ),
+    ] = "",
+    watch: Annotated[
+        bool, typer.Option("--watch", help="show it again whenever it changes, until Ctrl-C")
+    ] = False,
+    report: Annotated[
+        Path | None, typer.Option("--report", metavar="FILE", help="write a page with plots here")
+    ] = None,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Show drift, accuracy, business figures and alarms of deployed models."""
+    if report is not None and not name:
+        raise typer.BadParameter("--report is about one deployment; name it")
+    from sluice_cli.monitor.command import show_monitors
+
+    show_monitors(target, name, output, report=report, watch=watch)

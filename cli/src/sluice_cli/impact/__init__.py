@@ -1,0 +1,1 @@
+"""`sluice impact`: the steps, models and deployments that a change would touch."""

@@ -1,0 +1,74 @@
+"""Traces one change through projects, models and deployments, and shows the result."""
+
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+from sluice_components.errors import ProjectError
+from sluice_components.project.load import load_project
+from sluice_operator.text import hide_passwords
+
+from sluice_cli.commands.impact import ChangeKind
+from sluice_cli.commands.options import Output
+from sluice_cli.impact.change import Change
+from sluice_cli.impact.column import ColumnChange
+from sluice_cli.impact.deployments import trace_deployments
+from sluice_cli.impact.file import FileChange
+from sluice_cli.impact.inventory import Inventory, Scope, take_inventory
+from sluice_cli.impact.package import PackageChange
+from sluice_cli.impact.screen import format_coverage, print_impact
+from sluice_cli.impact.step import StepChange
+from sluice_cli.output import print_json
+
+
+def show_impact(scope: Scope, kind: ChangeKind, name: str, to: Path | None, output: Output) -> None:
+    """Say what the change touches, and what could not be looked at.
+
+    Raises:
+        ProjectError: The name is not known, or `to` is no edit of a project file.
+    """
+    is_project = (
+        kind is ChangeKind.FILE and name.endswith((".yaml", ".yml")) and Path(name).is_file()
+    )
+    if to is not None and not is_project:
+        raise ProjectError(f"{name}: no such project file; --to takes an edited copy of one")
+    draft = load_project(to) if to else None
+    inventory = take_inventory(scope, [Path(name)] if is_project else [])
+    changes: dict[ChangeKind, Change] = {
+        ChangeKind.FILE: FileChange(address=name, inventory=inventory, draft=draft),
+        ChangeKind.COLUMN: ColumnChange(name=name, inventory=inventory),
+        ChangeKind.STEP: StepChange(name=name),
+        ChangeKind.PACKAGE: PackageChange(typed=name),
+    }
+    impact = {"kind": kind, "name": hide_passwords(name), **trace_change(changes[kind], inventory)}
+    if not impact["projects"] and not impact["models"]:
+        lines = [f"{name}: {changes[kind].explain_absence()}", *format_coverage(impact)]
+        raise ProjectError("\n".join(lines))
+    if output is Output.JSON:
+        print_json(impact)
+    else:
+        print_impact(impact)
+
+
+def trace_change(change: Change, inventory: Inventory) -> dict[str, Any]:
+    """All that it touches, as plain values."""
+    projects = {one.file: use for one in inventory.projects if (use := change.trace_project(one))}
+    models = {
+        uri: use
+        for uri, model in inventory.models.items()
+        if model.project and (use := change.trace_model(model, model.project))
+    }
+    return {
+        "projects": [{"file": str(file), **asdict(use)} for file, use in projects.items()],
+        "models": [
+            {"uri": uri, "aliases": inventory.models[uri].aliases, "role": use.role, "why": use.why}
+            for uri, use in models.items()
+        ],
+        "deployments": [asdict(one) for one in trace_deployments(inventory, projects, models)],
+        "lookedAt": {
+            "projects": len(inventory.projects),
+            "models": sum(not model.problem for model in inventory.models.values()),
+            "deployments": len(inventory.deployments),
+        },
+        "notLookedAt": [hide_passwords(gap) for gap in dict.fromkeys(inventory.gaps)],
+    }

@@ -1,0 +1,31 @@
+"""Names that `sluice impact` takes, without registry, data or cluster."""
+
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from importlib.metadata import distributions
+from importlib.resources import files
+from pathlib import Path
+
+from sluice_cli.commands.impact import ChangeKind
+from sluice_cli.impact.project_files import find_project_files
+
+
+def list_names(kind: str, places: Sequence[Path]) -> list[str]:
+    """Steps are the components that the pipeline imports: compiling it would take seconds."""
+    if kind == ChangeKind.PACKAGE:
+        return sorted({"python", *(one.name.lower() for one in distributions() if one.name)})
+    if kind == ChangeKind.STEP:
+        source = (files("sluice_pipelines") / "train.py").read_text(encoding="utf-8")
+        imported = " ".join(re.findall(r"\.component import (.+)", source))
+        return sorted(name.replace("_", "-") for name in re.findall(r"\w+", imported))
+    from sluice_components.errors import ComponentError  # noqa: PLC0415 - slow to import
+    from sluice_components.project.load import load_project  # noqa: PLC0415
+
+    names: set[str] = set()
+    for file in find_project_files(places):
+        with suppress(ComponentError, OSError):
+            project = load_project(file)
+            names.update(column.name for column in project.columns)
+            names.update(name for join in project.joins for name in (*join.on, *join.columns))
+    return sorted(names)

@@ -1,0 +1,84 @@
+"""What a change means for a deployment: its models, the alias that it follows, its retraining."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from sluice_cli.impact.change import Use
+from sluice_cli.impact.inventory import Deployment, Inventory, ProjectFile
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeploymentImpact:
+    """One deployment that is touched, or may be."""
+
+    name: str
+    reasons: list[str]
+    retrains: bool | None
+    """Whether the change starts a training run; None where that cannot be told."""
+    retraining: str
+    """The same with its reason."""
+
+
+def trace_deployments(
+    inventory: Inventory, projects: Mapping[Path, Use], models: Mapping[str, Use]
+) -> Iterator[DeploymentImpact]:
+    """Those that the touched projects and models lead to, and those of unknown models."""
+    touched = [p for p in inventory.projects if p.file in projects and projects[p.file].triggers]
+    for deployment in inventory.deployments:
+        name, reasons = deployment.metadata.name, []
+        for role, model in inventory.served[name].items():
+            if model.uri in models:
+                reasons.append(f"{role} is {model.uri} ({models[model.uri].role})")
+            elif model.problem:
+                reasons.append(f"{role} is {model.uri} (unknown: it could not be looked at)")
+        reasons += [link for one in touched for link in _list_links(deployment, one)]
+        if reasons:
+            own = [projects.get(p.file) for p in inventory.projects if _retrains(deployment, p)]
+            retrains, why = _predict_retraining(deployment, own)
+            yield DeploymentImpact(name=name, reasons=reasons, retrains=retrains, retraining=why)
+
+
+def _list_links(deployment: Deployment, found: ProjectFile) -> Iterator[str]:
+    """The ways by which the next model of a project reaches the deployment."""
+    project, model = found.project, deployment.spec.model
+    if model.uri == f"models:/{project.registered_name}@{project.registration.alias}":
+        result = "model.digest holds it back" if model.digest else "that starts a rollout"
+        yield f"follows {model.uri}, which the next training of {found.file} moves; {result}"
+    elif _retrains(deployment, found):
+        yield f"is retrained from {found.file}"
+    manifest = found.cluster.manifest if found.cluster else {}
+    if manifest.get("metadata", {}).get("name") == deployment.metadata.name:
+        yield f"the step deploy of {found.file} applies it"
+
+
+def _retrains(deployment: Deployment, found: ProjectFile) -> bool:
+    """A CronJob has its own copy of the project, which is known by the model that it registers."""
+    retraining = deployment.spec.retraining
+    if retraining is None:
+        return False
+    if retraining.project:
+        return Path(retraining.project).resolve() == found.file.resolve()
+    return deployment.spec.model.uri.startswith(f"models:/{found.project.registered_name}@")
+
+
+def _predict_retraining(deployment: Deployment, uses: list[Use | None]) -> tuple[bool | None, str]:
+    retraining = deployment.spec.retraining
+    if retraining is None:
+        return False, "does not start: there is no spec.retraining"
+    if retraining.suspend:
+        return False, "does not start: it is suspended"
+    if not uses:
+        return None, "unknown: its project file was not read; name it with --file"
+    causes = sorted({trigger for use in uses if use for trigger in use.triggers})
+    if not causes:
+        return False, "does not start: its project does not depend on the change"
+    if fired := [cause for cause in causes if cause in retraining.triggers]:
+        job = (
+            f", once the change reaches CronJob {retraining.cron_job}"
+            if retraining.cron_job
+            else ""
+        )
+        return True, f"starts by {', '.join(fired)} as soon as its limits allow{job}"
+    lacking = " and ".join(causes)
+    return False, f"does not start: its triggers lack {lacking}; any later run takes the change in"

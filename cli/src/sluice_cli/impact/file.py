@@ -1,0 +1,157 @@
+"""A changed file: data, the module of an own function, or a project file."""
+
+import os
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+
+from sluice_components.credentials import strip_login
+from sluice_components.ingest.source_file import join_address
+from sluice_components.project.config import Project, as_parameter
+from sluice_operator.api.retraining import Trigger
+
+from sluice_cli.impact.change import Use
+from sluice_cli.impact.graph import (
+    Effect,
+    StepImpact,
+    build_graph,
+    compare_graphs,
+    find_readers,
+    spread_change,
+)
+from sluice_cli.impact.inventory import Inventory, ProjectFile
+from sluice_cli.impact.models import Model
+from sluice_cli.monitor.objects import suggest_names
+
+DATA, FUNCTION, PROJECT = "data", "function", "project"
+
+
+@dataclass(frozen=True, kw_only=True)
+class FileChange:
+    """The file need not be there yet; a folder stands for the data and modules in it."""
+
+    address: str
+    inventory: Inventory
+    draft: Project | None = None
+    """What a project file is to become."""
+
+    def trace_project(self, found: ProjectFile) -> Use | None:
+        """See `Change`."""
+        if self._is_project_file(found):
+            return _compare_draft(found, self.draft) if self.draft else _trace_any_edit(found)
+        uses = self._find_uses(found.project, found.bases)
+        if not uses:
+            return None
+        changed, triggers = {}, []
+        if DATA in uses.values():
+            changed |= dict.fromkeys(find_readers(found.graph), "reads it")
+            triggers.append(Trigger.NEW_DATA)
+        if FUNCTION in uses.values():
+            edited = build_graph(_drop_function(found.project), found.cluster)
+            changed |= dict.fromkeys(compare_graphs(found.graph, edited), "gets its code")
+            triggers.append(Trigger.NEW_CODE)
+        return Use(
+            role=min(uses.values()),
+            why="; ".join(uses),
+            triggers=tuple(triggers),
+            steps=spread_change(found.graph, changed),
+        )
+
+    def trace_model(self, model: Model, project: Project) -> Use | None:
+        """Lineage has no folder: that of a project with the same name counts, else any."""
+        same = [one for one in self.inventory.projects if one.project.name == project.name]
+        if any(self._is_project_file(one) and one.project != self.draft for one in same):
+            return Use(role=PROJECT, why=f"trained from the project {project.name}")
+        bases = [base for one in same for base in one.bases]
+        parts = _normalize(self.address).split("/")
+        above = ["/".join(parts[:end]) for end in range(2, len(parts))]
+        uses = self._find_uses(project, bases or above or ["/"])
+        if not uses:
+            return None
+        doubt = "" if same else " (by name only: its project file was not found)"
+        return Use(role=min(uses.values()), why="; ".join(uses) + doubt)
+
+    def explain_absence(self) -> str:
+        """See `Change`."""
+        known = [str(one.file) for one in self.inventory.projects]
+        for one in self.inventory.projects:
+            paths = (path for path, _, _ in _list_inputs(one.project))
+            known += [strip_login(join_address(one.file.parent, path)) for path in paths]
+        near = suggest_names(self.address, known)
+        return f"not a source, own function or project file of what was looked at; {near}"
+
+    def _is_project_file(self, found: ProjectFile) -> bool:
+        return _normalize(str(found.file)) == _normalize(self.address)
+
+    def _find_uses(self, project: Project, bases: Sequence[str]) -> dict[str, str]:
+        """Each use in words, with its role."""
+        return {
+            why: role
+            for path, role, why in _list_inputs(project)
+            if any(_overlaps(join_address(base, path), self.address) for base in bases)
+        }
+
+
+def _list_inputs(project: Project) -> Iterator[tuple[str, str, str]]:
+    """Path, role, and the use in words."""
+    joined = {id(join.source): join.names for join in project.joins}
+    for source in project.sources:
+        names = joined.get(id(source))
+        what = ", ".join(names) if names else "its rows"
+        yield source.path, DATA, f"takes {what} from {strip_login(source.path)}"
+    if function := project.features.function:
+        yield function.file, FUNCTION, f"makes features with {function.name}"
+
+
+def _normalize(address: str) -> str:
+    address = address.removeprefix("sqlite:///").removeprefix("file://")
+    if "://" in address:
+        return strip_login(address).partition("?")[0].rstrip("/")
+    return os.path.realpath(address)
+
+
+def _overlaps(source: str, changed: str) -> bool:
+    """Whether it is the source, a folder above it, or a file of its folder or pattern."""
+    if f"{_normalize(source)}/".startswith(f"{_normalize(changed)}/"):
+        return True
+    folder, name = _split(changed)
+    above, pattern = _split(source)
+    return folder == _normalize(source) or (folder == above and fnmatchcase(name, pattern))
+
+
+def _split(address: str) -> tuple[str, str]:
+    """A link counts under its own name, as it does when a folder is read."""
+    folder, name = os.path.split(address)
+    return _normalize(folder), name
+
+
+def _drop_function(project: Project) -> Project:
+    features = project.features.model_copy(update={"function": None})
+    return project.model_copy(update={"features": features})
+
+
+def _trace_any_edit(found: ProjectFile) -> Use:
+    return Use(
+        role=PROJECT,
+        why="any step may change; pass an edited copy with --to to see which do",
+        triggers=(Trigger.NEW_PARAMETERS,),
+        steps=spread_change(found.graph, dict.fromkeys(found.graph, "depends on the edit")),
+    )
+
+
+def _compare_draft(found: ProjectFile, draft: Project) -> Use:
+    old, graph = found.project, build_graph(draft, found.cluster)
+    before, after = as_parameter(old), as_parameter(draft)
+    keys = [key for key in before | after if before.get(key) != after.get(key)]
+    differs = {
+        Trigger.NEW_DATA: [s.location for s in old.sources] != [s.location for s in draft.sources],
+        Trigger.NEW_CODE: old.features.function != draft.features.function,
+        Trigger.NEW_PARAMETERS: _drop_function(old) != _drop_function(draft),
+    }
+    gone = (StepImpact(name=n, effect=Effect.REMOVED) for n in found.graph if n not in graph)
+    return Use(
+        role=PROJECT,
+        why=f"the copy differs in {', '.join(keys) or 'no value'}",
+        triggers=tuple(trigger for trigger, fires in differs.items() if fires),
+        steps=[*spread_change(graph, compare_graphs(found.graph, graph)), *gone],
+    )

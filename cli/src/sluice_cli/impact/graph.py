@@ -1,0 +1,148 @@
+"""The steps of a compiled pipeline, and how a change spreads through them and their cache."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Any
+
+from google.protobuf.json_format import MessageToDict
+from sluice_components.parameter import unpack
+from sluice_components.project.config import Project
+from sluice_pipelines.kfp_output import find_upstream_steps
+from sluice_pipelines.train import ClusterTarget, training_pipeline
+
+CONTENT = "content"
+"""The parameter with the digest of sources, code and installed packages."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Task:
+    """One step, as far as the cache goes by it."""
+
+    parameters: Mapping[str, Any]
+    """Constants, and of the others where they come from."""
+    after: frozenset[str]
+    files_from: frozenset[str]
+    """Steps whose artifacts it reads: these are new to the cache whenever their step has run."""
+    is_cached: bool
+
+
+Graph = Mapping[str, Task]
+"""In an order to run in."""
+
+
+class Effect(StrEnum):
+    """What the next training does with a step."""
+
+    CHANGED = "changed"
+    """It runs, and its result may differ."""
+    RERUN = "rerun"
+    """It runs, and the change has no part in its result."""
+    REUSED = "reused"
+    REMOVED = "removed"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StepImpact:
+    """One step under a change."""
+
+    name: str
+    effect: Effect
+    why: str = ""
+
+
+def build_graph(project: Project, cluster: ClusterTarget | None) -> Graph:
+    """From the pipeline that `sluice train` would run; the steps of an exit handler included."""
+    pipeline = training_pipeline(project, "" if cluster else CONTENT, cluster)
+    spec = MessageToDict(pipeline.pipeline_spec)
+    tasks = spec["root"]["dag"]["tasks"]
+    groups = {
+        name: inner["tasks"]
+        for name, task in tasks.items()
+        if (inner := spec["components"][task["componentRef"]["name"]].get("dag"))
+    }
+    graph = {
+        name: _parse_task(task, groups)
+        for group in (tasks, *groups.values())
+        for name, task in group.items()
+        if name not in groups
+    }
+    order = find_upstream_steps({name: graph[name].after for name in sorted(graph)})
+    return {name: graph[name] for name in order}
+
+
+def _parse_task(task: Mapping[str, Any], groups: Mapping[str, Any]) -> Task:
+    inputs = task.get("inputs", {})
+    before = task.get("dependentTasks", ())
+    return Task(
+        parameters={name: _read_value(one) for name, one in inputs.get("parameters", {}).items()},
+        after=frozenset(step for name in before for step in groups.get(name, [name])),
+        files_from=frozenset(
+            one["taskOutputArtifact"]["producerTask"]
+            for one in inputs.get("artifacts", {}).values()
+        ),
+        is_cached=task.get("cachingOptions", {}).get("enableCache", False),
+    )
+
+
+def _read_value(parameter: Mapping[str, Any]) -> Any:
+    value = parameter.get("runtimeValue", {}).get("constant", parameter)
+    return unpack(value) if isinstance(value, dict | list) else value
+
+
+def find_readers(graph: Graph) -> list[str]:
+    """The steps that read the sources."""
+    return [
+        name for name, task in graph.items() if CONTENT in task.parameters and not task.files_from
+    ]
+
+
+def compare_graphs(before: Graph, after: Graph) -> dict[str, str]:
+    """The steps of `after` that are new or get other parameters, each with what differs."""
+    found = {}
+    for name, task in after.items():
+        if name not in before:
+            found[name] = "is new"
+        elif keys := _find_differences(before[name].parameters, task.parameters):
+            found[name] = f"gets other values: {', '.join(keys)}"
+    return found
+
+
+def _find_differences(before: Mapping[str, Any], after: Mapping[str, Any]) -> list[str]:
+    found = []
+    for name in sorted({*before, *after}):
+        old, new = before.get(name), after.get(name)
+        if isinstance(old, dict) and isinstance(new, dict):
+            found += [key for key in sorted({*old, *new}) if old.get(key) != new.get(key)]
+        elif old != new:
+            found.append(name)
+    return found
+
+
+def spread_change(graph: Graph, changed: Mapping[str, str], key: str = "") -> list[StepImpact]:
+    """What becomes of each step.
+
+    Args:
+        graph: Of the pipeline.
+        changed: The steps that the change meets itself, each with why.
+        key: What of the cache's content key changes, in words; empty if nothing does.
+    """
+    steps: dict[str, StepImpact] = {}
+    for name, task in graph.items():
+        differing = [
+            one for one in steps if one in task.after and steps[one].effect is Effect.CHANGED
+        ]
+        fresh = [
+            one for one in steps if one in task.files_from and steps[one].effect is Effect.RERUN
+        ]
+        effect, why = Effect.REUSED, ""
+        if name in changed or differing:
+            effect, why = Effect.CHANGED, changed.get(name) or f"follows {', '.join(differing)}"
+        elif not task.is_cached:
+            effect, why = Effect.RERUN, "is never cached"
+        elif key and name in find_readers(graph):
+            effect, why = Effect.RERUN, f"the cache goes by {key}"
+        elif fresh:
+            effect, why = Effect.RERUN, f"follows {', '.join(fresh)}"
+        steps[name] = StepImpact(name=name, effect=effect, why=why)
+    return list(steps.values())

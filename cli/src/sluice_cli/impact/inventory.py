@@ -1,0 +1,199 @@
+"""The projects, models and deployments that a change is traced through, and what is missing."""
+
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from functools import cached_property
+from pathlib import Path
+
+from sluice_components.project.config import Project
+from sluice_components.project.load import load_project
+from sluice_components.registry import TRACKING_URI, sqlite_file
+from sluice_kube.resources import MODEL_DEPLOYMENT
+from sluice_operator.api.base import ObjectMeta, StatusModel
+from sluice_operator.api.status import ModelDeploymentStatus, RevisionStatus
+from sluice_operator.api.v1alpha1 import Spec
+from sluice_operator.errors import DamagedError
+from sluice_operator.text import hide_passwords
+from sluice_pipelines.train import ClusterTarget
+
+from sluice_cli.commands.options import Target
+from sluice_cli.error_messages import KNOWN_ERRORS
+from sluice_cli.impact.graph import Graph, build_graph
+from sluice_cli.impact.models import Model, is_local, read_lineage, read_registry
+from sluice_cli.impact.project_files import find_project_files
+from sluice_cli.model_registry import tracking_uri
+from sluice_cli.monitor.objects import list_objects, parse_object
+from sluice_cli.remote_training import PipelineOptions
+from sluice_cli.rollouts import open_rollouts
+
+MAX_NAMED = 3
+"""Models that are named where many have the same problem."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Scope:
+    """Where to look."""
+
+    target: Target
+    projects: Sequence[Path]
+    workspace: Path
+    registry: str = ""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ProjectFile:
+    """A project as it stands now."""
+
+    file: Path
+    project: Project
+    cluster: ClusterTarget | None = None
+
+    @cached_property
+    def graph(self) -> Graph:
+        """Its steps."""
+        return build_graph(self.project, self.cluster)
+
+    @property
+    def bases(self) -> tuple[str, ...]:
+        """Where its relative paths begin: here, and in the cluster."""
+        remote = self.cluster.settings.base if self.cluster else ""
+        return tuple(filter(None, (str(self.file.parent), remote)))
+
+
+class Deployment(StatusModel):
+    """A ModelDeployment with its status."""
+
+    metadata: ObjectMeta
+    spec: Spec
+    status: ModelDeploymentStatus = ModelDeploymentStatus()
+
+    @property
+    def revisions(self) -> dict[str, RevisionStatus]:
+        """By role: those that run, and the one that the spec asks for."""
+        status, model = self.status, self.spec.model
+        roles = {
+            "stable": status.stable,
+            "candidate": status.candidate,
+            "previous": status.previous,
+        }
+        running = {role: one for role, one in roles.items() if one}
+        return running | {"desired": RevisionStatus(uri=model.uri, digest=model.digest)}
+
+
+@dataclass(kw_only=True)
+class Inventory:
+    """All that could be read."""
+
+    projects: list[ProjectFile] = field(default_factory=list)
+    models: dict[str, Model] = field(default_factory=dict)
+    """By URI."""
+    deployments: list[Deployment] = field(default_factory=list)
+    served: dict[str, dict[str, Model]] = field(default_factory=dict)
+    """The models of each deployment, by role."""
+    gaps: list[str] = field(default_factory=list)
+    """What could not be looked at, and why."""
+
+    @contextmanager
+    def record_gap(self, subject: str) -> Iterator[None]:
+        """A failure inside keeps nothing else from being looked at."""
+        try:
+            yield
+        except KNOWN_ERRORS as failure:
+            self.gaps.append(f"{subject}: {failure}")
+
+
+def take_inventory(scope: Scope, more: Sequence[Path] = ()) -> Inventory:
+    """Read all of a scope, `more` project files, and those that deployments retrain from."""
+    found = Inventory()
+    with found.record_gap("deployments"):
+        _add_deployments(found, scope.target)
+    retrainings = (one.spec.retraining for one in found.deployments)
+    retrained = [Path(one.project) for one in retrainings if one and one.project]
+    _add_projects(found, [*find_project_files(scope.projects), *more, *retrained], scope.target)
+    with found.record_gap("models"):
+        _add_models(found, scope)
+    _add_served(found)
+    found.gaps.extend(_describe_unread(found))
+    return found
+
+
+def _add_deployments(found: Inventory, target: Target) -> None:
+    if not target.is_cluster and not target.home.is_dir():
+        found.gaps.append(
+            f"deployments: there is no {target.home}; pass --home, or -n for a cluster"
+        )
+        return
+    for name, body in list_objects(open_rollouts(target), MODEL_DEPLOYMENT).items():
+        with found.record_gap(f"deployment {name}"):
+            if isinstance(body, DamagedError):
+                raise body
+            found.deployments.append(parse_object(Deployment, body))
+
+
+def _add_projects(found: Inventory, files: Sequence[Path], target: Target) -> None:
+    if not files:
+        found.gaps.append("steps: no sluice*.yaml was found; name project files with --file")
+    for file in sorted({file.resolve(): file for file in reversed(files)}.values()):
+        with found.record_gap("project"):
+            options = PipelineOptions(file=file, settings=None)
+            cluster = options.load_cluster() if target.is_cluster else None
+            found.projects.append(
+                ProjectFile(file=file, project=load_project(file), cluster=cluster)
+            )
+
+
+def _add_models(found: Inventory, scope: Scope) -> None:
+    is_cluster = scope.target.is_cluster
+    usual = os.environ.get(TRACKING_URI) if is_cluster else tracking_uri(scope.workspace)
+    uri = scope.registry or usual or ""
+    if "://" not in uri:
+        found.gaps.append("models: pass the address of the MLflow server with --registry")
+    elif (file := sqlite_file(uri)) and not file.exists():  # connecting would make one
+        found.gaps.append(f"models: there is no {file}; pass --workspace or --registry")
+    else:
+        found.models.update((model.uri, model) for model in read_registry(uri))
+
+
+def _add_served(found: Inventory) -> None:
+    known = {}
+    for model in found.models.values():
+        aliases = (f"{model.uri.rpartition('/')[0]}@{alias}" for alias in model.aliases)
+        known |= dict.fromkeys(
+            filter(None, (model.uri, model.source, model.digest, *aliases)), model
+        )
+    for deployment in found.deployments:
+        roles = found.served[deployment.metadata.name] = {}
+        registry = deployment.status.registry
+        pinned = {one.name: one.uri or one.source for one in registry.pinned} if registry else {}
+        for role, revision in deployment.revisions.items():
+            model = _find_model(known, pinned.get(revision.name) or revision.uri, revision.digest)
+            found.models.setdefault(model.uri, model)
+            if role != "desired" or model not in roles.values():
+                roles[role] = model
+
+
+def _find_model(known: dict[str, Model], uri: str, digest: str) -> Model:
+    for model in filter(None, (known.get(uri), known.get(digest))):
+        if digest in {"", model.digest}:
+            return model
+    if is_local(uri):
+        return read_lineage(Model(uri=uri, source=uri))
+    # in another registry the same number is another model
+    name = f"{uri}#{digest}" if uri in known else uri
+    return Model(
+        uri=hide_passwords(name),
+        source="",
+        problem="deployed, but not among the models that were read",
+    )
+
+
+def _describe_unread(found: Inventory) -> Iterator[str]:
+    by_problem: dict[str, list[str]] = {}
+    for model in found.models.values():
+        if model.problem:
+            by_problem.setdefault(model.problem, []).append(model.uri)
+    for problem, uris in by_problem.items():
+        more = f" and {len(uris) - MAX_NAMED} more" if uris[MAX_NAMED:] else ""
+        yield f"{', '.join(uris[:MAX_NAMED])}{more}: {problem}"

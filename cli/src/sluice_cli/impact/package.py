@@ -1,0 +1,108 @@
+"""Another version of a Python package, or of Python."""
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+from functools import cache, cached_property
+from importlib.metadata import PackageNotFoundError, distributions, requires
+
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+from sluice_components.environment import NEEDED_TO_PREDICT, find_packages
+from sluice_components.project.config import Project
+from sluice_operator.api.retraining import Trigger
+from sluice_package.model_code import list_imports
+
+from sluice_cli.impact.change import Use
+from sluice_cli.impact.graph import spread_change
+from sluice_cli.impact.inventory import ProjectFile
+from sluice_cli.impact.models import Model
+from sluice_cli.monitor.objects import suggest_names
+
+PYTHON = "python"
+_OUR_PACKAGES = ("sluice-pipelines", "sluice")
+"""What brings the steps: in a checkout, and as one wheel."""
+_FITTING_STEPS = ("train", "tune", "run-trials")
+
+
+@dataclass(frozen=True, kw_only=True)
+class PackageChange:
+    """By its name for pip or for `import`; a version behind it is passed over."""
+
+    typed: str
+
+    @cached_property
+    def name(self) -> str:
+        """As the index spells it."""
+        name = re.split(r"[\s\[<>=!~]", self.typed)[0]
+        is_known = canonicalize_name(name) in self._installed
+        return canonicalize_name(name if is_known else [*find_packages([name]), name][0])
+
+    @cached_property
+    def _installed(self) -> set[str]:
+        return {PYTHON, *(canonicalize_name(one.name) for one in distributions() if one.name)}
+
+    def trace_project(self, found: ProjectFile) -> Use | None:
+        """See `Change`."""
+        if self.name not in self._installed:
+            return None
+        role, why = "unused", "installed, but required neither by Sluice nor by the project"
+        changed = {"package": "records the digest of all installed packages"}
+        if self._find_user((PYTHON, *_OUR_PACKAGES)):
+            role, why = "steps", "Sluice's steps require it"
+            changed |= dict.fromkeys(found.graph, "may use it")
+        if user := self._find_user(_list_libraries(found.project)):
+            role, why = "model", f"its model needs {user}{self._format_path(user)}"
+            changed |= {n: "fits with it" for n in found.graph if n.startswith(_FITTING_STEPS)}
+        steps = spread_change(found.graph, changed, "all installed packages")
+        return Use(role=role, why=why, triggers=(Trigger.NEW_PACKAGES,), steps=steps)
+
+    def trace_model(self, model: Model, project: Project) -> Use | None:
+        """See `Change`."""
+        pins = {str(canonicalize_name(pin.partition("==")[0])): pin for pin in model.requirements}
+        user = self._find_user(pins)
+        if not user:
+            return None
+        return Use(role="model", why=f"its server needs {pins[user]}{self._format_path(user)}")
+
+    def explain_absence(self) -> str:
+        """See `Change`."""
+        if self.name in self._installed:
+            return "installed, but no model that was looked at needs it"
+        near = suggest_names(self.name, self._installed)
+        return f"not installed, and no model that was looked at needs it; {near}"
+
+    def _find_user(self, packages: Iterable[str]) -> str:
+        """The package itself if it is among them, else the first that requires it, else empty."""
+        names = [canonicalize_name(name) for name in packages]
+        users = (name for name in names if self.name in _list_required(name))
+        return self.name if self.name in names else next(users, "")
+
+    def _format_path(self, user: str) -> str:
+        return "" if user == self.name else f", which requires {self.name}"
+
+
+def _list_libraries(project: Project) -> list[str]:
+    """Those of its estimators and its own function, and those that every model needs."""
+    estimators = (project.estimator, *(project.tune.estimators if project.tune else ()))
+    modules = {one.class_.partition(".")[0] for one in estimators}
+    if function := project.features.function:
+        modules |= {name for _, name in list_imports(function.source, later=True)}
+    return [*find_packages(modules), *NEEDED_TO_PREDICT, PYTHON]
+
+
+@cache
+def _list_required(package: str) -> frozenset[str]:
+    """All that it requires, directly or not, by the versions that are installed here."""
+    seen, waiting = set[tuple[str, str]](), {(package, "")}
+    while waiting:
+        name, extra = waiting.pop()
+        seen.add((name, extra))
+        try:
+            needed = [Requirement(text) for text in requires(name) or ()]
+        except PackageNotFoundError:
+            continue
+        for one in needed:
+            if one.marker is None or one.marker.evaluate({"extra": extra}):
+                waiting |= {(str(canonicalize_name(one.name)), e) for e in ("", *one.extras)} - seen
+    return frozenset(name for name, _ in seen)

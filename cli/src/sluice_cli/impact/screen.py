@@ -1,0 +1,50 @@
+"""The impact of a change on the terminal."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from rich.text import Text
+
+from sluice_cli.monitor.screen import render_table
+from sluice_cli.output import TitledPanel, console
+
+Plain = Mapping[str, Any]
+MAX_VERSIONS = 5
+"""That are named in one line; `-o json` has all."""
+
+
+def print_impact(impact: Plain) -> None:
+    """Steps by project, then models, deployments, and how far the search went."""
+    panels = []
+    for one in impact["projects"]:
+        steps = ((step["name"], step["effect"], step["why"]) for step in one["steps"])
+        table = render_table(("step", "effect", "why"), steps)
+        panels.append(TitledPanel(one["file"], Text(f"{one['role']}: {one['why']}"), table))
+    if impact["models"]:
+        table = render_table(("model", "role", "why"), _group_models(impact["models"]))
+        panels.append(TitledPanel("models", table))
+    for one in impact["deployments"]:
+        lines = (*one["reasons"], f"retraining {one['retraining']}")
+        panels.append(TitledPanel(f"deployment {one['name']}", *map(Text, lines)))
+    for panel in panels:
+        console.print(panel, "")
+    for number, line in enumerate(format_coverage(impact)):
+        console.print(Text(line, "yellow" if number else ""), soft_wrap=True)
+
+
+def format_coverage(impact: Plain) -> list[str]:
+    """A line for what was looked at, and one for each thing that was not."""
+    counts = ", ".join(f"{what} {count:,}" for what, count in impact["lookedAt"].items())
+    return [f"looked at: {counts}", *(f"not looked at: {gap}" for gap in impact["notLookedAt"])]
+
+
+def _group_models(models: Sequence[Plain]) -> Iterator[tuple[str, str, str]]:
+    """Versions with the same reason share a line, those with an alias first."""
+    groups: dict[tuple[str, str, str], list[str]] = {}
+    for one in sorted(models, key=lambda one: not one["aliases"]):
+        name, slash, version = one["uri"].rpartition("/")
+        versions = groups.setdefault((name + slash, one["role"], one["why"]), [])
+        versions.append(" @".join([version, *one["aliases"]]))
+    for (name, role, why), versions in sorted(groups.items()):
+        more = f" and {len(versions) - MAX_VERSIONS} more" if versions[MAX_VERSIONS:] else ""
+        yield f"{name}{', '.join(versions[:MAX_VERSIONS])}{more}", role, why

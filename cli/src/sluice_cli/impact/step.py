@@ -1,0 +1,57 @@
+"""Changed code of one step."""
+
+import re
+from dataclasses import dataclass, field
+
+from sluice_components.project.config import Project
+from sluice_operator.api.retraining import Trigger
+
+from sluice_cli.impact.change import Use
+from sluice_cli.impact.graph import Graph, build_graph, spread_change
+from sluice_cli.impact.inventory import ProjectFile
+from sluice_cli.impact.models import Model
+from sluice_cli.monitor.objects import suggest_names
+
+_CALLERS = {"train": ("tune", "run-trials"), "tune": ("run-trials",)}
+"""Steps that run the code of another one."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class StepChange:
+    """By the name that `sluice train` shows."""
+
+    name: str
+    seen: set[str] = field(default_factory=set)
+    """Every step that was met."""
+    graphs: dict[frozenset[str], Graph] = field(default_factory=dict)
+    """By the sections of a project, which decide its steps: compiling for each model is slow."""
+
+    def trace_project(self, found: ProjectFile) -> Use | None:
+        """See `Change`."""
+        own = dict.fromkeys(self._find_steps(found.graph), "runs the changed code")
+        if not own:
+            return None
+        changed = {"package": "records the digest of the code", **own}
+        return Use(
+            role="step",
+            why=f"its pipeline has {', '.join(own)}",
+            triggers=(Trigger.NEW_CODE,),
+            steps=spread_change(found.graph, changed, "the code of all steps"),
+        )
+
+    def trace_model(self, model: Model, project: Project) -> Use | None:
+        """See `Change`."""
+        sections = frozenset(name for name, value in project if value)
+        if sections not in self.graphs:
+            self.graphs[sections] = build_graph(project, None)
+        own = self._find_steps(self.graphs[sections])
+        return Use(role="step", why=f"made with {', '.join(own)}") if own else None
+
+    def explain_absence(self) -> str:
+        """See `Change`."""
+        return f"no such step in what was looked at; {suggest_names(self.name, self.seen)}"
+
+    def _find_steps(self, graph: Graph) -> list[str]:
+        self.seen.update(graph)
+        wanted = {self.name, *_CALLERS.get(self.name, ())}
+        return [name for name in graph if {name, re.sub(r"-\d+$", "", name)} & wanted]

@@ -1,0 +1,206 @@
+"""Incidents of a home or of a cluster, as commands show them and add to them."""
+
+import getpass
+import os
+from contextlib import suppress
+from typing import Any
+
+from rich.console import RenderableType
+from rich.text import Text
+from sluice_kube.errors import ConflictError, ForbiddenError
+from sluice_kube.resources import DEPLOYMENT_LABEL, INCIDENT, Object
+from sluice_operator.api.incident import (
+    MAX_ACTIONS,
+    MAX_REASON,
+    Incident,
+    IncidentAction,
+    IncidentState,
+    IncidentVerb,
+)
+from sluice_operator.controller.rollouts import Rollouts
+from sluice_operator.errors import DamagedError, SpecError
+
+from sluice_cli.commands.options import Output, Target
+from sluice_cli.monitor.objects import list_objects, parse_object, suggest_names
+from sluice_cli.monitor.screen import render_columns, render_state, render_table
+from sluice_cli.monitor.view import is_down
+from sluice_cli.monitor.wording import TIMELINE_HEAD, format_facts, format_time, format_timeline
+from sluice_cli.output import TitledPanel, console, print_json, print_warning
+from sluice_cli.rollouts import log_in, open_rollouts
+
+ATTEMPTS = 10
+"""Of a write; the monitor and other people change the same object."""
+_DOWN = "nothing is up, so incidents are neither opened nor updated; run `sluice up`"
+
+
+def read_incidents(place: Rollouts, deployment: str = "") -> tuple[list[Incident], list[str]]:
+    """The open ones first, then the newest; and why others cannot be read."""
+    incidents, problems = [], []
+    selector = f"{DEPLOYMENT_LABEL}={deployment}" if deployment else ""
+    for body in list_objects(place, INCIDENT, selector).values():
+        try:
+            if isinstance(body, DamagedError):
+                problems.append(str(body))
+            else:
+                incidents.append(parse_object(Incident, body))
+        except DamagedError as damaged:
+            problems.append(str(damaged))
+    incidents.sort(
+        key=lambda one: (_is_open(one), format_time(one.status.opened_at), one.spec.number)
+    )
+    return incidents[::-1], problems
+
+
+def show_incidents(target: Target, deployment: str, output: Output, *, only_open: bool) -> None:
+    """A line for each."""
+    place = open_rollouts(target)
+    incidents, problems = read_incidents(place, deployment)
+    if deployment and not incidents:
+        place.find(deployment)
+    incidents = [one for one in incidents if _is_open(one) or not only_open]
+    if output is Output.JSON:
+        print_json([_to_dict(one) for one in incidents])
+    elif incidents:
+        head = ("name", "state", "severity", "opened", "owner", "summary")
+        console.print(render_table(head, map(_format_row, incidents)))
+    elif not problems:
+        console.print("no incident is open" if only_open else "there is no incident")
+    for warning in (*problems, *([_DOWN] if is_down(target) else [])):
+        print_warning(warning)
+
+
+def show_incident(target: Target, name: str, output: Output) -> None:
+    """One incident with its evidence and its timeline."""
+    incident = parse_object(Incident, _find_incident(open_rollouts(target), name))
+    if output is Output.JSON:
+        print_json(_to_dict(incident))
+    else:
+        console.print(_render_incident(incident))
+        for words in _suggest_commands(incident):
+            console.print(f"next: {target.format_command(*words)}", markup=False, soft_wrap=True)
+    if is_down(target) and _is_open(incident):
+        print_warning(_DOWN)
+
+
+def record_action(target: Target, name: str, verb: str, reason: str, output: Output) -> None:
+    """Add what the user does to an incident.
+
+    Raises:
+        SpecError: The reason is missing or too long, or the incident does not take the action.
+    """
+    if verb == IncidentVerb.NOTE and not reason.strip():
+        raise SpecError(f"{name}: a note needs a text; give it with -m")
+    reason = os.fsencode(reason).decode(errors="backslashreplace")
+    if len(reason) > MAX_REASON:
+        raise SpecError(f"-m has {len(reason):,} characters; shorten it to {MAX_REASON:,}")
+    if target.is_cluster:
+        cluster, namespace = log_in(target)
+        place, user = Rollouts(cluster=cluster, namespace=namespace), cluster.whoami()
+    else:
+        place, user = open_rollouts(target), _find_user()
+    action = IncidentAction(verb=IncidentVerb(verb), by=user, reason=reason)
+    incident = append_action(place, name, action)
+    if output is Output.JSON:
+        print_json(_to_dict(incident))
+    else:
+        console.print(f"{name}: {verb} by {user} recorded", markup=False, soft_wrap=True)
+    if is_down(target):
+        print_warning("nothing is up: `sluice up` carries it out")
+
+
+def append_action(place: Rollouts, name: str, action: IncidentAction) -> Incident:
+    """The incident with the action; repeating one that is pending changes nothing.
+
+    Raises:
+        SpecError: There is no such incident, it is closed, or it is full.
+        ClusterError: It cannot be written.
+    """
+    for _ in range(ATTEMPTS):
+        body = _find_incident(place, name)
+        incident = parse_object(Incident, body)
+        if action in _list_pending(incident)[-1:]:
+            return incident
+        _check_action(incident, action.verb)
+        spec = {**body["spec"], "actions": [*body["spec"].get("actions", ()), action.to_dict()]}
+        try:
+            with suppress(ConflictError):
+                written = place.cluster.replace(INCIDENT, {**body, "spec": spec})
+                return parse_object(Incident, written)
+        except ForbiddenError as refused:
+            raise ForbiddenError(f"{refused}; the role sluice-releaser allows it") from refused
+    raise ConflictError(f"{name}: others keep changing it, so nothing was recorded; try again")
+
+
+def _check_action(incident: Incident, verb: IncidentVerb) -> None:
+    name, actions = incident.metadata.name, incident.spec.actions
+    is_closed = _is_ending(incident)
+    if is_closed and verb is not IncidentVerb.NOTE:
+        raise SpecError(f"{name}: closed already; `sluice incidents note` still adds to its record")
+    if len(actions) >= MAX_ACTIONS:
+        raise SpecError(f"{name}: its record is full, with {MAX_ACTIONS} actions")
+    if len(actions) == MAX_ACTIONS - 1 and not is_closed and verb is not IncidentVerb.CLOSE:
+        raise SpecError(f"{name}: the last of its {MAX_ACTIONS} actions is kept for `close`")
+
+
+def _find_incident(place: Rollouts, name: str) -> Object:
+    body = place.cluster.get(INCIDENT, place.namespace, name)
+    if body is None:
+        known = list_objects(place, INCIDENT)
+        raise SpecError(f"{name}: no such incident; {suggest_names(name, known)}")
+    return body
+
+
+def _find_user() -> str:
+    try:
+        return getpass.getuser()
+    except (KeyError, OSError):  # a container may run under a number that has no name
+        return f"uid {os.getuid()}"
+
+
+def _list_pending(incident: Incident) -> tuple[IncidentAction, ...]:
+    return incident.spec.actions[incident.status.actions_seen :]
+
+
+def _is_open(incident: Incident) -> bool:
+    return incident.status.state is not IncidentState.CLOSED
+
+
+def _is_ending(incident: Incident) -> bool:
+    """Whether it is closed, or will be in the monitor's next pass."""
+    return not _is_open(incident) or IncidentVerb.CLOSE in {a.verb for a in incident.spec.actions}
+
+
+def _suggest_commands(incident: Incident) -> list[tuple[str, ...]]:
+    if _is_ending(incident):
+        return []
+    name = incident.metadata.name
+    is_taken = incident.status.state is IncidentState.ACKNOWLEDGED or any(
+        one.verb is IncidentVerb.ACKNOWLEDGE for one in _list_pending(incident)
+    )
+    return [
+        ("monitor", incident.spec.deployment, "--report", "report.html"),
+        ("incidents", "close", name, "-m", "REASON") if is_taken else ("incidents", "ack", name),
+    ]
+
+
+def _to_dict(incident: Incident) -> dict[str, Any]:
+    return {"name": incident.metadata.name, **incident.spec.to_dict(), **incident.status.to_dict()}
+
+
+def _format_row(incident: Incident) -> tuple[str, ...]:
+    name, status = incident.metadata.name, incident.status
+    opened = format_time(status.opened_at)
+    return (name, status.state, status.severity, opened, status.owner, status.summary)
+
+
+def _render_incident(incident: Incident) -> RenderableType:
+    status = incident.status
+    evidence = ("", render_columns(status.evidence, len(status.evidence)))
+    return TitledPanel(
+        f"{incident.metadata.name} · {incident.spec.revision}",
+        Text.assemble(render_state(status.state), "  ", status.summary),
+        Text(format_facts(incident), "dim"),
+        *(evidence if status.evidence else ()),
+        "",
+        render_table(TIMELINE_HEAD, format_timeline(incident)),
+    )

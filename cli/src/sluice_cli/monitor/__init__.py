@@ -1,0 +1,1 @@
+"""`sluice monitor`: what the monitor has found, on the terminal and as a page."""

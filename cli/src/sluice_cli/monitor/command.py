@@ -1,0 +1,68 @@
+"""Shows the findings once, or whenever they change."""
+
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+from sluice_kube.errors import ClusterError, UnavailableError
+from sluice_operator.controller.rollouts import Rollouts
+
+from sluice_cli.commands.options import Output, Target
+from sluice_cli.incidents import read_incidents
+from sluice_cli.monitor.screen import render_monitor, render_monitors
+from sluice_cli.monitor.view import OUTDATED, MonitorView, list_views, read_view
+from sluice_cli.output import console, err_console, print_json
+from sluice_cli.rollouts import open_rollouts
+
+REFRESH_SECONDS, CLUSTER_REFRESH_SECONDS = 1.0, 10.0
+
+
+def show_monitors(
+    target: Target, name: str, output: Output, *, report: Path | None, watch: bool
+) -> None:
+    """One deployment, or without a name all of them."""
+    place = open_rollouts(target)
+
+    def read() -> list[MonitorView]:
+        now = datetime.now(UTC)
+        return [read_view(target, place, name, now)] if name else list_views(target, place, now)
+
+    seconds = CLUSTER_REFRESH_SECONDS if target.is_cluster else REFRESH_SECONDS
+    for views in follow_changes(read, seconds) if watch else [read()]:
+        if output is Output.JSON:
+            print_json(views[0].to_dict() if name else [view.to_dict() for view in views])
+        else:
+            if watch and console.is_terminal:
+                console.clear()
+            console.print(render_monitor(views[0]) if name else render_monitors(views))
+        if report is not None:
+            _write_page(report, views[0], place)
+
+
+def follow_changes(
+    read: Callable[[], list[MonitorView]], seconds: float
+) -> Iterator[list[MonitorView]]:
+    """The views now and after each change; while the API server is away they are outdated."""
+    shown = read()
+    yield shown
+    while True:
+        time.sleep(seconds)
+        try:
+            views = read()
+        except UnavailableError as away:
+            views = [replace(view, state=OUTDATED, message=str(away)) for view in shown]
+        if views != shown:
+            yield (shown := views)
+
+
+def _write_page(path: Path, view: MonitorView, place: Rollouts) -> None:
+    from sluice_cli.monitor.report import write_report  # noqa: PLC0415 - slow to import
+
+    try:
+        incidents, problems = read_incidents(place, view.name)
+    except ClusterError as unread:
+        incidents, problems = [], [str(unread)]
+    write_report(path, view, incidents, problems)
+    err_console.print(f"{path}: written", markup=False, soft_wrap=True)

@@ -1,0 +1,58 @@
+"""Reads the objects of a home or a namespace, so that none is left out in silence."""
+
+from collections.abc import Iterable
+from difflib import get_close_matches
+from typing import TypeVar
+
+from pydantic import BaseModel, ValidationError
+from sluice_kube.resources import Kind, Object, name_of
+from sluice_operator.controller.rollouts import Rollouts
+from sluice_operator.errors import DamagedError
+from sluice_operator.kube.folder import FolderApiServer
+from sluice_operator.kube.server_side_apply import matches_selector
+
+Parsed = TypeVar("Parsed", bound=BaseModel)
+MAX_NAMES = 10
+
+
+def parse_object(kind: type[Parsed], body: Object) -> Parsed:
+    """The object as a value.
+
+    Raises:
+        DamagedError: It is not of its type.
+    """
+    try:
+        return kind.model_validate(body)
+    except ValidationError as wrong:
+        first = wrong.errors()[0]
+        raise DamagedError(
+            f"{kind.__name__} {name_of(body)}: {'.'.join(map(str, first['loc']))}: {first['msg']};"
+            " correct the object, or use the version of sluice that wrote it"
+        ) from wrong
+
+
+def list_objects(
+    place: Rollouts, kind: Kind, selector: str = ""
+) -> dict[str, Object | DamagedError]:
+    """By name; for a damaged file, which the list of a home leaves out, its error."""
+    if not isinstance(place.cluster, FolderApiServer):
+        listed = place.cluster.list(kind, place.namespace, selector=selector)
+        return {name_of(body): body for body in listed}
+    found: dict[str, Object | DamagedError] = {}
+    for _, name in place.cluster.keys(kind, place.namespace):
+        try:
+            body = place.cluster.get(kind, place.namespace, name)
+            if body and matches_selector(body["metadata"].get("labels", {}), selector):
+                found[name] = body
+        except DamagedError as damaged:
+            found[name] = damaged
+    return found
+
+
+def suggest_names(name: str, known: Iterable[str]) -> str:
+    """The end of a message about an unknown name: near ones, or else what there is."""
+    names = {one.casefold(): one for one in sorted(known)}
+    if near := get_close_matches(name.casefold(), names):
+        return f"did you mean {' or '.join(names[one] for one in near)}?"
+    more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
+    return f"there is {', '.join([*names.values()][:MAX_NAMES]) or 'none'}{more}"

@@ -1,0 +1,96 @@
+"""Findings on the terminal."""
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from rich.console import Group, RenderableType
+from rich.table import Table
+from rich.text import Text
+from sluice_operator.api.modelmonitor import ColumnStatus, MonitorStatus
+from sluice_operator.text import hide_passwords, to_one_line
+
+from sluice_cli.monitor import wording
+from sluice_cli.monitor.view import OUTDATED, MonitorView
+from sluice_cli.output import TitledPanel
+
+MAX_COLUMNS = 8
+"""So many leave room for all else on one screen."""
+_STYLES = {"alarm": "bold red", "open": "bold red", "ok": "green", "closed": "", "ignored": "dim"}
+
+
+def render_state(state: str) -> Text:
+    """Yellow for all that is neither well nor an alarm."""
+    return Text(state, _STYLES.get(state.lower(), "yellow"))
+
+
+def render_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> Table:
+    """Cells are taken as they are, and folded rather than cut."""
+    table = Table(box=None, padding=(0, 2, 0, 0))
+    for title in head:
+        table.add_column(title, overflow="fold")
+    for row in rows:
+        cells = zip(head, map(to_one_line, row), strict=True)
+        table.add_row(*(render_state(c) if title == "state" else Text(c) for title, c in cells))
+    return table
+
+
+def render_columns(
+    columns: Sequence[ColumnStatus],
+    most: int = MAX_COLUMNS,
+    *,
+    answers: Sequence[ColumnStatus] = (),
+    total: int = 0,
+) -> RenderableType:
+    """The inputs that matter most, of `total` that are watched, and the answers."""
+    ranked = wording.rank_columns(columns)
+    rows = wording.format_inputs(ranked[:most])
+    rest = max(total, len(ranked)) - len(rows)
+    rows += wording.format_answers(answers)
+    table = render_table(wording.COLUMN_HEAD, rows)
+    if not rest:
+        return table
+    alarms = sum(column.alarm and not column.ignored for column in ranked[most:])
+    among = f", at least {alarms} with an alarm" if alarms else ""
+    return Group(table, Text(f"inputs not shown: {rest}{among}", "dim"))
+
+
+def render_monitors(views: Sequence[MonitorView]) -> RenderableType:
+    """A line for each deployment."""
+    if not views:
+        return Text("there is no deployment")
+    return render_table(
+        ("name", "state", "rows", "incident", "finding"),
+        (
+            (v.name, v.state, f"{v.status.rows:,}", v.status.incident, v.message)
+            if v.status
+            else (v.name, v.state, "-", "", v.message)
+            for v in views
+        ),
+    )
+
+
+def render_monitor(view: MonitorView) -> RenderableType:
+    """All of one deployment; the next command stands outside of the frame, to be copied."""
+    status = view.status
+    title = [view.name, *((status.revision, hide_passwords(status.uri)) if status else ())]
+    panel = TitledPanel(
+        " · ".join(filter(None, title)),
+        Text.assemble(render_state(view.state), "  ", view.message),
+        *(_render_status(status, is_outdated=view.state == OUTDATED) if status else ()),
+    )
+    return Group(panel, Text(f"next: {view.next_command}")) if view.next_command else panel
+
+
+def _render_status(status: MonitorStatus, *, is_outdated: bool) -> Iterator[RenderableType]:
+    yield Text(wording.format_traffic(status), "dim")
+    yield Text(f"incident: {status.incident or 'none is open'}")
+    if status.retraining:
+        yield Text(f"retraining: {status.retraining}")
+    yield ""
+    yield render_table(wording.SIGNAL_HEAD, wording.format_signals(status, is_outdated=is_outdated))
+    if status.inputs or status.answers:
+        yield ""
+        yield render_columns(status.inputs, answers=status.answers, total=status.input_count)
+    if figures := wording.list_figures(status):
+        yield ""
+        yield render_table(wording.FIGURE_HEAD, wording.format_figures(status))
+        yield from (Text(f"{one.name}: {one.message}", "yellow") for one in figures if one.message)

@@ -1,0 +1,148 @@
+"""What the monitor has found about a deployment, and whether that still holds."""
+
+import shlex
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Any
+
+from sluice_kube.resources import MODEL_DEPLOYMENT, MODEL_MONITOR, Object
+from sluice_operator.api.modelmonitor import ModelMonitor, MonitorStatus
+from sluice_operator.controller.rollouts import Rollouts
+from sluice_operator.errors import DamagedError, SpecError
+from sluice_operator.laptop.home import Home
+from sluice_operator.laptop.lock import lock_owner_pid
+
+from sluice_cli.commands.options import Target
+from sluice_cli.monitor.objects import list_objects, parse_object, suggest_names
+from sluice_cli.monitor.wording import format_time
+
+MAX_AGE = timedelta(minutes=35)
+"""Of findings: two renewals, due every 15 minutes, were missed."""
+UNWATCHED, OUTDATED, UNKNOWN = "Unwatched", "Outdated", "Unknown"
+_URGENCY = {"Alarm": 0, "Waiting": 2, "Ok": 3}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MonitorView:
+    """One deployment as `sluice monitor` shows it."""
+
+    name: str
+    state: str
+    """That of the status while it holds; else Outdated, Unwatched or Unknown."""
+    message: str
+    status: MonitorStatus | None = None
+    next_command: str = ""
+
+    def to_dict(self) -> dict[str, Any]:
+        """What `-o json` prints."""
+        return {
+            "name": self.name,
+            "state": self.state,
+            "message": self.message,
+            "next": self.next_command,
+            "status": self.status and self.status.to_dict(),
+        }
+
+
+def is_down(target: Target) -> bool:
+    """Whether it is a home in which nothing runs."""
+    return not target.is_cluster and lock_owner_pid(Home(root=target.home)) is None
+
+
+def read_view(target: Target, place: Rollouts, name: str, now: datetime) -> MonitorView:
+    """That of one deployment.
+
+    Raises:
+        SpecError: There is none of that name.
+    """
+    deployment = place.cluster.get(MODEL_DEPLOYMENT, place.namespace, name)
+    if deployment is None:
+        raise SpecError(f"{name}: no such deployment; {suggest_names(name, place.names())}")
+    monitor = place.cluster.get(MODEL_MONITOR, place.namespace, name)
+    return _build_view(target, name, deployment, monitor, now)
+
+
+def list_views(target: Target, place: Rollouts, now: datetime) -> list[MonitorView]:
+    """Of every deployment, watched or not; those with an alarm first."""
+    monitors = list_objects(place, MODEL_MONITOR)
+    views = (
+        _build_view(target, name, deployment, monitors.get(name), now)
+        for name, deployment in list_objects(place, MODEL_DEPLOYMENT).items()
+    )
+    return sorted(views, key=lambda view: (_URGENCY.get(view.state, 1), view.name))
+
+
+def _build_view(
+    target: Target,
+    name: str,
+    deployment: Object | DamagedError,
+    monitor: Object | DamagedError | None,
+    now: datetime,
+) -> MonitorView:
+    if isinstance(deployment, DamagedError):
+        return MonitorView(name=name, state=UNKNOWN, message=str(deployment))
+    if isinstance(monitor, DamagedError):
+        return MonitorView(name=name, state=UNKNOWN, message=str(monitor))
+    try:
+        status = parse_object(ModelMonitor, monitor).status if monitor else MonitorStatus()
+    except DamagedError as damaged:
+        return MonitorView(name=name, state=UNKNOWN, message=str(damaged))
+    if not status.state or not _is_enabled(deployment):
+        why, command = _explain_absence(target, name, deployment)
+        return MonitorView(name=name, state=UNWATCHED, message=why, next_command=command)
+    if why := _explain_age(target, deployment, status, now):
+        message = f"{why}; at {format_time(status.checked_at)} the state was {status.state}"
+        state, command = OUTDATED, _suggest_repair(target)
+    else:
+        state, message, command = status.state, status.message, _suggest(target, name, status)
+    return MonitorView(name=name, state=state, message=message, status=status, next_command=command)
+
+
+def _explain_absence(target: Target, name: str, deployment: Object) -> tuple[str, str]:
+    """Why there are no findings, and the command that helps."""
+    if not _is_enabled(deployment):
+        return "spec.monitor.enabled is false; take it out to have the deployment watched", ""
+    if is_down(target):
+        return "nothing is up, so the monitor has not seen it yet", _suggest_repair(target)
+    if not _find_stable(deployment):
+        why = "no revision is stable yet; the monitor begins with the first one"
+        return why, target.format_command("rollout", "get", name)
+    why = "there is no ModelMonitor yet; if none comes within a minute, the monitor is not running"
+    return why, _suggest_repair(target)
+
+
+def _explain_age(target: Target, deployment: Object, status: MonitorStatus, now: datetime) -> str:
+    """Why the findings say nothing about the present; empty where they do."""
+    if is_down(target):
+        return "nothing is up, so nothing is checked"
+    if status.checked_at is None or now - status.checked_at > MAX_AGE:
+        return "the monitor has stopped checking it"
+    if status.checked_at - now > MAX_AGE:
+        return "the last check lies in the future, so this clock or the monitor's is wrong"
+    if (stable := _find_stable(deployment)) and status.revision not in {"", stable}:
+        return f"{stable} has taken over from {status.revision}, and is not checked yet"
+    return ""
+
+
+def _suggest(target: Target, name: str, status: MonitorStatus) -> str:
+    if status.incident:
+        return target.format_command("incidents", "get", status.incident)
+    if status.state == UNKNOWN:
+        return _suggest_repair(target)
+    return target.format_command("monitor", name, "--report", "report.html")
+
+
+def _suggest_repair(target: Target) -> str:
+    if target.is_cluster:  # the doctor's namespace is that of Sluice, not that of the model
+        return Target(kubeconfig=target.kubeconfig, context=target.context).format_command("doctor")
+    if is_down(target):
+        return target.format_command("up")
+    return shlex.join(["tail", str(target.home / "logs" / "controller.log")])
+
+
+def _is_enabled(deployment: Object) -> bool:
+    return bool((deployment["spec"].get("monitor") or {}).get("enabled", True))
+
+
+def _find_stable(deployment: Object) -> str:
+    return str(((deployment.get("status") or {}).get("stable") or {}).get("name", ""))

@@ -1,0 +1,126 @@
+"""Findings as rows of text: the terminal and the page say the same."""
+
+from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime
+
+from sluice_operator.api.incident import Incident
+from sluice_operator.api.modelmonitor import (
+    ColumnStatus,
+    FigureStatus,
+    Measurement,
+    MonitorStatus,
+    Signal,
+)
+
+Row = tuple[str, ...]
+ALARM, OK, UNKNOWN = "alarm", "ok", "unknown"
+SIGNAL_HEAD = ("signal", "state", "finding")
+COLUMN_HEAD = ("column", "state", "moved", "importance", "clearest difference")
+FIGURE_HEAD = ("figure", "value (90 % interval)", "expected", "rows", "up to")
+TIMELINE_HEAD = ("when", "who", "what", "message")
+_STATES = {"True": ALARM, "Unknown": UNKNOWN, "False": OK}
+_WHOLE_FROM = 1000
+
+
+def format_time(moment: datetime | None) -> str:
+    """To the minute."""
+    return f"{moment.astimezone(UTC):%Y-%m-%d %H:%M} UTC" if moment else "-"
+
+
+def format_number(value: float | None) -> str:
+    """Three digits, and no exponent for large sums."""
+    if value is None:
+        return "-"
+    return f"{value:,.0f}" if abs(round(value, 0)) >= _WHOLE_FROM else f"{value:.3g}"
+
+
+def format_traffic(status: MonitorStatus) -> str:
+    """What the findings are made from."""
+    last = f", last {format_time(status.last_row_at)}" if status.last_row_at else ""
+    return f"{status.rows:,} rows{last}; checked {format_time(status.checked_at)}"
+
+
+def format_signals(status: MonitorStatus, *, is_outdated: bool) -> list[Row]:
+    """Alarms first; a signal without a condition is unknown, for nothing says that it is well."""
+    rows: dict[str, Row] = {one.value: (one.value, UNKNOWN, "not checked") for one in Signal}
+    if not status.kpis:
+        del rows[Signal.KPI_DECLINE]
+    for one in status.conditions:
+        rows[one.type] = (one.type, _STATES[one.status], one.message or one.reason)
+    ranked = sorted(rows.values(), key=lambda row: [*_STATES.values()].index(row[1]))
+    return [(name, f"was {state}" if is_outdated else state, text) for name, state, text in ranked]
+
+
+def rank_columns(columns: Iterable[ColumnStatus]) -> list[ColumnStatus]:
+    """Those with an alarm first, then by change times importance."""
+    return sorted(
+        columns, key=lambda c: (not c.alarm or c.ignored, -c.change * c.importance, -c.change)
+    )
+
+
+def format_inputs(columns: Iterable[ColumnStatus]) -> list[Row]:
+    """In the order in which they come."""
+    return [_format_column(column, f"{100 * column.importance:.0f} %") for column in columns]
+
+
+def format_answers(columns: Iterable[ColumnStatus]) -> list[Row]:
+    """They have no importance."""
+    return [_format_column(column, "-") for column in columns]
+
+
+def _format_column(column: ColumnStatus, importance: str) -> Row:
+    """A column without rows has not moved by 0 %: nothing is known of it."""
+    if not column.rows:
+        return (column.name, UNKNOWN, "-", importance, column.message or "too few rows")
+    state = "ignored" if column.ignored else ALARM if column.alarm else OK
+    return (column.name, state, f"{100 * column.change:.1f} %", importance, column.message)
+
+
+def list_figures(status: MonitorStatus) -> list[FigureStatus]:
+    """Accuracy or error, and the business figures."""
+    return [figure for figure in (status.performance, *status.kpis) if figure]
+
+
+def format_figures(status: MonitorStatus) -> list[Row]:
+    """The latest value of each."""
+    rows = []
+    if figure := status.performance:
+        rows.append(_format_latest(f"{figure.name}, measured", figure.measured, figure.expected))
+        rows.append(_format_latest(f"{figure.name}, estimated", figure.estimated, figure.expected))
+    return rows + [_format_latest(kpi.name, kpi.measured, kpi.expected) for kpi in status.kpis]
+
+
+def format_facts(incident: Incident) -> str:
+    """Severity, owner and times, as far as it has them."""
+    status = incident.status
+    facts = {
+        "severity": status.severity,
+        "signals": ", ".join(status.signals),
+        "owner": status.owner,
+        "opened": status.opened_at and format_time(status.opened_at),
+        "quiet since": status.quiet_since and format_time(status.quiet_since),
+        "closed": status.closed_at and f"{format_time(status.closed_at)} as {status.resolution}",
+    }
+    return "; ".join(f"{name} {value}" for name, value in facts.items() if value)
+
+
+def format_timeline(incident: Incident) -> list[Row]:
+    """What happened, and after it the actions that the monitor has not seen yet."""
+    status = incident.status
+    return [
+        *((format_time(e.at), e.by or "monitor", e.reason, e.message) for e in status.timeline),
+        *(
+            ("pending", a.by, a.verb, a.reason)
+            for a in incident.spec.actions[status.actions_seen :]
+        ),
+    ]
+
+
+def _format_latest(name: str, points: Sequence[Measurement], expected: float | None) -> Row:
+    if not points:
+        return (name, UNKNOWN, format_number(expected), "-", "-")
+    last = points[-1]
+    value = format_number(last.value)
+    if last.lower is not None and last.upper is not None:
+        value += f" ({format_number(last.lower)} to {format_number(last.upper)})"
+    return (name, value, format_number(expected), f"{last.rows:,}", format_time(last.at))

@@ -1,0 +1,103 @@
+"""`sluice incidents` in a home."""
+
+import json
+import re
+
+import pytest
+from command_line import sluice
+from monitor_objects import hours_ago, write_incident
+from sluice_cli.incidents import append_action
+from sluice_kube.resources import INCIDENT
+from sluice_operator.api.incident import MAX_ACTIONS, IncidentAction, IncidentVerb
+from sluice_operator.controller.rollouts import Rollouts
+from sluice_operator.kube.folder import FolderApiServer
+from sluice_operator.laptop.home import Home
+
+
+@pytest.fixture
+def home(tmp_path):
+    home = Home(root=tmp_path / ".sluice")
+    home.create()
+    write_incident(home.objects)
+    write_incident(home.objects, number=2, state="Closed", openedAt=hours_ago(1))
+    return home
+
+
+def run(home, *words):
+    return sluice(home.root.parent, "incidents", *words, LOGNAME="ann")
+
+
+def note(text):
+    return IncidentAction(verb=IncidentVerb.NOTE, by="bob", reason=text)
+
+
+def read_actions(home):
+    return home.objects.get(INCIDENT, "default", "churn-1")["spec"].get("actions", [])
+
+
+def test_open_incidents_are_listed_first_and_damaged_ones_are_named(home):
+    home.objects.path(INCIDENT, ("default", "churn-3")).write_text("{")
+    done = run(home)
+    assert re.findall(r"(churn-\d) +(\w+)", done.stdout) == [
+        ("churn-1", "Open"),
+        ("churn-2", "Closed"),
+    ]
+    assert "churn-3.json" in done.stderr
+    assert "nothing is up" in done.stderr
+    listed = json.loads(run(home, "--open", "--deployment", "churn", "-o", "json").stdout)
+    assert [one["name"] for one in listed] == ["churn-1"]
+
+
+def test_an_action_is_signed_and_shown_before_the_monitor_has_seen_it(home):
+    run(home, "ack", "churn-1", "-m", "[red]mine\nnow")
+    said = re.sub(" +", " ", run(home, "get", "churn-1").stdout)
+    assert "plan alarm 20.0 %" in said
+    assert "monitor InputDrift plan has drifted" in said
+    assert r"pending ann Acknowledge [red]mine\nnow" in said
+    assert "next: sluice incidents close churn-1" in said
+
+
+def test_a_repeated_ack_counts_once_unless_the_incident_was_opened_again(home):
+    run(home, "ack", "churn-1")
+    run(home, "ack", "churn-1")
+    assert len(read_actions(home)) == 1
+    write_incident(home.objects, actionsSeen=1)
+    run(home, "ack", "churn-1")
+    assert len(read_actions(home)) == 2
+
+
+@pytest.mark.parametrize(
+    ("words", "why"),
+    [
+        (["ack", "churn"], "did you mean churn-"),
+        (["ack", "churn-2"], "closed already"),
+        (["note", "churn-1"], "needs a text"),
+        (["note", "churn-1", "-m", "x" * 1025], "shorten it to 1,024"),
+        (["--home", "other", "close", "churn-1"], "write options after `close`"),
+        (["--deployment", "chrun"], "no such deployment"),
+    ],
+)
+def test_what_cannot_be_done_is_refused(home, words, why):
+    done = run(home, *words)
+    assert done.returncode
+    assert why in done.stderr
+    assert not read_actions(home)
+
+
+def test_an_incident_full_of_notes_can_still_be_closed(home):
+    for number in range(MAX_ACTIONS - 1):
+        append_action(home.rollouts, "churn-1", note(str(number)))
+    assert "kept for `close`" in run(home, "note", "churn-1", "-m", "more").stderr
+    assert run(home, "close", "churn-1").returncode == 0
+    assert "is full" in run(home, "note", "churn-1", "-m", "more").stderr
+
+
+def test_a_write_that_is_overtaken_is_made_again(home):
+    class Overtaken(FolderApiServer):
+        def replace(self, kind, body):
+            append_action(home.rollouts, "churn-1", note("faster"))
+            return super().replace(kind, body)
+
+    place = Rollouts(cluster=Overtaken(home.objects.root, [INCIDENT]), namespace="default")
+    append_action(place, "churn-1", note("slower"))
+    assert [one["reason"] for one in read_actions(home)] == ["faster", "slower"]

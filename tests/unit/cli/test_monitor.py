@@ -1,0 +1,141 @@
+"""`sluice monitor` in a home."""
+
+import json
+import re
+import sys
+from pathlib import Path
+
+import pytest
+from command_line import sluice
+from laptop_simulated import SimulatedLaptop, wanted
+from monitor_objects import PLAN, hours_ago, measure, write_incident, write_monitor
+from sluice_cli.monitor.command import follow_changes
+from sluice_cli.monitor.view import MonitorView
+from sluice_kube.errors import UnavailableError
+from sluice_kube.resources import MODEL_MONITOR
+from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.rollout.status import Phase
+from terminal import Screen
+
+
+@pytest.fixture
+def stopped(tmp_path):
+    return SimulatedLaptop.at(tmp_path / ".sluice").wants("v1").until(Phase.HEALTHY).home
+
+
+@pytest.fixture
+def home(stopped):
+    with hold_lock(stopped):
+        yield stopped
+
+
+def show(home, *words):
+    done = sluice(home.root.parent, "monitor", *words)
+    assert done.returncode == 0, done.stderr
+    return re.sub(" +", " ", done.stdout)
+
+
+def test_one_screen_has_all_that_the_on_call_needs(home):
+    write_monitor(home.objects)
+    said = show(home, "churn")
+    in_order = [
+        "Alarm plan has drifted",
+        "incident: churn-1",
+        "retraining: waits for minInterval",
+        "InputDrift alarm",
+        "Decay unknown not checked",
+        "LabelShift unknown labels of one class only",
+        "Silence ok",
+        "plan alarm 20.0 % 10 %",
+        "tenure ok",
+        "zip ok",
+        "inputs not shown: 37",
+        "accuracy, measured 0.81 (0.8 to 0.82) 0.9 1,200",
+        "accuracy, estimated 0.85 (0.84 to 0.86)",
+        "revenue unknown 12,346",
+        "revenue: no event has come",
+        "next: sluice incidents get churn-1",
+    ]
+    assert sorted(in_order, key=said.index) == in_order
+
+
+@pytest.mark.parametrize(
+    ("hours", "revision", "why"),
+    [(1, "", "stopped checking"), (-5, "", "in the future"), (0, "churn-old", "has taken over")],
+)
+def test_old_findings_are_not_ok(home, hours, revision, why):
+    write_monitor(home.objects, state="Ok", checkedAt=hours_ago(hours), revision=revision)
+    view = json.loads(show(home, "churn", "-o", "json"))
+    assert (view["state"], view["status"]["state"]) == ("Outdated", "Ok")
+    assert why in view["message"]
+    assert "Silence was ok" in show(home, "churn")
+
+
+def test_while_nothing_is_up_the_next_command_starts_the_same_home(stopped):
+    assert "Unwatched nothing is up" in show(stopped, "churn")
+    write_monitor(stopped.objects)
+    said = show(stopped, "churn", "--home", stopped.root)
+    assert "Outdated nothing is up" in said
+    assert f"next: sluice up --home {stopped.root}" in said
+
+
+def test_the_list_says_why_a_deployment_has_no_findings(home):
+    home.apply(wanted("v1", "off", monitor={"enabled": False}))
+    home.apply(wanted("v1", "brand-new"))
+    said = show(home)
+    assert "churn Unwatched - there is no ModelMonitor" in said
+    assert "off Unwatched - spec.monitor.enabled is false" in said
+    assert "brand-new Unwatched - no revision is stable" in said
+    write_monitor(home.objects)
+    assert show(home).splitlines()[1].startswith("churn Alarm 24,000 churn-1")
+    home.objects.path(MODEL_MONITOR, ("default", "churn")).write_text("{")
+    assert re.search("churn Unknown .*churn.json", show(home))
+
+
+def test_a_misspelt_name_is_answered_with_the_near_one(home, tmp_path):
+    done = sluice(tmp_path, "monitor", "chrun")
+    assert done.returncode == 1
+    assert "did you mean churn?" in done.stderr
+
+
+def test_the_page_needs_nothing_else_and_keeps_text_as_text(home, tmp_path):
+    odd = {"name": "<script>[/b]\x1b[2J", "bins": ["", "</svg><script>", r"$5 \x $9", "東京"]}
+    write_monitor(home.objects, inputs=[PLAN | odd])
+    write_incident(home.objects, summary="<script>")
+    assert r"<script>[/b]\x1b[2J" in show(home, "churn", "--report", "out/report.html")
+    page = (tmp_path / "out/report.html").read_text()
+    assert page.count("<svg") == 3
+    assert not re.search(r'<script|<link|src=|href="[^#]', page)
+    for text in (r"$5 \x $9", "東京", "#1</text>", "churn-1 · Open"):
+        assert text in page
+
+
+def test_a_page_is_made_of_no_findings_and_of_a_single_point(home, tmp_path):
+    show(home, "churn", "--report", "none.html")
+    assert "Unwatched" in (tmp_path / "none.html").read_text()
+    figure = {"name": "mae", "measured": [measure(3, 0) | {"lower": None}]}
+    write_monitor(home.objects, since=None, history=[{"at": hours_ago(0)}], performance=figure)
+    show(home, "churn", "--report", "one.html")
+    assert (tmp_path / "one.html").read_text().count("<svg") == 3
+
+
+def test_watching_shows_a_change_and_ends_with_ctrl_c(home):
+    program = str(Path(sys.executable).with_name("sluice"))
+    with Screen([program, "monitor", "churn", "--watch", "--home", str(home.root)]) as screen:
+        screen.until_it_shows("Unwatched")
+        write_monitor(home.objects)
+        screen.until_it_shows("next: sluice incidents get churn-1")
+        screen.ctrl_c()
+        assert screen.command.wait(60) == 130
+
+
+def test_watching_outlasts_an_api_server_that_is_away():
+    states = iter(["Ok", "Ok", "", "", "Alarm"])
+
+    def read():
+        if state := next(states):
+            return [MonitorView(name="churn", state=state, message="")]
+        raise UnavailableError("no answer")
+
+    changes = follow_changes(read, 0)
+    assert [next(changes)[0].state for _ in range(3)] == ["Ok", "Outdated", "Alarm"]
