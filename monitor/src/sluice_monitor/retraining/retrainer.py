@@ -42,7 +42,7 @@ from sluice_monitor.retraining.runs import (
     update_status,
 )
 from sluice_monitor.retraining.timeline import build_entries, format_exhausted, format_idle
-from sluice_monitor.retraining.verdict import find_verdict
+from sluice_monitor.retraining.verdict import find_verdict, find_version
 
 CLOCK_SKEW: Final = timedelta(minutes=5)
 """A time further ahead was written before the clock was set back, and is moved to now."""
@@ -230,7 +230,7 @@ class Retrainer:
             started_at=seen.now,
             incident=seen.incident_name,
             attempt=seen.rollout.attempt,
-            stable=seen.rollout.stable.uri if seen.rollout.stable else "",
+            stable=find_version(seen.rollout, seen.rollout.stable),
         )
         return self._launch(fresh, seen, run)
 

@@ -3,13 +3,21 @@
 from datetime import datetime, timedelta
 from typing import Final
 
-from sluice_operator.api.status import ModelDeploymentStatus
+from sluice_operator.api.status import ModelDeploymentStatus, RevisionStatus
 from sluice_operator.api.trainingrun import TrainingRunStatus
 from sluice_operator.rollout.status import IDLE_PHASES, Outcome
 
 NOT_ROLLED_OUT: Final = "NotRolledOut"
 PICKUP_LIMIT: Final = timedelta(minutes=15)
 """Time in which an operator at rest has begun to roll out a moved alias, if it ever does."""
+
+
+def find_version(rollout: ModelDeploymentStatus, revision: RevisionStatus | None) -> str:
+    """`models:/NAME/VERSION` of a revision, also of one from before aliases were followed."""
+    if revision is None:
+        return ""
+    pinned = rollout.registry.pinned if rollout.registry else ()
+    return next((one.uri for one in pinned if one.name == revision.name), revision.uri)
 
 
 def find_verdict(
@@ -19,7 +27,7 @@ def find_verdict(
     attempts = [
         attempt
         for attempt in rollout.history
-        if attempt.revision.uri == run.model
+        if find_version(rollout, attempt.revision) == run.model
         # a version that was rejected before the run is not tried again
         and (attempt.number > run.attempt or attempt.revision.name in rollout.rejected)
     ]
@@ -27,7 +35,7 @@ def find_verdict(
         return attempts[-1].outcome, attempts[-1].cause
     if run.verdict or rollout.phase not in IDLE_PHASES:
         return None
-    if rollout.stable and rollout.stable.uri == run.model:
+    if find_version(rollout, rollout.stable) == run.model:
         return Outcome.PROMOTED, "it is stable"
     if run.finished_at and now - run.finished_at > PICKUP_LIMIT:
         return NOT_ROLLED_OUT, (

@@ -1,0 +1,72 @@
+"""`sluice retrain` on a home."""
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
+
+import pytest
+from command_line import sluice
+from eventually import eventually
+from retraining_world import Deployed, ScriptedLauncher
+from sluice_monitor.retraining.launcher import Report
+from sluice_monitor.retraining.retrainer import Retrainer
+from sluice_operator.laptop.home import Home
+from sluice_operator.laptop.lock import hold_lock
+
+
+@pytest.fixture
+def home(tmp_path) -> Home:
+    made = Home(root=tmp_path / ".sluice")
+    made.create()
+    return made
+
+
+@pytest.fixture
+def deployed(home) -> Deployed:
+    return Deployed(home.objects, "churn")
+
+
+def test_a_run_is_kept_until_sluice_is_up_and_listed_as_typed(deployed, tmp_path) -> None:
+    done = sluice(tmp_path, "retrain", "churn", "-m", "[/new] tariff", "--wait", USER="ann")
+    assert done.returncode == 3
+    assert "nothing is up" in done.stderr
+    assert "Manual by ann: [/new] tariff" in sluice(tmp_path, "retrain", "churn", "--list").stdout
+    (run,) = json.loads(sluice(tmp_path, "retrain", "churn", "--list", "-o", "json").stdout)
+    assert (run["name"], run["status"]["state"]) == (deployed.runs[0].name, "Pending")
+
+
+@pytest.mark.parametrize(("outcome", "code"), [("Promoted", 0), ("RolledBack", 2)])
+def test_waiting_ends_with_the_verdict(home, deployed, tmp_path, outcome, code) -> None:
+    def monitor() -> None:
+        launcher = ScriptedLauncher()
+        retrainer = Retrainer(home.objects, launcher)
+        eventually(lambda: deployed.reconcile(retrainer, datetime.now(UTC)) and launcher.tasks)
+        (name,) = launcher.tasks
+        launcher.reports[name] = Report(state="Succeeded", model="models:/churn/2")
+        deployed.reconcile(retrainer, datetime.now(UTC))
+        deployed.end_rollout(2, outcome)
+        deployed.reconcile(retrainer, datetime.now(UTC))
+
+    with hold_lock(home), ThreadPoolExecutor() as pool:
+        running = pool.submit(monitor)
+        done = sluice(tmp_path, "retrain", "churn", "--wait", "--timeout", "1m", "-o", "json")
+        running.result()
+    assert (done.returncode, json.loads(done.stdout)["status"]["verdict"]) == (code, outcome)
+
+
+@pytest.mark.parametrize(
+    ("words", "said"),
+    [
+        (["chrun"], "no such deployment; there is churn"),
+        (["plain"], "add `retraining: {project: sluice.yaml}`"),
+        (["churn", "--wait", "--timeout", "soon"], "'soon' is not a duration"),
+        (["churn", "-m", "x" * 2000], "at most 1024 characters"),
+        (["churn", "--list", "--force"], "starts no run"),
+    ],
+)
+def test_a_wrong_request_creates_no_run(home, deployed, tmp_path, words, said) -> None:
+    Deployed(home.objects, "plain").set_spec(retraining=None)
+    done = sluice(tmp_path, "retrain", *words)
+    assert done.returncode
+    assert said in done.stderr
+    assert not deployed.runs

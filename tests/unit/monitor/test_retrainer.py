@@ -1,0 +1,258 @@
+"""When runs start and when they do not, as stories of one deployment."""
+
+import subprocess
+import sys
+
+import pytest
+from retraining_world import Deployed, RetrainingWorld
+from sluice_kube.resources import MODEL_DEPLOYMENT
+from sluice_monitor.retraining.retrainer import Retrainer, RetrainingView
+
+
+def drifting(**retraining) -> RetrainingWorld:
+    world = RetrainingWorld(**retraining)
+    world.open_incident("InputDrift")
+    world.advance()
+    return world
+
+
+def test_drift_starts_a_run_and_the_incident_gets_the_verdict() -> None:
+    world = drifting()
+    earlier = world.end_training(version=2).entries
+    world.end_rollout(2, "Promoted")
+    world.change(data="more")
+    entries = world.advance(days=1).entries
+    assert world.story == ["Drift Promoted"]
+    assert [one.reason for one in entries] == ["TrainingStarted", "TrainingSucceeded", "Promoted"]
+    assert entries[:2] == earlier
+    assert entries[0].message == "Run churn-1 started (Drift: age has moved)"
+
+
+@pytest.mark.parametrize(
+    ("triggers", "signals", "story"),
+    [
+        (["Drift", "Decay"], ["InputDrift", "Decay"], ["Decay Running"]),
+        (["Decay"], ["InputDrift"], []),
+        (["Drift", "Decay"], ["Silence", "Stale"], []),
+    ],
+)
+def test_only_the_signals_of_the_triggers_start_a_run(triggers, signals, story) -> None:
+    world = RetrainingWorld(triggers=triggers)
+    world.open_incident(*signals)
+    world.advance()
+    assert world.story == story
+
+
+@pytest.mark.parametrize("part", ["data", "code", "packages", "parameters"])
+def test_a_changed_input_starts_a_run_if_it_is_a_trigger(part) -> None:
+    trigger = f"New{part.title()}"
+    world = RetrainingWorld(triggers=[trigger])
+    world.advance()
+    world.change(**dict.fromkeys({"data", "code", "packages", "parameters"} - {part}, "other"))
+    world.advance(minutes=15)
+    assert world.story == ["Baseline Skipped"]
+    world.change(**{part: "other"})
+    world.retrainer = Retrainer(world.api, world.launcher)
+    world.advance()
+    assert world.story == ["Baseline Skipped", f"{trigger} Running"]
+
+
+def test_inputs_are_checked_once_in_an_interval() -> None:
+    world = RetrainingWorld(triggers=["NewData"])
+    for _ in range(40):
+        world.advance(minutes=1)
+    assert len(world.launcher.tasks) == 3
+
+
+@pytest.mark.parametrize("end", ["Failed", "Refused", "RolledBack", "Unchanged"])
+def test_the_same_inputs_are_not_trained_twice(end) -> None:
+    world = drifting()
+    version = {"RolledBack": 2, "Unchanged": 1}.get(end, 0)
+    world.end_training("Succeeded" if version else end, version)
+    if end == "RolledBack":
+        world.end_rollout(2, end)
+        world.advance()
+    view = world.advance(days=30)
+    assert f"are those of run churn-1 ({end})" in view.message
+    assert view.entries[-1].reason == "RetrainingBlocked"
+    assert world.advance(days=1).entries == view.entries
+    world.change(data="more")
+    world.advance(minutes=15)
+    assert world.story == [f"Drift {end}", "Drift Running"]
+
+
+def test_pauses_double_until_the_incident_has_had_its_runs() -> None:
+    world = drifting(maxRunsPerIncident=4)
+    for hours in (1, 2, 4):
+        assert not world.end_training("Failed").is_exhausted
+        world.change(data=str(hours))
+        assert "automatic runs pause until" in world.advance(hours=hours, minutes=-1).message
+        world.advance(minutes=1)
+    world.end_training("Failed")
+    world.change(data="more")
+    view = world.advance(days=100)
+    assert world.story == ["Drift Failed"] * 4
+    assert view.is_exhausted
+    assert view.entries[-1].reason == "RetrainingExhausted"
+
+
+def test_a_run_that_vanishes_is_tried_three_times() -> None:
+    world = drifting(maxRunsPerIncident=10)
+    for _ in range(10):
+        world.launcher.reports.clear()
+        world.advance(days=1)
+    assert world.story == ["Drift Interrupted"] * 3
+
+
+def test_a_source_that_cannot_be_read_is_named_and_uses_up_no_run() -> None:
+    world = RetrainingWorld()
+    world.launcher.inputs = None
+    world.open_incident("Decay")
+    assert world.advance().message == "Cannot retrain: rows.csv: no such file"
+    world.change(data="back")
+    world.advance(minutes=5)
+    assert world.story == ["Decay Running"]
+
+
+def test_missed_times_give_one_run_and_unchanged_inputs_none() -> None:
+    world = RetrainingWorld(schedule="30 4 * * *")
+    assert "scheduled for 2026-01-01 04:30:00 UTC" in world.advance(hours=4).message
+    world.advance(days=400)
+    world.end_training(version=2)
+    world.end_rollout(2, "Promoted")
+    world.advance(hours=2)
+    world.change(data="more")
+    world.advance(hours=2)
+    assert world.story == ["Schedule Promoted", "Schedule Skipped"]
+
+
+@pytest.mark.parametrize("schedule", ["0 0 30 2 *", "0 5-1 * * *"])
+def test_a_schedule_without_a_time_is_reported(schedule) -> None:
+    assert "names no time that exists" in RetrainingWorld(schedule=schedule).advance().message
+
+
+def test_a_clock_that_is_set_back_a_year_costs_one_pause() -> None:
+    world = drifting()
+    world.advance(days=365)
+    assert world.story == ["Drift Running"]
+    world.end_training("Failed")
+    world.change(data="more")
+    world.advance(days=-365)
+    assert world.story == ["Drift Failed"]
+    world.advance(hours=1)
+    assert world.story == ["Drift Failed", "Drift Running"]
+
+
+def test_a_person_waits_for_the_interval_unless_they_force_it() -> None:
+    world = drifting()
+    world.end_training("Failed")
+    world.ask("again")
+    assert "minInterval allows the next run at" in world.advance().message
+    world.ask("now", force=True)
+    world.advance()
+    assert world.story == ["Drift Failed", "Manual Skipped", "Manual Running"]
+    assert world.runs[-1].body["metadata"]["ownerReferences"][0]["name"] == "churn"
+
+
+@pytest.mark.parametrize(
+    ("spec", "phase", "words"),
+    [
+        ({}, "Paused", "Pending: a rollout is under way"),
+        ({}, "Baking", "Pending: a rollout is under way"),
+        ({"suspend": True}, "Healthy", "Pending: the deployment is suspended"),
+        ({"retraining": {"suspend": True}}, "Healthy", "Pending: spec.retraining.suspend"),
+        ({"retraining": None}, "Healthy", "Skipped: the deployment has no spec.retraining"),
+    ],
+)
+def test_not_even_force_starts_a_run_that_the_deployment_cannot_take(spec, phase, words) -> None:
+    world = RetrainingWorld()
+    world.set_spec(**spec)
+    world.set_status(phase=phase)
+    world.ask("now", force=True)
+    assert words in world.reconcile(world.retrainer, world.now).message
+    assert not world.launcher.tasks
+
+
+def test_a_rollout_that_began_after_the_list_holds_the_run_back() -> None:
+    world = RetrainingWorld()
+    listed = world.body
+    world.set_status(phase="Progressing")
+    world.retrainer.reconcile(listed, [world.ask("now")], None, world.now)
+    assert world.story == ["Manual Pending"]
+
+
+def test_the_verdict_follows_a_late_rollout_and_its_undoing() -> None:
+    world = drifting()
+    world.end_training(version=2)
+    world.advance(minutes=16)
+    assert world.story == ["Drift NotRolledOut"]
+    for outcome in ("Promoted", "Undone"):
+        world.end_rollout(2, outcome)
+        world.advance()
+        assert world.story == [f"Drift {outcome}"]
+
+
+def test_a_version_that_was_rejected_before_has_its_verdict_at_once() -> None:
+    world = RetrainingWorld()
+    world.end_rollout(2, "RolledBack")
+    world.ask("again")
+    world.advance()
+    world.end_training(version=2)
+    assert world.story == ["Manual RolledBack"]
+
+
+def test_a_stable_revision_from_before_aliases_were_followed_is_recognised() -> None:
+    world = RetrainingWorld()
+    stable = world.revision(1) | {"uri": "models:/churn@challenger"}
+    world.set_status(stable=stable, registry={"pinned": [world.revision(1)]})
+    world.ask("again")
+    world.advance()
+    world.end_training(version=1)
+    assert world.story == ["Manual Unchanged"]
+
+
+def test_the_history_is_bounded_and_skipped_runs_push_no_fault_out() -> None:
+    world = RetrainingWorld(schedule="0 0 * * *", historyLimit=10)
+    for number in range(12):
+        world.change(data=str(number))
+        world.advance(days=8)
+        world.end_training("Failed")
+    for _ in range(15):
+        world.advance(days=8)
+    assert world.story == ["Schedule Failed"] * 10 + ["Schedule Skipped"] * 5
+
+
+def test_the_run_of_a_deleted_deployment_frees_its_place_and_keeps_its_name() -> None:
+    world = RetrainingWorld()
+    other = Deployed(world.api, "other")
+    other.ask("churn-1")
+    other.reconcile(world.retrainer, world.now)
+    world.open_incident("Decay")
+    assert "the limit is 1 at once" in world.advance().message
+    world.api.delete(MODEL_DEPLOYMENT, "default", "other")
+    assert world.advance(seconds=5).message == "No new run: run churn-2 is training"
+
+
+def test_a_damaged_run_is_named_and_starts_no_other() -> None:
+    world = RetrainingWorld()
+    view = world.retrainer.reconcile(world.body, [world.ask("odd", cause="Whim")], None, world.now)
+    assert view.message.startswith("Cannot retrain: TrainingRun odd: cause:")
+
+
+def test_a_deployment_at_rest_costs_no_request() -> None:
+    world = RetrainingWorld()
+    resting = world.body
+    world.set_spec(retraining=None)
+    without = world.body
+    world.api.requests.clear()
+    assert world.retrainer.reconcile(without, [], None, world.now) == RetrainingView()
+    assert world.retrainer.reconcile(resting, [], None, world.now).message == "No run is due"
+    assert not world.api.requests
+
+
+def test_the_monitor_imports_neither_kubeflow_nor_mlflow() -> None:
+    code = (
+        "import sys, sluice_monitor.retraining.job, sluice_monitor.retraining.process;"
+        "print(*{'kfp', 'mlflow', 'sklearn'} & sys.modules.keys())"
+    )
+    assert not subprocess.check_output([sys.executable, "-P", "-c", code], text=True).strip()
