@@ -1,20 +1,35 @@
 #!/bin/sh
 # Print the folder with prometheus and promtool; get Debian's package of them first if need be.
-# Nothing is installed and no service is started: the package is unpacked below
+# With the argument `alertmanager`: the folder with prometheus-alertmanager and amtool.
+# No package is installed and no service is started: it is unpacked below
 # $SLUICE_PROMETHEUS_HOME (~/.cache/sluice/prometheus), one folder per version.
 set -eu
 home=${SLUICE_PROMETHEUS_HOME:-${XDG_CACHE_HOME:-$HOME/.cache}/sluice/prometheus}
-package=prometheus
+templates=share/prometheus/alertmanager
 
 fail() {
     echo "tools/prometheus.sh: $1" >&2
     exit 1
 }
 
+case ${1:-prometheus} in
+    prometheus) package=prometheus tool=promtool ;;
+    alertmanager) package=prometheus-alertmanager tool=amtool home=$home/alertmanager ;;
+    *) fail "no program $1; there are prometheus and alertmanager" ;;
+esac
+
+# Debian's Alertmanager starts only if its two templates lie below /usr.
+copy_templates() {
+    [ -d "$1/$templates" ] && [ ! -f "/usr/$templates/email.tmpl" ] || return 0
+    install -D -m 644 -t "/usr/$templates" "$1/$templates"/*.tmpl ||
+        fail "Alertmanager needs its templates in /usr/$templates: run this once as root"
+}
+
 unpacked() {
-    for folder in "$home"/*/usr/bin; do
-        if [ -x "$folder/prometheus" ] && [ -x "$folder/promtool" ]; then
-            echo "$folder"
+    for folder in "$home"/*/usr; do
+        if [ -x "$folder/bin/$package" ] && [ -x "$folder/bin/$tool" ]; then
+            copy_templates "$folder"
+            echo "$folder/bin"
             return 0
         fi
     done
@@ -30,7 +45,7 @@ download() {
 unpacked && exit 0
 for program in apt-get dpkg-deb flock; do
     command -v "$program" >/dev/null || fail "$program is missing: on a system other than Debian, \
-put prometheus and promtool into $home/any/usr/bin"
+put $package and $tool into $home/any/usr/bin"
 done
 mkdir -p "$home"
 exec 9>"$home/lock"
@@ -40,7 +55,7 @@ work=$(mktemp -d "$home/.unpacking.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 cd "$work"
 download || fail "Debian's package $package cannot be had, see below; check the network and the
-sources of apt, or put prometheus and promtool into $home/any/usr/bin
+sources of apt, or put $package and $tool into $home/any/usr/bin
 $(tail -5 apt.log)"
 deb=$(find . -maxdepth 1 -name '*.deb')
 version=$(dpkg-deb --field "$deb" Version)
@@ -48,6 +63,7 @@ dpkg-deb --extract "$deb" tree
 rm -rf "${home:?}/${version:?}"
 mkdir -p "$home/$version"
 mkdir -p kept/bin
-mv tree/usr/bin/prometheus tree/usr/bin/promtool kept/bin/
+mv "tree/usr/bin/$package" "tree/usr/bin/$tool" kept/bin/
+[ ! -d "tree/usr/$templates" ] || mv tree/usr/share kept/
 mv kept "$home/$version/usr"
 unpacked || fail "the package $package holds no program that can be run; look into $home/$version"

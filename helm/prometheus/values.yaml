@@ -56,14 +56,70 @@ scrapeInterval: 5s
 scrapeTimeout: 4s
 # How long samples are kept.
 retention: 15d
-# Addresses (`host:port`) of Alertmanagers.
+# Alertmanagers that are there, each as `host:port` or as a URL.
 alertmanagers: []
+# A small Alertmanager of this chart, where there is none.
+alertmanager:
+  # Run it.
+  enabled: false
+  # Alertmanager 0.25 or later.
+  image:
+    # Host before the name; none for images of the default registry.
+    registry: ''
+    # Name of the image.
+    repository: prom/alertmanager
+    # Exact tag; the chart's appVersion if empty. `latest` is refused.
+    tag: v0.28.1
+    # Digest; if set, it is used in place of the tag.
+    digest: ''
+    # When the image is fetched.
+    pullPolicy: IfNotPresent
+  # For each `spec.monitor.owner` a receiver as Alertmanager writes it, without `name`.
+  owners: {}
+  # The receiver of all other alerts; required.
+  defaultReceiver: {}
+  # The section `global` of its configuration, such as `smtp_smarthost`.
+  globalConfig: {}
+  # Secret whose keys are files in `/etc/alertmanager/secrets`, for fields that end with `_file`.
+  existingSecret: ''
+  # How long a new alert waits for others that go into the same message.
+  groupWait: 30s
+  # Least time between two messages about one group.
+  groupInterval: 5m
+  # Keeps silences, and what has been sent.
+  persistence:
+    # Keep data in a PersistentVolumeClaim; else they are gone with the Pod.
+    enabled: true
+    # A claim that is there, in place of the chart's own.
+    existingClaim: ''
+    # Size of the chart's own claim.
+    size: 1Gi
+    # Its StorageClass.
+    storageClass: ''
+    # Its access mode.
+    accessMode: ReadWriteOnce
+  # Of the server.
+  resources:
+    # Promised.
+    requests:
+      # Cores.
+      cpu: 10m
+      # Bytes.
+      memory: 32Mi
+    # Never exceeded.
+    limits:
+      # Cores.
+      cpu: 500m
+      # Bytes.
+      memory: 256Mi
 # Rules that this chart brings.
 rules:
   # Recording rules, which the dashboards use.
   recording: true
   # Alerting rules.
   alerting: true
+  # Among them those on incidents and on the monitor; off where the monitor is.
+  monitor: true
   # Make a PrometheusRule instead, for clusters with the Prometheus operator.
   asPrometheusRule: false
   # Labels by which that Prometheus finds the PrometheusRule.

@@ -5,6 +5,9 @@ operator:
     limits: {cpu: "1", memory: 384Mi}
   settings:
     pollSeconds: 2
+  monitor:
+    resources:
+      requests: {cpu: 50m, memory: 192Mi}
 postgresql:
   settings: {shared_buffers: 64MB, max_connections: "60"}
   resources:

@@ -347,7 +347,10 @@ def test_a_release_of_the_charts_before_is_upgraded_and_keeps_its_passwords(life
     assert life.marks["all parts"].code == 0, life.marks["all parts"].said
     before, after = (life.marks[f"passwords{when}"].said.split() for when in (" of before", ""))
     assert len(before) > MANY_SECRETS
-    assert set(before) <= set(after)
+    kept = [json.loads(one).items() for one in after]
+    for secret in map(json.loads, before):
+        secret.pop("tokens.json", None)  # gains the digests of new tokens
+        assert any(secret.items() <= one for one in kept)
 
 
 def test_without_kubeflow_helm_says_with_which_settings_one_trains_in_pods(life: Life) -> None:

@@ -6,6 +6,7 @@ No controller runs there, so no Pod starts: what is looked at is what helm keeps
 import json
 import shutil
 import tarfile
+from base64 import b64decode
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -164,7 +165,15 @@ def test_services_have_the_names_by_which_parts_find_each_other(story: Story) ->
 
 def test_passwords_are_made_once_and_kept_by_an_upgrade(story: Story) -> None:
     assert len(story.passwords) >= 5
-    assert story.passwords_upgraded.items() >= story.passwords.items()
+    for name, before in story.passwords.items():
+        changed = {key for key in before if story.passwords_upgraded[name][key] != before[key]}
+        assert changed <= {"tokens.json"}, name
+    holders, more_holders = (
+        json.loads(b64decode(one["sluice-ledger"]["tokens.json"]))["tokens"]
+        for one in (story.passwords, story.passwords_upgraded)
+    )
+    assert all(one in more_holders for one in holders)
+    assert "monitor-token" in story.passwords_upgraded["sluice-ledger"]
     more = set(story.passwords_upgraded) - set(story.passwords)
     assert more == {"seldon-rclone-gs-public", "sluice-object-store-rclone"}
     keys = story.passwords["sluice-object-store"].values()

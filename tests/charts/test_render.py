@@ -7,6 +7,7 @@ import pytest
 import yaml
 from control_plane import ControlPlane
 from helm_charts import (
+    ALERTMANAGER,
     CHARTS,
     EVERYTHING,
     PARTS,
@@ -25,6 +26,7 @@ MORE = (
     alone("operator", 'settings.namespaces=["shop","bank"]', "serviceMonitor.enabled=true"),
     alone("operator", "replicas=1", "crds.install=false", "policy.install=false"),
     alone("prometheus", "server=false", "rules.asPrometheusRule=true"),
+    alone("prometheus", ALERTMANAGER),
     alone("seldon", "serverConfig.install=true"),
     alone("seldon", "server.replicas=2", "podMonitor.enabled=true"),
     alone("object-store", 'pipelineSecret="sluice-pipeline"'),

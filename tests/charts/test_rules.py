@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 import yaml
 from helm_charts import (
+    ALERTMANAGER,
     CHARTS,
     EVERYTHING,
     PARTS,
@@ -28,7 +29,9 @@ NAMES_OF_SECRETS = {"SLUICE_SERVING_TOKEN_SECRET", "SLUICE_SERVING_TOKEN_KEY"}
 SECRET_WORD = re.compile(r"password|token|secret[-_]?key|access[-_]?key", re.IGNORECASE)
 
 every_chart = pytest.mark.parametrize(
-    "values", [*EVERYTHING, alone("seldon", "serverConfig.install=true")], ids=str
+    "values",
+    [*EVERYTHING, alone("seldon", "serverConfig.install=true"), alone("prometheus", ALERTMANAGER)],
+    ids=str,
 )
 
 
@@ -192,8 +195,12 @@ def test_every_service_leads_to_a_port_of_a_pod(values: ChartValues) -> None:
 @every_chart
 def test_every_object_is_known_as_ours(values: ChartValues) -> None:
     for one in rendered(values):
-        if one["kind"] == "CustomResourceDefinition" or one["metadata"]["name"].startswith(
-            ("sluice-viewer", "sluice-editor", "sluice-releaser", "rolloutactions.")
+        if (
+            one["kind"] == "CustomResourceDefinition"
+            or one["metadata"]["name"].startswith(
+                ("sluice-viewer", "sluice-editor", "sluice-releaser", "rolloutactions.")
+            )
+            or one["metadata"]["name"] in {"incidents.sluice.dev", "trainingruns.sluice.dev"}
         ):
             continue
         labels = one["metadata"]["labels"]
@@ -204,7 +211,8 @@ def test_every_object_is_known_as_ours(values: ChartValues) -> None:
 def images(values: dict[str, Any], version: str) -> Iterator[str]:
     """Name and tag of every image that values know, the registry left out."""
     if {"repository", "tag"} <= set(values):
-        yield f"{values['repository']}:{values['tag'] or version}"
+        name = values["repository"] or "sluice-components"  # the monitor's, beside the operator's
+        yield f"{name}:{values['tag'] or version}"
     for value in values.values():
         if isinstance(value, dict):
             yield from images(value, version)
@@ -215,7 +223,8 @@ def mirrored() -> str:
     """All that a site with its own registry would have, as text."""
     mirror = f'global.imageRegistry="{MIRROR}"'
     newer = 'seldon.runtime.release="2.10.2"'
-    objects = rendered(profile("kind", mirror, "seldon.serverConfig.install=true", newer))
+    more = ("seldon.serverConfig.install=true", newer, f"prometheus.{ALERTMANAGER}")
+    objects = rendered(profile("kind", mirror, *more))
     return yaml.safe_dump_all(objects, width=1_000_000)
 
 

@@ -128,6 +128,9 @@ def test_each_token_of_the_ledger_opens_what_it_is_for(tmp_path: Path) -> None:
         "serving-token": (Scope.WRITE,),
         "label-token": (Scope.LABEL,),
         "erase-token": (Scope.ERASE,),
+        "monitor-token": (Scope.READ, Scope.MONITOR),
+        "review-token": (Scope.REVIEW, Scope.LABEL),
+        "training-token": (Scope.REVIEW,),
     }
     assert tokens.find_entry("guessed") is None
 

@@ -4,6 +4,7 @@ import ast
 import json
 import re
 import subprocess
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -13,10 +14,12 @@ from house import ROOT
 from prometheus_client import CollectorRegistry
 from prometheus_server import programs
 from sluice_ledger.server.metrics import Metrics
+from sluice_monitor.server.metrics import MonitorCollector, build_registry
 from sluice_operator.controller.metrics import Metrics as OperatorMetrics
 from sluice_operator.controller.settings import Settings
 
 FILES = CHARTS / "prometheus" / "files"
+RULES = ("recording.yaml", "alerting.yaml", "monitor.yaml")
 SERIES = re.compile(r"\b((?:sluice|seldon)[_:][a-z0-9_:]+|up)\b")
 OF_OTHERS = {"up", "seldon_model_infer_total"}
 """Of Prometheus itself, and of Seldon's agent: docs/evidence.md."""
@@ -35,8 +38,9 @@ def promtool(*arguments: str, folder: Path) -> str:
     return done.stdout
 
 
-def test_every_alert_and_recording_does_what_its_story_says() -> None:
-    assert "SUCCESS" in promtool("test", "rules", "tests.yaml", folder=FILES)
+@pytest.mark.parametrize("stories", ["tests.yaml", "monitor-tests.yaml"])
+def test_every_alert_and_recording_does_what_its_story_says(stories: str) -> None:
+    assert "SUCCESS" in promtool("test", "rules", stories, folder=FILES)
 
 
 VALUES = (
@@ -63,7 +67,7 @@ def laid_out(one: Object, folder: Path) -> None:
         if job.pop("kubernetes_sd_configs", None):
             job["file_sd_configs"] = [{"files": ["pods.json"]}]
     (folder / "prometheus.yml").write_text(yaml.safe_dump(config))
-    for name in ("recording.yaml", "alerting.yaml"):
+    for name in RULES:
         (folder / "rules" / name).write_text(one["data"][name])
 
 
@@ -177,14 +181,16 @@ def scrape(rules: list[Object], style: str) -> Scrape:
     return container, "".join(addresses), frozenset(labels)
 
 
+@cache
 def exported() -> set[str]:
     """Every series that our own programs have."""
     names = {name for registry in registries() for name in sampled(registry)}
     return names | serving_series() | recorded()
 
 
-def registries() -> tuple[CollectorRegistry, CollectorRegistry]:
-    return OperatorMetrics(Settings()).registry, Metrics().registry
+def registries() -> tuple[CollectorRegistry, ...]:
+    monitor = build_registry(MonitorCollector(get_controller=lambda: None))
+    return OperatorMetrics(Settings()).registry, Metrics().registry, monitor
 
 
 def sampled(registry: CollectorRegistry) -> set[str]:
@@ -213,14 +219,15 @@ def serving_series() -> set[str]:
 
 
 def recorded() -> set[str]:
-    groups = yaml.safe_load((FILES / "recording.yaml").read_text())["groups"]
-    return {rule["record"] for group in groups for rule in group["rules"]}
+    groups = [one for name in RULES for one in yaml.safe_load((FILES / name).read_text())["groups"]]
+    return {rule["record"] for group in groups for rule in group["rules"] if "record" in rule}
 
 
+@cache
 def expressions() -> dict[str, str]:
     """Everything that is asked of Prometheus, by where."""
     asked = {}
-    for name in ("recording.yaml", "alerting.yaml"):
+    for name in RULES:
         for group in yaml.safe_load((FILES / name).read_text())["groups"]:
             for rule in group["rules"]:
                 asked[rule.get("alert") or rule["record"]] = rule["expr"]

@@ -75,6 +75,11 @@ def profile(name: str, *sets: str) -> ChartValues:
 
 
 EVERYTHING = (*(profile(name) for name in PROFILES), *(alone(chart) for chart in PARTS))
+ALERTMANAGER = (
+    'alertmanager={"enabled":true,"existingSecret":"receivers",'
+    '"defaultReceiver":{"webhook_configs":[{"url":"http://hook.example.org"}]}}'
+)
+"""Switches on what no profile has, in the chart of Prometheus."""
 
 
 @cache

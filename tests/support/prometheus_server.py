@@ -26,13 +26,13 @@ class PrometheusMissingError(Exception):
 
 
 @functools.cache
-def programs() -> Path:
-    """The folder with prometheus and promtool; they are downloaded when they are not there.
+def programs(name: str = "prometheus") -> Path:
+    """The folder with the programs of `prometheus` or `alertmanager`, downloaded if need be.
 
     Raises:
         PrometheusMissingError: They cannot be had.
     """
-    done = subprocess.run(["sh", str(TOOL)], capture_output=True, text=True, check=False)
+    done = subprocess.run(["sh", str(TOOL), name], capture_output=True, text=True, check=False)
     if done.returncode:
         raise PrometheusMissingError(done.stderr.strip())
     return Path(done.stdout.strip())
@@ -54,6 +54,9 @@ class PrometheusServer:
     """Its web configuration: certificate and users."""
     as_client: Mapping[str, Any] = field(default_factory=dict)
     """How httpx must ask it then."""
+    sections: Mapping[str, object] = field(default_factory=dict)
+    """Further ones of its configuration."""
+    flags: Sequence[str] = ()
 
     @property
     def url(self) -> str:
@@ -72,6 +75,7 @@ class PrometheusServer:
             f"--storage.tsdb.path={self.folder / 'data'}",
             f"--web.listen-address=127.0.0.1:{self.port}",
             "--log.level=warn",
+            *self.flags,
         ]
         self.process = Process(command, self.folder / "prometheus.log")
         eventually(self.is_ready, START_SECONDS)
@@ -108,8 +112,10 @@ class PrometheusServer:
             {"targets": [one], "labels": dict(self.labels.get(one, {}))} for one in self.targets
         ]
         job = {"job_name": "models", "static_configs": targets}
-        pace = {"scrape_interval": self.interval, "scrape_timeout": self.interval}
-        return {"global": pace, "scrape_configs": [job] if self.targets else []}
+        pace = dict.fromkeys(
+            ("scrape_interval", "scrape_timeout", "evaluation_interval"), self.interval
+        )
+        return {"global": pace, "scrape_configs": [job] if self.targets else [], **self.sections}
 
 
 @contextmanager

@@ -106,6 +106,42 @@ BOARDS = (
         ),
     ),
     Board(
+        name="monitor",
+        title="Sluice: drift and decay",
+        by_deployment=True,
+        panels=(
+            Panel(
+                title="Open incidents",
+                about="Each is one alert; `sluice incidents get NAME` has the evidence.",
+                expression="max by (namespace, incident, severity, state) "
+                f"(sluice_monitor_incident{{{_OF}}})",
+                legend="{{incident}} {{severity}} {{state}}",
+            ),
+            Panel(
+                title="Deployments by state",
+                about="Of all namespaces. Waiting has too few rows; Unknown cannot be checked.",
+                expression="sum by (state) "
+                "(max by (installation, state) (sluice_monitor_deployments))",
+                legend="{{state}}",
+            ),
+            Panel(
+                title="Drift of the inputs",
+                about="Change times importance, summed over the inputs; the 20 highest.",
+                expression="topk(20, max by (namespace, deployment) "
+                f"(sluice_monitor_drift_impact{{{_OF}}}))",
+                legend="{{deployment}}",
+                unit="percentunit",
+            ),
+            Panel(
+                title="Accuracy or error",
+                about="Expected on the hold-out, measured by late labels, estimated without them.",
+                expression="max by (namespace, deployment, figure, kind) "
+                f"(sluice_monitor_performance{{{_OF}}})",
+                legend="{{deployment}} {{figure}} {{kind}}",
+            ),
+        ),
+    ),
+    Board(
         name="operator",
         title="Sluice: the operator",
         panels=(

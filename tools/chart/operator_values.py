@@ -4,6 +4,7 @@ from typing import Any
 
 from sluice_operator.controller.settings import Settings
 
+from tools.chart.monitor_values import MonitorValues
 from tools.chart.part import (
     Account,
     Chart,
@@ -151,3 +152,6 @@ class Values(Chart):
     """Who may speak to the operator, and whom it may speak to."""
     service_monitor: Monitor = Monitor()
     """For clusters with the Prometheus operator."""
+    monitor: MonitorValues = MonitorValues()
+    """The monitor; ledger, namespaces, logs, ports, nodes, NetworkPolicy and ServiceMonitor are
+    as for the operator."""

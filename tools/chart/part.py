@@ -17,6 +17,7 @@ Tag = Annotated[
         pattern=r"^([\w][\w.-]{0,127})?$", json_schema_extra={"not": {"enum": ["latest", "main"]}}
     ),
 ]
+Digest = Annotated[str, Field(pattern=r"^(sha256:[0-9a-f]{64})?$")]
 Port = Annotated[int, Field(ge=1, le=65535)]
 Count = Annotated[int, Field(ge=1, le=100)]
 User = Annotated[int, Field(ge=1)]
@@ -55,7 +56,7 @@ class Image(Part):
     """Name of the image."""
     tag: Tag = ""
     """Exact tag; the chart's appVersion if empty. `latest` is refused."""
-    digest: Annotated[str, Field(pattern=r"^(sha256:[0-9a-f]{64})?$")] = ""
+    digest: Digest = ""
     """Digest; if set, it is used in place of the tag."""
     pull_policy: Literal["IfNotPresent", "Always", "Never"] = "IfNotPresent"
     """When the image is fetched."""

@@ -5,7 +5,8 @@ from typing import Any
 
 import yaml
 from sluice_components.rbac import pipeline_runner_objects
-from sluice_operator.kube.rbac import PERMISSIONS, cluster_role, lease_role
+from sluice_monitor.server import rbac as monitor
+from sluice_operator.kube.rbac import PERMISSIONS, build_rules, cluster_role, lease_role
 
 from tools.page.mark import SENTENCE
 
@@ -22,6 +23,17 @@ def rules() -> str:
     }
     texts = "\n".join(_definition(f"operator.{name}", rules) for name, rules in lists.items())
     return f"{_mark(SOURCE)}\n{texts}"
+
+
+def monitor_rules() -> str:
+    """Three lists: for watched namespaces, for the Lease, and for namespaces with retraining."""
+    lists = {
+        "namespaceRules": build_rules(one for one in monitor.PERMISSIONS if not one.lease_only),
+        "leaseRules": build_rules(one for one in monitor.PERMISSIONS if one.lease_only),
+        "retrainingRules": build_rules(monitor.RETRAINING_PERMISSIONS),
+    }
+    texts = "\n".join(_definition(f"monitor.{name}", rules) for name, rules in lists.items())
+    return f"{_mark('monitor/src/sluice_monitor/server/rbac.py')}\n{texts}"
 
 
 def deploy_rules(chart: str) -> str:

@@ -36,6 +36,7 @@ def _operator() -> Iterator[tuple[str, Callable[[], str]]]:
     yield "helm/operator/files/policy/rolloutactions.yaml", definition.policy
     yield "helm/operator/files/policy/roles.yaml", definition.roles
     yield "helm/operator/templates/_rights.tpl", right.rules
+    yield "helm/operator/templates/_monitor_rights.tpl", right.monitor_rules
 
 
 def _kfp() -> Iterator[tuple[str, Callable[[], str]]]:

@@ -18,6 +18,11 @@ from tools.chart.part import (
 )
 
 Seconds = Annotated[str, Field(pattern=r"^\d+s$")]
+Period = Annotated[str, Field(pattern=r"^[1-9]\d*(s|m|h)$")]
+Receiver = Annotated[
+    dict[str, tuple[dict[str, object], ...]],
+    Field(json_schema_extra={"propertyNames": {"pattern": "_configs$"}}),
+]
 
 
 class Alerts(Part):
@@ -27,10 +32,38 @@ class Alerts(Part):
     """Recording rules, which the dashboards use."""
     alerting: bool = True
     """Alerting rules."""
+    monitor: bool = True
+    """Among them those on incidents and on the monitor; off where the monitor is."""
     as_prometheus_rule: bool = False
     """Make a PrometheusRule instead, for clusters with the Prometheus operator."""
     labels: dict[str, str] = Field(default={})
     """Labels by which that Prometheus finds the PrometheusRule."""
+
+
+class Alertmanager(Part):
+    """One Alertmanager that routes by the label `owner`."""
+
+    enabled: bool = False
+    """Run it."""
+    image: Image = Image(repository="prom/alertmanager", tag="v0.28.1")
+    """Alertmanager 0.25 or later."""
+    owners: dict[str, Receiver] = Field(default={})
+    """For each `spec.monitor.owner` a receiver as Alertmanager writes it, without `name`."""
+    default_receiver: Receiver = Field(default={})
+    """The receiver of all other alerts; required."""
+    global_config: dict[str, object] = Field(default={})
+    """The section `global` of its configuration, such as `smtp_smarthost`."""
+    existing_secret: Name = ""
+    """Secret whose keys are files in `/etc/alertmanager/secrets`, for fields that end with
+    `_file`."""
+    group_wait: Period = "30s"
+    """How long a new alert waits for others that go into the same message."""
+    group_interval: Period = "5m"
+    """Least time between two messages about one group."""
+    persistence: Persistence = Persistence(size="1Gi")
+    """Keeps silences, and what has been sent."""
+    resources: Resources = sized("10m", "32Mi", "500m", "256Mi")
+    """Of the server."""
 
 
 class PrometheusValues(Chart):
@@ -52,7 +85,9 @@ class PrometheusValues(Chart):
     retention: Annotated[str, Field(pattern=r"^\d+(h|d|w)$")] = "15d"
     """How long samples are kept."""
     alertmanagers: tuple[str, ...] = ()
-    """Addresses (`host:port`) of Alertmanagers."""
+    """Alertmanagers that are there, each as `host:port` or as a URL."""
+    alertmanager: Alertmanager = Alertmanager()
+    """A small Alertmanager of this chart, where there is none."""
     rules: Alerts = Alerts()
     """Rules that this chart brings."""
     extra_scrape_configs: tuple[dict[str, object], ...] = ()

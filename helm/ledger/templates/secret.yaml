@@ -3,10 +3,10 @@
 {{- $name := include "sluice.fullname" . }}
 {{- $holders := list }}
 {{- $tokens := dict }}
-{{- range $who, $scope := dict "serving" "write" "label" "label" "operator" "read" "erase" "erase" }}
+{{- range $who, $scopes := dict "serving" "write" "label" "label" "operator" "read" "erase" "erase" "monitor" "read monitor" "review" "review label" "training" "review" }}
 {{- $token := include "sluice.kept" (list $ $name (printf "%s-token" $who) 43) }}
 {{- $_ := set $tokens (printf "%s-token" $who) $token }}
-{{- $holders = append $holders (dict "name" $who "sha256" ($token | b64dec | sha256sum) "scopes" (list $scope)) }}
+{{- $holders = append $holders (dict "name" $who "sha256" ($token | b64dec | sha256sum) "scopes" (splitList " " $scopes)) }}
 {{- end }}
 apiVersion: v1
 kind: Secret

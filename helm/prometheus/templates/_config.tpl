@@ -13,17 +13,22 @@ kubernetes_sd_configs:
 - {source_labels: [__meta_kubernetes_pod_phase], regex: Succeeded|Failed, action: drop}
 {{- end }}
 
+{{- /* prometheus.ruleFiles: those of files/ that the values ask for, as a list. */ -}}
+{{- define "prometheus.ruleFiles" -}}
+{{- with .Values.rules }}
+{{- list (and .recording "recording.yaml") (and .alerting "alerting.yaml") (and .alerting .monitor "monitor.yaml") | compact | toJson }}
+{{- end }}
+{{- end }}
+
 {{- define "prometheus.config" -}}
 global:
   scrape_interval: {{ .Values.scrapeInterval }}
   scrape_timeout: {{ .Values.scrapeTimeout }}
   evaluation_interval: 15s
 rule_files: [/etc/prometheus/rules/*.yaml]
-{{- with .Values.alertmanagers }}
+{{- with include "prometheus.alertmanagers" . }}
 alerting:
-  alertmanagers:
-    - static_configs:
-        - targets: {{ toJson . }}
+  alertmanagers: {{- trim . | nindent 4 }}
 {{- end }}
 scrape_configs:
   {{- if eq .Values.discovery "pods" }}

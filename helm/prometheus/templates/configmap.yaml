@@ -9,13 +9,9 @@ data:
   prometheus.yml: |
     {{- include "prometheus.config" . | nindent 4 }}
   {{- if not .Values.rules.asPrometheusRule }}
-  {{- if .Values.rules.recording }}
-  recording.yaml: |
-    {{- .Files.Get "files/recording.yaml" | nindent 4 }}
-  {{- end }}
-  {{- if .Values.rules.alerting }}
-  alerting.yaml: |
-    {{- .Files.Get "files/alerting.yaml" | nindent 4 }}
+  {{- range include "prometheus.ruleFiles" . | fromJsonArray }}
+  {{ . }}: |
+    {{- $.Files.Get (printf "files/%s" .) | nindent 4 }}
   {{- end }}
   {{- end }}
 {{- end }}

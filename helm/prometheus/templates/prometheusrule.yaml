@@ -1,7 +1,8 @@
 {{- if and .Values.rules.asPrometheusRule (or .Values.rules.recording .Values.rules.alerting) }}
 {{- $groups := list }}
-{{- if .Values.rules.recording }}{{ $groups = concat $groups (.Files.Get "files/recording.yaml" | fromYaml).groups }}{{ end }}
-{{- if .Values.rules.alerting }}{{ $groups = concat $groups (.Files.Get "files/alerting.yaml" | fromYaml).groups }}{{ end }}
+{{- range include "prometheus.ruleFiles" . | fromJsonArray }}
+{{- $groups = concat $groups ($.Files.Get (printf "files/%s" .) | fromYaml).groups }}
+{{- end }}
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:

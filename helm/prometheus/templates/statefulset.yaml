@@ -62,11 +62,8 @@ spec:
               - configMap:
                   name: {{ $name }}
                   items:
-                    {{- if .Values.rules.recording }}
-                    - {key: recording.yaml, path: rules/recording.yaml}
-                    {{- end }}
-                    {{- if .Values.rules.alerting }}
-                    - {key: alerting.yaml, path: rules/alerting.yaml}
+                    {{- range include "prometheus.ruleFiles" . | fromJsonArray }}
+                    - {key: {{ . }}, path: rules/{{ . }}}
                     {{- end }}
               {{- end }}
         - {{- include "sluice.volume" (list "data" $name .Values.persistence) | nindent 10 }}

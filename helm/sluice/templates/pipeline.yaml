@@ -1,4 +1,4 @@
-{{- /* Where steps of pipelines find MLflow and the object store; their keys are in the Secret of this name. */ -}}
+{{- /* Where steps of pipelines find MLflow, the ledger and the object store; their keys are in the Secret of this name. */ -}}
 {{- $mlflow := tpl .Values.operator.settings.mlflowUrl . }}
 {{- if $mlflow }}
 apiVersion: v1
@@ -12,6 +12,10 @@ data:
   {{- with tpl (dig "artifacts" "endpoint" "" .Values.mlflow) . }}
   MLFLOW_S3_ENDPOINT_URL: {{ . }}
   AWS_ENDPOINT_URL: {{ . }}
+  {{- end }}
+  {{- $ledger := tpl .Values.operator.settings.ledger . }}
+  {{- if hasPrefix "http" $ledger }}
+  SLUICE_LEDGER_URL: {{ $ledger }}
   {{- end }}
   AWS_DEFAULT_REGION: {{ dig "artifacts" "region" "us-east-1" .Values.mlflow }}
 {{- end }}

@@ -1,0 +1,82 @@
+# Alerts about deployed models: docs/alerts.md. A plain rule file, for any Prometheus that scrapes the monitor.
+groups:
+  - name: sluice-monitor
+    rules:
+      # When each monitor last reported; remembered for a day after it has gone.
+      - record: sluice:monitor_seen:seconds
+        expr: |-
+          max by (installation) (timestamp(sluice_monitor_last_pass_seconds))
+            or sluice:monitor_seen:seconds > time() - 86400
+      # The next two keep their last value while no replica reports, so that a restart
+      # or a change of leader neither resolves an alert nor repeats it.
+      - record: sluice:monitor_incident:held
+        expr: |-
+          topk by (installation, namespace, incident) (1,
+            max by (installation, namespace, deployment, incident, owner, severity, opened, state, signals, summary, runbook, flags) (
+              sluice_monitor_incident
+                or (sluice:monitor_incident:held
+                  unless on (installation) sluice_monitor_last_pass_seconds
+                  and on (installation) sluice:monitor_seen:seconds)))
+      - record: sluice:monitor_retraining_exhausted:held
+        expr: |-
+          topk by (installation, namespace, deployment) (1,
+            max by (installation, namespace, deployment, owner, summary, runbook, flags) (
+              sluice_monitor_retraining_exhausted
+                or (sluice:monitor_retraining_exhausted:held
+                  unless on (installation) sluice_monitor_last_pass_seconds
+                  and on (installation) sluice:monitor_seen:seconds)))
+      - alert: SluiceIncident
+        expr: sluice:monitor_incident:held
+        # An empty label is removed: what may change during an incident must not make another alert of it.
+        labels: {state: "", signals: "", summary: "", runbook: "", flags: ""}
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.deployment }}: {{ $labels.summary }}"
+          description: >-
+            Incident {{ $labels.incident }} ({{ $labels.signals }}).
+            Evidence: `sluice incidents get {{ $labels.incident }}{{ with $labels.flags }} {{ . }}{{ end }}`.
+            The model now: `sluice monitor {{ $labels.deployment }}{{ with $labels.flags }} {{ . }}{{ end }}`.
+          state: "{{ $labels.state }}"
+          runbook_url: "{{ $labels.runbook }}"
+      - alert: SluiceRetrainingExhausted
+        expr: sluice:monitor_retraining_exhausted:held
+        labels: {severity: warning, summary: "", runbook: "", flags: ""}
+        annotations:
+          summary: Retraining of {{ $labels.namespace }}/{{ $labels.deployment }} has given up
+          description: >-
+            {{ $labels.summary }}
+            (`sluice monitor {{ $labels.deployment }}{{ with $labels.flags }} {{ . }}{{ end }}`)
+          runbook_url: "{{ $labels.runbook }}"
+      - alert: SluiceMonitorAbsent
+        # An operator without a ledger has no monitor beside it.
+        expr: |-
+          (sluice:monitor_seen:seconds unless on (installation) sluice_monitor_last_pass_seconds)
+            or (absent(sluice:monitor_seen:seconds) unless on () sluice_settings_info{ledger=""})
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: No monitor reports, so drift and decay raise no alert
+          description: Models keep answering, and open incidents keep their alerts for a day. Run `sluice doctor`; on a laptop, `sluice up`.
+          runbook_url: docs/runbook.md#sluicemonitorabsent
+      - alert: SluiceMonitorStalled
+        expr: sum by (installation) (changes(sluice_monitor_last_pass_seconds[10m])) == 0 and on (installation) sluice_monitor_last_pass_seconds
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: The monitor {{ $labels.installation }} finishes no pass
+          description: What it shows is out of date. Its log says whether the API server or the ledger keeps it waiting.
+          runbook_url: docs/runbook.md#sluicemonitorstalled
+      - alert: SluiceMonitorBlind
+        expr: max by (installation) (max_over_time(sluice_monitor_deployments{state="Unknown"}[2m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The monitor {{ $labels.installation }} cannot check {{ $value }} of its deployments
+          description: Their drift and decay raise no alert meanwhile. `sluice monitor` and `sluice doctor` name the cause; usually the ledger is away or refuses the token.
+          runbook_url: docs/runbook.md#sluicemonitorblind
+      - alert: SluiceRowsUnwatched
+        expr: sum by (namespace) (increase(sluice_summary_dropped_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Model servers in {{ $labels.namespace }} have answered rows that the monitor will never see
+          description: The metric sluice_summary_dropped_total names the revisions, and their log the cause.
+          runbook_url: docs/runbook.md#sluicerowsunwatched

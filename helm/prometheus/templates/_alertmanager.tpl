@@ -1,0 +1,39 @@
+{{- define "alertmanager.name" -}}
+{{ include "sluice.fullname" . | trimSuffix "-prometheus" | trunc 39 | trimSuffix "-" }}-alertmanager
+{{- end }}
+
+{{- /* alertmanager.config: files/alertmanager.yaml, with a route and a receiver for each owner. */ -}}
+{{- define "alertmanager.config" -}}
+{{- $config := .Files.Get "files/alertmanager.yaml" | fromYaml }}
+{{- with .Values.alertmanager }}
+{{- if not .defaultReceiver }}
+{{- fail "prometheus: alertmanager.defaultReceiver: name where alerts without a known owner go, or they would be lost: docs/alerts.md" }}
+{{- end }}
+{{- $routes := list }}
+{{- $receivers := list (merge (dict "name" "default") .defaultReceiver) }}
+{{- range $owner, $receiver := .owners }}
+{{- $name := printf "owner-%s" $owner }}
+{{- $routes = append $routes (dict "receiver" $name "matchers" (list (printf "owner=%q" $owner))) }}
+{{- $receivers = append $receivers (merge (dict "name" $name) $receiver) }}
+{{- end }}
+{{- $route := dict "routes" $routes "group_wait" .groupWait "group_interval" .groupInterval }}
+{{- toYaml (dict "global" .globalConfig "route" (merge $route $config.route) "receivers" $receivers) }}
+{{- end }}
+{{- end }}
+
+{{- /* prometheus.alertmanagers: where alerts go; `host:port`, or a URL with its scheme and path. */ -}}
+{{- define "prometheus.alertmanagers" -}}
+{{- $addresses := .Values.alertmanagers }}
+{{- if .Values.alertmanager.enabled }}
+{{- $addresses = append $addresses (printf "%s:9093" (include "alertmanager.name" .)) }}
+{{- end }}
+{{- range $addresses }}
+{{- $url := contains "://" . | ternary . (printf "http://%s" .) | urlParse }}
+{{- if $url.userinfo }}
+{{- fail (printf "prometheus: alertmanagers: the URL of %s holds a login, which would stand in a ConfigMap; take it out" $url.host) }}
+{{- end }}
+- scheme: {{ $url.scheme }}
+  path_prefix: {{ default "/" $url.path | quote }}
+  static_configs: [{targets: [{{ quote $url.host }}]}]
+{{- end }}
+{{- end }}

@@ -1,0 +1,138 @@
+"""The monitor follows what a release says of the operator; alerts find their owner."""
+
+import base64
+import json
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+from helm_charts import ChartValues, HelmError, Object, alone, named, profile, rendered
+from house import ROOT
+from prometheus_server import programs
+from sluice_monitor.server.settings import Settings
+from sluice_operator.api.modelmonitor import Signal
+from sluice_operator.controller.settings import read_settings
+
+LEDGER = 'settings.ledger="http://ledger:8080"'
+HOOK = {"webhook_configs": [{"url": "http://hook.example.org"}]}
+
+
+def find_pod(values: ChartValues) -> Object:
+    return named(rendered(values), "Deployment", "sluice-monitor")["spec"]["template"]["spec"]
+
+
+def list_secrets(pod: Object) -> list[Object]:
+    return [one["secret"] for one in pod["volumes"] if "secret" in one]
+
+
+def test_values_from_before_the_monitor_are_enough_for_it() -> None:
+    values = profile("prod", 'operator.settings.namespaces=["shop"]')
+    pod = find_pod(values)
+    given = {one["name"]: one.get("value", "pod") for one in pod["containers"][0]["env"]}
+    read = read_settings(Settings, given)
+    assert (read.ledger, read.namespaces) == ("http://sluice-ledger.sluice:8080", ("shop",))
+    assert (read.lease_name, read.poll_seconds) == ("sluice-monitor", 30)
+    items = [{"key": "monitor-token", "path": "token"}]
+    assert list_secrets(pod) == [{"secretName": "ledger-tokens", "items": items, "optional": True}]
+    named(rendered(values), "ServiceMonitor", "sluice-monitor")
+    groups = named(rendered(values), "PrometheusRule", "sluice-prometheus")["spec"]["groups"]
+    assert "sluice-monitor" in {one["name"] for one in groups}
+
+
+@pytest.mark.parametrize(
+    ("own", "image"),
+    [
+        ({}, "hub.example.org/ml/sluice-components:7"),
+        ({"repository": "mine"}, "hub.example.org/mine:7"),
+    ],
+)
+def test_its_image_lies_beside_the_operators(own: dict[str, str], image: str) -> None:
+    mirrored = {"registry": "hub.example.org", "repository": "ml/sluice-operator", "tag": "7"}
+    mirrored["digest"] = f"sha256:{'0' * 64}"
+    sets = (f"image={json.dumps(mirrored)}", f"monitor.image={json.dumps(own)}")
+    assert find_pod(alone("operator", LEDGER, *sets))["containers"][0]["image"] == image
+
+
+def test_it_gets_no_password_but_the_ledgers() -> None:
+    urls = 'secretUrls={"existingSecret":"urls","mlflowKey":"mlflow","ledgerKey":"ledger"}'
+    login = 'prometheusLogin={"existingSecret":"login","tokenKey":"token"}'
+    pod = find_pod(alone("operator", urls, login))
+    assert list_secrets(pod) == [
+        {"secretName": "urls", "items": [{"key": "ledger", "path": "ledger"}]}
+    ]
+    files = [one for one in pod["containers"][0]["env"] if one["name"].endswith("_FILE")]
+    assert files == [{"name": "SLUICE_LEDGER_FILE", "value": "/etc/sluice/urls/ledger"}]
+
+
+@pytest.mark.parametrize("sets", [(), (LEDGER, "monitor.enabled=false")])
+def test_there_is_none_without_a_ledger_or_when_it_is_off(sets: tuple[str, ...]) -> None:
+    names = [one["metadata"]["name"] for one in rendered(alone("operator", *sets))]
+    assert not [name for name in names if "sluice-monitor" in name]
+
+
+@pytest.mark.parametrize(
+    ("value", "watched", "retrained"),
+    [
+        ("monitor.replicas=2", {None}, {"sluice"}),
+        ('settings.namespaces=["shop","bank"]', {"shop", "bank"}, {"shop", "bank"}),
+        ('monitor.retraining.namespaces=["lab"]', {None}, {"lab"}),
+        ("monitor.retraining.enabled=false", {None}, set()),
+    ],
+)
+def test_it_creates_jobs_in_named_namespaces_only(value: str, watched, retrained) -> None:
+    def list_namespaces(resource: str) -> set[str | None]:
+        return {
+            role["metadata"].get("namespace")
+            for role in rendered(alone("operator", LEDGER, value))
+            for rule in role.get("rules", ())
+            if resource in rule["resources"]
+        }
+
+    assert (list_namespaces("incidents/status"), list_namespaces("jobs")) == (watched, retrained)
+
+
+def test_alertmanager_routes_by_owner_whatever_the_name(tmp_path: Path) -> None:
+    owners = ["default", "ann@example.org", 'Zoë, "risk"']
+    values = {"enabled": True, "defaultReceiver": HOOK, "owners": dict.fromkeys(owners, HOOK)}
+    objects = rendered(alone("prometheus", f"alertmanager={json.dumps(values)}"))
+    config = named(objects, "Secret", "sluice-alertmanager")["data"]["alertmanager.yml"]
+    (tmp_path / "config.yml").write_bytes(base64.b64decode(config))
+    amtool = [programs("alertmanager") / "amtool", "config", "routes", "test"]
+
+    def find_receiver(owner: str) -> str:
+        label = f"owner={json.dumps(owner, ensure_ascii=False)}"
+        command = [*amtool, "--config.file=config.yml", label]
+        return subprocess.check_output(command, cwd=tmp_path, text=True).strip()
+
+    assert [find_receiver(one) for one in owners] == [f"owner-{one}" for one in owners]
+    assert find_receiver("misspelt") == "default"
+
+
+def test_an_alertmanager_that_is_there_is_named_by_address_or_url() -> None:
+    values = alone("prometheus", 'alertmanagers=["alerts:9093","https://example.org/am"]')
+    text = named(rendered(values), "ConfigMap", "sluice-prometheus")["data"]["prometheus.yml"]
+    assert [
+        (one["scheme"], *one["static_configs"][0]["targets"], one["path_prefix"])
+        for one in yaml.safe_load(text)["alerting"]["alertmanagers"]
+    ] == [("http", "alerts:9093", "/"), ("https", "example.org", "/am")]
+
+
+@pytest.mark.parametrize(
+    ("value", "said"),
+    [
+        ("alertmanager.enabled=true", "alertmanager.defaultReceiver: name where"),
+        ('alertmanager.owners={"ann":{"webhook":[]}}', "webhook"),
+        ('alertmanagers=["https://ann:word@example.org"]', "holds a login"),
+    ],
+)
+def test_values_by_which_alerts_would_be_lost_are_refused(value: str, said: str) -> None:
+    with pytest.raises(HelmError, match=said):
+        rendered(alone("prometheus", value))
+
+
+def test_the_runbook_has_each_section_that_an_alert_links_to() -> None:
+    (group,) = yaml.safe_load((ROOT / "helm/prometheus/files/monitor.yaml").read_text())["groups"]
+    alerts = {rule["alert"] for rule in group["rules"] if "alert" in rule} - {"SluiceIncident"}
+    lines = (ROOT / "docs" / "runbook.md").read_text().splitlines()
+    assert [name for name in (*Signal, *alerts) if lines.count(f"### {name}") != 1] == []

@@ -1,0 +1,15 @@
+# Stands in for prom/alertmanager where no registry can be reached: Alertmanager of Debian, without its pages.
+ARG BASE_IMAGE=python:3.11-slim-bookworm
+
+FROM ${BASE_IMAGE}
+WORKDIR /tmp
+RUN apt-get update -qq && \
+    apt-get download -qq prometheus-alertmanager && \
+    dpkg --unpack prometheus-alertmanager_*.deb >/dev/null && \
+    ln -s prometheus-alertmanager /usr/bin/alertmanager && \
+    rm -rf ./*.deb /var/lib/apt/lists /var/cache/apt && \
+    alertmanager --version
+ENV PATH=/usr/bin:/bin
+USER 65534:65534
+EXPOSE 9093
+ENTRYPOINT ["alertmanager"]
