@@ -11,6 +11,7 @@ from sluice_cli.doctor import (
     api_server,
     crds,
     kubeflow,
+    monitor,
     operator,
     permissions,
     prometheus,
@@ -40,6 +41,7 @@ CHECKS: Mapping[Group, Callable[[Installation], Iterable[CheckResult]]] = Mappin
         Group.MLFLOW: service.check_mlflow,
         Group.KFP: kubeflow.check,
         Group.OPERATOR: operator.check,
+        Group.MONITOR: monitor.check,
     }
 )
 

@@ -18,3 +18,4 @@ class Group(StrEnum):
     MLFLOW = "mlflow"
     KFP = "kfp"
     OPERATOR = "operator"
+    MONITOR = "monitor"

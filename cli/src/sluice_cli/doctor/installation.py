@@ -20,6 +20,8 @@ CHART_NAME = "app.kubernetes.io/name"
 WORKLOADS = {"Deployment": "apps/v1", "StatefulSet": "apps/v1", "Job": "batch/v1"}
 WITHIN = {"Job": ("buckets",), SELDON_SERVER.kind: ("server",)}
 """Below which of a chart's values the image of such a workload stands, if not at their top."""
+CHART_OF_PART = {"monitor": "operator", "alertmanager": "prometheus"}
+"""Workloads of another one's chart; their values stand there under their name."""
 SERVER_NAME = "seldon-server-name"
 """Label by which Seldon Core 2 knows the Pods of a Server."""
 STARTING = timedelta(minutes=3)
@@ -32,7 +34,7 @@ Listed = list[Plain] | Unknown
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OperatorSettings:
-    """What the operator's Deployment says of the operator."""
+    """What the Deployment of the operator, or of the monitor, says of its process."""
 
     name: str
     account: str
@@ -133,6 +135,7 @@ class Installation:
         found: dict[str, tuple[str, ...]] = {}
         for one in (*known, *self.model_servers):
             parts = [get_chart(one)] if self.chart == "sluice" else []
+            parts += CHART_OF_PART.keys() & {get_part(one)}
             parts += WITHIN.get(one.get("kind", ""), ())
             place = ".".join([*parts, "image"])
             for image in list_images(one):
@@ -148,9 +151,17 @@ class Installation:
     @cached_property
     def operator(self) -> OperatorSettings | Unknown | None:
         """The operator of the release; None if it has none."""
+        return self._find_settings("operator")
+
+    @cached_property
+    def monitor(self) -> OperatorSettings | Unknown | None:
+        """The monitor of the release; None if it has none."""
+        return self._find_settings("monitor")
+
+    def _find_settings(self, part: str) -> OperatorSettings | Unknown | None:
         if isinstance(self.workloads, Unknown):
             return self.workloads
-        found = [o for o in self.workloads if get_chart(o) == "operator"]
+        found = [o for o in self.workloads if get_part(o) == part]
         return read_operator_settings(found[0]) if found else None
 
     @property
@@ -199,6 +210,12 @@ def collection_path(group: str, plural: str, namespace: str = "") -> str:
 
 def get_chart(workload: Plain) -> str:
     """Which of our charts a workload belongs to."""
+    part = get_part(workload)
+    return CHART_OF_PART.get(part, part)
+
+
+def get_part(workload: Plain) -> str:
+    """Which part of the stack a workload is."""
     return str(workload["metadata"].get("labels", {}).get(CHART_NAME, ""))
 
 

@@ -34,7 +34,10 @@ def check(installation: Installation) -> Iterator[CheckResult]:
 
 
 def check_lease(
-    lease: Plain | Unknown | None, operator: OperatorSettings, installation: Installation
+    lease: Plain | Unknown | None,
+    operator: OperatorSettings,
+    installation: Installation,
+    result: ResultFactory = RESULT,
 ) -> CheckResult:
     """Whether somebody holds the Lease, and has said so lately."""
     subject, logs = (
@@ -42,17 +45,17 @@ def check_lease(
         installation.commands.logs(f"deployment/{operator.name}"),
     )
     if isinstance(lease, Unknown):
-        return RESULT.unknown(subject, lease, installation.commands)
+        return result.unknown(subject, lease, installation.commands)
     if lease is None:
-        return RESULT.failure(subject, "no operator has ever led", logs)
+        return result.failure(subject, f"no {result.group} has ever led", logs)
     holder, renewed = lease["spec"].get("holderIdentity"), lease["spec"].get("renewTime")
     if not holder or not renewed:
-        return RESULT.failure(subject, "no operator leads: the last one let go of it", logs)
+        return result.failure(subject, f"no {result.group} leads: the last one let go of it", logs)
     age = installation.version_response.at - datetime.fromisoformat(renewed)
     if age > LEASE_EXPIRED:
         message = f"{holder} has not renewed it for {age.total_seconds():.0f} s: no replica leads"
-        return RESULT.failure(subject, message, logs)
-    return RESULT.ok(subject, f"held by {holder}")
+        return result.failure(subject, message, logs)
+    return result.ok(subject, f"held by {holder}")
 
 
 def check_deployments(found: Listed, installation: Installation) -> Iterator[CheckResult]:

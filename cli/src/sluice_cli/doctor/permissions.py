@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from sluice_components import rbac
 from sluice_components.rbac import ROLE_NAME, SERVICE_ACCOUNT
-from sluice_operator.kube.rbac import PERMISSIONS
+from sluice_operator.kube.rbac import PERMISSIONS, Permission
 
 from sluice_cli.doctor.group import Group
 from sluice_cli.doctor.installation import Installation, OperatorSettings
@@ -56,13 +56,15 @@ def check(installation: Installation) -> Iterator[CheckResult]:
     else:
         rights = list_operator_permissions(operator)
         yield check_account(
-            operator.account, _review_all(installation, operator.account, rights), installation
+            operator.account, review_all(installation, operator.account, rights), installation
         )
     yield _check_runner(installation)
 
 
-def list_operator_permissions(operator: OperatorSettings) -> tuple[PermissionCheck, ...]:
-    """The operator's table, for the namespaces of its settings."""
+def list_operator_permissions(
+    operator: OperatorSettings, table: Iterable[Permission] = PERMISSIONS
+) -> tuple[PermissionCheck, ...]:
+    """The operator's table or the monitor's, for the namespaces of its settings."""
     return tuple(
         PermissionCheck(
             verb=verb,
@@ -71,7 +73,7 @@ def list_operator_permissions(operator: OperatorSettings) -> tuple[PermissionChe
             subresource=entry.subresource,
             namespace=place,
         )
-        for entry in PERMISSIONS
+        for entry in table
         for place in _list_namespaces(entry.lease_only, entry.kind.namespaced, operator)
         for verb in entry.verbs
     )
@@ -135,12 +137,12 @@ def _check_runner(installation: Installation) -> CheckResult:
         )
     return check_account(
         SERVICE_ACCOUNT,
-        _review_all(installation, SERVICE_ACCOUNT, list_runner_permissions(installation.namespace)),
+        review_all(installation, SERVICE_ACCOUNT, list_runner_permissions(installation.namespace)),
         installation,
     )
 
 
-def _review_all(
+def review_all(
     installation: Installation, account: str, rights: Iterable[PermissionCheck]
 ) -> Reviews:
     """One question for each right; they are many, so several at once."""

@@ -1,0 +1,101 @@
+"""Does a monitor lead, has it its rights, and can it check every deployment?"""
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import replace
+from datetime import datetime, timedelta
+
+from sluice_kube.resources import LEASE, MODEL_DEPLOYMENT, MODEL_MONITOR, namespace_of
+from sluice_monitor.server.rbac import PERMISSIONS, RETRAINING_PERMISSIONS
+from sluice_operator.kube.rbac import Permission
+
+from sluice_cli.doctor.group import Group
+from sluice_cli.doctor.installation import Installation, OperatorSettings
+from sluice_cli.doctor.operator import check_lease
+from sluice_cli.doctor.permissions import check_account, list_operator_permissions, review_all
+from sluice_cli.doctor.reader import Plain, Unknown
+from sluice_cli.doctor.result import CheckResult, CheckStatus, ResultFactory
+
+RESULT = ResultFactory(Group.MONITOR)
+OUTDATED = timedelta(minutes=30)
+"""Twice the time after which the monitor renews a status."""
+
+
+def check(installation: Installation) -> Iterator[CheckResult]:
+    """Leadership and rights, then what it has found."""
+    monitor = installation.monitor
+    if isinstance(monitor, Unknown):
+        yield RESULT.unknown("monitor", monitor, installation.commands)
+        return
+    if monitor is None:
+        message = f"release {installation.release} has none: drift and decay raise no alert"
+        yield RESULT.not_installed("monitor", message)
+        return
+    name, namespace = monitor.setting("lease_name"), monitor.setting("lease_namespace")
+    lease = installation.one(LEASE.api_version, LEASE.plural, name, namespace)
+    yield check_lease(lease, monitor, installation, RESULT)
+    yield _check_rights(monitor, PERMISSIONS, installation)
+    deployments = installation.list_watched(MODEL_DEPLOYMENT)
+    if isinstance(deployments, Unknown):
+        yield RESULT.unknown("modeldeployments", deployments, installation.commands)
+        return
+    yield from _check_retraining(monitor, deployments, installation)
+    yield _check_findings(monitor, deployments, installation)
+
+
+def _check_rights(
+    monitor: OperatorSettings, table: tuple[Permission, ...], installation: Installation
+) -> CheckResult:
+    reviews = review_all(installation, monitor.account, list_operator_permissions(monitor, table))
+    return replace(check_account(monitor.account, reviews, installation), group=Group.MONITOR)
+
+
+def _check_retraining(
+    monitor: OperatorSettings, deployments: list[Plain], installation: Installation
+) -> Iterator[CheckResult]:
+    """Rights on Jobs are needed only where a deployment is retrained."""
+    namespaces = {namespace_of(one) for one in deployments if one["spec"].get("retraining")}
+    for namespace in sorted(namespaces):
+        there = replace(monitor, values={"namespaces": namespace})
+        found = _check_rights(there, RETRAINING_PERMISSIONS, installation)
+        if found.status is CheckStatus.FAILURE:
+            message = (
+                f"the monitor {found.message}: add {namespace} to `monitor.retraining.namespaces`"
+                " of the operator's chart"
+            )
+            found = replace(found, message=message, next_command=installation.commands.values())
+        yield replace(found, object=f"retraining in {namespace}")
+
+
+def _check_findings(
+    monitor: OperatorSettings, deployments: list[Plain], installation: Installation
+) -> CheckResult:
+    """One result for all deployments, since one cause usually blinds all of them."""
+    subject, listed = MODEL_MONITOR.plural, installation.list_watched(MODEL_MONITOR)
+    if isinstance(listed, Unknown):
+        return RESULT.unknown(subject, listed, installation.commands)
+    statuses = {installation.qualified_name(one): one.get("status") or {} for one in listed}
+    problems = [
+        f"{name}: {problem}"
+        for one in deployments
+        for name in [installation.qualified_name(one)]
+        if (problem := _find_problem(one, statuses.get(name, {}), installation))
+    ]
+    if problems:
+        message = f"{len(problems)} of {len(deployments)} deployments not checked; {problems[0]}"
+        logs = installation.commands.logs(f"deployment/{monitor.name}")
+        return RESULT.warning(subject, message, logs)
+    states = Counter(one.get("state", "Waiting") for one in statuses.values())
+    counts = ", ".join(f"{count} {state}" for state, count in sorted(states.items()))
+    return RESULT.ok(subject, counts or "none yet")
+
+
+def _find_problem(deployment: Plain, status: Plain, installation: Installation) -> str:
+    if not (deployment["spec"].get("monitor") or {}).get("enabled", True):
+        return ""
+    if not (checked_at := status.get("checkedAt")):
+        is_new = installation.is_new(deployment["metadata"].get("creationTimestamp"))
+        return "" if is_new else "the monitor has written nothing about it"
+    if installation.version_response.at - datetime.fromisoformat(checked_at) > OUTDATED:
+        return f"last checked at {checked_at}"
+    return str(status.get("message", "Unknown")) if status.get("state") == "Unknown" else ""
