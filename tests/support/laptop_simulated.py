@@ -10,6 +10,7 @@ from sluice_operator.api.load import parse
 from sluice_operator.api.v1alpha1 import ModelDeployment
 from sluice_operator.laptop.controller import Controller
 from sluice_operator.laptop.home import NAMESPACE, Home
+from sluice_operator.registry.interface import ModelRegistry
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status import Phase, Status
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
@@ -64,6 +65,7 @@ class SimulatedLaptop:
     world: World = field(default_factory=lambda: World(traffic=Traffic(per_second=100)))
     told: list[Event] = field(default_factory=list)
     asked: list[Object] = field(default_factory=list)
+    registry: ModelRegistry | None = None
     controller: Controller = field(init=False)
     seconds: float = 0.0
     """Of a clock that never goes back, whatever the world's does."""
@@ -80,7 +82,9 @@ class SimulatedLaptop:
     def restart(self) -> None:
         """Another process takes over: all that it knows is in the home."""
         clients = self.world.clients
-        self.controller = Controller(self.home, clients, self.hear, clock=lambda: self.seconds)
+        self.controller = Controller(
+            self.home, clients, self.hear, clock=lambda: self.seconds, registry=self.registry
+        )
 
     def hear(self, status: Status, event: Event) -> None:
         """Listen to the controller."""
@@ -109,6 +113,7 @@ class SimulatedLaptop:
 
     def look(self) -> None:
         """Everything that is due now."""
+        self.controller.registry.run_once()
         self.controller.reconcile_due()
 
     def pass_time(self, span: timedelta) -> None:

@@ -20,6 +20,7 @@ kind: ModelDeployment
 metadata: {{name: {name}}}
 spec:
   # Name the next version here and apply the file again: that starts its rollout.
+  # With models:/{name}@challenger a rollout starts whenever that alias moves.
   model: {{uri: {uri}}}
   # The first version answers all requests at once. A later one gets 1, 5, 25 and 50 % of them,
   # and is taken back if it fails or delays more of them than the version in charge. Other types

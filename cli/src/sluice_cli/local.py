@@ -9,7 +9,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from sluice_kube.errors import ExternalError
@@ -89,10 +89,30 @@ def _stop_process(pid: int, home: Home) -> None:
 def apply_file(file: Path, folder: Path) -> None:
     """Keep what a file asks for, and say so."""
     wanted, home = load_documents(file), open_home(folder)
-    for name in apply_all(home, wanted):
+    resolved = tuple(_resolve_project(one, file) for one in wanted.deployments)
+    for name in apply_all(home, replace(wanted, deployments=resolved)):
         print_line(f"{name} applied")
     if wanted.deployments and lock_owner_pid(home) is None:
         print_line("[yellow]nothing is up yet: run `sluice up`[/]")
+
+
+def _resolve_project(wanted: ModelDeployment, file: Path) -> ModelDeployment:
+    """With an absolute `retraining.project`, as the monitor runs in another folder.
+
+    Raises:
+        SpecError: There is no such project file.
+    """
+    if wanted.spec.retraining is None:
+        return wanted
+    is_stream = not file.is_file() or file.is_relative_to("/dev")
+    retraining = wanted.spec.retraining.resolve_project(Path.cwd() if is_stream else file.parent)
+    if retraining.project and not Path(retraining.project).is_file():
+        raise SpecError(
+            f"{wanted.metadata.name}: spec.retraining.project: {retraining.project} is no file;"
+            " name the project file, relative to the file that is applied"
+        )
+    spec = wanted.spec.model_copy(update={"retraining": retraining})
+    return wanted.model_copy(update={"spec": spec})
 
 
 def apply_all(home: Home, wanted: Documents) -> Iterator[str]:

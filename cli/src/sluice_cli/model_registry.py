@@ -1,10 +1,14 @@
-"""Between serving and the model registry: where a version lies, and who is champion."""
+"""Between serving and the model registry: where a version lies, aliases and tags."""
 
 import re
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from sluice_components.errors import RegistrationError
 from sluice_components.registry import (
+    DIGEST_TAG,
     connect,
     folder_of,
     set_champion,
@@ -13,6 +17,13 @@ from sluice_components.registry import (
 )
 from sluice_operator.errors import ModelNotFoundError
 from sluice_operator.local.model_servers import Resolve, resolve_path
+from sluice_operator.registry.interface import (
+    NOT_FOUND_CODES,
+    PAGE_SIZE,
+    ModelVersion,
+    NotRegisteredError,
+    RegistryError,
+)
 from sluice_operator.rollout.status import Status
 from sluice_operator.types import REGISTRY_PREFIX, Event, Revision
 from sluice_package.errors import PackageError
@@ -76,6 +87,74 @@ def _check_digest(revision: Revision, folder: Path, digest: str) -> Path:
             f"{revision.name}: {folder} is {found}, but {digest} was registered; train it again"
         )
     return folder
+
+
+class WorkspaceRegistry:
+    """A `ModelRegistry` by MLflow's client, which is imported when it is first needed."""
+
+    def __init__(self, uri: str) -> None:
+        self._uri = uri
+        self._client: Any = None
+
+    def get_alias(self, name: str, alias: str) -> ModelVersion:
+        """See `ModelRegistry`."""
+        with self._open() as client:
+            found = client.get_model_version_by_alias(name, alias)
+        return ModelVersion(number=str(found.version), digest=found.tags.get(DIGEST_TAG, ""))
+
+    def list_aliases(self) -> Mapping[tuple[str, str], str]:
+        """See `ModelRegistry`."""
+        with self._open() as client:
+            page = client.search_registered_models(max_results=PAGE_SIZE)
+            models = list(page)
+            while page.token:
+                page = client.search_registered_models(max_results=PAGE_SIZE, page_token=page.token)
+                models += page
+        return {
+            (model.name, alias): str(version)
+            for model in models
+            for alias, version in model.aliases.items()
+        }
+
+    def get_source(self, name: str, version: str) -> str:
+        """See `ModelRegistry`."""
+        with self._open() as client:
+            return str(client.get_model_version_download_uri(name, version))
+
+    def set_alias(self, name: str, alias: str, version: str) -> None:
+        """See `ModelRegistry`."""
+        with self._open() as client:
+            client.set_registered_model_alias(name, alias, version)
+
+    def delete_alias(self, name: str, alias: str) -> None:
+        """See `ModelRegistry`."""
+        with self._open() as client:
+            client.delete_registered_model_alias(name, alias)
+
+    def set_tag(self, name: str, version: str, key: str, value: str) -> None:
+        """See `ModelRegistry`."""
+        with self._open() as client:
+            client.set_model_version_tag(name, version, key, value)
+
+    @contextmanager
+    def _open(self) -> Iterator[Any]:
+        store = sqlite_file(self._uri)
+        if store is not None and not store.exists():
+            raise RegistryError(
+                f"{store.parent}: nothing was trained there yet; run `sluice train`, or pass the"
+                " right --workspace to `sluice up`"
+            )
+        try:
+            self._client = self._client or connect(self._uri)
+        except RegistrationError as away:
+            raise RegistryError(str(away)) from away
+        from mlflow.exceptions import MlflowException  # noqa: PLC0415 - slow to import
+
+        try:
+            yield self._client
+        except MlflowException as failed:
+            error = NotRegisteredError if failed.error_code in NOT_FOUND_CODES else RegistryError
+            raise error(f"{self._uri}: {failed.message}") from failed
 
 
 class ChampionUpdater:

@@ -24,6 +24,8 @@ _PHASE_STYLES = {
     "Stopped": "bold yellow",
     "Paused": "bold yellow",
 }
+_NOTES = {"FollowingAlias": "registry", "RegistryUpdated": "registry", "MonitorOk": "monitor"}
+"""Conditions that get a line of their own, and its first word."""
 _VERDICT_STYLES = {"Harm": "bold red", "Safe": "bold green", "Inconclusive": "yellow"}
 
 
@@ -127,6 +129,11 @@ def render_rollout(view: RolloutView) -> RenderableType:
         body.append(_gates_table(view))
     if view["error"]:
         body.append(Text(f"engine: {view['error']}", style="red"))
+    body += (
+        Text(f"{_NOTES[one['type']]}: {one['message']}", style="" if one["status"] else "yellow")
+        for one in view["conditions"]
+        if one["type"] in _NOTES and one["message"] not in view["message"]
+    )
     return TitledPanel(f"{view['name']} · attempt {view['attempt']}", *body)
 
 

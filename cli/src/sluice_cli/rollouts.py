@@ -197,6 +197,8 @@ def is_over(view: RolloutView) -> bool:
     """Whether watching on would show nothing new; a model server that starts is waited for."""
     if view["phase"] == DEGRADED:
         return view["stable"] in view["failed"]
+    if view["phase"] == "Pending":
+        return _lacks_version(view)
     return view["phase"] in {STOPPED, *(phase.value for phase in IDLE_PHASES)}
 
 
@@ -204,7 +206,13 @@ def exit_code(body: Object, view: RolloutView) -> int:
     """Whether the model that is wanted now answers everything, was taken back, or neither yet."""
     if not is_over(view) or not _is_up_to_date(body) or view["phase"] == STOPPED:
         return UNDECIDED
+    if _lacks_version(view):
+        return UNDECIDED
     return PROMOTED if view["phase"] == "Healthy" else ROLLED_BACK
+
+
+def _lacks_version(view: RolloutView) -> bool:
+    return any(one["reason"] == "AliasUnresolved" for one in view["conditions"])
 
 
 def _is_up_to_date(body: Object) -> bool:

@@ -9,6 +9,7 @@ import logging
 import os
 import sqlite3
 import sys
+import threading
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -35,6 +36,8 @@ _SHORT_TIMEOUTS: Final = {
 """Settings of MLflow's client for the first request; those that somebody made hold."""
 _REFUSALS: Final = frozenset({"UNAUTHENTICATED", "CUSTOMER_UNAUTHORIZED", "PERMISSION_DENIED"})
 _DIGEST_MARK: Final = "#sha256:"
+_CONNECTING: Final = threading.Lock()
+"""One thread at a time imports MLflow, makes a store, and changes the environment for it."""
 TRACKING_URI: Final = "MLFLOW_TRACKING_URI"
 """Environment variable with the tracking server, where no parameter names one."""
 
@@ -83,15 +86,16 @@ def connect(uri: str) -> Any:
     if not uri:
         raise RegistrationError(f"no registry is named; give its URI, or set {TRACKING_URI}")
     file = sqlite_file(uri)
-    if file is not None:
-        try:
-            _prepare_sqlite(file)
-        except (OSError, sqlite3.Error) as wrong:
-            raise RegistrationError(
-                f"{file}: not a registry that can be opened: {wrong}; move the file away or give "
-                "another place"
-            ) from wrong
-    return _open_client(uri)
+    with _CONNECTING:
+        if file is not None:
+            try:
+                _prepare_sqlite(file)
+            except (OSError, sqlite3.Error) as wrong:
+                raise RegistrationError(
+                    f"{file}: not a registry that can be opened: {wrong}; move the file away or "
+                    "give another place"
+                ) from wrong
+        return _open_client(uri)
 
 
 def sqlite_file(uri: str) -> Path | None:

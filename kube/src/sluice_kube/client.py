@@ -39,6 +39,7 @@ from sluice_kube.interface import (
     require_replace_precondition,
 )
 from sluice_kube.resources import FIELD_MANAGER, POD, Kind, Object, name_of, namespace_of
+from sluice_kube.table import ACCEPT_TABLE, Row, Table, parse_table
 
 LOG = logging.getLogger(__name__)
 JSON = "application/json"
@@ -199,8 +200,31 @@ class KubernetesClient:
         request = RequestInfo(
             verb="get", kind=POD, namespace=namespace, name=pod, subresource="log"
         )
+        return self._stream(request, query, {"Accept": "*/*"})
+
+    def list_table(self, kind: Kind, namespace: str = "") -> Table:
+        """The printer columns of all objects of a kind."""
+        request = RequestInfo(verb="list", kind=kind, namespace=namespace)
+        return parse_table(self._send("GET", request, headers=ACCEPT_TABLE))
+
+    def watch_table(
+        self, kind: Kind, namespace: str, since: Table, seconds: int
+    ) -> Iterator[tuple[str, Row]]:
+        """`ADDED`, `MODIFIED` or `DELETED` with each row that changes; when it ends, list again."""
+        request = RequestInfo(verb="watch", kind=kind, namespace=namespace)
+        query = {"watch": "true", "resourceVersion": since.version, "timeoutSeconds": str(seconds)}
+        for line in self._stream(request, query, ACCEPT_TABLE):
+            event = _parse_json(request, line.encode())
+            if event["type"] == "ERROR":
+                return
+            since = parse_table(event["object"], since.columns)
+            yield from ((event["type"], row) for row in since.rows)
+
+    def _stream(
+        self, request: RequestInfo, query: Mapping[str, str], headers: Mapping[str, str]
+    ) -> Iterator[str]:
         target = _add_query(build_path(request), query)
-        with self._open("GET", target, None, {"Accept": "*/*"}, stream=True) as answer:
+        with self._open("GET", target, None, headers, stream=True) as answer:
             if answer.status >= HTTPStatus.MULTIPLE_CHOICES:
                 raise self._refusal(request, _read_response(answer))
             yield from read_lines(answer.stream(amt=None, decode_content=True))

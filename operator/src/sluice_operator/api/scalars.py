@@ -22,6 +22,7 @@ SIGNED_DECIMAL = r"^-?[0-9]{1,9}(\.[0-9]{1,6})?$"
 SIGNED_DECIMAL_LENGTH = 17
 LARGE_DECIMAL = r"^[0-9]{1,9}(\.[0-9]{1,6})?$"
 """The same from 0 on."""
+DIGEST = r"^(sha256:[0-9a-f]{64})?$"
 URI = r"^([a-z][a-z0-9+.-]*://|models:/)."
 
 

@@ -25,7 +25,7 @@ from sluice_operator.api.gate import (
 from sluice_operator.api.metric import Comparison, GateRole, Metric
 from sluice_operator.api.monitor import Monitor
 from sluice_operator.api.retraining import Retraining
-from sluice_operator.api.scalars import Duration, Name, Percent, Quantity, SecretName, Uri
+from sluice_operator.api.scalars import DIGEST, Duration, Name, Percent, Quantity, SecretName, Uri
 
 __all__ = [
     "API_VERSION",
@@ -144,7 +144,7 @@ class Model(ApiModel):
     uri: Uri
     """Where the package is: `models:/NAME/VERSION`, `file:///folder`, `s3://bucket/path`. With
     `models:/NAME@ALIAS` a rollout starts whenever the alias moves."""
-    digest: str = Field(default="", max_length=80, pattern=r"^(sha256:[0-9a-f]{64})?$")
+    digest: str = Field(default="", max_length=80, pattern=DIGEST)
     """Digest that the package must have; the server refuses any other, and an alias is followed
     to no other."""
     requirements: tuple[Annotated[str, Field(max_length=63)], ...] = Field(

@@ -5,7 +5,7 @@ import os
 import signal
 import sys
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 
 from sluice_kube.client import ClientOptions, KubernetesClient
@@ -19,6 +19,7 @@ from sluice_operator.api.v1alpha1 import BackendType, Spec
 from sluice_operator.controller.clock import SteadyClock
 from sluice_operator.controller.log import configure_logging
 from sluice_operator.controller.manager import Operator
+from sluice_operator.controller.monitor_states import WATCH_SECONDS
 from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.reconciler import Dependencies
 from sluice_operator.controller.settings import Settings, settings_of
@@ -35,14 +36,16 @@ from sluice_operator.evidence.prometheus.metric_names import (
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.leader_election import LeaderElector
+from sluice_operator.registry.sync import RegistrySync
 from sluice_operator.rollout.interfaces import Clients, EvidenceSource
-from sluice_operator.seldon.engine import Resolve, RouterReport, SeldonClients, SeldonEngine
+from sluice_operator.seldon.engine import RouterReport, SeldonClients, SeldonEngine
 from sluice_operator.seldon.envoy_routes import EnvoyRoutes
 from sluice_operator.seldon.istio import VirtualServiceRoutes
 from sluice_operator.seldon.model_uri import ModelUriResolver
 from sluice_operator.seldon.target import LedgerToken, build_target
 from sluice_operator.seldon.version import version_for
 from sluice_operator.text import escape_controls, hide_passwords
+from sluice_operator.types import Revision
 
 LEASE_READ_SECONDS = 2.0
 """For the client that renews the Lease: time for other tries must be left before its deadline."""
@@ -69,7 +72,9 @@ class SharedClients:
     cluster: KubernetesApi
     store: ObjectCache
     reports: Mapping[BackendType, RouterReport]
-    resolve: Resolve
+    resolve: Callable[[Revision, str], str]
+    """Where Seldon can fetch a revision from, given its source if that is known."""
+    registry: RegistrySync = field(default_factory=RegistrySync)
     prometheus: PrometheusCache | None
     namespace_label: str
     series: str
@@ -87,19 +92,20 @@ class SharedClients:
             evidence=EvidenceByMetric(self._sources(body, spec)),
             clock=self.clock,
             pending_work=engine.pending_work,
+            read_sources=engine.read_sources,
         )
 
     def engine(self, body: Object, spec: Spec) -> SeldonEngine:
         """The engine of one deployment."""
-        uid = body["metadata"]["uid"]
+        key, uid = (namespace_of(body), name_of(body)), body["metadata"]["uid"]
         clients = SeldonClients(
             cluster=self.cluster,
             store=self.store,
             report=self.reports[spec.backend.type],
-            resolve=self.resolve,
+            resolve=lambda one: self.resolve(one, self.registry.find_source(key, one)),
             clock=self.clock,
         )
-        target = build_target(namespace_of(body), name_of(body), uid, spec, self.ledger_url)
+        target = build_target(*key, uid, spec, self.ledger_url)
         target = replace(target, ledger_token=self.ledger_token)
         return SeldonEngine(target, version_for(spec.backend.type), clients)
 
@@ -135,6 +141,8 @@ def dependencies_factory(
     def build_dependencies(
         cluster: KubernetesApi, store: ObjectCache, pending_actions: PendingActions
     ) -> Dependencies:
+        resolver = ModelUriResolver(settings.mlflow_url)
+        registry = RegistrySync(resolver.registry, read_only=settings.mlflow_access == "ReadOnly")
         shared = SharedClients(
             cluster=cluster,
             store=store,
@@ -142,7 +150,8 @@ def dependencies_factory(
                 BackendType.SELDON_V2: EnvoyRoutes(settings.envoy_admin_urls),
                 BackendType.SELDON_V1: VirtualServiceRoutes(store),
             },
-            resolve=ModelUriResolver(settings.mlflow_url).resolve,
+            resolve=resolver.resolve,
+            registry=registry,
             prometheus=prometheus,
             namespace_label=settings.prometheus_namespace_label,
             series=settings.prometheus_series,
@@ -156,6 +165,7 @@ def dependencies_factory(
             store=store,
             pending_actions=pending_actions,
             clients=shared.clients,
+            registry=registry,
             failing_revisions=prometheus.failing_revisions if prometheus else tuple,
             clock=clock,
         )
@@ -169,12 +179,13 @@ def build_operator(settings: Settings) -> Operator:
     Raises:
         SluiceError: There is no way to log in to a cluster.
     """
-    workers, recorders, lease = (
+    workers, recorders, lease, monitors = (
         KubernetesClient(login(settings.kubeconfig), options)
         for options in (
             ClientOptions(user_agent="sluice-operator/turns"),
             ClientOptions(user_agent="sluice-operator/records"),
             ClientOptions(user_agent="sluice-operator/lease", read_seconds=LEASE_READ_SECONDS),
+            ClientOptions(user_agent="sluice-operator/monitors", read_seconds=WATCH_SECONDS + 30),
         )
     )
     elector = LeaderElector(lease, settings.lease_namespace, settings.lease_name, settings.identity)
@@ -182,6 +193,7 @@ def build_operator(settings: Settings) -> Operator:
         settings=settings,
         cluster=workers,
         recorder_cluster=recorders,
+        monitor_cluster=monitors,
         leadership=elector,
         build_dependencies=dependencies_factory(settings),
     )

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Protocol
 
+from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import ClusterError
 from sluice_kube.interface import KubernetesApi
 
@@ -17,6 +18,7 @@ from sluice_operator.controller.health import HealthServer, MetricsServer
 from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.leader_only_client import LeaderOnlyClient
 from sluice_operator.controller.metrics import Metrics
+from sluice_operator.controller.monitor_states import MonitorWatch
 from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.reconciler import Dependencies, Reconciler, is_active
 from sluice_operator.controller.recorder import RunRecorder
@@ -67,6 +69,8 @@ class Operator:
     """The workers' connections to the API server."""
     recorder_cluster: KubernetesApi
     """The recorders' connections to it, so that no rollback waits for a record."""
+    monitor_cluster: KubernetesClient | None = None
+    """For the watch of ModelMonitors; without it deployments show nothing of them."""
     leadership: Leadership
     build_dependencies: Callable[[KubernetesApi, ObjectCache, PendingActions], Dependencies]
     """Wires the reconciler, given a cluster that refuses writes while another replica leads."""
@@ -79,6 +83,7 @@ class Operator:
     metrics: Metrics = field(init=False)
     recorder: RunRecorder = field(init=False)
     relister: Relister = field(init=False)
+    _dependencies: Dependencies = field(init=False)
     _acting: bool = False
     _prepared: bool = False
     """Whether everything has been read once; since then the watch tells what changes."""
@@ -102,6 +107,8 @@ class Operator:
             judging=timedelta(seconds=self.settings.poll_seconds), checkpoint=self._checkpoint
         )
         dependencies = self.build_dependencies(fenced, self.store, self.pending_actions)
+        dependencies.registry.notify = dependencies.monitors.notify = self.queue.add
+        self._dependencies = dependencies
         self.reconciler = Reconciler(dependencies, intervals)
         fenced_record = LeaderOnlyClient(self.recorder_cluster, self.may_write)
         identity = self.settings.identity
@@ -127,6 +134,9 @@ class Operator:
         metrics_server = MetricsServer(
             (self.settings.bind, self.settings.metrics_port), self.metrics.registry
         )
+        if self.monitor_cluster is not None:
+            monitors = MonitorWatch(self.monitor_cluster, self._dependencies.monitors)
+            monitors.start(self.settings.namespaces, self._stop)
         threads = workers.start(self.settings.workers)
         loops = {
             "lease": self._renew_lease_loop,
@@ -140,7 +150,8 @@ class Operator:
         for thread in (lease, leader, watcher, lister):
             thread.start()
         _log.info("Started %s", self.settings.identity)
-        self._stop.wait()
+        with self._dependencies.registry.run(self.settings.mlflow_poll_seconds, self.may_write):
+            self._stop.wait()
         self.relister.close()
         self._shut_down((lease, leader), threads)
         health_server.close()

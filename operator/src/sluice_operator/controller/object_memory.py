@@ -95,6 +95,7 @@ class ObjectMemory(Memory):
             queries=result.queries,
             format_query=self.format_query,
             stall=state.stall_reason,
+            external=state.external,
         )
         status = done.after
         state.observed_weight = observed_weight(status, done.seen)

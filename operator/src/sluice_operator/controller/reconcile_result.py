@@ -15,6 +15,7 @@ from sluice_operator.controller.journal import MOST_WAITING
 from sluice_operator.controller.pending_actions import parse_action
 from sluice_operator.controller.state import (
     DeploymentState,
+    ExternalStatus,
     PendingWrites,
     StallReason,
     persistent_part,
@@ -48,11 +49,18 @@ class ReconcileResult:
     """The query by which a user sees the counts of a gate."""
     stall: StallReason = field(default_factory=StallReason)
     """Why the deployment did not get what it asks for before this pass."""
+    external: ExternalStatus = field(default_factory=ExternalStatus)
 
     @cached_property
     def view(self) -> StatusView:
         """What people see of it."""
-        return StatusView(spec=self.spec, status=self.after, seen=self.seen, stall=self.stall)
+        return StatusView(
+            spec=self.spec,
+            status=self.after,
+            seen=self.seen,
+            stall=self.stall,
+            external=self.external,
+        )
 
     @property
     def after(self) -> Status:

@@ -7,7 +7,7 @@ remembers.
 import logging
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
 from sluice_kube.errors import (
@@ -26,6 +26,7 @@ from sluice_operator.controller.desired_spec import resolve_desired_spec, uses_t
 from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.log import log_fields
 from sluice_operator.controller.metadata import finalizer_patch, is_deleted
+from sluice_operator.controller.monitor_states import MonitorStates
 from sluice_operator.controller.object_memory import TRAFFIC_KINDS, ObjectMemory, write_status
 from sluice_operator.controller.pending_actions import PendingActions, parse_action
 from sluice_operator.controller.reconcile_result import (
@@ -35,17 +36,26 @@ from sluice_operator.controller.reconcile_result import (
     orphaned_actions,
     pending_writes,
 )
-from sluice_operator.controller.restore import restore_state
-from sluice_operator.controller.state import DeploymentState, PendingWrites
+from sluice_operator.controller.restore import restore_registry, restore_state
+from sluice_operator.controller.state import DeploymentState, ExternalStatus, PendingWrites
 from sluice_operator.controller.urgent import UrgentPasses
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.errors import SpecError
 from sluice_operator.kube.cache import ObjectCache
+from sluice_operator.registry.follow import remember_pinned
+from sluice_operator.registry.sync import RegistrySync
 from sluice_operator.rollout.conditions import build_correction_events, build_scaling_events
+from sluice_operator.rollout.decide import Decision
 from sluice_operator.rollout.interfaces import Clients
-from sluice_operator.rollout.reconcile import JUDGING_PHASES, DesiredState, reconcile
-from sluice_operator.rollout.status import IDLE_PHASES, Phase
+from sluice_operator.rollout.reconcile import (
+    JUDGING_PHASES,
+    DesiredState,
+    Reconciliation,
+    reconcile,
+)
+from sluice_operator.rollout.status import IDLE_PHASES, Phase, Status
 from sluice_operator.rollout.timers import shift_times
+from sluice_operator.types import REGISTRY_PREFIX, Observation, ServingStatus
 
 UNSETTLED_SECONDS = 3.0
 """Between two passes while the engine still cleans up behind a rollout."""
@@ -68,6 +78,8 @@ class Dependencies:
     """When the process before this one was last at work, if that is known."""
     failing_revisions: Callable[[], Sequence[str]] = tuple
     """Revisions whose failures stood out in what was counted since it was last asked."""
+    registry: RegistrySync = field(default_factory=RegistrySync)
+    monitors: MonitorStates = field(default_factory=MonitorStates)
 
 
 class Reconciler:
@@ -97,6 +109,8 @@ class Reconciler:
 
     def forget_all(self) -> None:
         """Another replica leads now; what it writes is read when this one leads again."""
+        for key in tuple(self._states):
+            self._deps.registry.forget(key)
         self._states.clear()
 
     def urgent_keys(self) -> tuple[Key, ...]:
@@ -115,6 +129,7 @@ class Reconciler:
         if body is None:
             self._states.pop(key, None)
             self._problems.pop(key, None)
+            self._deps.registry.forget(key)
             return None
         problems: list[str] = []
         try:
@@ -149,7 +164,51 @@ class Reconciler:
         state.wanted = resolve_desired_spec(
             body, self._deps.store, state.status, state.wanted, state.kept
         )
-        spec = state.wanted.spec
+        spec = self._read_external(key, state, body, state.wanted.spec, problems)
+        if spec is None and not is_deleted(body):
+            return self._wait_for_model(key, state, body, state.wanted.spec)
+        return self._run_pass(key, state, body, spec or state.wanted.spec, problems)
+
+    def _read_external(
+        self, key: Key, state: DeploymentState, body: Object, spec: Spec, problems: list[str]
+    ) -> Spec | None:
+        """Take in the news of registry and monitor; the spec to go by, None without any model."""
+        deps = self._deps
+        known = remember_pinned(
+            state.registry, state.status, lambda: deps.clients(body, spec).read_sources()
+        )
+        resolved = deps.registry.resolve(key, spec, state.status, known)
+        resolved = deps.registry.report(key, spec, state.saved, resolved)
+        known = state.registry = resolved.known
+        is_reported = deps.registry.writes_back and _uses_registry(spec, state.status)
+        state.external = ExternalStatus(
+            conditions=resolved.conditions + deps.monitors.build_conditions(key),
+            registry=known if known.alias or known.pinned or is_reported else None,
+            is_resolving=resolved.is_resolving,
+            alias_error=resolved.error,
+        )
+        problems += (one.message for one in resolved.conditions if one.status is False)
+        return resolved.spec
+
+    def _wait_for_model(self, key: Key, state: DeploymentState, body: Object, spec: Spec) -> float:
+        """Show why nothing starts. The engine is not told: it would remove what a backup holds."""
+        memory = self._create_memory(key, state, body, self._deps.clients(body, spec))
+        waiting = replace(state.status, message=f"Waiting for a version of {spec.model.uri}")
+        seen = Observation(now=self._deps.clock(), serving=ServingStatus())
+        memory.remember(
+            Reconciliation(
+                spec=spec,
+                before=state.status,
+                queries=(),
+                seen=seen,
+                decision=Decision(status=waiting),
+            )
+        )
+        return self._requeue_delay(memory)
+
+    def _run_pass(
+        self, key: Key, state: DeploymentState, body: Object, spec: Spec, problems: list[str]
+    ) -> float | None:
         if not state.sure:
             body = self._fence_old_writes(state, body, spec)
         deleted = is_deleted(body) or state.status.phase is Phase.TERMINATING
@@ -219,7 +278,8 @@ class Reconciler:
         due = state.next_pass if state is not None else self._deps.last_heartbeat
         state = DeploymentState(uid=uid, status=status, saved=status, known=known, next_pass=due)
         state.kept = recall.spec if uses_templates(body) else None
-        state.sure = not known or not is_active(state)
+        state.registry = restore_registry(body, status)
+        state.sure = status.phase is Phase.PENDING or not is_active(state)
         state.buffer = buffer or state.buffer
         self._states[key] = state
         return state
@@ -309,6 +369,12 @@ class Reconciler:
 def is_active(state: DeploymentState) -> bool:
     """Whether a deployment has something under way."""
     return state.status.phase not in IDLE_PHASES
+
+
+def _uses_registry(spec: Spec, status: Status) -> bool:
+    revisions = *status.routing.revisions, *(attempt.revision for attempt in status.history)
+    uris = spec.model.uri, *(revision.uri for revision in revisions)
+    return any(uri.startswith(REGISTRY_PREFIX) for uri in uris)
 
 
 def _note_answer(memory: ObjectMemory, refused: SluiceError | None) -> None:

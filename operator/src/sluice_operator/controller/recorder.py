@@ -43,10 +43,11 @@ from sluice_operator.controller.journal import (
 )
 from sluice_operator.controller.journal import append_block as added
 from sluice_operator.controller.log import log_fields
-from sluice_operator.controller.restore import dump_checkpoint, run_name
+from sluice_operator.controller.restore import dump_checkpoint
 from sluice_operator.controller.state import PROOF, DeploymentState, PendingWrites
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.kube.cache import ObjectCache
+from sluice_operator.rollout.revision import run_name
 from sluice_operator.rollout.status import Status
 from sluice_operator.text import escape_controls, hide_passwords, truncate_bytes
 from sluice_operator.types import Event

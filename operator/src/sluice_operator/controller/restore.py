@@ -10,9 +10,12 @@ from sluice_kube.errors import SluiceError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import ROLLOUT_RUN, Object, name_of, namespace_of, resource_version
 
+from sluice_operator.api.status import RegistryStatus
 from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.controller.status import DEGRADED, parse_optional_time, parse_time
 from sluice_operator.judge.update import reset_safety
+from sluice_operator.registry.report import mark_reported
+from sluice_operator.rollout.revision import run_name
 from sluice_operator.rollout.status import (
     Attempt,
     GateState,
@@ -30,11 +33,6 @@ _GATES: TypeAdapter[dict[str, GateState]] = TypeAdapter(dict[str, GateState])
 
 class StatusFormatError(SluiceError):
     """The status of an object cannot be read; the message says what to do."""
-
-
-def run_name(deployment: str, attempt: int) -> str:
-    """Name of the RolloutRun of an attempt."""
-    return f"{deployment}-{attempt}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -129,6 +127,18 @@ def parse_status(body: Object) -> Status:
             f"status of {namespace_of(body)}/{name_of(body)} cannot be read ({damaged!r}); restore"
             " it, or delete it to deploy the current model from scratch"
         ) from damaged
+
+
+def restore_registry(body: Object, status: Status) -> RegistryStatus:
+    """What was read from the registry and written to it.
+
+    Without that, or if it is damaged, the history counts as written: an old promotion must not take
+    `champion` away from a newer one.
+    """
+    try:
+        return RegistryStatus.model_validate((body.get("status") or {}).get("registry"))
+    except ValueError:
+        return mark_reported(RegistryStatus(), status)
 
 
 def _is_restored(status: Status, body: Object) -> bool:

@@ -9,9 +9,11 @@ from datetime import datetime
 from sluice_kube.interface import Plain
 from sluice_kube.resources import Kind, Object
 
+from sluice_operator.api.status import RegistryStatus
 from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.controller.desired_spec import DesiredSpec
 from sluice_operator.controller.journal import JournalEncoder, JournalEntry
+from sluice_operator.rollout.conditions import Condition
 from sluice_operator.rollout.engine_failure import NO_FAILURE, EngineFailure
 from sluice_operator.rollout.status import Status
 from sluice_operator.types import Event
@@ -49,6 +51,18 @@ class StallReason:
     reason: str = ""
     """In one word for machines."""
     message: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ExternalStatus:
+    """What a deployment shows of the registry and of its monitor; no rule reads it."""
+
+    conditions: tuple[Condition, ...] = ()
+    registry: RegistryStatus | None = None
+    is_resolving: bool = False
+    """The spec does not count as observed yet, or `Healthy` would pass for its outcome."""
+    alias_error: str = ""
+    """Why no version was ever found for the spec."""
 
 
 def jitter(uid: str) -> float:
@@ -163,6 +177,8 @@ class DeploymentState:
     """What the last pass went by."""
     kept: Spec | None = None
     """What the last process went by, if it borrowed gates of templates; they may be gone."""
+    registry: RegistryStatus = field(default_factory=RegistryStatus)
+    external: ExternalStatus = field(default_factory=ExternalStatus)
     headline: tuple[object, ...] = ()
     """Conditions and observed traffic as shown last."""
     headline_seen: tuple[object, ...] = ()
@@ -208,6 +224,8 @@ class DeploymentState:
         """Why the deployment does not get what it asks for."""
         if self.wanted is not None and self.wanted.template_error:
             return StallReason(reason="TemplateUnmet", message=self.wanted.template_error)
+        if self.external.alias_error and not self.failure.text:
+            return StallReason(reason="AliasUnresolved", message=self.external.alias_error)
         return StallReason(
             reason="EngineRefused" if self.failure.needs_user else "", message=self.failure.text
         )

@@ -1,5 +1,6 @@
 """Builds the status of a ModelDeployment: for users, and for the next start of the operator."""
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -10,7 +11,7 @@ from sluice_kube.interface import Plain
 from sluice_kube.resources import Object
 
 from sluice_operator.api.v1alpha1 import Gate, Spec
-from sluice_operator.controller.state import StallReason
+from sluice_operator.controller.state import ExternalStatus, StallReason
 from sluice_operator.judge.verdict import estimate_effect
 from sluice_operator.rollout.conditions import Condition, build_conditions
 from sluice_operator.rollout.gates import find_enforced_gates, format_findings
@@ -21,6 +22,7 @@ from sluice_operator.types import Observation, Revision, ServingStatus, Verdict
 
 SIGNIFICANT_DIGITS = 6
 _TIME_FORMAT = "%Y-%m-%dT%H:%M:%S.%fZ"
+_FIGURE = re.compile(r"\d[\d.,]*")
 DEGRADED = "Degraded"
 """Shown in place of `Healthy` while stable does not answer."""
 
@@ -33,11 +35,13 @@ class StatusView:
     status: Status
     seen: Observation
     stall: StallReason = field(default_factory=StallReason)
+    external: ExternalStatus = field(default_factory=ExternalStatus)
 
     @cached_property
     def conditions(self) -> tuple[Condition, ...]:
         """Conditions of the ModelDeployment."""
         conditions = build_conditions(self.spec, self.status, self.seen.serving, self.seen.now)
+        conditions += self.external.conditions
         if not self.stall.reason:
             return conditions
         stalled = Condition(
@@ -56,7 +60,10 @@ class StatusView:
         """What is worth a write as soon as it changes: conditions, observed traffic, failures."""
         facts = tuple((one.type, one.status, one.reason) for one in self.conditions)
         weight = observed_weight(self.status, self.seen)
-        return (*facts, weight, self.seen.serving.error, self.stall.message)
+        external = self.external
+        troubles = (_FIGURE.sub("", c.message) for c in external.conditions if c.status is False)
+        failures = self.seen.serving.error, self.stall.message, *troubles
+        return (*facts, weight, external.registry, *failures)
 
     def to_dict(self, body: Object) -> Plain:
         """The status subresource as plain JSON; fields without a value are left out."""
@@ -64,8 +71,11 @@ class StatusView:
         decided = format_message(status.message)
         message = _message(status, seen.serving, self.stall)
         gates = list(self.gates.values()) if _is_judging(status) else []
+        registry, generation = self.external.registry, body["metadata"].get("generation", 0)
+        if self.external.is_resolving:
+            generation = (body.get("status") or {}).get("observedGeneration", 0)
         shown = {
-            "observedGeneration": body["metadata"].get("generation", 0),
+            "observedGeneration": generation,
             "phase": phase_shown(status, seen.serving),
             "message": message,
             "decided": None if decided == message else decided,
@@ -90,6 +100,7 @@ class StatusView:
             "verdict": _verdict(spec, status),
             "gates": gates or (body.get("status") or {}).get("gates"),
             "history": [_attempt(past) for past in status.history] or None,
+            "registry": registry.to_dict() if registry else None,
             "conditions": _with_transition_times(self.conditions, seen.now, body),
         }
         return _without_none(shown)
@@ -293,7 +304,7 @@ def _with_transition_times(
 def _condition(
     condition: Condition, before: Mapping[str, Any] | None, now: datetime, generation: int
 ) -> Plain:
-    status = "True" if condition.status else "False"
+    status = "Unknown" if condition.status is None else str(condition.status)
     same = before is not None and before["status"] == status
     return {
         "type": condition.type,

@@ -11,11 +11,15 @@ from sluice_kube.resources import (
     CLUSTER_GATE_TEMPLATE,
     GATE_TEMPLATE,
     MODEL_DEPLOYMENT,
+    MODEL_MONITOR,
     ROLLOUT_ACTION,
+    name_of,
+    namespace_of,
 )
 
 from sluice_operator.controller.event_handler import EventHandler
 from sluice_operator.controller.intervals import PollIntervals
+from sluice_operator.controller.monitor_states import MonitorState, MonitorStates
 from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.reconciler import Dependencies, Reconciler
 from sluice_operator.controller.recorder import RunRecorder
@@ -23,6 +27,8 @@ from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.folder_watch import FolderWatch
 from sluice_operator.laptop.home import Home
+from sluice_operator.registry.interface import ModelRegistry
+from sluice_operator.registry.sync import RegistrySync
 from sluice_operator.rollout.interfaces import Clients
 from sluice_operator.rollout.status import Status
 from sluice_operator.types import Event
@@ -30,6 +36,8 @@ from sluice_operator.types import Event
 WATCHED_KINDS = (GATE_TEMPLATE, CLUSTER_GATE_TEMPLATE, MODEL_DEPLOYMENT, ROLLOUT_ACTION)
 WATCH_SECONDS = 0.1
 """Between two polls of the files."""
+REGISTRY_SECONDS = 2.0
+"""Between two lookups of the aliases that deployments follow."""
 POLL_INTERVALS = PollIntervals(
     judging=timedelta(seconds=0.5),
     waiting=timedelta(seconds=0.5),
@@ -59,6 +67,7 @@ class Controller:
         clients: Clients,
         tell: Listener | None = None,
         clock: Callable[[], float] = time.monotonic,
+        registry: ModelRegistry | None = None,
     ) -> None:
         """`tell` hears of every event, again if it raises; `clock` never goes back."""
         self.tell = tell
@@ -72,6 +81,9 @@ class Controller:
         self._event_handler = EventHandler(
             store=store, pending_actions=pending_actions, queue=self._queue
         )
+        self._monitor_watch = FolderWatch(home.objects, (MODEL_MONITOR,))
+        self.registry, self._monitors = RegistrySync(registry), MonitorStates()
+        self.registry.notify = self._monitors.notify = self._queue.add
         dependencies = Dependencies(
             cluster=home.objects,
             store=store,
@@ -79,6 +91,8 @@ class Controller:
             clients=lambda *_: clients,
             clock=clients.clock,
             last_heartbeat=self._last_heartbeat(),
+            registry=self.registry,
+            monitors=self._monitors,
         )
         self._reconciler = Reconciler(dependencies, POLL_INTERVALS)
         self._recorder = RunRecorder(
@@ -87,20 +101,31 @@ class Controller:
 
     def run(self, stop: threading.Event) -> None:
         """Until told to stop."""
-        while not stop.is_set():
-            self.reconcile_due()
-            stop.wait(WATCH_SECONDS)
+        with self.registry.run(REGISTRY_SECONDS):
+            while not stop.is_set():
+                self.reconcile_due()
+                stop.wait(WATCH_SECONDS)
 
     def reconcile_due(self) -> None:
         """Everything that is due now."""
         for change in self._watch.poll():
             self._event_handler(*change)
+        self._read_monitors()
         while (key := self._queue.take(0)) is not None:
             wait = self._reconcile(key)
             self._queue.done(key)
             if wait is not None:
                 self._queue.add(key, wait)
         self._write_heartbeat()
+
+    def _read_monitors(self) -> None:
+        for _, event, body in self._monitor_watch.poll():
+            key, shown = (namespace_of(body), name_of(body)), body.get("status")
+            if event == "DELETED" or not isinstance(shown, dict):
+                self._monitors.put(key, None)
+            else:
+                state, message = (str(shown.get(name, "")) for name in ("state", "message"))
+                self._monitors.put(key, MonitorState(state, message))
 
     def _reconcile(self, key: Key) -> float | None:
         """One deployment; a bug that shows at it must not stop the others."""

@@ -20,11 +20,12 @@ from sluice_operator.api.load import load, load_documents
 from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.controller.desired_spec import freeze_spec
 from sluice_operator.controller.recorder import rollout_run_object
-from sluice_operator.controller.restore import dump_checkpoint, run_name
+from sluice_operator.controller.restore import dump_checkpoint
 from sluice_operator.controller.status import StatusView
 from sluice_operator.errors import SpecError
 from sluice_operator.laptop.home import NAMESPACE, Home
 from sluice_operator.rollout.replay import status_from_json
+from sluice_operator.rollout.revision import run_name
 from sluice_operator.rollout.status import Status
 from sluice_operator.types import Observation, ServingStatus
 

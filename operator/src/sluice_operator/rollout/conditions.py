@@ -26,7 +26,8 @@ class Condition:
     """
 
     type: str
-    status: bool
+    status: bool | None
+    """None for Unknown."""
     reason: str
     message: str = ""
 

@@ -1,6 +1,6 @@
 """What a rollout needs of its surroundings; cluster, laptop and simulation implement it."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Protocol
@@ -50,3 +50,5 @@ class Clients:
     """The present, in UTC."""
     pending_work: Callable[[DesiredTraffic], str] = lambda _: ""
     """What the engine still waits for after it was told, in words; empty when nothing is left."""
+    read_sources: Callable[[], Mapping[str, str]] = dict
+    """Where the engine has the package of each revision from, if it keeps that."""

@@ -17,3 +17,8 @@ def build_revision(deployment: str, spec: Spec) -> Revision:
         digest=model.digest,
         requirements=model.requirements,
     )
+
+
+def run_name(deployment: str, attempt: int) -> str:
+    """Name of the RolloutRun of an attempt."""
+    return f"{deployment}-{attempt}"

@@ -5,7 +5,7 @@ in the steady state, writes nothing while nothing is to change, and computes not
 the objects are as they were.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -135,6 +135,10 @@ class SeldonEngine:
         if not said and not was_told:  # what it was told, it has written
             said = self._pending_writes(routing, objects)
         return "; ".join(said)
+
+    def read_sources(self) -> Mapping[str, str]:
+        """Where Seldon has the package of each revision from."""
+        return self._version.uris(self._target, self._objects())
 
     def _pending_writes(self, routing: DesiredTraffic, objects: Objects) -> list[str]:
         seen = self._observe_objects(objects)

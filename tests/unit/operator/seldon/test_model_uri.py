@@ -2,7 +2,7 @@
 
 import httpx
 import pytest
-from mlflow import MlflowClient
+from mlflow_app import mlflow_in_process
 from seldon_world import revision
 from sluice_kube.errors import SluiceError
 from sluice_operator.seldon.errors import ModelUnknownError, StorageUnknownError
@@ -19,22 +19,14 @@ def named(uri):
 @pytest.fixture(scope="module")
 def registry(tmp_path_factory):
     """MLflow's own handlers over a store in a file."""
-    store = f"sqlite:///{tmp_path_factory.mktemp('mlflow')}/registry.db"
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("_MLFLOW_SERVER_FILE_STORE", store)
-        patch.setenv("_MLFLOW_SERVER_REGISTRY_STORE", store)
-        patch.setenv("MLFLOW_SERVER_DISABLE_SECURITY_MIDDLEWARE", "true")
-        patch.setattr("mlflow.server.handlers._tracking_store", None)
-        patch.setattr("mlflow.server.handlers._model_registry_store", None)
-        client = MlflowClient(tracking_uri=store, registry_uri=store)
+    with mlflow_in_process(tmp_path_factory.mktemp("mlflow")) as mlflow:
+        client = mlflow.client
         client.create_registered_model("churn")
         version = client.create_model_version("churn", "s3://bucket/churn/1")
         client.set_registered_model_alias("churn", "champion", version.version)
         client.create_model_version("churn", "file:///models/two%20words")
         client.create_model_version("churn", "mlflow-artifacts:/churn/3")
-        from mlflow.server import app  # noqa: PLC0415 - reads the environment when imported
-
-        storage = ModelUriResolver(URL, transport=httpx.WSGITransport(app=app))
+        storage = ModelUriResolver(URL, transport=httpx.WSGITransport(app=mlflow))
         yield storage
         storage.close()
 

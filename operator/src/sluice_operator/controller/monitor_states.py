@@ -1,0 +1,116 @@
+"""State and message of each ModelMonitor, and the condition that its deployment shows of them."""
+
+import logging
+import threading
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from sluice_kube.errors import ClusterError, RefusedError
+from sluice_kube.resources import MODEL_MONITOR
+
+from sluice_operator.controller.workqueue import Key
+from sluice_operator.rollout.conditions import Condition
+
+if TYPE_CHECKING:
+    from sluice_kube.client import KubernetesClient
+    from sluice_kube.table import Row
+
+MONITOR_OK = "MonitorOk"
+WATCH_SECONDS = 600
+"""Until a watch ends, and the next begins with a list."""
+RETRY_SECONDS, REFUSED_SECONDS = 2.0, 60.0
+"""Between two watches; and where the kind or the right to watch it is missing."""
+_HOLDS = {"Ok": True, "Alarm": False}
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class MonitorState:
+    """All that is kept of a ModelMonitor."""
+
+    state: str
+    message: str
+
+
+class MonitorStates:
+    """Written by the watch of each namespace, read by all workers."""
+
+    def __init__(self) -> None:
+        self.notify: Callable[[Key], None] = lambda _: None
+        """Is told of each deployment whose monitor has another state; figures are no news."""
+        self._states: dict[Key, MonitorState] = {}
+
+    def put(self, key: Key, found: MonitorState | None) -> None:
+        """Keep what a ModelMonitor says; None for one that is gone."""
+        before = self._states.get(key)
+        if found is None:
+            self._states.pop(key, None)
+        else:
+            self._states[key] = found
+        if (before and before.state) != (found and found.state):
+            self.notify(key)
+
+    def replace_all(self, namespace: str, found: Mapping[Key, MonitorState]) -> None:
+        """Take a whole list in: of one namespace, or of all if none is named."""
+        held = (key for key in tuple(self._states) if namespace in {"", key[0]})
+        for key in {*held, *found}:
+            self.put(key, found.get(key))
+
+    def build_conditions(self, key: Key) -> tuple[Condition, ...]:
+        """One, or none without a monitor; missing data are Unknown, never True."""
+        found = self._states.get(key)
+        if found is None or not found.state:
+            return ()
+        message = f"{found.message.rstrip('.') or found.state}; see `sluice monitor {key[1]}`"
+        holds = _HOLDS.get(found.state)
+        return (Condition(type=MONITOR_OK, status=holds, reason=found.state, message=message),)
+
+
+@dataclass(frozen=True, slots=True)
+class MonitorWatch:
+    """Watches the columns of `kubectl get`, not whole objects with their histograms.
+
+    kopf cannot do that, and would end all of its watches if the right to this one were missing.
+    """
+
+    client: "KubernetesClient"
+    """Its answers may take longer than `WATCH_SECONDS`."""
+    states: MonitorStates
+
+    def start(self, namespaces: Sequence[str], stop: threading.Event) -> None:
+        """One thread for each namespace, or one for all."""
+        for one in namespaces or ("",):
+            threading.Thread(
+                target=self._run, args=(one, stop), name="monitors", daemon=True
+            ).start()
+
+    def _run(self, namespace: str, stop: threading.Event) -> None:
+        logged = ""
+        while not stop.is_set():
+            wait = RETRY_SECONDS
+            try:
+                self._watch(namespace)
+                logged = ""
+            except ClusterError as failed:
+                if logged != type(failed).__name__:
+                    _log.warning("The condition %s is not kept up: %s", MONITOR_OK, failed)
+                logged = type(failed).__name__
+                if isinstance(failed, RefusedError):
+                    self.states.replace_all(namespace, {})
+                    wait = REFUSED_SECONDS
+            except Exception:  # noqa: BLE001 - a new watch may do
+                _log.exception("Bug while watching ModelMonitors")
+                wait = REFUSED_SECONDS
+            stop.wait(wait)
+
+    def _watch(self, namespace: str) -> None:
+        table = self.client.list_table(MODEL_MONITOR, namespace)
+        self.states.replace_all(namespace, {row.key: _read_row(row) for row in table.rows})
+        for event, row in self.client.watch_table(MODEL_MONITOR, namespace, table, WATCH_SECONDS):
+            self.states.put(row.key, None if event == "DELETED" else _read_row(row))
+
+
+def _read_row(row: "Row") -> MonitorState:
+    return MonitorState(row.cells.get("State") or "", row.cells.get("Message") or "")

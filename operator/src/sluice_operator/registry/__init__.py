@@ -1,0 +1,1 @@
+"""The model registry: aliases that deployments follow, and outcomes that are written back."""

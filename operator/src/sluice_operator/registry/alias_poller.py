@@ -1,0 +1,128 @@
+"""Looks up the aliases of all deployments together; a reconcile pass only reads the last answer."""
+
+import re
+import threading
+from collections import defaultdict
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+
+from sluice_operator.api.scalars import DIGEST
+from sluice_operator.api.status import VersionStatus
+from sluice_operator.registry.interface import (
+    MAX_FAILURES,
+    Key,
+    ModelRegistry,
+    NotRegisteredError,
+    RegistryError,
+    RegistryRefusedError,
+)
+from sluice_operator.registry.uri import RegisteredModel, format_version
+
+MAX_SINGLE_LOOKUPS = 20
+"""With more aliases than these, one list of the registry shows which of them have moved."""
+NOT_FOUND, UNAVAILABLE = "AliasNotFound", "RegistryUnavailable"
+_UNLISTED_ALIAS = "latest"
+"""MLflow answers it with the newest version, and lists it nowhere."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Lookup:
+    """The version that an alias names, or why there is none to follow."""
+
+    version: VersionStatus | None = None
+    reason: str = ""
+    message: str = ""
+
+
+@dataclass(slots=True, kw_only=True)
+class Subscription:
+    """One deployment's interest in an alias."""
+
+    alias: RegisteredModel
+    digest: str
+    """Of the spec; who changes it has just moved the alias, so an older answer will not do."""
+    known: VersionStatus | None
+    """What the alias named last."""
+    answer: Lookup | None = None
+
+
+class AliasPoller:
+    """One thread polls; any number read."""
+
+    def __init__(self, registry: ModelRegistry) -> None:
+        self.has_work = threading.Event()
+        self._registry = registry
+        self._subscriptions: dict[Key, Subscription] = {}
+
+    def subscribe(self, key: Key, wanted: Subscription) -> Lookup | None:
+        """The last answer; None until the registry was asked after the subscription began."""
+        held = self._subscriptions.get(key)
+        if held is not None and (held.alias, held.digest) == (wanted.alias, wanted.digest):
+            return held.answer
+        self._subscriptions[key] = wanted
+        self.has_work.set()
+        return None
+
+    def forget(self, key: Key) -> None:
+        """The deployment follows no alias any more."""
+        self._subscriptions.pop(key, None)
+
+    def poll(self, notify: Callable[[Key], None], *, only_new: bool = False) -> None:
+        """Ask for each alias at most once, and name the deployments whose answer has changed."""
+        groups: dict[RegisteredModel, dict[Key, Subscription]] = defaultdict(dict)
+        for key, one in self._subscriptions.copy().items():
+            if one.answer is None or not only_new:
+                groups[one.alias][key] = one
+        listed = self._list_aliases() if len(groups) > MAX_SINGLE_LOOKUPS else None
+        answer, failures = Lookup(), 0
+        for group in groups.values():
+            if failures < MAX_FAILURES:
+                first = next(iter(group.values()))
+                answer = _find_unchanged(first, listed) or self._look_up(first)
+                failures = failures + 1 if answer.reason == UNAVAILABLE else 0
+            for key, one in group.items():
+                if one.answer != answer:
+                    one.answer, one.known = answer, answer.version or one.known
+                    notify(key)
+
+    def _list_aliases(self) -> Mapping[tuple[str, str], str] | None:
+        try:
+            return self._registry.list_aliases()
+        except RegistryError:  # single lookups may still work, and say why if they do not
+            return None
+
+    def _look_up(self, wanted: Subscription) -> Lookup:
+        try:
+            return Lookup(version=self._read_version(wanted.alias, wanted.known))
+        except NotRegisteredError as absent:
+            advice = "set the alias in the registry, or correct model.uri"
+            return Lookup(reason=NOT_FOUND, message=f"{absent}".rstrip(".") + f"; {advice}")
+        except RegistryRefusedError as refused:
+            return Lookup(reason="RegistryRefused", message=f"{refused}; check the login")
+        except RegistryError as away:
+            return Lookup(reason=UNAVAILABLE, message=str(away))
+        except ValueError as unusable:
+            return Lookup(reason="VersionInvalid", message=str(unusable))
+
+    def _read_version(self, alias: RegisteredModel, known: VersionStatus | None) -> VersionStatus:
+        found = self._registry.get_alias(alias.name, alias.alias)
+        uri = format_version(alias.name, found.number)
+        if known is not None and (known.uri, known.digest) == (uri, found.digest):
+            return known
+        if not re.fullmatch(DIGEST, found.digest):
+            raise ValueError(f"the tag sluice.digest of {uri} is no digest; correct or remove it")
+        source = self._registry.get_source(alias.name, found.number)
+        return VersionStatus(uri=uri, digest=found.digest, source=source)
+
+
+def _find_unchanged(
+    one: Subscription, listed: Mapping[tuple[str, str], str] | None
+) -> Lookup | None:
+    """The last answer, if the list confirms it."""
+    name, alias = one.alias.name, one.alias.alias
+    if listed is None or alias.lower() == _UNLISTED_ALIAS:
+        return None
+    if (name, alias) not in listed:
+        return one.answer if one.answer and one.answer.reason == NOT_FOUND else None
+    is_same = one.known is not None and one.known.uri == format_version(name, listed[name, alias])
+    return Lookup(version=one.known) if is_same else None

@@ -1,0 +1,155 @@
+"""Puts the version that an alias names into the spec, before `decide` and the journal see it."""
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+
+from sluice_operator.api.status import PinnedRevision, RegistryStatus, VersionStatus
+from sluice_operator.api.v1alpha1 import Ingress, Spec
+from sluice_operator.registry.alias_poller import Lookup
+from sluice_operator.registry.uri import parse_alias, to_seldon_uri
+from sluice_operator.rollout.conditions import Condition
+from sluice_operator.rollout.revision import build_revision
+from sluice_operator.rollout.status import Phase, Status
+from sluice_operator.types import Revision
+
+FOLLOWING = "FollowingAlias"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ResolvedSpec:
+    """What one pass goes by, once the registry is taken into account."""
+
+    spec: Spec | None
+    """None while there is no model to serve at all."""
+    known: RegistryStatus
+    conditions: tuple[Condition, ...] = ()
+    is_resolving: bool = False
+    """The registry has not been asked about this spec yet."""
+    error: str = ""
+    """Why no version was ever found for this spec."""
+
+
+def follow_alias(
+    spec: Spec, status: Status, known: RegistryStatus, lookup: Lookup | None
+) -> ResolvedSpec:
+    """The spec with the version that its alias names, else named last, else with what is served."""
+    alias = spec.model.uri
+    if lookup is None:
+        asking = _build_condition("Resolving", f"Asking the registry for {alias}", holds=None)
+        held = _keep_model(spec, status)
+        return ResolvedSpec(spec=held, known=known, conditions=asking, is_resolving=True)
+    if (found := lookup.version) is not None:
+        known = _identify_pinned(spec, status, known, found)
+        lookup = _check_version(spec, status, known, found)
+    if lookup.version is not None:
+        return ResolvedSpec(
+            spec=_use_version(spec, status, known, lookup.version),
+            known=known.model_copy(update={"version": lookup.version}),
+            conditions=_build_condition(
+                "Following", f"{alias} is {lookup.version.uri}", holds=True
+            ),
+        )
+    message = f"Cannot follow {alias}: {lookup.message}"
+    last = _check_version(spec, status, known, known.version).version if known.version else None
+    return ResolvedSpec(
+        spec=_use_version(spec, status, known, last) if last else _keep_model(spec, status),
+        known=known,
+        conditions=_build_condition(lookup.reason, message, holds=False),
+        error="" if last else message,
+    )
+
+
+def remember_pinned(
+    known: RegistryStatus, status: Status, read_sources: Callable[[], Mapping[str, str]]
+) -> RegistryStatus:
+    """Note the packages of revisions that have an alias as their URI, while the engine knows them.
+
+    Undo would otherwise resolve the alias anew, and get the very version that it is to replace.
+    """
+    in_use = {*status.rejected, *(revision.name for revision in _list_revisions(status))}
+    pinned = {one.name: one for one in known.pinned if one.name in in_use}
+    for revision in status.routing.revisions:
+        is_new = revision.name not in pinned and parse_alias(revision.uri)
+        if is_new and (source := read_sources().get(revision.name)):
+            pinned[revision.name] = PinnedRevision(name=revision.name, source=source)
+    return known.model_copy(update={"pinned": tuple(pinned.values())})
+
+
+def _identify_pinned(
+    spec: Spec, status: Status, known: RegistryStatus, version: VersionStatus
+) -> RegistryStatus:
+    """A rejected revision has left no package to compare: it counts as the first version seen."""
+    source, name = to_seldon_uri(version.source), build_revision(status.deployment, spec).name
+    pinned = known.pinned
+    if name in status.rejected and all(one.name != name for one in pinned):
+        pinned = (*pinned, PinnedRevision(name=name, source=source))
+    named = (
+        one.model_copy(update={"uri": version.uri}) if one.source == source else one
+        for one in pinned
+    )
+    return known.model_copy(update={"pinned": tuple(named)})
+
+
+def _check_version(
+    spec: Spec, status: Status, known: RegistryStatus, version: VersionStatus
+) -> Lookup:
+    """The version, or why this deployment cannot take it."""
+    if not _digests_agree(spec.model.digest, version.digest):
+        return Lookup(
+            reason="DigestMismatch",
+            message=f"{version.uri} is {version.digest}, but model.digest is {spec.model.digest};"
+            " change or remove model.digest",
+        )
+    if spec.backend.ingress is Ingress.AMBASSADOR and status.stable is not None:
+        desired = build_revision(status.deployment, _use_version(spec, status, known, version))
+        if desired != status.stable:
+            return Lookup(
+                reason="IngressUnsupported",
+                message=f"behind Ambassador {version.uri} cannot be prepared beside stable; say"
+                " backend.ingress: Istio",
+            )
+    return Lookup(version=version)
+
+
+def _use_version(spec: Spec, status: Status, known: RegistryStatus, version: VersionStatus) -> Spec:
+    """A version that is known as a revision stays that revision: served, or rejected."""
+    as_written = build_revision(status.deployment, spec)
+    is_pinned = any((one.name, one.uri) == (as_written.name, version.uri) for one in known.pinned)
+    if is_pinned and (as_written in status.routing.revisions or as_written.name in status.rejected):
+        return spec
+    earlier = (
+        revision.digest
+        for revision in _list_revisions(status)
+        if (revision.uri, revision.requirements) == (version.uri, spec.model.requirements)
+        and _digests_agree(revision.digest, version.digest)
+    )
+    digest = spec.model.digest or next(earlier, version.digest)
+    return _replace_model(spec, uri=version.uri, digest=digest)
+
+
+def _keep_model(spec: Spec, status: Status) -> Spec | None:
+    """The spec that starts no attempt and ends none."""
+    held = status.candidate or status.stable
+    if status.phase is Phase.ROLLED_BACK:
+        held = next((one for one in _list_revisions(status) if one.name in status.rejected), held)
+    if held is None:
+        return None
+    return _replace_model(spec, uri=held.uri, digest=held.digest, requirements=held.requirements)
+
+
+def _list_revisions(status: Status) -> Iterator[Revision]:
+    """Those that run, then those of the history, newest first."""
+    yield from filter(None, (status.candidate, status.stable, status.previous))
+    yield from (attempt.revision for attempt in reversed(status.history))
+
+
+def _digests_agree(one: str, other: str) -> bool:
+    return not one or not other or one == other
+
+
+def _replace_model(spec: Spec, **fields: object) -> Spec:
+    return spec.model_copy(update={"model": spec.model.model_copy(update=fields)})
+
+
+def _build_condition(reason: str, message: str, *, holds: bool | None) -> tuple[Condition]:
+    return (Condition(type=FOLLOWING, status=holds, reason=reason, message=message),)

@@ -1,0 +1,132 @@
+"""The registry of an MLflow server, by its REST API: the operator does not install MLflow."""
+
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any
+
+import httpx
+from sluice_ledger.network import find_proxy, format_proxy, load_authorities
+
+from sluice_operator.registry.interface import (
+    NOT_FOUND_CODES,
+    PAGE_SIZE,
+    ModelVersion,
+    NotRegisteredError,
+    RegistryError,
+    RegistryRefusedError,
+)
+from sluice_operator.text import hide_passwords
+
+TIMEOUT_SECONDS = 5.0
+API = "/api/2.0/mlflow"
+DIGEST_TAG = "sluice.digest"
+PERMANENT_ERRORS = frozenset(
+    {
+        httpx.codes.BAD_REQUEST,
+        httpx.codes.UNAUTHORIZED,
+        httpx.codes.FORBIDDEN,
+        httpx.codes.NOT_FOUND,
+    }
+)
+"""Answers that asking again does not change."""
+_ALIAS = "registered-models/alias"
+
+
+class MlflowRegistry:
+    """A `ModelRegistry` behind a URL."""
+
+    def __init__(self, url: str, transport: httpx.BaseTransport | None = None) -> None:
+        self._url = url.rstrip("/")
+        proxy = find_proxy(self._url, os.environ) if transport is None else None
+        self._shown = f"MLflow at {hide_passwords(self._url)}{format_proxy(proxy)}"
+        self._client = httpx.Client(
+            timeout=TIMEOUT_SECONDS,
+            proxy=proxy,
+            verify=load_authorities(os.environ),
+            trust_env=False,
+            transport=transport,
+            follow_redirects=False,
+        )
+
+    def get_alias(self, name: str, alias: str) -> ModelVersion:
+        """See `ModelRegistry`."""
+        answer = self._send("GET", _ALIAS, name=name, alias=alias)
+        with self._expect("model_version.version"):
+            found = answer["model_version"]
+            tags = {tag["key"]: tag.get("value", "") for tag in found.get("tags", ())}
+            return ModelVersion(number=str(found["version"]), digest=tags.get(DIGEST_TAG, ""))
+
+    def list_aliases(self) -> Mapping[tuple[str, str], str]:
+        """See `ModelRegistry`."""
+        found: dict[tuple[str, str], str] = {}
+        query = {"max_results": str(PAGE_SIZE)}
+        while True:
+            page = self._send("GET", "registered-models/search", **query)
+            with self._expect("registered_models"):
+                found |= {
+                    (model["name"], one["alias"]): str(one["version"])
+                    for model in page.get("registered_models", ())
+                    for one in model.get("aliases", ())
+                }
+            if not page.get("next_page_token"):
+                return found
+            query["page_token"] = page["next_page_token"]
+
+    def get_source(self, name: str, version: str) -> str:
+        """See `ModelRegistry`."""
+        answer = self._send("GET", "model-versions/get-download-uri", name=name, version=version)
+        with self._expect("artifact_uri"):
+            return str(answer["artifact_uri"])
+
+    def set_alias(self, name: str, alias: str, version: str) -> None:
+        """See `ModelRegistry`."""
+        self._send("POST", _ALIAS, name=name, alias=alias, version=version)
+
+    def delete_alias(self, name: str, alias: str) -> None:
+        """See `ModelRegistry`."""
+        self._send("DELETE", _ALIAS, name=name, alias=alias)
+
+    def set_tag(self, name: str, version: str, key: str, value: str) -> None:
+        """See `ModelRegistry`."""
+        self._send(
+            "POST", "model-versions/set-tag", name=name, version=version, key=key, value=value
+        )
+
+    def close(self) -> None:
+        """Hang up."""
+        self._client.close()
+
+    def _send(self, method: str, path: str, **fields: str) -> Any:
+        query, body = (fields, None) if method == "GET" else (None, fields)
+        try:
+            answer = self._client.request(
+                method, f"{self._url}{API}/{path}", params=query, json=body
+            )
+        except httpx.HTTPError as broken:
+            raise RegistryError(f"{self._shown} does not answer: {broken!r}") from broken
+        try:
+            said = answer.json()
+        except ValueError as garbled:  # a proxy, or MLflow's own login
+            raise RegistryError(
+                f"{self._shown} does not answer with JSON, but {answer.status_code}"
+                f" {answer.text[:120]!r}"
+            ) from garbled
+        if answer.status_code == httpx.codes.OK:
+            return said
+        told = said if isinstance(said, dict) else {}
+        code = str(told.get("error_code", answer.status_code))
+        why = f"{code}: {told.get('message', '')}"
+        if answer.status_code not in PERMANENT_ERRORS:
+            raise RegistryError(f"{self._shown} fails: {why}")
+        error = NotRegisteredError if code in NOT_FOUND_CODES else RegistryRefusedError
+        raise error(f"{self._shown} refuses it: {why}")
+
+    @contextmanager
+    def _expect(self, field: str) -> Iterator[None]:
+        try:
+            yield
+        except (KeyError, TypeError, AttributeError) as odd:
+            raise RegistryError(
+                f"{self._shown} answers without {field}; is SLUICE_MLFLOW_URL that of an MLflow?"
+            ) from odd

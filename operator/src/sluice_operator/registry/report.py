@@ -1,0 +1,124 @@
+"""What the registry has yet to learn of finished attempts; follows from the status alone."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+from sluice_operator.api.status import RegistryStatus
+from sluice_operator.api.v1alpha1 import Model
+from sluice_operator.registry.uri import RegisteredModel, parse_alias, parse_version
+from sluice_operator.rollout.revision import run_name
+from sluice_operator.rollout.status import ALL_TRAFFIC, Attempt, Outcome, Status
+from sluice_operator.text import format_message
+from sluice_operator.types import Revision
+
+CHAMPION = "champion"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ChampionMove:
+    """One change of the alias `champion`."""
+
+    name: str
+    to: str
+    """A version; empty to remove the alias."""
+    only_from: str = ""
+    """The version that it must name now; empty for any."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Report:
+    """Writes that may be repeated without harm."""
+
+    moves: tuple[ChampionMove, ...]
+    tags: tuple[tuple[RegisteredModel, dict[str, str]], ...]
+
+
+def build_report(
+    namespace: str, model: Model, status: Status, known: RegistryStatus
+) -> Report | None:
+    """None when nothing is to be written."""
+    ended = [
+        (version, attempt)
+        for attempt in _list_unreported(status, known)
+        if (version := _find_version(attempt.revision, known))
+    ]
+    if not ended:
+        return None
+    followed = parse_alias(model.uri)
+    plan = _plan_own_alias if followed and followed.alias == CHAMPION else _plan_champion
+    moves = plan(ended, _find_version(status.stable, known))
+    return Report(
+        moves=() if model.set_champion is False else tuple(moves),
+        tags=tuple((version, _build_tags(namespace, status, one)) for version, one in ended),
+    )
+
+
+def mark_reported(known: RegistryStatus, status: Status) -> RegistryStatus:
+    """With the whole history counted as written."""
+    if not status.history or status.history[-1].number < known.reported_attempt:
+        return known  # a promotion that is being undone is out of the history meanwhile
+    last = status.history[-1]
+    return known.model_copy(
+        update={"reported_attempt": last.number, "reported_outcome": last.outcome.value}
+    )
+
+
+def _list_unreported(status: Status, known: RegistryStatus) -> Iterator[Attempt]:
+    """An Undo after the bake promotes the revision before; the one that it replaces is Undone."""
+    reported = known.reported_attempt, known.reported_outcome
+    promoted: list[Revision] = []
+    for attempt in status.history:
+        is_promoted = attempt.outcome is Outcome.PROMOTED
+        if attempt.number >= reported[0] and (attempt.number, attempt.outcome.value) != reported:
+            if (
+                is_promoted
+                and attempt.revision in promoted
+                and promoted[-1].name in status.rejected
+            ):
+                cause = f"Undo returned to {attempt.revision.name}"
+                yield replace(attempt, revision=promoted[-1], outcome=Outcome.UNDONE, cause=cause)
+            yield attempt
+        if is_promoted:
+            promoted.append(attempt.revision)
+
+
+def _find_version(revision: Revision | None, known: RegistryStatus) -> RegisteredModel | None:
+    if revision is None:
+        return None
+    pinned = (one.uri for one in known.pinned if one.name == revision.name)
+    return parse_version(next(pinned, revision.uri))
+
+
+def _plan_champion(
+    ended: list[tuple[RegisteredModel, Attempt]], stable: RegisteredModel | None
+) -> Iterator[ChampionMove]:
+    """Away from a version whose promotion was taken back, and to one that was promoted."""
+    for version, attempt in ended:
+        is_reverted = attempt.outcome is Outcome.REVERTED and attempt.peak_weight == ALL_TRAFFIC
+        if attempt.outcome is Outcome.UNDONE or is_reverted:
+            back = stable.version if stable and stable.name == version.name else ""
+            yield ChampionMove(name=version.name, to=back, only_from=version.version)
+        elif attempt.outcome is Outcome.PROMOTED and version == stable:
+            yield ChampionMove(name=version.name, to=version.version)
+
+
+def _plan_own_alias(
+    ended: list[tuple[RegisteredModel, Attempt]], stable: RegisteredModel | None
+) -> Iterator[ChampionMove]:
+    """A follower of `champion` moves it only off a rejected version, which starts no rollout."""
+    for version, attempt in ended:
+        is_rejected = attempt.outcome in {Outcome.ROLLED_BACK, Outcome.UNDONE}
+        if is_rejected and stable and stable.name == version.name:
+            yield ChampionMove(name=version.name, to=stable.version, only_from=version.version)
+
+
+def _build_tags(namespace: str, status: Status, attempt: Attempt) -> dict[str, str]:
+    """One tag that stays, and those of the latest rollout; the outcome last, to be waited for."""
+    run, cause = run_name(status.deployment, attempt.number), format_message(attempt.cause)
+    return {
+        f"sluice.verdict.{namespace}.{run}": f"{attempt.outcome.value}: {cause}",
+        "sluice.rollout.deployment": f"{namespace}/{status.deployment}",
+        "sluice.rollout.run": run,
+        "sluice.rollout.cause": cause,
+        "sluice.rollout.outcome": attempt.outcome.value,
+    }

@@ -1,0 +1,134 @@
+"""Between reconcile passes and the registry: passes read memory, two threads make the requests."""
+
+import logging
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+
+from sluice_operator.api.status import RegistryStatus
+from sluice_operator.api.v1alpha1 import Spec
+from sluice_operator.registry.alias_poller import AliasPoller, Lookup, Subscription
+from sluice_operator.registry.follow import ResolvedSpec, follow_alias
+from sluice_operator.registry.interface import Key, ModelRegistry
+from sluice_operator.registry.report import build_report, mark_reported
+from sluice_operator.registry.report_writer import ReportWriter
+from sluice_operator.registry.uri import parse_alias
+from sluice_operator.rollout.conditions import Condition
+from sluice_operator.rollout.status import Status
+from sluice_operator.types import Revision
+
+UPDATED = "RegistryUpdated"
+_NO_REGISTRY = Lookup(
+    reason="NoRegistry", message="the operator knows no MLflow; set SLUICE_MLFLOW_URL"
+)
+
+_log = logging.getLogger(__name__)
+
+
+class RegistrySync:
+    """The dealings of one process with one registry, or with none."""
+
+    def __init__(self, registry: ModelRegistry | None = None, *, read_only: bool = False) -> None:
+        self.notify: Callable[[Key], None] = lambda _: None
+        """Is told of each deployment for which there is news."""
+        self._poller = AliasPoller(registry) if registry else None
+        self._writer = ReportWriter(registry) if registry and not read_only else None
+        self._known: dict[Key, RegistryStatus] = {}
+
+    def resolve(self, key: Key, spec: Spec, status: Status, known: RegistryStatus) -> ResolvedSpec:
+        """The spec with a version in place of its alias; never waits."""
+        alias = parse_alias(spec.model.uri)
+        followed = spec.model.uri if alias else ""
+        if known.alias != followed:
+            known = known.model_copy(update={"alias": followed, "version": None})
+        if alias is None:
+            resolved = ResolvedSpec(spec=spec, known=known)
+            if self._poller:
+                self._poller.forget(key)
+        else:
+            wanted = Subscription(alias=alias, digest=spec.model.digest, known=known.version)
+            lookup = self._poller.subscribe(key, wanted) if self._poller else _NO_REGISTRY
+            resolved = follow_alias(spec, status, known, lookup)
+        self._known[key] = resolved.known
+        return resolved
+
+    def report(self, key: Key, spec: Spec, saved: Status, resolved: ResolvedSpec) -> ResolvedSpec:
+        """Have the outcomes of a saved status written back; never waits."""
+        if self._writer is None:
+            return replace(resolved, known=mark_reported(resolved.known, saved))
+        report = build_report(key[0], spec.model, saved, resolved.known)
+        submitted = self._writer.submit(key, report) if report else None
+        if submitted is None or submitted.is_written:
+            self._writer.forget(key)
+            return replace(resolved, known=mark_reported(resolved.known, saved))
+        if not submitted.error:
+            return resolved
+        message = f"Cannot write the outcome of a rollout, and will try again: {submitted.error}"
+        failed = Condition(type=UPDATED, status=False, reason="WriteFailed", message=message)
+        return replace(resolved, conditions=(*resolved.conditions, failed))
+
+    @property
+    def writes_back(self) -> bool:
+        """Whether outcomes are written to the registry."""
+        return self._writer is not None
+
+    def find_source(self, key: Key, revision: Revision) -> str:
+        """Where the package of a revision lies; empty if the registry has to be asked."""
+        known = self._known.get(key) or RegistryStatus()
+        if known.version is not None and known.version.uri == revision.uri:
+            return known.version.source
+        return next((one.source for one in known.pinned if one.name == revision.name), "")
+
+    def forget(self, key: Key) -> None:
+        """The deployment is gone, or another replica's."""
+        self._known.pop(key, None)
+        for part in (self._poller, self._writer):
+            if part is not None:
+                part.forget(key)
+
+    def run_once(self) -> None:
+        """One round of each thread, in this one."""
+        for _, work in self._list_loops(lambda: True):
+            work()
+
+    @contextmanager
+    def run(self, seconds: float, may_write: Callable[[], bool] = lambda: True) -> Iterator[None]:
+        """Poll and retry at this interval until the block ends; a restart repeats what it cuts."""
+        stop, loops = threading.Event(), tuple(self._list_loops(may_write))
+        for has_work, work in loops:
+            arguments = work, seconds, has_work, stop
+            threading.Thread(target=_repeat, args=arguments, name="registry", daemon=True).start()
+        try:
+            yield
+        finally:
+            stop.set()
+            for has_work, _ in loops:
+                has_work.set()
+
+    def _list_loops(
+        self, may_write: Callable[[], bool]
+    ) -> Iterator[tuple[threading.Event, Callable[..., None]]]:
+        if self._writer:
+            yield self._writer.has_work, partial(self._writer.write, self.notify, may_write)
+        if self._poller:
+            yield self._poller.has_work, partial(self._poller.poll, self.notify)
+
+
+def _repeat(
+    work: Callable[..., None], seconds: float, has_work: threading.Event, stop: threading.Event
+) -> None:
+    """New work at once, all of it at the interval."""
+    due = time.monotonic()
+    while not stop.is_set():
+        has_work.clear()
+        is_due = time.monotonic() >= due
+        try:
+            work(only_new=not is_due)
+        except Exception:  # noqa: BLE001 - the next round may do
+            _log.exception("Bug while speaking to the registry")
+        if is_due:
+            due = time.monotonic() + seconds
+        has_work.wait(due - time.monotonic())

@@ -1,0 +1,78 @@
+"""What a home and its controller make of the monitor's objects and settings."""
+
+import json
+
+import pytest
+from laptop_simulated import NAME, SimulatedLaptop, wanted
+from sluice_cli.local import apply_file
+from sluice_kube.resources import INCIDENT, MODEL_MONITOR, TRAINING_RUN
+from sluice_operator.controller.recorder import build_owner_reference
+from sluice_operator.errors import SpecError
+from sluice_operator.laptop.home import NAMESPACE, Home
+
+KINDS = (MODEL_MONITOR, INCIDENT, TRAINING_RUN)
+
+
+@pytest.fixture
+def laptop(tmp_path):
+    """A model serves, and owns an object of each kind."""
+    made = SimulatedLaptop.at(tmp_path).wants("v1").run(5)
+    owners = [build_owner_reference(made.home.rollouts.find(NAME))]
+    for kind in KINDS:
+        metadata = {"name": NAME, "namespace": NAMESPACE, "ownerReferences": owners}
+        made.home.objects.create(kind, {"metadata": metadata, "spec": {"deployment": NAME}})
+    return made
+
+
+def report(laptop, state, message):
+    """The deployment, some passes after its monitor has said that."""
+    objects, status = laptop.home.objects, {"state": state, "message": message}
+    body = objects.get(MODEL_MONITOR, NAMESPACE, NAME)
+    objects.replace_status(MODEL_MONITOR, {**body, "status": status})
+    return laptop.run(6).home.rollouts.find(NAME)
+
+
+def conditions(body):
+    return {one["type"]: one for one in body["status"]["conditions"]}
+
+
+@pytest.mark.parametrize(
+    ("state", "holds"),
+    [("Ok", "True"), ("Alarm", "False"), ("Waiting", "Unknown"), ("Unknown", "Unknown")],
+)
+def test_the_state_of_the_monitor_is_one_condition_and_changes_no_other(laptop, state, holds):
+    before = conditions(laptop.home.rollouts.find(NAME))
+    after = conditions(report(laptop, state, "so it is"))
+    added = after.pop("MonitorOk")
+    assert (added["status"], added["reason"], after) == (holds, state, before)
+
+
+def test_another_alarm_is_worth_a_write_and_other_figures_are_not(laptop):
+    first = report(laptop, "Alarm", "age: 7.5 % of 900 rows have moved")
+    assert report(laptop, "Alarm", "age: 8 % of 1,200 rows have moved") == first
+    shown = conditions(report(laptop, "Alarm", "Accuracy has fallen"))["MonitorOk"]
+    assert shown["message"] == "Accuracy has fallen; see `sluice monitor churn`"
+
+
+def test_incidents_and_training_runs_stay_until_the_name_is_taken_again(laptop):
+    laptop.home.delete(NAME)
+    objects = laptop.run(5).home.objects
+    assert [kind for kind in KINDS if objects.list(kind)] == [INCIDENT, TRAINING_RUN]
+    laptop.wants("v1")
+    assert [kind for kind in KINDS if objects.list(kind)] == []
+
+
+def test_a_figure_that_is_listed_twice_is_refused():
+    with pytest.raises(SpecError, match=r"kpis\[1\] \(sales\): the figure is listed twice"):
+        wanted("v1", monitor={"kpis": [{"name": "sales", "maturity": "1h"}] * 2})
+
+
+def test_the_project_to_retrain_is_found_beside_the_file_that_is_applied(tmp_path):
+    spec = {"model": {"uri": "models:/churn@challenger"}, "retraining": {"project": "sluice.yaml"}}
+    file, home = tmp_path / "churn.yaml", Home(root=tmp_path / "home")
+    file.write_text(json.dumps(wanted("", **spec).to_dict()))
+    with pytest.raises(SpecError, match=r"sluice\.yaml is no file"):
+        apply_file(file, home.root)
+    (tmp_path / "sluice.yaml").touch()
+    apply_file(file, home.root)
+    assert home.wanted(NAME).spec.retraining.project == str(tmp_path / "sluice.yaml")
