@@ -37,7 +37,7 @@ def prediction_pipeline(job: BatchJob, settings: ClusterSettings | None = None) 
     """
     name, defaults = name_pipeline(job), settings or ClusterSettings(notify=None)
     # keys of the source that are not set must stay so: they are taken from training
-    constant = pack(job.model_dump(mode="json", exclude_unset=True))
+    constant = pack(job.model_dump(mode="json", exclude_unset=True, exclude_none=True))
 
     def add_task(base: str, tracking_uri: str, ledger: str) -> Any:
         task = predict(job=constant, base=base, tracking_uri=tracking_uri, ledger=ledger)
