@@ -256,6 +256,7 @@ def train(subject: Subject, tune: Tune | None, folder: Path) -> Found:
         "seconds": result.seconds["tune"],
         "estimator": trials[0]["estimator"],
         "trials": len(trials),
+        "trial_seconds": sum(one["seconds"] for one in trials),
         "folds": sum(one["folds"] for one in trials),
     }
 
@@ -349,15 +350,18 @@ def compare(name: str, place: Path, minutes: float) -> tuple[list[Found], Found]
 
 
 def compare_cores(place: Path, minutes: float) -> Found:
-    """Whether a second core is used: by folds, for trials that cannot win end early."""
+    """Whether a second core is used: by folds, for trials that cannot win end early.
+
+    Folds also follow the speed of the machine in each of the two runs; the time in trials does not.
+    """
     one, two = (read_found(place / cores) for cores in ("1", "2"))
-    ratio = two["folds"] / one["folds"]
+    ratio, busy = (two[key] / one[key] for key in ("folds", "trial_seconds"))
     words = (
         f"flights, {minutes:g} minutes: {two['trials']} trials with {two['folds']} folds on two "
-        f"cores, {one['trials']} with {one['folds']} on one; {ratio:.2f} times the folds, at least "
-        f"{SPEED_UP}"
+        f"cores, {one['trials']} with {one['folds']} on one; {ratio:.2f} times the folds and "
+        f"{busy:.2f} times the time in trials, at least {SPEED_UP}"
     )
-    return {"claim": words, "holds": ratio >= SPEED_UP}
+    return {"claim": words, "holds": min(ratio, busy) >= SPEED_UP}
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""A whole installation in one process: engine, evidence, controller."""
+"""A whole installation in one process: engine, evidence, controller, monitor."""
 
 import json
 import logging
@@ -32,6 +32,7 @@ from sluice_operator.local.mlserver import MlServerRuntime
 from sluice_operator.rollout.interfaces import Clients, EvidenceSource
 from sluice_operator.text import LineFormatter
 
+from sluice_cli.local_monitor import run_monitor
 from sluice_cli.model_registry import ChampionUpdater, build_resolver, tracking_uri
 
 PROMETHEUS_SECONDS = 2.0
@@ -63,7 +64,10 @@ def serve(folder: Path, port: int, workspace: Path) -> None:
         SqliteLedger(home.root / "ledger.db").close()
         place = LocalEngineConfig(folder=home.root, port=port, ledger=home.ledger_url)
         runtime = MlServerRuntime(python=find_serving_python())
-        with LocalEngine(place, runtime, build_resolver(uri)) as engine:
+        with (
+            LocalEngine(place, runtime, build_resolver(uri)) as engine,
+            run_monitor(home, workspace),
+        ):
             clients = Clients(
                 serving=engine,
                 evidence=_build_evidence(engine, home),

@@ -9,12 +9,18 @@ from sluice_cli.commands import (
     ask,
     demo,
     doctor,
+    impact,
+    incidents,
     ledger,
     local,
+    monitor,
     package,
     pipeline,
+    predict,
     project,
     rehearse,
+    retrain,
+    review,
     rollout,
     runs,
     verify,
@@ -55,10 +61,13 @@ def read_options(
 for command in (
     *(project.init, project.train, runs.runs, verify.verify),
     *(local.up, local.down, local.apply, local.delete),
-    *(ask.ask, rehearse.rehearse, doctor.doctor, demo.demo),
+    *(ask.ask, predict.predict, monitor.monitor, retrain.retrain, impact.impact),
+    *(rehearse.rehearse, doctor.doctor, demo.demo),
 ):
     app.command()(command)
 app.add_typer(rollout.app, name="rollout", cls=Group)
+app.add_typer(incidents.app, name="incidents", cls=Group)
+app.add_typer(review.app, name="review", cls=Group)
 app.add_typer(pipeline.app, name="pipeline", cls=Group)
 app.add_typer(package.app, name="package", cls=Group)
 app.add_typer(ledger.app, name="ledger", cls=Group)

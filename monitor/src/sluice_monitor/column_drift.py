@@ -95,9 +95,12 @@ class DriftTest:
     swings: Swings = ()
     """Of the training data."""
 
-    def start(self) -> ColumnState:
-        """Before the first row."""
+    def start(self, before: ColumnState | None = None) -> ColumnState:
+        """Before the first row; with the cycles that the column had in other bins."""
         cycles = Cycles.start(len(self._shares.names))
+        if before:
+            swings = np.outer(before.cycles.swings.max(axis=1), self._expected > 0)
+            cycles = cycles.model_copy(update={"swings": swings})
         return ColumnState(windows=Windows.start(len(self.bins.counts)), cycles=cycles)
 
     def update(
@@ -106,7 +109,8 @@ class DriftTest:
         """With the rows of one more window, of which there are some."""
         passed = max(end - (state.windows.end or start), 0)
         windows = state.windows.add(counts, start, end)
-        seen = self._compare(windows, state.cycles, passed)
+        # there is only one first look, so it may take the false alarms of a day
+        seen = self._compare(windows, state.cycles, passed if state.windows.end else DAY)
         alarm = state.alarm or _find_alarm(seen)
         cycles = state.cycles.update(seen.found, seen.stretches.seconds, passed)
         if alarm and state.seconds > LEARNING_SECONDS:
@@ -210,6 +214,6 @@ def _count_recovered(alarm: Alarm, seen: _Comparison) -> int:
     is_usual = angles <= tolerated + HOLD_ERRORS * seen.found.errors[:, alarm.share]
     if is_calm[-1] and is_usual.all() and rows[-1] >= alarm.rows:
         return len(rows)
-    highest = angles + tolerated / MARGIN + RECOVERY_ERRORS / np.sqrt(rows)
+    highest = angles + tolerated + RECOVERY_ERRORS / np.sqrt(rows)
     is_over = is_calm & (rows >= MIN_ROWS) & (highest < RECOVERY_SHARE * abs(alarm.angle))
     return int(is_over.argmax()) + 1 if is_over.any() else 0

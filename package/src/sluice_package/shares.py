@@ -15,6 +15,7 @@ from sluice_package.bins import MISSING, Bins, CategoryBins, NumberBins
 Floats: TypeAlias = NDArray[np.float64]
 SLACK_ROWS: Final = 2
 """Both sides are moved towards each other by so many rows: tails of small counts are not normal."""
+NEW_CATEGORIES: Final = "of new categories"
 MEAN_RANK: Final = "mean rank"
 
 
@@ -48,7 +49,7 @@ class Shares:
         if isinstance(bins, CategoryBins):
             named = (repr(name) for name in bins.categories)
             rest = "of rare categories" if bins.categories else "filled in"
-            names = ("missing", "of new categories", rest, *named)
+            names = ("missing", NEW_CATEGORIES, rest, *named)
             return cls(names=names, scores=np.eye(len(names)))
         names, scores = zip(*_score_numbers(bins), strict=True)
         return cls(names=names, scores=np.array(scores, dtype=np.float64).T)

@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import BaseModel, ConfigDict, Field
 
-from sluice_package.bins import Bins, Values
+from sluice_package.bins import Bins, NumberBins, Values
 from sluice_package.shares import Deviations, Floats, Shares
 
 HOUR: Final = 3600.0
@@ -24,6 +24,8 @@ PROOF_ERRORS: Final = 4.5
 """Standard errors from which on a share is taken to vary by more than chance."""
 CHANCE_ERRORS: Final = 2.0
 """Standard errors of such a deviation that are put down to chance."""
+THIN_TAIL: Final = 0.01
+"""Share of an outermost bin up to which the range is taken to end by chance, not at a limit."""
 Swings: TypeAlias = tuple[tuple[float, ...], ...]
 """Greatest deviation as an angle, by scale and share."""
 
@@ -59,15 +61,17 @@ class Timeline:
         by_slot = _count_groups(self._slots, places, size)
         whole = by_slot.sum(axis=0)
         swings = np.zeros((len(SCALES), len(shares.names)))
-        excess = measure_excess(shares.compare(self._sum_stretches(by_slot), whole))
+        excess = _bound_swings(shares.compare(self._sum_stretches(by_slot), whole))
         for scale in np.unique(self._scales):
             swings[scale:] = excess[self._scales == scale].max(axis=0)  # longer ones are unknown
         # hours of the day and days of the week show also where single hours have few rows
         for part, cycle in ((HOUR, DAY), (DAY, 7 * DAY)):
             groups = _count_groups((self._seconds % cycle // part).astype(np.intp), places, size)
-            cyclic = measure_excess(shares.compare(groups, whole)).max(axis=0)
+            cyclic = _bound_swings(shares.compare(groups, whole)).max(axis=0)
             swings = np.maximum(swings, np.outer(np.minimum(1, cycle / 3 / SCALES), cyclic))
-        falling = np.maximum.accumulate(swings[::-1])[::-1]
+        falling = np.maximum.accumulate(swings[::-1])[::-1] * (shares.compute(whole) > 0)
+        if isinstance(bins, NumberBins):
+            _allow_records(falling, shares.compute(whole))
         return tuple(map(tuple, falling.round(4).tolist()))
 
     def _sum_stretches(self, by_slot: NDArray[Any]) -> NDArray[Any]:
@@ -91,6 +95,19 @@ def to_duration(variance: Floats) -> Floats:
 def find_scales(seconds: Floats) -> NDArray[np.intp]:
     """The scale of each duration."""
     return np.searchsorted(SCALES[1:], seconds, side="right")
+
+
+def _bound_swings(found: Deviations) -> Floats:
+    """Where one share of a set is proven to deviate, all may, by a little more than was seen."""
+    is_proven = measure_excess(found).any(axis=1, keepdims=True)
+    return np.where(is_proven, np.abs(found.angles) + found.errors, 0)
+
+
+def _allow_records(swings: Floats, shares: Floats) -> None:
+    """The coldest day of training is not the last record: beyond a thin tail it swings as in it."""
+    for beyond, tail in ((1, 2), (-2, -3)):
+        if shares[tail] <= THIN_TAIL:
+            swings[:, beyond] = swings[:, tail]
 
 
 def _list_stretches(slots: int) -> tuple[NDArray[np.intp], NDArray[np.intp]]:

@@ -17,6 +17,7 @@ from sluice_components.markdown import escape_markdown, format_code
 from sluice_components.markdown import format_table as _table
 from sluice_components.project.config import GroupedSplit, Project, RandomSplit, TemporalSplit
 from sluice_components.quarantine import format_reasons
+from sluice_components.reviewed_rows import REPORT_KEY, ReviewReport
 from sluice_components.row_use import describe_row_use
 
 
@@ -142,8 +143,11 @@ def _source_rows(project: Project, data: Mapping[str, Any]) -> Iterator[str]:
     lost, reasons = data["quarantined_rows"], format_reasons(data["quarantined"], {})
     kept = f"{data['source_rows'] - lost:,} of {data['source_rows']:,} rows of the source kept"
     yield kept + (f"; {lost:,} in quarantine: {escape_markdown(reasons)}" if lost else "")
-    sides = {"train": data["training_rows"], "holdout": data["holdout_rows"]}
+    reviewed = ReviewReport.model_validate(data.get(REPORT_KEY, {}))
+    sides = {"train": data["training_rows"] - reviewed.rows, "holdout": data["holdout_rows"]}
     yield escape_markdown(describe_row_use(project, kept=data["source_rows"] - lost, **sides))
+    if REPORT_KEY in data:
+        yield escape_markdown(reviewed.describe())
 
 
 def _evaluation(project: Project, found: Evaluation) -> str:

@@ -16,8 +16,11 @@ from typing import Any, Final
 
 import pandas as pd
 from pydantic import TypeAdapter
+from sluice_package.atomic_write import write_atomically
 from sluice_package.contract import Contract, PredictionInterval
+from sluice_package.layout import VARIATION
 from sluice_package.profile import profile_frame
+from sluice_package.reference import Reference
 from sluice_package.schema import Schema
 from sluice_package.seal import seal
 
@@ -29,8 +32,10 @@ from sluice_components.model_file import find_code
 from sluice_components.model_inputs import class_text
 from sluice_components.package.card import build_card
 from sluice_components.package.lineage import Origin, build_lineage
+from sluice_components.package.variation import measure_variation
 from sluice_components.parameter import unpack
 from sluice_components.project.config import Project
+from sluice_components.reviewed_rows import REPORT_KEY, drop_reviewed, read_review_report
 
 Plain = dict[str, Any]
 
@@ -60,13 +65,21 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
     contract = build_contract(seen, inputs.model, inputs.found.interval)
     save_model(inputs.model, contract, to)
     lineage = build_lineage(project, inputs.found, inputs.origin, inputs.model)
-    rows = select_profiled_columns(inputs.train, contract)
+    if reviewed := read_review_report(inputs.train.attrs):
+        lineage["data"][REPORT_KEY] = reviewed.model_dump()
+    train = drop_reviewed(inputs.train)  # they are no fair sample, and have no time
+    rows = select_profiled_columns(train, contract)
     profile = profile_frame(rows, hide_texts(contract.profiled, project.features.text))
+    profile = profile.model_copy(update={"answers": inputs.found.answers})
+    if project.time and project.time in train:
+        reference = Reference.from_profile(contract, profile)
+        variation = measure_variation(reference, inputs.model, train, project.time)
+        write_atomically(to / VARIATION, variation.model_dump_json().encode())
     found = inputs.found.model_dump(mode="json", exclude={"answers"})
     return seal(
         to,
         contract=contract,
-        profile=profile.model_copy(update={"answers": inputs.found.answers}),
+        profile=profile,
         lineage=lineage,
         metrics={**found, "accepted": inputs.found.accepted},
         card=build_card(seen, inputs.found, lineage, inputs.warnings),

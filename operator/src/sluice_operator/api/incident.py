@@ -12,6 +12,9 @@ from sluice_operator.api.status import Count, Instant, Line, Text, Word
 
 MAX_ACTIONS = 32
 MAX_ENTRIES = 100
+MAX_EVIDENCE = 10
+MAX_CAUSES = 2000
+MAX_REASON = 1024
 
 
 class IncidentVerb(StrEnum):
@@ -40,7 +43,7 @@ class IncidentAction(ApiModel):
     """What."""
     by: Annotated[str, Field(min_length=1, max_length=512)]
     """Who: the name by which the API server knows the user."""
-    reason: Annotated[str, Field(max_length=1024)] = ""
+    reason: Annotated[str, Field(max_length=MAX_REASON)] = ""
     """Why, for those who read it later."""
 
 
@@ -70,6 +73,17 @@ class TimelineEntry(StatusModel):
     """What, in a sentence."""
 
 
+class Cause(StatusModel):
+    """One column or figure that raises an alarm."""
+
+    signal: Word = ""
+    """The alarm."""
+    name: Line = ""
+    """The column or figure."""
+    size: float = 0
+    """How much it has changed."""
+
+
 class IncidentStatus(StatusModel):
     """Written by the monitor only."""
 
@@ -91,10 +105,12 @@ class IncidentStatus(StatusModel):
     """When it ended."""
     resolution: Word = ""
     """Recovered, Replaced (another revision took over), Dismissed (by a person) or Unwatched."""
-    evidence: tuple[ColumnStatus, ...] = Field(default=(), max_length=10)
+    evidence: tuple[ColumnStatus, ...] = Field(default=(), max_length=MAX_EVIDENCE)
     """Columns that drifted, each as it was at its alarm."""
     timeline: tuple[TimelineEntry, ...] = Field(default=(), max_length=MAX_ENTRIES)
     """Alarms, actions, training runs and verdicts, oldest first."""
+    dismissed: tuple[Cause, ...] = Field(default=(), max_length=MAX_CAUSES)
+    """What raised an alarm when a person closed it, and has done so ever since."""
     actions_seen: Count = 0
     """How many of `spec.actions` are in the timeline."""
 

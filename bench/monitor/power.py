@@ -1,0 +1,103 @@
+"""How often is a small change in one of 30 columns found, and how often one that is not there?
+
+Each run draws its own training data. The rows come as one batch, or as traffic: 50,000 unchanged
+rows in twelve checks of five minutes, then the changed ones likewise.
+"""
+
+import sys
+from collections.abc import Callable
+from typing import Any, Final
+
+import numpy as np
+import pandas as pd
+from numpy.typing import NDArray
+from results import Row, build_parser, publish
+from rich.progress import track
+from sluice_monitor.drift import DriftChecker, Part, check_batch
+from sluice_operator.api.monitor import Monitor
+from sluice_package.reference import Reference
+from sluice_package.summary import Summary, summarize
+from tables import build_reference, draw_wide
+
+TRAINING_ROWS: Final = 100_000
+ROWS: Final = 50_000
+CHECKS: Final = 12
+Draw = Callable[[np.random.Generator, int], NDArray[Any]]
+_TEXTS: Final = np.array(["c0", "c1", "c2", "c3", "new"], dtype=object)
+USUAL: Final[dict[str, Draw]] = {
+    "n0": lambda rng, n: rng.normal(size=n),
+    "t0": lambda rng, n: rng.choice(_TEXTS[:-1], n),
+}
+CHANGES: Final[tuple[tuple[str, str, int, float, Draw], ...]] = (
+    ("a shift of 0.05 sd", "n0", ROWS, 0.99, lambda rng, n: rng.normal(0.05, size=n)),
+    ("2 % moved by 3 sd", "n0", ROWS, 0.99, lambda rng, n: rng.normal(3 * (rng.random(n) < 0.02))),
+    (
+        "a new category of 1 %",
+        "t0",
+        ROWS,
+        0.99,
+        lambda rng, n: rng.choice(_TEXTS, n, p=[*[0.2475] * 4, 0.01]),
+    ),
+    ("sd times 1.1", "n0", ROWS, 0.99, lambda rng, n: rng.normal(0, 1.1, n)),
+    ("a shift of 0.1 sd", "n0", 5000, 0.7, lambda rng, n: rng.normal(0.1, size=n)),
+)
+"""Name, column, rows, the share of runs in which it is to be found, and how it is drawn."""
+
+
+def main() -> int:
+    """Run, print and keep."""
+    given = build_parser(__doc__).parse_args()
+    rng, runs = np.random.default_rng(given.seed), 20 if given.quick else 500
+    wide = build_reference(draw_wide(rng, TRAINING_ROWS))
+    found = np.mean([run(rng, wide) for _ in track(range(runs), "changes")], axis=0)
+    rows: list[Row] = []
+    claims = {}
+    for (name, _, count, goal, _), (batch, traffic) in zip(CHANGES, found, strict=True):
+        rows.append({"change": name, "rows": count, "batch": batch, "traffic": traffic})
+        words = f"{name} in {count:,} rows: found in {batch:.1%} of {runs} batches"
+        claims[f"{words}, in {traffic:.1%} as traffic; at least {goal:.0%}"] = (
+            min(batch, traffic) >= goal
+        )
+    wrong = sum(count_false_alarms(rng, 50) for _ in track(range(runs // 20), "no change"))
+    batches = runs // 20 * 50
+    words = f"no change: an alarm in {wrong} of {batches:,} batches of 5,000 rows and 30 columns"
+    claims[f"{words}; at most 1 %"] = wrong <= batches / 100
+    return publish("monitor-power", given, rows, claims)
+
+
+def run(rng: np.random.Generator, wide: Reference) -> list[tuple[bool, bool]]:
+    """Whether each change is found in a batch and in traffic, as one column of thirty."""
+    own = build_reference(pd.DataFrame({n: draw(rng, TRAINING_ROWS) for n, draw in USUAL.items()}))
+    checker = DriftChecker(wide.model_copy(update={"inputs": wide.inputs | own.inputs}), Monitor())
+    fresh = calm = checker.start()
+    for check in range(CHECKS):
+        usual = {name: draw(rng, ROWS // CHECKS) for name, draw in USUAL.items()}
+        calm = checker.update(calm, count(own, usual, check))
+    found = []
+    for _, name, rows, _, draw in CHANGES:
+        values, traffic = draw(rng, rows), calm
+        for check, part in enumerate(np.array_split(values, CHECKS), CHECKS):
+            traffic = checker.update(traffic, count(own, {name: part}, check))
+        batch = checker.update(fresh, count(own, {name: values}, 0))
+        in_batch, in_traffic = (
+            bool(one.columns[Part.INPUTS][name].alarm) for one in (batch, traffic)
+        )
+        found.append((in_batch, in_traffic))
+    return found
+
+
+def count(reference: Reference, columns: dict[str, NDArray[Any]], check: int) -> Summary:
+    """Some of the columns, in the five minutes of a check."""
+    some = reference.model_copy(update={"inputs": {n: reference.inputs[n] for n in columns}})
+    return summarize(some, columns, np.zeros(0), period=(300 * check, 300 * (check + 1)))
+
+
+def count_false_alarms(rng: np.random.Generator, batches: int) -> int:
+    """Of batches beside one set of training data."""
+    reference = build_reference(draw_wide(rng, TRAINING_ROWS))
+    summaries = (summarize(reference, draw_wide(rng, 5000), np.zeros(5000)) for _ in range(batches))
+    return sum(any(f.alarm for f in check_batch(reference, one).findings) for one in summaries)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,98 @@
+"""All findings about one revision, with the figures behind them. Pure."""
+
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from typing import Final
+
+from sluice_operator.api.modelmonitor import MAX_COLUMNS, ColumnStatus, FigureStatus, Signal
+from sluice_operator.api.monitor import Monitor
+from sluice_operator.api.scalars import format_duration
+from sluice_package.reference import Reference
+
+from sluice_monitor.drift import DriftReport
+from sluice_monitor.finding import Finding
+from sluice_monitor.performance.check import report_performance
+from sluice_monitor.performance.kpi import report_kpis
+from sluice_monitor.silence import judge_silence
+from sluice_monitor.state import MonitorState
+
+PLOTTED_COLUMNS: Final = 8
+"""So many inputs keep their bins in the status."""
+_OF_ROWS: Final = frozenset({Signal.REFUSED_ROWS, Signal.INPUT_DRIFT, Signal.ANSWER_DRIFT})
+_OF_TIME: Final = frozenset({Signal.SILENCE, Signal.STALE})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Assessment:
+    """What is known at one check."""
+
+    findings: tuple[Finding, ...]
+    inputs: tuple[ColumnStatus, ...] = ()
+    input_count: int = 0
+    answers: tuple[ColumnStatus, ...] = ()
+    impact: float = 0
+    performance: FigureStatus | None = None
+    kpis: tuple[FigureStatus, ...] = ()
+
+    @property
+    def verdicts(self) -> dict[Signal, bool | None]:
+        """Whether each signal raises an alarm."""
+        return {one.signal: one.alarm for one in self.findings}
+
+    @property
+    def alarms(self) -> tuple[Finding, ...]:
+        """The one that matters most first."""
+        raised = (one for one in self.findings if one.alarm)
+        return tuple(sorted(raised, key=lambda one: (one.is_minor, [*Signal].index(one.signal))))
+
+
+def assess_data(
+    state: MonitorState, reference: Reference, drift: DriftReport, spec: Monitor
+) -> Assessment:
+    """What rows, labels and events show."""
+    performance = report_performance(state.performance, reference, spec)
+    decline, kpis = report_kpis(state.kpis, spec)
+    no_bins = dict.fromkeys(("bins", "expected", "observed"), ())
+    listed = (one.model_copy(update=no_bins) for one in drift.inputs[PLOTTED_COLUMNS:MAX_COLUMNS])
+    return Assessment(
+        findings=(*performance.findings, *([decline] if spec.kpis else []), *drift.findings),
+        inputs=(*drift.inputs[:PLOTTED_COLUMNS], *listed),
+        input_count=len(reference.inputs),
+        answers=drift.answers,
+        impact=drift.impact,
+        performance=performance.figure,
+        kpis=kpis,
+    )
+
+
+def assess_unknown(reason: str, message: str) -> Assessment:
+    """Nothing is known, for one cause."""
+    findings = (Finding(signal=one, alarm=None, reason=reason, message=message) for one in Signal)
+    return Assessment(findings=tuple(findings))
+
+
+def assess_time(found: Assessment, state: MonitorState, spec: Monitor, now: datetime) -> Assessment:
+    """With silence and age; in a silence, the last rows no longer prove that all is well."""
+    silence = judge_silence(state.pauses, spec)
+    findings = (
+        Finding(signal=one.signal, alarm=None, reason=silence.reason, message="No recent rows")
+        if silence.alarm and one.alarm is False and one.signal in _OF_ROWS
+        else one
+        for one in found.findings
+        if one.signal not in _OF_TIME
+    )
+    return replace(found, findings=(*findings, silence, _judge_age(state.since, spec.max_age, now)))
+
+
+def _judge_age(since: datetime, limit: timedelta, now: datetime) -> Finding:
+    message = f"The model has been in charge since {since:%Y-%m-%d}"
+    if not limit or now - since <= limit:
+        return Finding(signal=Signal.STALE, alarm=False, reason="WithinMaxAge", message=message)
+    return Finding(
+        signal=Signal.STALE,
+        alarm=True,
+        reason="TooOld",
+        message=f"{message}, longer than monitor.maxAge of {format_duration(limit)}",
+        causes={"age": (now - since) / limit},
+        is_minor=True,
+    )

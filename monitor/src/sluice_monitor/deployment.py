@@ -1,0 +1,82 @@
+"""What the monitor reads of a ModelDeployment."""
+
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Self
+
+from sluice_components.predict.batch_revision import name_batch_revision
+from sluice_kube.interface import Plain
+from sluice_kube.resources import (
+    DEPLOYMENT_LABEL,
+    MANAGED_BY,
+    MODEL_DEPLOYMENT,
+    Kind,
+    Object,
+    name_of,
+    namespace_of,
+)
+from sluice_operator.api.monitor import Monitor
+from sluice_operator.api.status import ModelDeploymentStatus, RevisionStatus
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Deployment:
+    """One deployment as it was listed."""
+
+    namespace: str
+    name: str
+    uid: str
+    spec: Monitor
+    stable: RevisionStatus
+    """Without a name until the first model answers."""
+    previous: str
+    """The revision to which a rollback would return, during a bake."""
+    promoted_at: datetime
+    """When stable first took over, as far as the status remembers."""
+
+    @classmethod
+    def from_object(cls, body: Object) -> Self:
+        """Of an object that has passed admission."""
+        status = ModelDeploymentStatus.model_validate(body.get("status") or {})
+        stable = status.stable or RevisionStatus()
+        promotions = (
+            attempt.ended_at
+            for attempt in status.history
+            if attempt.outcome == "Promoted" and attempt.revision.name == stable.name
+        )
+        baking_since = status.since if status.previous else None
+        created = datetime.fromisoformat(body["metadata"]["creationTimestamp"])
+        return cls(
+            namespace=namespace_of(body),
+            name=name_of(body),
+            uid=body["metadata"]["uid"],
+            spec=Monitor.model_validate(body["spec"].get("monitor") or {}),
+            stable=stable,
+            previous=status.previous.name if status.previous else "",
+            promoted_at=next(promotions, baking_since) or created,
+        )
+
+    def build_object(self, kind: Kind, name: str, **spec: object) -> Plain:
+        """An object about this deployment, which Kubernetes removes with it."""
+        owner = {
+            "apiVersion": MODEL_DEPLOYMENT.api_version,
+            "kind": MODEL_DEPLOYMENT.kind,
+            "name": self.name,
+            "uid": self.uid,
+        }
+        return {
+            "apiVersion": kind.api_version,
+            "kind": kind.kind,
+            "metadata": {
+                "name": name,
+                "namespace": self.namespace,
+                "labels": MANAGED_BY | {DEPLOYMENT_LABEL: self.name},
+                "ownerReferences": [owner],
+            },
+            "spec": {"deployment": self.name, **spec},
+        }
+
+
+def list_ledger_revisions(revision: str) -> tuple[str, str]:
+    """The names under which the ledger has a revision's answers: to requests, and in batches."""
+    return revision, name_batch_revision(revision)

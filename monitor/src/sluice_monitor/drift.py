@@ -1,0 +1,266 @@
+"""Drift of all inputs and answers of one model, and rows that it refuses. Pure."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final, TypeAlias
+
+import numpy as np
+from pydantic import BaseModel, ConfigDict, Field
+from sluice_operator.api.modelmonitor import ColumnStatus, Signal
+from sluice_operator.api.monitor import Monitor
+from sluice_package.bins import CategoryBins
+from sluice_package.reference import Reference
+from sluice_package.summary import Summary
+from sluice_package.variation import Swings
+
+from sluice_monitor.column_drift import MIN_ROWS, Change, ColumnState, DriftTest
+from sluice_monitor.drift_message import format_change, format_drift, format_refusals
+from sluice_monitor.finding import Finding
+
+INPUT_SHARE: Final = 0.4
+ANSWER_SHARE: Final = 0.1
+"""Of `falseAlarmsPerMonth`; the rest is for labels, business figures and silence."""
+MIN_REFUSED: Final = 0.01
+"""Share of all rows."""
+MINOR_IMPACT: Final = 0.02
+"""Change times importance of the inputs that drifted, below which an alarm is minor."""
+MINOR_ANSWER_CHANGE: Final = 0.05
+_NONE_REFUSED: Final = CategoryBins(counts=(0, 0, 10**9))
+"""Refused rows are counted as missing answers."""
+
+
+class Part(StrEnum):
+    """What a column is."""
+
+    INPUTS = "inputs"
+    ANSWERS = "answers"
+    REFUSED = "refused"
+
+
+Columns: TypeAlias = dict[Part, dict[str, ColumnState]]
+
+
+class DriftState(BaseModel):
+    """All that is remembered of the traffic of one revision."""
+
+    model_config = ConfigDict(frozen=True, use_attribute_docstrings=True)
+
+    columns: Columns = Field(default_factory=dict)
+    new_categories: dict[str, dict[str, int]] = Field(default_factory=dict)
+    """The latest examples, by column."""
+    refused_columns: dict[str, int] = Field(default_factory=dict)
+    """Of the latest window that had any."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DriftReport:
+    """Findings, and all columns: those with an alarm first, then by change times importance."""
+
+    findings: tuple[Finding, ...]
+    inputs: tuple[ColumnStatus, ...]
+    answers: tuple[ColumnStatus, ...]
+
+    @property
+    def impact(self) -> float:
+        """Change times importance, summed over the inputs."""
+        return sum(one.change * one.importance for one in self.inputs if not one.ignored)
+
+
+class DriftChecker:
+    """The tests of one model, which share the false alarms that its spec allows."""
+
+    def __init__(self, reference: Reference, spec: Monitor) -> None:
+        self._reference, self._spec = reference, spec
+        budget, variation = spec.false_alarms_per_month, reference.variation
+        answer_swings = {name: _widen(swings) for name, swings in variation.answers.items()}
+        parts = (
+            (Part.INPUTS, reference.inputs, variation.inputs, INPUT_SHARE),
+            (Part.ANSWERS, reference.answers, answer_swings, ANSWER_SHARE),
+        )
+        self._tests = {
+            part: {
+                name: DriftTest(
+                    bins=bins,
+                    false_alarms=budget * share / len(columns),
+                    min_size=spec.min_drift,
+                    swings=swings.get(name, ()),
+                )
+                for name, bins in columns.items()
+            }
+            for part, columns, swings, share in parts
+        }
+        refused = DriftTest(bins=_NONE_REFUSED, false_alarms=budget / 100, min_size=MIN_REFUSED)
+        self._tests[Part.REFUSED] = {"": refused}
+
+    def start(self, before: DriftState | None = None) -> DriftState:
+        """Before the first row; cycles that were learned under the revision before still hold."""
+        known = before.columns if before else {}
+        return DriftState(
+            columns={
+                part: {
+                    name: one.start(known.get(part, {}).get(name)) for name, one in tests.items()
+                }
+                for part, tests in self._tests.items()
+            }
+        )
+
+    def fits(self, summary: Summary) -> bool:
+        """Whether it was counted in the bins of this reference."""
+        return all(
+            name in self._tests[part] and len(counts) == len(self._tests[part][name].bins.counts)
+            for part, columns in _get_counts(summary).items()
+            for name, counts in columns.items()
+        )
+
+    def update(self, state: DriftState, summary: Summary) -> DriftState:
+        """With one more window."""
+        columns = {
+            part: state.columns[part]
+            | {
+                name: self._tests[part][name].update(
+                    state.columns[part][name], counts, summary.start, summary.end
+                )
+                for name, counts in counted.items()
+                if any(counts)
+            }
+            for part, counted in _get_counts(summary).items()
+        }
+        return DriftState(
+            columns=columns,
+            new_categories=state.new_categories | summary.new_categories,
+            refused_columns=summary.refused_columns or state.refused_columns,
+        )
+
+    def report(self, state: DriftState) -> DriftReport:
+        """What is known now."""
+        inputs, answers = self._describe(state, Part.INPUTS), self._describe(state, Part.ANSWERS)
+        findings = (
+            self._judge_refusals(state),
+            self._find_obstacle(state, Part.INPUTS, inputs) or self._judge_inputs(inputs),
+            self._find_obstacle(state, Part.ANSWERS, answers) or _judge_answers(answers),
+        )
+        return DriftReport(findings=findings, inputs=inputs, answers=answers)
+
+    def _describe(self, state: DriftState, part: Part) -> tuple[ColumnStatus, ...]:
+        columns = [
+            self._build_status(state, part, name, change)
+            for name, test in self._tests[part].items()
+            if (change := test.describe(state.columns[part][name]))
+        ]
+        return tuple(
+            sorted(columns, key=lambda c: (not c.alarm, -c.change * c.importance, -c.change))
+        )
+
+    def _build_status(
+        self, state: DriftState, part: Part, name: str, change: Change
+    ) -> ColumnStatus:
+        column, bins = state.columns[part][name], self._tests[part][name].bins
+        is_input, known = part is Part.INPUTS, self._reference.importances
+        is_ignored = is_input and name in self._spec.ignore_columns
+        importance = known.get(name, 0) if known else 1 / len(self._tests[part])
+        examples = state.new_categories.get(name, {}) if is_input else {}
+        return ColumnStatus(
+            name=name,
+            alarm=bool(column.alarm) and not is_ignored and not self._is_warming_up(column),
+            ignored=is_ignored,
+            rows=change.rows,
+            change=round(change.size, 4),
+            importance=round(importance, 4) if is_input else 0,
+            message=format_change(
+                change, "in training" if is_input else "on the hold-out", examples
+            ),
+            bins=bins.names,
+            expected=(np.array(bins.counts) / sum(bins.counts)).round(4).tolist(),
+            observed=(change.counts / change.rows).round(4).tolist(),
+        )
+
+    def _is_warming_up(self, column: ColumnState) -> bool:
+        return column.seconds < self._spec.warm_up.total_seconds()
+
+    def _find_obstacle(
+        self, state: DriftState, part: Part, described: Sequence[ColumnStatus]
+    ) -> Finding | None:
+        """Why nothing can be said, if so."""
+        signal = Signal.INPUT_DRIFT if part is Part.INPUTS else Signal.ANSWER_DRIFT
+        if not self._tests[part]:
+            message = f"The package has no profile of its {part}; train the model again"
+            return Finding(signal=signal, alarm=None, reason="NoProfile", message=message)
+        if not described:
+            return _wait_for_rows(signal)
+        if all(map(self._is_warming_up, state.columns[part].values())):
+            message = "Cycles of the traffic are being learned until monitor.warmUp has passed"
+            return Finding(signal=signal, alarm=None, reason="WarmingUp", message=message)
+        return None
+
+    def _judge_inputs(self, inputs: Sequence[ColumnStatus]) -> Finding:
+        signal, drifted = Signal.INPUT_DRIFT, [one for one in inputs if one.alarm]
+        names = {column.name for column in self._reference.contract.input.columns}
+        ignored = set(self._spec.ignore_columns)
+        unknown = ", ".join(sorted(ignored - names))
+        note = unknown and f"; monitor.ignoreColumns names what the model does not take: {unknown}"
+        if drifted:
+            weight = sum(one.importance for one in drifted)
+            matters = f"; together {weight:.0%} of the model's feature importance"
+            return Finding(
+                signal=signal,
+                alarm=True,
+                reason="Drifted",
+                message=format_drift(drifted) + matters * bool(self._reference.importances) + note,
+                causes={one.name: one.change for one in drifted},
+                is_minor=sum(one.change * one.importance for one in drifted) < MINOR_IMPACT,
+            )
+        if lacking := ", ".join(sorted(names - ignored - {one.name for one in inputs})):
+            message = (
+                f"The profile in the package lacks {lacking}; no other input has drifted. Train the"
+                " model again, or name them in monitor.ignoreColumns"
+            )
+            return Finding(signal=signal, alarm=None, reason="NoProfile", message=message)
+        message = f"None of {len(names - ignored)} inputs has drifted{note}"
+        return Finding(signal=signal, alarm=False, reason="AsInTraining", message=message)
+
+    def _judge_refusals(self, state: DriftState) -> Finding:
+        signal, column = Signal.REFUSED_ROWS, state.columns[Part.REFUSED][""]
+        change = self._tests[Part.REFUSED][""].describe(column)
+        if change is None:
+            return _wait_for_rows(signal)
+        return Finding(
+            signal=signal,
+            alarm=bool(column.alarm),
+            reason="Refused" if column.alarm else "Answered",
+            message=format_refusals(change, state.refused_columns),
+            causes={"rows": change.size} if column.alarm else {},
+        )
+
+
+def check_batch(reference: Reference, summary: Summary, spec: Monitor | None = None) -> DriftReport:
+    """The drift of one set of rows by itself, as if there were one such set a day."""
+    checker = DriftChecker(reference, spec or Monitor())
+    return checker.report(checker.update(checker.start(), summary))
+
+
+def _get_counts(summary: Summary) -> Mapping[Part, Mapping[str, Sequence[int]]]:
+    refused = {"": (summary.refused, 0, summary.rows)}
+    return {Part.INPUTS: summary.inputs, Part.ANSWERS: summary.answers, Part.REFUSED: refused}
+
+
+def _widen(swings: Swings) -> Swings:
+    """Answers are compared with the hold-out, which is itself a long stretch that has swung."""
+    return tuple(map(tuple, np.add(swings, swings[-1]).tolist()))
+
+
+def _wait_for_rows(signal: Signal) -> Finding:
+    message = f"Fewer than {MIN_ROWS} rows so far"
+    return Finding(signal=signal, alarm=None, reason="TooFewRows", message=message)
+
+
+def _judge_answers(answers: Sequence[ColumnStatus]) -> Finding:
+    drifted = [one for one in answers if one.alarm]
+    return Finding(
+        signal=Signal.ANSWER_DRIFT,
+        alarm=bool(drifted),
+        reason="Drifted" if drifted else "AsOnHoldout",
+        message=format_drift(drifted) if drifted else "Answers have not drifted",
+        causes={one.name: one.change for one in drifted},
+        is_minor=all(one.change < MINOR_ANSWER_CHANGE for one in drifted),
+    )

@@ -1,0 +1,43 @@
+"""Drift in words."""
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from sluice_operator.api.modelmonitor import ColumnStatus
+from sluice_package.bins import MISSING
+from sluice_package.shares import NEW_CATEGORIES
+
+from sluice_monitor.column_drift import Change
+
+MAX_NAMES: Final = 3
+
+
+def format_change(change: Change, where: str, new_categories: Mapping[str, int]) -> str:
+    """`31.0% of 2,400 rows are above 17 (10.0% in training)`."""
+    which = change.share
+    if which == NEW_CATEGORIES and new_categories:
+        which += " such as " + ", ".join(map(repr, [*new_categories][:MAX_NAMES]))
+    now = f"{change.observed:.1%} of {change.rows:,} rows are {which}"
+    return f"{now} ({change.expected:.1%} {where})"
+
+
+def format_drift(drifted: Sequence[ColumnStatus]) -> str:
+    """The first column in full, the others by name."""
+    first, *others = drifted
+    also = f"; also {_format_names([one.name for one in others])}" if others else ""
+    return f"{first.name} has drifted: {first.message}{also}"
+
+
+def format_refusals(change: Change, columns: Mapping[str, int]) -> str:
+    """How many rows were refused, and for which columns."""
+    refused = int(change.counts[MISSING])
+    names = _format_names(sorted(columns, key=lambda name: -columns[name]))
+    cause = f", lately in {names}" if refused and names else ""
+    return (
+        f"{refused:,} of {change.rows:,} rows broke the model's contract and got no answer{cause}"
+    )
+
+
+def _format_names(names: Sequence[str]) -> str:
+    more = f" and {len(names) - MAX_NAMES} more" if names[MAX_NAMES:] else ""
+    return ", ".join(names[:MAX_NAMES]) + more

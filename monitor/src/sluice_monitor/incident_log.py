@@ -1,0 +1,76 @@
+"""The Incident objects of one deployment.
+
+They are numbered, so of two monitors only one can open the next.
+"""
+
+import logging
+from dataclasses import replace
+from typing import Final
+
+from sluice_kube.interface import KubernetesApi
+from sluice_kube.resources import DEPLOYMENT_LABEL, INCIDENT, Object
+from sluice_operator.api.incident import Incident, IncidentState
+
+from sluice_monitor.deployment import Deployment
+from sluice_monitor.incident import Observation, advance, should_open
+
+KEPT_INCIDENTS: Final = 20
+
+_log = logging.getLogger(__name__)
+
+
+class IncidentLog:
+    """Each method may raise a `ClusterError`, after which a new log is to be made."""
+
+    def __init__(self, api: KubernetesApi, deployment: Deployment) -> None:
+        """Read them."""
+        self._api, self._namespace = api, deployment.namespace
+        listed = api.list(
+            INCIDENT, self._namespace, selector=f"{DEPLOYMENT_LABEL}={deployment.name}"
+        )
+        found = sorted(map(Incident.model_validate, listed), key=lambda one: one.spec.number)
+        self._previous, self._latest = [None, None, *found][-2:]
+        self._annotated = [one for one in found[:-1] if one.spec.actions[one.status.actions_seen :]]
+        """Earlier ones to which people have added since."""
+        self._number = self._latest.spec.number if self._latest else 0
+
+    @property
+    def open(self) -> Incident | None:
+        """The one that is not closed."""
+        latest = self._latest
+        return latest if latest and latest.status.state is not IncidentState.CLOSED else None
+
+    def update(self, seen: Observation) -> None:
+        """Bring the latest one up to date, and open the next if there is a cause."""
+        while self._annotated:
+            self._advance(self._annotated.pop(), seen)
+        if self.open:  # people write into it
+            self._latest = _parse(self._api.get(INCIDENT, self._namespace, self.open.metadata.name))
+        self._latest = self._advance(self._latest, seen)
+        if should_open(self._latest, seen):
+            self._create(seen.deployment)
+            self._latest = self._advance(self._latest, replace(seen, retraining=()))
+
+    def _create(self, deployment: Deployment) -> None:
+        number, name = self._number + 1, deployment.name
+        if number > KEPT_INCIDENTS:
+            self._api.delete(INCIDENT, self._namespace, f"{name}-{number - KEPT_INCIDENTS}")
+        revision = deployment.stable.name
+        body = deployment.build_object(
+            INCIDENT, f"{name}-{number}", number=number, revision=revision
+        )
+        created = _parse(self._api.create(INCIDENT, body))
+        self._previous, self._latest, self._number = self._latest, created, number
+
+    def _advance(self, incident: Incident | None, seen: Observation) -> Incident | None:
+        if not incident or (status := advance(incident, self._previous, seen)) == incident.status:
+            return incident
+        body = incident.model_copy(update={"status": status}).to_dict()
+        written = _parse(self._api.replace_status(INCIDENT, body))
+        for entry in status.timeline[len(incident.status.timeline) :]:
+            _log.warning("Incident %s %s: %s", incident.metadata.name, entry.reason, entry.message)
+        return written
+
+
+def _parse(body: Object | None) -> Incident | None:
+    return None if body is None else Incident.model_validate(body)

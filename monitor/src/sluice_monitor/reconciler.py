@@ -1,0 +1,141 @@
+"""One pass over one deployment: findings, retraining, its Incident, its ModelMonitor."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from sluice_kube.errors import AlreadyExistsError, ConflictError
+from sluice_kube.interface import KubernetesApi
+from sluice_kube.resources import MODEL_MONITOR, Object, name_of, namespace_of
+from sluice_ledger.interface import Ledger
+from sluice_operator.api.incident import Incident
+from sluice_operator.api.modelmonitor import MonitorStatus
+from sluice_operator.api.monitor import Monitor
+
+from sluice_monitor.assessment import Assessment
+from sluice_monitor.deployment import Deployment
+from sluice_monitor.incident import Observation
+from sluice_monitor.incident_log import IncidentLog
+from sluice_monitor.retraining.retrainer import Retrainer, RetrainingView
+from sluice_monitor.status import build_status
+from sluice_monitor.tracker import set_review_policy
+from sluice_monitor.watcher import RENEWAL_SECONDS, Poll, Watcher
+
+RELIST_POLLS: Final = 30
+"""Passes after which closed incidents are read again, for notes that people have added."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Watched:
+    """What metrics and alerts tell of one deployment."""
+
+    namespace: str
+    name: str
+    spec: Monitor
+    status: MonitorStatus
+    incident: Incident | None = None
+    """The open one."""
+    retraining_exhausted: bool = False
+
+
+class Reconciler:
+    """Lives as long as its deployment; writes only what has changed."""
+
+    def __init__(
+        self, api: KubernetesApi, ledger: Ledger, retrainer: Retrainer | None, poll_seconds: float
+    ) -> None:
+        self._api, self._ledger, self._retrainer = api, ledger, retrainer
+        self.watcher = Watcher(ledger, poll_seconds)
+        self.watched: Watched | None = None
+        self._incidents: IncidentLog | None = None
+        self._object: Object | None = None
+        """The ModelMonitor as it was written last, without its status."""
+        self._status = MonitorStatus()
+        self._written_at = self._listed_at = 0.0
+        self._relist_seconds = RELIST_POLLS * poll_seconds
+        self._is_removed = False
+
+    def reconcile(self, body: Object, runs: Sequence[Object], poll: Poll) -> None:
+        """With the ModelDeployment and its TrainingRuns as they were just listed.
+
+        Raises:
+            SluiceError: An object was not read or written; the next pass reads all again.
+        """
+        try:
+            self._reconcile(body, runs, poll)
+        except Exception as failed:
+            if not (self.watched and isinstance(failed, AlreadyExistsError | ConflictError)):
+                self._show_unknown(body)
+            self._incidents = self._object = None
+            raise
+
+    def _show_unknown(self, body: Object) -> None:
+        """Metrics must neither go on to say `Ok`, nor lose an incident."""
+        status = MonitorStatus(state="Unknown")
+        before = self.watched or Watched(
+            namespace=namespace_of(body), name=name_of(body), spec=Monitor(), status=status
+        )
+        incident = self._incidents.open if self._incidents else before.incident
+        self.watched = replace(before, status=status, incident=incident)
+
+    def _reconcile(self, body: Object, runs: Sequence[Object], poll: Poll) -> None:
+        deployment, now = Deployment.from_object(body), poll.now
+        if self._incidents is None or poll.uptime - self._listed_at >= self._relist_seconds:
+            self._incidents, self._listed_at = IncidentLog(self._api, deployment), poll.uptime
+        incidents, is_enabled = self._incidents, deployment.spec.enabled
+        found = self.watcher.assess(deployment, poll) if is_enabled else Assessment(findings=())
+        retraining = RetrainingView()
+        if self._retrainer:
+            retraining = self._retrainer.reconcile(body, runs, incidents.open, now)
+        entries = retraining.entries
+        incidents.update(
+            Observation(deployment=deployment, found=found, now=now, retraining=entries)
+        )
+        if not is_enabled:
+            self._remove(deployment)
+            return
+        status = self._write_status(deployment, found, incidents.open, retraining, poll)
+        self.watched = Watched(
+            namespace=deployment.namespace,
+            name=deployment.name,
+            spec=deployment.spec,
+            status=status,
+            incident=incidents.open,
+            retraining_exhausted=retraining.is_exhausted,
+        )
+
+    def _write_status(
+        self,
+        deployment: Deployment,
+        found: Assessment,
+        incident: Incident | None,
+        retraining: RetrainingView,
+        poll: Poll,
+    ) -> MonitorStatus:
+        if self._object is None:
+            wanted = deployment.build_object(MODEL_MONITOR, deployment.name)
+            self._object, self._is_removed = self._api.apply(MODEL_MONITOR, wanted), False
+            self._status = MonitorStatus.model_validate(self._object.get("status") or {})
+            self._written_at = -RENEWAL_SECONDS
+        built = build_status(deployment, found, self.watcher.state, self._status, poll.now)
+        more = {
+            "incident": incident.metadata.name if incident else "",
+            "retraining": retraining.message,
+        }
+        status = MonitorStatus.model_validate(dict(built) | more)
+        is_same = status == self._status.model_copy(update={"checked_at": poll.now})
+        if not is_same or poll.uptime - self._written_at >= RENEWAL_SECONDS:
+            body = {**self._object, "status": status.to_dict()}
+            self._object = {**self._api.replace_status(MODEL_MONITOR, body), "status": None}
+            self._status, self._written_at = status, poll.uptime
+        return status
+
+    def _remove(self, deployment: Deployment) -> None:
+        if self._is_removed:
+            return
+        self.watched = self._object = None
+        self.watcher.stop()
+        self._api.delete(MODEL_MONITOR, deployment.namespace, deployment.name)
+        if deployment.stable.name:
+            set_review_policy(self._ledger, deployment)
+        self._is_removed = True

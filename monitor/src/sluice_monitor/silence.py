@@ -1,0 +1,72 @@
+"""Whether rows have stopped coming, by the pauses that are usual for a deployment. Pure."""
+
+from datetime import timedelta
+from typing import Final
+
+from pydantic import BaseModel, ConfigDict
+from sluice_operator.api.modelmonitor import Signal
+from sluice_operator.api.monitor import Monitor
+from sluice_operator.api.scalars import format_duration
+from sluice_package.variation import DAY, HOUR
+
+from sluice_monitor.column_drift import LEARNING_SECONDS
+from sluice_monitor.cycles import HALF_LIFE_SECONDS
+from sluice_monitor.finding import Finding
+
+MARGIN: Final = 3
+"""Times the usual longest pause."""
+MIN_LIMIT_SECONDS: Final = HOUR / 4
+FIRST_LIMIT_SECONDS: Final = 4 * DAY
+"""A long weekend: until two weekends have been seen, any pause may be one."""
+
+
+class Pauses(BaseModel):
+    """Times without rows."""
+
+    model_config = ConfigDict(frozen=True, use_attribute_docstrings=True)
+
+    last_row_at: float = 0
+    longest: tuple[float, ...] = (0, 0)
+    """The two longest; the second is the usual one, since the first may have been an outage."""
+    seconds: float = 0
+    """From the first row to the last."""
+    silent_seconds: float = 0
+    """Since the last row, while the monitor ran and could read the ledger."""
+
+    def add_rows(self, at: float) -> "Pauses":
+        """After rows that came at this time."""
+        pause = max(at - (self.last_row_at or at), 0)
+        faded = (one * 0.5 ** (pause / HALF_LIFE_SECONDS) for one in self.longest)
+        longest = tuple(sorted([pause, *faded], reverse=True)[:2])
+        return Pauses(last_row_at=at, longest=longest, seconds=self.seconds + pause)
+
+    def wait(self, seconds: float) -> "Pauses":
+        """After a time in which none came."""
+        return self.model_copy(update={"silent_seconds": self.silent_seconds + seconds})
+
+    @property
+    def limit(self) -> timedelta:
+        """The pause that would be unusual, in whole minutes."""
+        seconds = max(MARGIN * self.longest[1], MIN_LIMIT_SECONDS)
+        if self.seconds < LEARNING_SECONDS:
+            seconds = max(MARGIN * self.longest[0], FIRST_LIMIT_SECONDS)
+        return timedelta(minutes=round(seconds / 60))
+
+
+def judge_silence(pauses: Pauses, spec: Monitor) -> Finding:
+    """An alarm once the pause is longer than its limit."""
+    signal, limit = Signal.SILENCE, pauses.limit if spec.max_silence is None else spec.max_silence
+    if not limit:
+        return Finding(signal=signal, alarm=False, reason="Disabled", message="maxSilence is 0s")
+    if pauses.silent_seconds > limit.total_seconds():
+        message = (
+            f"No row has come for more than {format_duration(limit)}: callers have stopped, or the"
+            " model servers do not reach the ledger"
+        )
+        return Finding(
+            signal=signal, alarm=True, reason="Silent", message=message, causes={"rows": 1}
+        )
+    if not pauses.last_row_at:
+        return Finding(signal=signal, alarm=None, reason="NoRows", message="No row so far")
+    message = f"A pause of {format_duration(limit)} would be an alarm"
+    return Finding(signal=signal, alarm=False, reason="RowsArrive", message=message)

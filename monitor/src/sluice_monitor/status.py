@@ -1,0 +1,74 @@
+"""Builds the status of a ModelMonitor. Pure."""
+
+from datetime import UTC, datetime
+from typing import Final, Literal
+
+from sluice_operator.api.modelmonitor import MonitorStatus, Signal
+from sluice_operator.api.status import ConditionStatus
+from sluice_operator.text import format_message
+
+from sluice_monitor.assessment import Assessment
+from sluice_monitor.deployment import Deployment
+from sluice_monitor.finding import Finding
+from sluice_monitor.state import MonitorState
+
+_WAITING: Final = frozenset({"TooFewRows", "WarmingUp", "NoReference", "NoRevision", "CatchingUp"})
+"""Reasons that pass by themselves."""
+_STATUS: Final[dict[bool | None, Literal["True", "False", "Unknown"]]] = {
+    True: "True",
+    False: "False",
+    None: "Unknown",
+}
+
+
+def build_status(
+    deployment: Deployment,
+    found: Assessment,
+    state: MonitorState | None,
+    before: MonitorStatus,
+    now: datetime,
+) -> MonitorStatus:
+    """Without incident and retraining; `state` is None where it could not be read."""
+    word, message = _sum_up(found)
+    last_row = state.pauses.last_row_at if state else 0
+    shown = (
+        f for f in found.findings if deployment.spec.kpis or f.signal is not Signal.KPI_DECLINE
+    )
+    return MonitorStatus(
+        state=word,
+        message=format_message(message),
+        revision=deployment.stable.name,
+        uri=deployment.stable.uri,
+        since=state.since if state else None,
+        checked_at=now,
+        last_row_at=datetime.fromtimestamp(last_row, UTC) if last_row else None,
+        rows=state.rows if state else 0,
+        inputs=found.inputs,
+        input_count=found.input_count,
+        answers=found.answers,
+        performance=found.performance,
+        kpis=found.kpis,
+        history=state.history if state else (),
+        conditions=tuple(_build_condition(finding, before, now) for finding in shown),
+    )
+
+
+def _sum_up(found: Assessment) -> tuple[str, str]:
+    if found.alarms:
+        return "Alarm", found.alarms[0].message
+    unknown = {one.signal: one for one in found.findings if one.alarm is None}
+    if inputs := unknown.get(Signal.INPUT_DRIFT):
+        return "Waiting" if inputs.reason in _WAITING else "Unknown", inputs.message
+    return "Ok", f"No alarm; unknown: {', '.join(unknown)}" if unknown else "No alarm"
+
+
+def _build_condition(finding: Finding, before: MonitorStatus, now: datetime) -> ConditionStatus:
+    status = _STATUS[finding.alarm]
+    same = (one for one in before.conditions if (one.type, one.status) == (finding.signal, status))
+    return ConditionStatus(
+        type=finding.signal,
+        status=status,
+        reason=finding.reason,
+        message=format_message(finding.message),
+        last_transition_time=next((one.last_transition_time for one in same), now),
+    )

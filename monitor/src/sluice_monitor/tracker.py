@@ -1,0 +1,225 @@
+"""Reads what the ledger has about one deployment into its state, and keeps that state there."""
+
+import hashlib
+import logging
+from collections.abc import Iterable, Iterator
+from datetime import UTC, datetime
+from typing import Final
+
+from pydantic import ValidationError
+from sluice_ledger.interface import Ledger
+from sluice_ledger.monitoring import DocumentKey, DocumentKind
+from sluice_ledger.records import KpiDefinition, MaturityQuery, WorthOutcomes
+from sluice_operator.api.modelmonitor import DriftPoint
+from sluice_operator.api.monitor import MonitoredKpi
+from sluice_package.reference import Reference
+from sluice_package.review_policy import ReviewPolicy
+from sluice_package.summary import Summary
+from sluice_package.variation import HOUR
+
+from sluice_monitor.assessment import Assessment, assess_data, assess_unknown
+from sluice_monitor.deployment import Deployment, list_ledger_revisions
+from sluice_monitor.drift import DriftChecker
+from sluice_monitor.performance.check import update_performance
+from sluice_monitor.performance.kpi import KpiState, update_kpi
+from sluice_monitor.state import MonitorState, extend_history
+
+MAX_PAGES: Final = 20
+"""Of summaries and of labels in one check: a backlog must not hold up other deployments."""
+MAX_WINDOW_SECONDS: Final = HOUR / 2
+KPI_SHARE: Final = 0.1
+"""Of `falseAlarmsPerMonth`."""
+
+_log = logging.getLogger(__name__)
+
+
+class Tracker:
+    """For one stable revision under one spec; each method may raise a `LedgerError`."""
+
+    def __init__(self, ledger: Ledger, deployment: Deployment) -> None:
+        """Go on from the last checkpoint."""
+        self._ledger, self._deployment = ledger, deployment
+        self._name, self._revisions = deployment.name, list_ledger_revisions(deployment.stable.name)
+        self._model: tuple[Reference, DriftChecker] | None = None
+        self.is_behind = False
+        """Whether the last check has left something unread."""
+        saved = ledger.get_document(build_state_key(deployment))
+        self._version = saved.version if saved else 0
+        self.state = _restore_state(saved.body if saved else "", deployment)
+        set_review_policy(ledger, deployment)
+
+    def check(self, now: datetime) -> Assessment:
+        """Read what is new, and say what the data show."""
+        self._model = self._model or self._load_reference()
+        if self._model is None:
+            return assess_unknown(
+                "NoReference",
+                f"No model server of {self.state.revision} has reported to the ledger yet; if that"
+                " lasts, they are of an earlier release or have no ledger",
+            )
+        (reference, checker), state = self._model, self.state
+        self.is_behind = self._read_summaries(reference, checker, now.timestamp())
+        if self.is_behind:
+            return assess_unknown("CatchingUp", "Earlier traffic is being read")
+        if state.has_unreadable_summary:
+            self._model = None
+            return assess_unknown(
+                "UnreadableSummary",
+                "The latest counts do not fit the profile of the model; run model servers and"
+                " monitor of one release",
+            )
+        self.is_behind = max(self._read_labels(reference, one) for one in self._revisions)
+        self._read_kpis(now.timestamp())
+        found = assess_data(state, reference, checker.report(state.drift), self._deployment.spec)
+        if rows := state.rows - sum(point.rows for point in state.history):
+            at = datetime.fromtimestamp(state.pauses.last_row_at, UTC)
+            alarm = any(column.alarm for column in found.inputs)
+            point = DriftPoint(at=at, rows=rows, impact=round(found.impact, 4), alarm=alarm)
+            state.history = extend_history(state.history, point)
+        return found
+
+    def save(self) -> bool:
+        """Write a checkpoint; False if another monitor has, or the ledger was restored, since."""
+        key, body = build_state_key(self._deployment), self.state.model_dump_json()
+        version = self._ledger.put_document(key, body, self._version)
+        self._version = version or self._version
+        return version is not None
+
+    def _load_reference(self) -> tuple[Reference, DriftChecker] | None:
+        found = self._ledger.get_document(_build_key(DocumentKind.REFERENCE, self._deployment))
+        if found is None:
+            return None
+        reference = Reference.model_validate_json(found.body)
+        checker = DriftChecker(reference, self._deployment.spec)
+        bins = reference.model_dump_json(include={"inputs", "answers"})
+        digest = hashlib.sha256(bins.encode()).hexdigest()
+        if digest != self.state.bins_digest:
+            self.state.drift, self.state.bins_digest = checker.start(self.state.drift), digest
+        return reference, checker
+
+    def _read_summaries(self, reference: Reference, checker: DriftChecker, now: float) -> bool:
+        """Whether there are more."""
+        state, spec = self.state, self._deployment.spec
+        for _ in range(MAX_PAGES):
+            page = self._ledger.read_summaries(self._name, state.revision, state.summary_cursor)
+            for window in _merge_windows(self._parse_summaries(page.bodies, checker, now)):
+                state.drift = checker.update(state.drift, window)
+                state.performance = update_performance(
+                    state.performance, reference, spec, window, ()
+                )
+                state.rows += window.rows
+            state.summary_cursor = page.cursor
+            if not page.has_more:
+                return False
+        return True
+
+    def _parse_summaries(
+        self, bodies: Iterable[str], checker: DriftChecker, now: float
+    ) -> Iterator[Summary]:
+        """Those that can be read, none of them later than now."""
+        state = self.state
+        for body in bodies:
+            summary = _parse_summary(body)
+            if summary is None or not checker.fits(summary):
+                _log.warning("%s: a summary does not fit the reference", state.revision)
+                state.has_unreadable_summary = True
+                continue
+            ahead = max(summary.end - now, 0)
+            start, end = summary.start - ahead, summary.end - ahead
+            state.has_unreadable_summary = False
+            state.pauses = state.pauses.add_rows(min(max(end, state.pauses.last_row_at), now))
+            yield summary.model_copy(update={"start": start, "end": end})
+
+    def _read_labels(self, reference: Reference, revision: str) -> bool:
+        """Whether there are more."""
+        state, spec = self.state, self._deployment.spec
+        for _ in range(MAX_PAGES):
+            page = self._ledger.read_labelled(
+                self._name, revision, state.label_cursors.get(revision, 0)
+            )
+            if page.answers:
+                state.performance = update_performance(
+                    state.performance, reference, spec, Summary(), page.answers
+                )
+            state.label_cursors[revision] = page.cursor
+            if not page.has_more:
+                return False
+        return True
+
+    def _read_kpis(self, now: float) -> None:
+        state, spec = self.state, self._deployment.spec
+        for kpi in spec.kpis:
+            cursors = state.kpi_cursors.get(kpi.name) or (self._ledger.present_tick(),) * 2
+            asked = zip(self._revisions, cursors, strict=True)
+            served, batched = (self._read_worth(kpi, *one) for one in asked)
+            outcomes = WorthOutcomes(
+                count=served.count + batched.count,
+                total=served.total + batched.total,
+                squares=served.squares + batched.squares,
+                cursor=served.cursor,
+            )
+            budget = spec.false_alarms_per_month * KPI_SHARE / len(spec.kpis)
+            before = state.kpis.get(kpi.name, KpiState())
+            state.kpis[kpi.name] = update_kpi(before, kpi, outcomes, now, budget)
+            state.kpi_cursors[kpi.name] = served.cursor, batched.cursor
+
+    def _read_worth(self, kpi: MonitoredKpi, revision: str, cursor: int) -> WorthOutcomes:
+        seconds = kpi.maturity.total_seconds()
+        return self._ledger.worth_outcomes(
+            MaturityQuery(
+                deployment=self._name, revision=revision, maturity_seconds=seconds, cursor=cursor
+            ),
+            KpiDefinition(name=kpi.name, lowest=kpi.lowest, highest=kpi.highest),
+        )
+
+
+def build_state_key(deployment: Deployment) -> DocumentKey:
+    """Where the state of a deployment is kept."""
+    return DocumentKey(
+        kind=DocumentKind.STATE, deployment=deployment.name, name=deployment.namespace
+    )
+
+
+def set_review_policy(ledger: Ledger, deployment: Deployment) -> None:
+    """Tell the servers of the stable revision which rows to keep, if any."""
+    spec, key = deployment.spec, _build_key(DocumentKind.REVIEW_POLICY, deployment)
+    if spec.review is None or not spec.enabled:
+        ledger.delete_document(key)
+    else:
+        ledger.put_document(key, ReviewPolicy(**dict(spec.review)).model_dump_json())
+
+
+def _build_key(kind: DocumentKind, deployment: Deployment) -> DocumentKey:
+    return DocumentKey(kind=kind, deployment=deployment.name, name=deployment.stable.name)
+
+
+def _restore_state(saved: str, deployment: Deployment) -> MonitorState:
+    revision, since = deployment.stable.name, deployment.promoted_at
+    fresh = MonitorState(uid=deployment.uid, revision=revision, since=since)
+    try:
+        state = MonitorState.model_validate_json(saved) if saved else fresh
+    except ValidationError:
+        _log.warning("%s: the checkpoint is damaged; the ledger is read again", deployment.name)
+        return fresh
+    if state.uid != deployment.uid:
+        return fresh
+    return state if state.revision == revision else state.hand_over(revision, since)
+
+
+def _parse_summary(body: str) -> Summary | None:
+    try:
+        return Summary.model_validate_json(body)
+    except ValidationError:
+        return None
+
+
+def _merge_windows(summaries: Iterable[Summary]) -> Iterator[Summary]:
+    """One window as a rule; a backlog keeps its course in time."""
+    window: Summary | None = None
+    for summary in summaries:
+        if window and abs(summary.end - window.start) > MAX_WINDOW_SECONDS:
+            yield window
+            window = None
+        window = window.merge(summary) if window else summary
+    if window:
+        yield window

@@ -1,0 +1,108 @@
+"""Keeps the findings about one deployment up to date, whatever happens to the ledger."""
+
+import logging
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Final
+
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.interface import Ledger
+
+from sluice_monitor.assessment import Assessment, assess_time, assess_unknown
+from sluice_monitor.cadence import Cadence
+from sluice_monitor.deployment import Deployment, list_ledger_revisions
+from sluice_monitor.silence import judge_silence
+from sluice_monitor.state import MonitorState
+from sluice_monitor.tracker import Tracker
+
+RENEWAL_SECONDS: Final = 900
+"""Between two checkpoints, and two writes of a status, while no verdict changes."""
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Poll:
+    """What one pass knows about all deployments."""
+
+    now: datetime
+    uptime: float
+    """Seconds for which the monitor has run; no jump of the clock and no sleep counts."""
+    activity: Mapping[str, int]
+    error: str = ""
+    """Why the ledger cannot be read."""
+
+
+class Watcher:
+    """Checks one deployment when that is due."""
+
+    def __init__(self, ledger: Ledger, poll_seconds: float) -> None:
+        self._ledger, self._cadence = ledger, Cadence(poll_seconds=poll_seconds)
+        self._tracker: Tracker | None = None
+        self._tracked: object = None
+        self._found = Assessment(findings=())
+        self._activity: list[int] | None = None
+        self._polled_at = self._saved_at = 0.0
+        self._bug = ""
+
+    @property
+    def state(self) -> MonitorState | None:
+        """None while it cannot be read."""
+        return self._tracker.state if self._tracker else None
+
+    def assess(self, deployment: Deployment, poll: Poll) -> Assessment:
+        """What is known now; what cannot be found out is unknown, with the cause."""
+        passed, self._polled_at = poll.uptime - self._polled_at, poll.uptime
+        if not deployment.stable.name:
+            return assess_unknown("NoRevision", "No revision is stable yet")
+        if poll.error:
+            return assess_unknown("LedgerUnavailable", poll.error)
+        try:
+            return self._assess(deployment, poll, passed)
+        except LedgerError as failed:
+            return assess_unknown("LedgerUnavailable", str(failed))
+        except Exception as bug:  # noqa: BLE001 - the last verdict must not stand as if it were new
+            if self._bug != repr(bug):
+                _log.exception("%s: bug while checking", deployment.name)
+            self._tracker, self._bug = None, repr(bug)
+            return assess_unknown("MonitorFailed", f"The check failed; see the log: {bug!r}")
+
+    def save(self) -> None:
+        """Write a checkpoint if the ledger takes it; without it, more is read again."""
+        with suppress(LedgerError):
+            if self._tracker and not self._tracker.save():
+                self._tracker = None
+            self._saved_at = self._polled_at
+
+    def stop(self) -> None:
+        """Until `assess` is called again."""
+        self.save()
+        self._tracker = None
+
+    def _assess(self, deployment: Deployment, poll: Poll, passed: float) -> Assessment:
+        spec, wanted = deployment.spec, (deployment.stable.name, deployment.spec)
+        if self._tracker is None or wanted != self._tracked:
+            self.stop()
+            self._tracker, self._tracked = Tracker(self._ledger, deployment), wanted
+            self._activity, passed = None, 0
+        tracker, before = self._tracker, self._found
+        activity = [
+            poll.activity.get(one, 0) for one in list_ledger_revisions(deployment.stable.name)
+        ]
+        has_news = activity != self._activity
+        tracker.state.pauses = tracker.state.pauses.wait(passed)
+        is_urgent = (
+            self._activity is None
+            or tracker.is_behind
+            or (has_news and judge_silence(tracker.state.pauses, spec).alarm is not False)
+        )
+        if is_urgent or self._cadence.is_due(spec, poll.uptime, has_news=has_news):
+            rows = tracker.state.rows
+            self._found, self._activity = tracker.check(poll.now), activity
+            self._cadence.note_check(before, self._found, tracker.state.rows - rows, poll.uptime)
+        is_old = poll.uptime - self._saved_at >= RENEWAL_SECONDS
+        if is_old or self._found.verdicts != before.verdicts:
+            self.save()
+        return assess_time(self._found, tracker.state, spec, poll.now)

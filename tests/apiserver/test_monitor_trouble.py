@@ -1,0 +1,49 @@
+"""The monitor on a real API server and the ledger's real service."""
+
+import pytest
+from ledger_service import ServiceProcess
+from monitored_model import MonitoredModel
+from postgres_server import postgres
+from sluice_kinds import install_kinds
+from sluice_kube.client import KubernetesClient
+from sluice_kube.login import login
+
+
+@pytest.fixture
+def service(tmp_path):
+    with postgres() as server:
+        process = ServiceProcess(database=server.database(), folder=tmp_path)
+        process.start()
+        yield process
+        process.stop()
+
+
+def test_two_monitors_and_an_hour_without_the_ledger_give_one_incident(
+    control_plane, namespace, service
+):
+    install_kinds(control_plane)
+    api = KubernetesClient(login(control_plane.kubeconfig))
+    model = MonitoredModel(api, service.address.ledger(), namespace, maxSilence="30m")
+    model.monitors.append(model.start_monitor())
+    model.serve(2)
+    model.serve(3, age=1)
+    model.act("Acknowledge")
+
+    service.kill()
+    model.wait(60)
+    assert {(c.status, c.reason) for c in model.status.conditions} == {
+        ("Unknown", "LedgerUnavailable")
+    }
+    assert (model.status.state, model.endings) == ("Unknown", ["Acknowledged"])
+
+    service.start()
+    model.wait(2)
+    model.serve(50)
+    model.wait(12)
+    (incident,) = model.incidents
+    assert [one.reason for one in incident.status.timeline] == [
+        "InputDrift",
+        "Acknowledge",
+        "Recovered",
+    ]
+    assert (model.status.state, model.status.rows) == ("Ok", 55 * 500)

@@ -1,0 +1,98 @@
+"""One column over hours and weeks; bench/monitor has the rates."""
+
+from dataclasses import replace
+from datetime import timedelta
+
+import numpy as np
+import pytest
+from sluice_monitor.column_drift import ColumnState, DriftTest
+from sluice_monitor.silence import Pauses
+from sluice_monitor.windows import MAX_WINDOWS, Windows
+from sluice_package.bins import NumberBins
+from sluice_package.number_sketch import NumberSketch
+from sluice_package.variation import DAY, HOUR, Timeline
+
+
+@pytest.fixture
+def rng():
+    return np.random.default_rng(1)
+
+
+def daily(hours):
+    return np.sin(np.arange(hours) * np.pi / 12)
+
+
+def train(rng, means, rows=200, *, has_time=True):
+    values = rng.normal(np.repeat(means, rows))
+    bins = NumberBins.from_sketch(NumberSketch.from_values(values))
+    timeline = Timeline(np.repeat(np.arange(len(means)) * HOUR, rows))
+    swings = timeline.measure_swings(bins, values) if has_time else ()
+    return DriftTest(bins=bins, false_alarms=0.02, min_size=0.005, swings=swings)
+
+
+def watch(rng, test, means, rows=500, state=None):
+    """Whether there is an alarm after each hour, and the last state."""
+    state, alarms = state or test.start(), []
+    for hour, mean in enumerate(means, 1):
+        counts = test.bins.count(rng.normal(mean, size=rows))
+        state = test.update(state, counts, hour * HOUR, (hour + 1) * HOUR)
+        alarms.append(bool(state.alarm))
+    return np.array(alarms), state
+
+
+def test_a_small_shift_is_found_in_many_rows_and_stays_an_alarm(rng):
+    alarms, _ = watch(rng, train(rng, np.zeros(500)), [0] * 200 + [0.05] * 400)
+    assert not alarms[:200].any()
+    assert alarms[300:].all()
+
+
+def test_a_change_below_the_least_size_is_no_alarm_however_sure(rng):
+    test = train(rng, np.zeros(500))
+    assert watch(rng, test, [0.1] * 5, rows=50_000)[0].all()
+    assert not watch(rng, replace(test, min_size=0.05), [0.1] * 5, rows=50_000)[0].any()
+
+
+@pytest.mark.parametrize("rows", [2, 200])
+def test_a_cycle_that_training_has_seen_is_no_alarm_but_a_smaller_lasting_shift_is(rng, rows):
+    alarms, _ = watch(rng, train(rng, daily(2400), rows), [*daily(240), *daily(240) + 0.5])
+    assert not alarms[:240].any()
+    assert alarms[-1]
+
+
+def test_a_cycle_that_training_cannot_tell_of_is_learned_and_handed_to_the_next_model(rng):
+    alarms, state = watch(rng, train(rng, daily(480), has_time=False), daily(240))
+    assert alarms[:24].any()
+    assert not alarms[72:].any()
+    successor = train(rng, daily(480), has_time=False)
+    kept = ColumnState.model_validate_json(state.model_dump_json())
+    assert not watch(rng, successor, daily(72), state=successor.start(kept))[0].any()
+
+
+def test_a_fault_that_comes_every_day_is_not_learned_as_a_cycle(rng):
+    alarms, _ = watch(rng, train(rng, np.zeros(500)), ([0] * 20 + [1] * 4) * 5)
+    assert alarms[23::24].all()
+    assert not alarms[19::24].any()
+
+
+def test_a_slow_trend_is_not_learned_as_a_cycle(rng):
+    alarms, _ = watch(rng, train(rng, daily(480)), daily(1440) + np.linspace(0, 0.6, 1440))
+    assert alarms[-240:].all()
+
+
+def test_windows_stay_few_and_keep_rows_and_time():
+    windows = Windows.start(2)
+    for minute in range(1, 1001):
+        windows = windows.add([3, 1], minute * 60, minute * 60 + 60)
+    counts, rows, seconds = windows.stretches
+    assert (len(rows), counts[-1].tolist()) == (MAX_WINDOWS, [3000, 1000])
+    assert seconds == pytest.approx(rows / 4 * 60)
+    assert (rows[1:] / rows[:-1]).max() <= 2
+
+
+@pytest.mark.parametrize(("hours", "limit"), [(range(24), 3), (range(8, 18), 45)])
+def test_the_limit_of_silence_follows_nights_but_not_one_outage(hours, limit):
+    pauses = Pauses()
+    for day in (*range(1, 18), *range(21, 25)):
+        for hour in hours:
+            pauses = pauses.add_rows(day * DAY + hour * HOUR)
+    assert pauses.limit / timedelta(hours=1) == pytest.approx(limit, rel=0.01)

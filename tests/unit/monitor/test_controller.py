@@ -1,0 +1,233 @@
+"""From summaries in a ledger to conditions and incidents in a home."""
+
+from datetime import timedelta
+
+import pytest
+from monitored_model import NAME, MonitoredModel
+from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, MODEL_MONITOR
+from sluice_ledger.monitoring import DocumentKind
+from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_monitor.incident_log import KEPT_INCIDENTS
+from sluice_operator.laptop.home import Home
+
+
+@pytest.fixture
+def model(tmp_path):
+    with SqliteLedger(tmp_path / "ledger.db") as ledger:
+        yield MonitoredModel(Home(root=tmp_path).objects, ledger)
+
+
+def test_a_deployment_is_watched_without_being_set_up(model):
+    model.serve(1, rows=50)
+    assert (model.status.state, model.condition("InputDrift").status) == ("Waiting", "Unknown")
+    model.serve(6)
+    assert (model.status.state, model.status.rows, model.incidents) == ("Ok", 3050, [])
+    assert model.condition("Decay").status == "Unknown"
+    assert sum(point.rows for point in model.status.history) == 3050
+
+
+def test_drift_opens_one_incident_that_says_what_changed(model):
+    model.apply(owner="growth")
+    model.serve(3)
+    model.serve(10, age=1, spend=2)
+    (incident,) = model.incidents
+    assert (incident.status.owner, incident.status.severity) == ("growth", "warning")
+    assert incident.status.summary.startswith("age has drifted: ")
+    assert "also spend; together 71%" in incident.status.summary
+    assert [one.name for one in model.status.inputs] == ["age", "spend", "city"]
+    assert model.monitors[0].snapshot()[0].incident == incident
+
+
+def test_an_incident_closes_after_the_drift_and_the_same_fault_opens_the_next(model):
+    model.serve(4, age=1)
+    model.serve(8)
+    assert (model.endings, model.status.state) == (["Recovered"], "Ok")
+    model.serve(2, age=1)
+    assert model.endings == ["Recovered", "Open"]
+
+
+def test_drift_that_comes_and_goes_is_not_told_again_and_again(model):
+    for _ in range(6):
+        model.serve(2, age=1)
+        model.serve(6)
+    assert len(model.incidents) == 2
+
+
+def test_an_acknowledged_minor_incident_is_open_again_once_it_matters(model):
+    model.serve(2, spend=1)
+    model.act("Acknowledge", "a sale")
+    assert (model.endings, model.incidents[0].status.severity) == (["Acknowledged"], "info")
+    model.serve(2, spend=1, age=1)
+    status = model.incidents[0].status
+    assert (model.endings, status.severity) == (["Open"], "warning")
+    assert [(one.reason, one.by) for one in status.timeline] == [
+        ("InputDrift", ""),
+        ("Acknowledge", "ann"),
+        ("InputDrift", ""),
+    ]
+
+
+@pytest.mark.parametrize("worse", [{"age": 3}, {"age": 0.5, "spend": 1}])
+def test_what_was_dismissed_opens_nothing_until_it_gets_worse(model, worse):
+    model.serve(4, age=0.5)
+    model.act("Close")
+    model.monitors = [model.start_monitor()]
+    model.serve(4, age=0.5)
+    assert (model.endings, model.status.state) == (["Dismissed"], "Alarm")
+    model.serve(3, **worse)
+    assert model.endings == ["Dismissed", "Open"]
+
+
+def test_an_incident_ends_with_the_bake_of_another_revision(model):
+    model.serve(2, age=1)
+    model.promote("v2", previous="v1")
+    model.serve(3)
+    assert (model.endings, model.status.revision, model.status.rows) == (["Open"], "v2", 1500)
+    model.promote("v2")
+    model.wait(1)
+    assert model.endings == ["Replaced"]
+
+
+def test_a_rollback_in_the_bake_leaves_the_incident_open(model):
+    model.serve(2, age=1)
+    model.promote("v2", previous="v1")
+    model.serve(3)
+    model.promote("v1")
+    model.wait(10)
+    assert (model.endings, model.status.state) == (["Open"], "Alarm")
+
+
+def test_silence_is_an_alarm_and_never_no_drift(model):
+    model.apply(maxSilence="5m")
+    model.serve(2)
+    model.wait(6)
+    assert model.incidents[0].status.signals == ("Silence",)
+    assert model.condition("InputDrift").status == "Unknown"
+    model.serve(3)
+    assert model.endings == ["Recovered"]
+
+
+def test_an_old_model_is_a_minor_alarm(model):
+    model.apply(maxAge="3m")
+    model.serve(4)
+    assert (model.incidents[0].status.signals, model.incidents[0].status.severity) == (
+        ("Stale",),
+        "info",
+    )
+
+
+def test_refused_rows_are_an_alarm_that_names_the_column(model):
+    refused = {"refused": 100, "refused_columns": {"city": 100}}
+    model.report(model.summarize().model_copy(update=refused).model_dump_json())
+    model.wait(1)
+    assert model.incidents[0].status.summary == (
+        "100 of 600 rows broke the model's contract and got no answer, lately in city"
+    )
+
+
+@pytest.mark.parametrize("days", [-90, 90])
+def test_a_clock_that_jumps_neither_raises_nor_ends_an_alarm(model, days):
+    model.serve(3)
+    model.now += timedelta(days=days)
+    model.wait(2)
+    assert model.incidents == []
+    model.serve(3, age=1)
+    model.now -= timedelta(days=days)
+    model.serve(3, rows=20, age=1)
+    assert (model.endings, model.status.state) == (["Open"], "Alarm")
+
+
+def test_a_monitor_that_is_killed_counts_no_row_twice_and_loses_none(model):
+    for _ in range(3):
+        model.serve(3)
+        model.monitors = [model.start_monitor()]
+    model.wait(1)
+    assert model.status.rows == model.status.inputs[0].rows == 4500
+
+
+def test_a_damaged_checkpoint_is_made_again_from_the_ledger(model):
+    model.serve(3, age=1)
+    model.ledger.put_document(model.key(DocumentKind.STATE), '{"drift": 7}')
+    model.monitors = [model.start_monitor()]
+    model.wait(1)
+    assert (model.status.rows, model.endings) == (1500, ["Open"])
+
+
+def test_a_profile_without_the_column_is_not_no_drift(model):
+    inputs = {name: bins for name, bins in model.reference.inputs.items() if name != "age"}
+    model.put_reference(model.reference.model_copy(update={"inputs": inputs}))
+    model.serve(2, age=3)
+    assert model.condition("InputDrift").status == "Unknown"
+    assert "lacks age" in model.status.message
+
+
+@pytest.mark.parametrize("body", ['{"rows": "many"}', '{"rows": 2, "inputs": {"age": [1, 1]}}'])
+def test_counts_that_cannot_be_read_are_not_no_drift(model, body):
+    model.serve(1)
+    model.report(body)
+    model.wait(1)
+    assert model.condition("InputDrift").reason == "UnreadableSummary"
+    model.serve(1)
+    assert (model.status.state, model.status.rows) == ("Ok", 1000)
+
+
+def test_an_ignored_column_is_shown_and_a_mistyped_one_is_named(model):
+    model.apply(ignoreColumns=["age", "Spend"])
+    model.serve(2, age=1)
+    assert (model.incidents, model.status.inputs[0].ignored) == ([], True)
+    assert model.condition("InputDrift").message.endswith("does not take: Spend")
+
+
+def test_switching_off_ends_incident_findings_and_the_keeping_of_rows(model):
+    model.apply(review={})
+    model.serve(2, age=1)
+    assert model.ledger.get_document(model.key(DocumentKind.REVIEW_POLICY))
+    model.apply(review={}, enabled=False)
+    model.wait(1)
+    assert (model.endings, model.api.list(MODEL_MONITOR)) == (["Unwatched"], ())
+    assert model.ledger.get_document(model.key(DocumentKind.REVIEW_POLICY)) is None
+
+
+def test_calm_traffic_is_checked_less_often_and_nothing_is_written_without_news(model):
+    model.serve(60, rows=5000)
+    assert model.status.history[-1].rows >= 4 * model.status.history[0].rows
+    model.wait(7)
+    written = model.api.version
+    model.wait(5)
+    assert model.api.version == written
+
+
+def test_only_the_latest_incidents_are_kept(model):
+    for number in range(2, KEPT_INCIDENTS + 4):
+        model.serve(1, age=1)
+        model.promote(f"v{number}")
+    assert [one.spec.number for one in model.incidents] == [*range(3, KEPT_INCIDENTS + 3)]
+
+
+def test_objects_that_people_delete_come_back_and_a_deleted_deployment_is_forgotten(model):
+    model.serve(2, age=1)
+    model.api.delete(MODEL_MONITOR, "default", NAME)
+    model.api.delete(INCIDENT, "default", f"{NAME}-1")
+    model.serve(2, age=1)
+    assert (model.status.incident, model.endings) == (f"{NAME}-2", ["Open"])
+    model.api.delete(MODEL_DEPLOYMENT, "default", NAME)
+    model.wait(1)
+    assert model.monitors[0].snapshot() == ()
+
+
+def test_a_note_on_an_earlier_incident_reaches_its_timeline(model):
+    model.serve(1, age=1)
+    model.promote("v2")
+    model.serve(1, age=1)
+    body = model.api.get(INCIDENT, "default", f"{NAME}-1")
+    note = {"verb": "Note", "by": "ann", "reason": "it was the new form"}
+    model.api.replace(INCIDENT, {**body, "spec": {**body["spec"], "actions": [note]}})
+    model.wait(30)
+    assert model.incidents[0].status.timeline[-1].message == note["reason"]
+
+
+def test_findings_that_cannot_be_written_are_unknown_in_the_metrics(model):
+    model.serve(1)
+    (model.api.root / INCIDENT.plural).write_text("no folder")
+    model.serve(1, age=1)
+    assert model.monitors[0].snapshot()[0].status.state == "Unknown"
