@@ -33,7 +33,7 @@ from sluice_operator.rollout.interfaces import Clients, EvidenceSource
 from sluice_operator.text import LineFormatter
 
 from sluice_cli.local_monitor import run_monitor
-from sluice_cli.model_registry import ChampionUpdater, build_resolver, tracking_uri
+from sluice_cli.model_registry import WorkspaceRegistry, build_resolver, tracking_uri
 
 PROMETHEUS_SECONDS = 2.0
 """For one answer; the laptop's one controller waits for it."""
@@ -41,7 +41,7 @@ SERVING_PYTHON = "SLUICE_SERVING_PYTHON"
 """Environment variable with the Python in which the serving runtime is installed."""
 
 
-def serve(folder: Path, port: int, workspace: Path) -> None:
+def serve(folder: Path, port: int, workspace: Path, metrics_port: int | None = None) -> None:
     """Serve until told to stop; every process that was started is ended before it returns.
 
     Raises:
@@ -66,14 +66,14 @@ def serve(folder: Path, port: int, workspace: Path) -> None:
         runtime = MlServerRuntime(python=find_serving_python())
         with (
             LocalEngine(place, runtime, build_resolver(uri)) as engine,
-            run_monitor(home, workspace),
+            run_monitor(home, workspace, metrics_port),
         ):
             clients = Clients(
                 serving=engine,
                 evidence=_build_evidence(engine, home),
                 clock=SteadyClock(),
             )
-            controller = Controller(home, clients, ChampionUpdater(uri).on_event)
+            controller = Controller(home, clients, registry=WorkspaceRegistry(uri))
             controller.reconcile_due()  # what people are shown from now on is of this process
             write_text_atomically(home.endpoint, json.dumps({"port": port, "pid": os.getpid()}))
             controller.run(stop)

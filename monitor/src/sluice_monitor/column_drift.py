@@ -130,7 +130,7 @@ class DriftTest:
         judged = np.where(seen.stretches.rows >= MIN_ROWS, beyond.max(axis=1), -np.inf)
         stretch = int(judged.argmax()) if state.alarm else -1
         apart = np.abs(seen.found.shares[stretch] - self._expected)
-        clarity = beyond[stretch] if state.alarm else apart
+        clarity = apart * np.maximum(beyond[stretch], 1)
         share = int(clarity[: -1 if self._has_rank else None].argmax())
         return Change(
             rows=int(seen.stretches.rows[stretch]),
