@@ -15,6 +15,8 @@ from sluice_monitor.deployment import Deployment
 from sluice_monitor.incident import Observation, advance, should_open
 
 KEPT_INCIDENTS: Final = 20
+MINOR_PASSES: Final = 10
+"""For which a minor alarm waits: a large change begins as a small one, and is to be told once."""
 
 _log = logging.getLogger(__name__)
 
@@ -32,6 +34,7 @@ class IncidentLog:
         self._previous, self._latest = [None, None, *found][-2:]
         self._annotated = [one for one in found[:-1] if one.spec.actions[one.status.actions_seen :]]
         """Earlier ones to which people have added since."""
+        self._waited = 0
         self._number = self._latest.spec.number if self._latest else 0
 
     @property
@@ -47,7 +50,8 @@ class IncidentLog:
         if self.open:  # people write into it
             self._latest = _parse(self._api.get(INCIDENT, self._namespace, self.open.metadata.name))
         self._latest = self._advance(self._latest, seen)
-        if should_open(self._latest, seen):
+        self._waited = self._waited + 1 if should_open(self._latest, seen) else 0
+        if self._waited and (self._waited >= MINOR_PASSES or not seen.found.alarms[0].is_minor):
             self._create(seen.deployment)
             self._latest = self._advance(self._latest, replace(seen, retraining=()))
 

@@ -54,7 +54,9 @@ def test_drift_that_comes_and_goes_is_not_told_again_and_again(model):
 
 
 def test_an_acknowledged_minor_incident_is_open_again_once_it_matters(model):
-    model.serve(2, spend=1)
+    model.serve(9, spend=1)
+    assert model.incidents == []
+    model.serve(1, spend=1)
     model.act("Acknowledge", "a sale")
     assert (model.endings, model.incidents[0].status.severity) == (["Acknowledged"], "info")
     model.serve(2, spend=1, age=1)
@@ -109,7 +111,7 @@ def test_silence_is_an_alarm_and_never_no_drift(model):
 
 def test_an_old_model_is_a_minor_alarm(model):
     model.apply(maxAge="3m")
-    model.serve(4)
+    model.serve(14)
     assert (model.incidents[0].status.signals, model.incidents[0].status.severity) == (
         ("Stale",),
         "info",
