@@ -9,10 +9,13 @@ import pytest
 from command_line import sluice
 from laptop_simulated import SimulatedLaptop, wanted
 from monitor_objects import PLAN, hours_ago, measure, write_incident, write_monitor
+from monitored_model import MonitoredModel
 from sluice_cli.monitor.command import follow_changes
 from sluice_cli.monitor.view import MonitorView
 from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import MODEL_MONITOR
+from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
 from sluice_operator.rollout.status import Phase
 from terminal import Screen
@@ -117,6 +120,21 @@ def test_a_page_is_made_of_no_findings_and_of_a_single_point(home, tmp_path):
     write_monitor(home.objects, since=None, history=[{"at": hours_ago(0)}], performance=figure)
     show(home, "churn", "--report", "one.html")
     assert (tmp_path / "one.html").read_text().count("<svg") == 3
+
+
+def test_what_the_monitor_finds_is_shown_and_what_people_do_reaches_it(tmp_path):
+    home = Home(root=tmp_path / ".sluice")
+    with hold_lock(home), SqliteLedger(home.root / "ledger.db") as ledger:
+        model = MonitoredModel(home.objects, ledger)
+        model.serve(8)
+        model.serve(6, age=1)
+        assert "age alarm" in show(home, "churn")
+        for verb, ending in (("ack", "Acknowledged"), ("close", "Dismissed")):
+            sluice(tmp_path, "incidents", verb, "churn-1", "-m", "a campaign", LOGNAME="ann")
+            model.wait(1)
+            assert model.endings == [ending]
+        show(home, "churn", "--report", "report.html")
+    assert "Closed by ann" in (tmp_path / "report.html").read_text()
 
 
 def test_watching_shows_a_change_and_ends_with_ctrl_c(home):

@@ -42,7 +42,7 @@ class FileChange:
         uses = self._find_uses(found.project, found.bases)
         if not uses:
             return None
-        changed, triggers = {}, []
+        changed, triggers = dict[str, str](), []
         if DATA in uses.values():
             changed |= dict.fromkeys(find_readers(found.graph), "reads it")
             triggers.append(Trigger.NEW_DATA)

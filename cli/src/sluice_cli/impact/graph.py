@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
 
-from google.protobuf.json_format import MessageToDict
+from google.protobuf.json_format import MessageToDict  # type: ignore[import-untyped]
 from sluice_components.parameter import unpack
 from sluice_components.project.config import Project
 from sluice_pipelines.kfp_output import find_upstream_steps

@@ -109,8 +109,9 @@ def take_inventory(scope: Scope, more: Sequence[Path] = ()) -> Inventory:
     found = Inventory()
     with found.record_gap("deployments"):
         _add_deployments(found, scope.target)
-    retrainings = (one.spec.retraining for one in found.deployments)
-    retrained = [Path(one.project) for one in retrainings if one and one.project]
+    retrained = [
+        Path(r.project) for one in found.deployments if (r := one.spec.retraining) and r.project
+    ]
     _add_projects(found, [*find_project_files(scope.projects), *more, *retrained], scope.target)
     with found.record_gap("models"):
         _add_models(found, scope)
@@ -129,7 +130,16 @@ def _add_deployments(found: Inventory, target: Target) -> None:
         with found.record_gap(f"deployment {name}"):
             if isinstance(body, DamagedError):
                 raise body
-            found.deployments.append(parse_object(Deployment, body))
+            found.deployments.append(_resolve_project(parse_object(Deployment, body), target))
+
+
+def _resolve_project(deployment: Deployment, target: Target) -> Deployment:
+    """As retraining does with a path that was written into the home by hand."""
+    spec = deployment.spec
+    retraining = spec.retraining and spec.retraining.resolve_project(target.home.parent)
+    return deployment.model_copy(
+        update={"spec": spec.model_copy(update={"retraining": retraining})}
+    )
 
 
 def _add_projects(found: Inventory, files: Sequence[Path], target: Target) -> None:
@@ -157,7 +167,7 @@ def _add_models(found: Inventory, scope: Scope) -> None:
 
 
 def _add_served(found: Inventory) -> None:
-    known = {}
+    known: dict[str, Model] = {}
     for model in found.models.values():
         aliases = (f"{model.uri.rpartition('/')[0]}@{alias}" for alias in model.aliases)
         known |= dict.fromkeys(

@@ -3,6 +3,7 @@
 import json
 import os
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -50,8 +51,6 @@ def read_registry(uri: str, page_size: int = PAGE_SIZE) -> Iterator[Model]:
     Raises:
         RegistrationError: The registry cannot be opened or listed.
     """
-    for name, value in _CLIENT_SETTINGS.items():
-        os.environ.setdefault(name, value)
     failures = 0
     for model in track(
         _list_versions(uri, page_size),
@@ -71,6 +70,19 @@ def read_registry(uri: str, page_size: int = PAGE_SIZE) -> Iterator[Model]:
             yield replace(model, problem=f"not tried after {MAX_FAILURES} downloads had failed")
 
 
+@contextmanager
+def _configure_client() -> Iterator[None]:
+    """By itself MLflow tries a failed request again for minutes; what the user has set holds."""
+    unset = _CLIENT_SETTINGS.keys() - os.environ.keys()
+    os.environ.update({name: _CLIENT_SETTINGS[name] for name in unset})
+    try:
+        yield
+    finally:
+        for name in unset:
+            del os.environ[name]
+
+
+@_configure_client()
 def _list_versions(uri: str, page_size: int) -> list[Model]:
     client = connect(uri)
     from mlflow.exceptions import MlflowException  # noqa: PLC0415 - see `connect`
@@ -133,6 +145,6 @@ def _read_json(source: str, path: str, registry: str) -> Any:
         return json.loads((folder_at(source) / path).read_bytes())
     from mlflow.artifacts import download_artifacts  # noqa: PLC0415 - see `connect`
 
-    with TemporaryDirectory() as folder:
+    with _configure_client(), TemporaryDirectory() as folder:
         file = download_artifacts(f"{source}/{path}", dst_path=folder, tracking_uri=registry)
         return json.loads(Path(file).read_bytes())

@@ -11,7 +11,7 @@ from sluice_operator.controller.rollouts import Rollouts
 
 from sluice_cli.commands.options import Output, Target
 from sluice_cli.incidents import read_incidents
-from sluice_cli.monitor.screen import render_monitor, render_monitors
+from sluice_cli.monitor.screen import print_monitor, render_monitors
 from sluice_cli.monitor.view import OUTDATED, MonitorView, list_views, read_view
 from sluice_cli.output import console, err_console, print_json
 from sluice_cli.rollouts import open_rollouts
@@ -36,7 +36,10 @@ def show_monitors(
         else:
             if watch and console.is_terminal:
                 console.clear()
-            console.print(render_monitor(views[0]) if name else render_monitors(views))
+            if name:
+                print_monitor(views[0])
+            else:
+                console.print(render_monitors(views))
         if report is not None:
             _write_page(report, views[0], place)
 

@@ -12,7 +12,13 @@ from matplotlib.dates import AutoDateLocator, ConciseDateFormatter, date2num
 from matplotlib.figure import Figure
 from matplotlib.ticker import PercentFormatter, StrMethodFormatter
 from sluice_operator.api.incident import Incident
-from sluice_operator.api.modelmonitor import ColumnStatus, FigureStatus, Measurement, MonitorStatus
+from sluice_operator.api.modelmonitor import (
+    ColumnStatus,
+    DriftPoint,
+    FigureStatus,
+    Measurement,
+    MonitorStatus,
+)
 from sluice_operator.text import to_one_line
 
 from sluice_cli.svg import CANDIDATE, HARM, REST, STABLE, to_svg
@@ -21,6 +27,8 @@ MAX_BINS = 26
 """All that a column of numbers has; of categories, those that differ most."""
 MAX_LABEL = 28
 _HOURS = 24
+_MINUTE = 1 / (_HOURS * 60)
+"""In days, as matplotlib counts."""
 _SOFT = "#5b6b7b"
 
 
@@ -66,8 +74,12 @@ def plot_history(status: MonitorStatus, incidents: Sequence[Incident]) -> str:
     points = [point for point in status.history if point.at]
     if not points:
         return ""
+    if status.checked_at:  # silence since the last row must show
+        points.append(DriftPoint(at=status.checked_at))
     ends = np.array([_to_days(point.at) for point in points])
-    starts = np.array([_to_days(status.since or points[0].at), *ends[:-1]])
+    # the first rows may be older than the monitor's first look
+    first = min(_to_days(status.since or points[0].at), ends[0] - _MINUTE)
+    starts = np.array([first, *ends[:-1]])
     rows = np.array([point.rows for point in points])
     # a time without rows has no drift of 0: the line has a gap
     impact = np.where(rows > 0, [point.impact for point in points], np.nan)
@@ -131,14 +143,14 @@ def _draw_time(axes: Axes, incidents: Sequence[Incident]) -> None:
             axes.axvspan(start, end, color=HARM, alpha=0.08, lw=0)
             above = axes.get_xaxis_transform()
             axes.text(start, 1.02, f"#{incident.spec.number}", transform=above, color=HARM)
-    locator = AutoDateLocator(tz=UTC, minticks=3, maxticks=9)  # type: ignore[no-untyped-call]
+    locator = AutoDateLocator(tz=UTC, minticks=3, maxticks=9)
     axes.xaxis.set_major_locator(locator)
-    axes.xaxis.set_major_formatter(ConciseDateFormatter(locator, tz=UTC))  # type: ignore[no-untyped-call]
+    axes.xaxis.set_major_formatter(ConciseDateFormatter(locator, tz=UTC))
     axes.spines[["top", "right"]].set_visible(False)
 
 
 def _to_days(moment: datetime | None) -> float:
-    return float(date2num(moment))  # type: ignore[no-untyped-call]
+    return float(date2num(moment))
 
 
 def _shorten(text: str) -> str:

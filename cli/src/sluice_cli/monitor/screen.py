@@ -10,7 +10,7 @@ from sluice_operator.text import hide_passwords, to_one_line
 
 from sluice_cli.monitor import wording
 from sluice_cli.monitor.view import OUTDATED, MonitorView
-from sluice_cli.output import TitledPanel
+from sluice_cli.output import TitledPanel, console
 
 MAX_COLUMNS = 8
 """So many leave room for all else on one screen."""
@@ -68,7 +68,7 @@ def render_monitors(views: Sequence[MonitorView]) -> RenderableType:
     )
 
 
-def render_monitor(view: MonitorView) -> RenderableType:
+def print_monitor(view: MonitorView) -> None:
     """All of one deployment; the next command stands outside of the frame, to be copied."""
     status = view.status
     title = [view.name, *((status.revision, hide_passwords(status.uri)) if status else ())]
@@ -77,7 +77,9 @@ def render_monitor(view: MonitorView) -> RenderableType:
         Text.assemble(render_state(view.state), "  ", view.message),
         *(_render_status(status, is_outdated=view.state == OUTDATED) if status else ()),
     )
-    return Group(panel, Text(f"next: {view.next_command}")) if view.next_command else panel
+    console.print(panel)
+    if view.next_command:
+        console.print(Text(f"next: {view.next_command}"), soft_wrap=True)
 
 
 def _render_status(status: MonitorStatus, *, is_outdated: bool) -> Iterator[RenderableType]:
