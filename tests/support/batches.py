@@ -4,10 +4,11 @@ from pathlib import Path
 from typing import Any
 
 import pandas as pd
-from packages import LOAN_CONTRACT, loan_model, loan_profile, write_model
+from packages import LOAN_CONTRACT, loan_model, loans, write_model
 from sluice_components.predict.job import BatchJob, BatchReport, Locations
 from sluice_components.predict.stage import predict
 from sluice_package.contract import Contract
+from sluice_package.profile import profile_frame
 from sluice_package.seal import seal
 
 HEADER = "id,amount,age,region,member\n"
@@ -22,7 +23,7 @@ def seal_project(
     return seal(
         folder / "model",
         contract=contract,
-        profile=loan_profile(),
+        profile=profile_frame(loans().assign(since=pd.Timestamp(0)), contract.profiled),
         lineage={"parameters": {"values": sections}},
         metrics={},
         card="# Loans\n",

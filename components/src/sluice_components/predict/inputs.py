@@ -132,7 +132,10 @@ class _Lookup:
 
     def _join_keys(self, cells: Cells) -> "pd.Index[str]":
         texts = [cells[key].values.cast(pa.string()) for key in self._keys]  # noqa: PD011 - Arrow
-        return pd.Index(pc.binary_join_element_wise(*texts, "\x1f").to_numpy(), dtype=object)
+        keys: pd.Index[str] = pd.Index(
+            pc.binary_join_element_wise(*texts, "\x1f").to_numpy(), dtype=object
+        )
+        return keys
 
 
 def _take(column: Converted, places: pa.Array) -> Converted:

@@ -1,6 +1,8 @@
 """Answers and refusals, row by row."""
 
 import json
+from operator import attrgetter
+from types import SimpleNamespace
 
 import pandas as pd
 import pytest
@@ -9,10 +11,10 @@ from packages import LOAN_COLUMNS, LOAN_CONTRACT, amount_package, loan_model, lo
 from serving_process import Server, running
 from sklearn.linear_model import LogisticRegression
 from sluice_components.errors import SourceError
-from sluice_package.contract import PredictionInterval
+from sluice_package.contract import Contract, PredictionInterval
 from sluice_package.example_requests import DATATYPES
 from sluice_package.model_loader import UnusableModelError
-from sluice_package.schema import Schema
+from sluice_package.schema import Column, ColumnType, Schema
 
 ODD = {
     "amount": [None, 0, -0.01, 1e6, 1e6 + 0.5, "much"],
@@ -58,6 +60,15 @@ def test_a_row_names_all_its_faults_and_counts_once(tmp_path):
         1,
         {"amount": 1, "age": 1},
     )
+
+
+def test_dates_reach_the_model_as_times(tmp_path):
+    since = Schema(columns=(Column(name="since", type=ColumnType.TIMESTAMP),))
+    month = SimpleNamespace(predict=attrgetter("since.dt.month"))
+    seal_project(tmp_path, month, Contract(input=since, target="amount"))
+    written = answer(tmp_path, "id,since\n1,03/04/2025\n2,25/06/2025\n3,today\n")
+    assert list(written["prediction"][:2]) == [4, 6]
+    assert written["refusal_reason"][2] == "since: 'today' is not a time"
 
 
 def test_a_regression_has_its_interval(tmp_path):

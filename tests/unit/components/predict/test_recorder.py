@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pandas as pd
 import pytest
-from batches import TWO_LOANS, answer, run_batch
+from batches import TWO_LOANS, answer, run_batch, seal_project
 from ledger_service import service, token_of
 from postgres_server import postgres
 from sluice_components.predict.batch_revision import name_batch_revision
@@ -13,6 +13,8 @@ from sluice_components.predict.errors import BatchError
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.records import Label
 from sluice_ledger.url import open_ledger, sqlite_url
+from sluice_package.atomic_write import write_atomically
+from sluice_package.layout import VARIATION
 
 STABLE = {"deployment": "loans", "revision": "loans-1"}
 
@@ -56,6 +58,14 @@ def test_a_batch_counts_once_for_monitor_and_review_and_never_for_gates(tmp_path
 
     answer(tmp_path, TWO_LOANS, ledger=url, model=STABLE)
     assert len(ledger.read_summaries("loans", "loans-1", 0).bodies) == 2
+
+
+def test_rows_stand_for_the_time_in_which_training_had_as_many(tmp_path):
+    (tmp_path / "in.csv").write_text(TWO_LOANS)
+    write_atomically(tmp_path / "model" / VARIATION, b'{"seconds": 6000}')  # of 200 rows
+    seal_project(tmp_path)
+    summary = run_batch(tmp_path).summary
+    assert summary.end - summary.start == pytest.approx(60)
 
 
 def test_a_ledger_that_fails_costs_no_answer_and_is_said(tmp_path):

@@ -105,8 +105,8 @@ def test_every_kind_of_source_gets_the_models_answers_in_order(tmp_path, name):
 def test_a_column_in_pieces_is_read_as_the_whole(wanted, cells, stated):
     pieces = [pa.table({"a": [cell]}) for cell in cells]
     settled = count_evidence(pieces, {"a": wanted}, stated)["a"].settle(stated)
-    parts = [convert_column(piece["a"], wanted, "a", settled).values for piece in pieces]
-    whole = convert_column(pa.chunked_array([cells]), wanted, "a", stated).values
+    parts = [convert_column(piece["a"], wanted, "a", settled).values for piece in pieces]  # noqa: PD011 - Arrow
+    whole = convert_column(pa.chunked_array([cells]), wanted, "a", stated).values  # noqa: PD011 - Arrow
     assert [cell for part in parts for cell in part.to_pylist()] == whole.to_pylist()
 
 

@@ -158,7 +158,13 @@ def test_the_object_of_the_day_is_read_and_written(tmp_path, monkeypatch):
         for name, value in store.environment.items():
             monkeypatch.setenv(name, value)
         store.put("loans", "in/1970-01-02.csv", TWO_LOANS.encode())
-        job = build_job(tmp_path, "s3://loans/in/{date}.csv", "s3://loans/{date}.parquet")
+        job = build_job(
+            tmp_path,
+            "s3://loans/in/{date}.csv",
+            "s3://loans/{date}.parquet",
+            model={"uri": "s3://loans/model"},
+        )
+        (tmp_path / "model").rename(store.root / "loans/model")
         with pytest.raises(KeyboardInterrupt):
             predict(job, Locations(), interrupt, clock=lambda: 86_400)
         assert not list(store.root.rglob("*.parquet"))

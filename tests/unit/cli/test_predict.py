@@ -1,0 +1,148 @@
+"""`sluice predict` as it is typed: here, as a pipeline, and on a double of Kubeflow."""
+
+import json
+import shlex
+from contextlib import closing
+
+import pandas as pd
+import pytest
+import yaml
+from batches import HEADER, seal_project
+from command_line import sluice
+from kubeflow_double import kubeflow_double
+from packages import loans
+from sluice_components.registry import DIGEST_TAG, connect
+from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, MODEL_MONITOR
+from sluice_ledger.url import open_ledger
+from sluice_monitor.controller import ControllerSettings, MonitorController
+from sluice_operator.laptop.home import Home
+from sluice_pipelines.pod.handler import StepConfigs
+from sluice_pipelines.pod.spec import RunConfig, StepAttempt, build_pod
+
+
+@pytest.fixture
+def run(tmp_path):
+    seal_project(tmp_path)
+    loans(500, seed=1).to_csv(tmp_path / "in.csv", index=False)
+    loans(500, seed=2).assign(age=85).to_csv(tmp_path / "old.csv", index=False)
+
+    def run(line, status=0):
+        done = sluice(tmp_path, *shlex.split(line))
+        assert done.returncode == status, done.stdout + done.stderr
+        return json.loads(done.stdout) if "--json" in line else done.stdout + done.stderr
+
+    return run
+
+
+def test_drift_is_told_to_people_and_to_scripts(run, tmp_path):
+    assert "500 answered, 0 refused" in run("predict model in.csv -o out.csv --exit-code")
+    assert "InputDrift alarm" in run("predict model old.csv -o out.csv --report drift.html")
+    assert "<svg" in (tmp_path / "drift.html").read_text()
+    result = run("predict model old.csv -o out.csv --json --exit-code", status=2)
+    assert [one["name"] for one in result["drift"]["inputs"] if one["alarm"]] == ["age"]
+
+
+def test_a_batch_without_any_answer_fails(run, tmp_path):
+    (tmp_path / "in.csv").write_text(f"{HEADER}1,5,[/old],north,1\n")
+    said = run("predict model in.csv -o out.csv", status=1)
+    assert "no row was answered (age: is not an integer)" in said
+    assert "InputDrift unknown" in said
+
+
+def test_an_alias_is_written_as_its_version_and_its_digest_is_checked(run, tmp_path):
+    client = connect(f"sqlite:///{tmp_path}/build/sluice/mlflow.db")
+    client.create_registered_model("loans")
+    client.create_model_version("loans", str(tmp_path / "model"))
+    client.create_model_version("loans", str(tmp_path / "model"), tags={DIGEST_TAG: "sha256:00"})
+    client.set_registered_model_alias("loans", "champion", "1")
+    run("predict models:/loans@champion in.csv -o out.csv")
+    assert set(pd.read_csv(tmp_path / "out.csv")["model_version"]) == {"models:/loans/1"}
+    assert "sha256:00 was asked for" in run("predict models:/loans/2 in.csv -o out.csv", status=1)
+    assert "no such version" in run("predict models:/loans/3 in.csv -o out.csv", status=1)
+
+
+def test_the_batch_of_a_deployment_opens_an_incident_and_its_labels_count(run, tmp_path):
+    home, model = Home(root=tmp_path / ".sluice"), {"uri": str(tmp_path / "model")}
+    home.create()
+    kind = {"apiVersion": MODEL_DEPLOYMENT.api_version, "kind": MODEL_DEPLOYMENT.kind}
+    body = kind | {"metadata": {"name": "loans", "namespace": "default"}, "spec": {"model": model}}
+    made = home.objects.create(MODEL_DEPLOYMENT, body)
+    assert "no stable revision yet" in run("predict loans old.csv -o out.csv", status=1)
+    status = {"phase": "Healthy", "stable": {"name": "loans-1", **model}}
+    home.objects.replace_status(MODEL_DEPLOYMENT, {**made, "status": status})
+    assert not run("predict loans in.csv -o out.csv --json --no-record")["recorded"]
+    assert run("predict loans old.csv -o out.csv --json")["recorded"]
+    labels = pd.read_csv(tmp_path / "out.csv").rename(columns={"late": "label"})
+    labels.to_csv(tmp_path / "labels.csv", index=False)
+    run("ledger label labels.csv")
+    with closing(open_ledger(home.ledger_url)) as ledger:
+        MonitorController(home.objects, ledger, ControllerSettings()).run_once()
+    (incident,) = home.objects.list(INCIDENT)
+    (monitor,) = home.objects.list(MODEL_MONITOR)
+    assert incident["status"]["summary"].startswith("age has drifted")
+    (measured,) = monitor["status"]["performance"]["measured"]
+    assert (monitor["status"]["rows"], measured["rows"]) == (500, 500)
+    assert measured["value"] == pytest.approx((labels["label"] == labels["prediction"]).mean())
+
+
+def test_the_pipeline_writes_what_the_command_writes(run, tmp_path):
+    options = "--keep age,late --source skip=0 --source max_unpacked=2GiB --json"
+    direct = run(f"predict model old.csv -o a.csv {options}")
+    assert run(f"predict model old.csv -o b.csv {options} --pipeline") == direct | {
+        "target": "b.csv"
+    }
+    assert (tmp_path / "a.csv").read_bytes() == (tmp_path / "b.csv").read_bytes()
+
+
+def test_the_step_is_never_cached_and_its_pod_has_what_it_needs(run, tmp_path):
+    run("predict loans s3://raw/in.csv -o 'postgresql://ann:$SHOP@db/s' --table a --compile p.yaml")
+    text = (tmp_path / "p.yaml").read_text()
+    assert "enableCache: true" not in text
+    step = StepAttempt(
+        step="predict",
+        name="p",
+        image="a:1",
+        command=["true"],
+        platform=StepConfigs.read(text).platform["predict"],
+    )
+    config = RunConfig(pipeline="p", namespace="ml", account="a", workspace="w", outputs="/out")
+    pod = build_pod(step, config)["spec"]
+    variables = {one["name"]: one.get("valueFrom") for one in pod["containers"][0]["env"]}
+    assert {"SHOP", "AWS_ACCESS_KEY_ID", "MLFLOW_TRACKING_URI", "SLUICE_LEDGER_URL"} < set(
+        variables
+    )
+    assert variables["SLUICE_LEDGER_TOKEN"]["secretKeyRef"]["key"] == "serving-token"
+    assert pod["automountServiceAccountToken"]
+
+
+def test_kubeflow_runs_a_batch_and_keeps_one_schedule_for_each_target(run, tmp_path):
+    with kubeflow_double() as double:
+        (tmp_path / "cluster.yaml").write_text(
+            yaml.safe_dump({"host": double.url, "base": "s3://raw"})
+        )
+        assert run("predict loans in.csv -o a.csv --cluster --no-wait --json")["run"] in double.runs
+        name = run("predict loans in.csv -o a.csv --schedule '0 4 * * *' --json")["name"]
+        run("predict loans in.csv -o a.csv --schedule '0 5 * * *'")
+        run("predict loans in.csv -o b.csv --schedule '0 6 * * *'")
+        (line,) = run(f"pipeline schedules --name {name}").splitlines()
+        assert "0 5 * * *" in line
+        assert "1 taken away" in run(f"pipeline unschedule --name {name}")
+
+
+@pytest.mark.parametrize(
+    ("words", "status", "message"),
+    [
+        ("model in.csv -o json", 1, "--json prints the result"),
+        ("model in.csv -o postgresql://ann:sesame@db/shop --table a", 1, "holds a login"),
+        ("model absent.csv -o out.csv", 1, "absent.csv: no such file"),
+        ("laons in.csv -o out.csv", 1, "no such deployment"),
+        ("models:/loans in.csv -o out.csv", 1, "names no version"),
+        ("models:/loans/1 in.csv -o out.csv", 1, "nothing was trained there"),
+        ("loans s3://raw/in.csv -o /tmp/out.csv --compile p.yaml", 1, "where no Pod sees it"),
+        ("model in.csv -o out.csv --pods --cluster", 2, "take one of"),
+    ],
+)
+def test_a_mistake_is_named(run, words, status, message):
+    said = run(f"predict {words}", status)
+    assert message in said
+    assert "sesame" not in said
