@@ -153,7 +153,8 @@ def test_steps_of_pipelines_find_keys_and_addresses_where_they_look() -> None:
     addresses = named(objects, "ConfigMap", settings.config_map)["data"]
     assert set(addresses) == {key for step in STEPS for key in config_map_keys(step)}
     keys = named(objects, "Secret", settings.secret)["data"]
-    assert set(keys) == {key for step in SOURCE_STEPS for key in secret_keys(step)}
+    readers = {*SOURCE_STEPS} - {*REGISTRY_STEPS}
+    assert set(keys) == {key for step in readers for key in secret_keys(step)}
     # MLflow asks for no password, and sends those who read or write packages to the store
     assert set(keys) == {key for step in REGISTRY_STEPS for key in secret_keys(step)} - {
         *MLFLOW_SECRETS
