@@ -36,8 +36,11 @@ def choose_stable(deployment: Object) -> ModelChoice:
             f"{name}: the deployment has no stable revision yet; see `sluice rollout get {name}`, "
             "or name the model as models:/NAME/NUMBER"
         )
+    # a revision from before aliases were followed names one that may have moved since
+    pinned = (deployment["status"].get("registry") or {}).get("pinned", ())
+    served = (one.get("uri") or one["source"] for one in pinned if one["name"] == stable["name"])
     return ModelChoice(
-        uri=stable["uri"],
+        uri=next(served, stable["uri"]),
         digest=stable.get("digest", ""),
         deployment=name,
         namespace=namespace_of(deployment),
