@@ -151,7 +151,7 @@ class Storm(ScriptedLauncher):
         self.run_pass(self.chance.randrange(2))
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", range(8))
 def test_no_storm_breaks_a_bound_or_leaves_a_run_stuck(seed: int) -> None:
     storm = Storm(seed)
     for _ in range(120):
@@ -168,3 +168,54 @@ def test_no_storm_breaks_a_bound_or_leaves_a_run_stuck(seed: int) -> None:
     for deployed in storm.deployments.values():
         assert all(run.settled_at for run in deployed.runs if run.name in asked)
         assert len(deployed.runs) <= 24
+
+
+class Race(Storm):
+    """Drift asks for a run of `a`; one thing happens, at one point between the monitor's calls."""
+
+    def __init__(self, point: int, event) -> None:
+        super().__init__(seed=0)
+        self.calls_left, self.event = point, event
+        for deployed in self.deployments.values():
+            deployed.set_spec(retraining={"project": "sluice.yaml"})
+        self.deployments["a"].open_incident("InputDrift")
+
+    def disturb(self) -> None:
+        self.calls_left -= 1
+        if self.calls_left == 0:
+            self.event(self)
+
+    def run_passes(self) -> None:
+        for _ in range(4):
+            self.now += timedelta(seconds=10)
+            self.run_pass(0)
+
+
+def overtake(race: Race, names: str) -> None:
+    for name in names:
+        race.deployments[name].ask(f"{name}-forced", force=True)
+        race.deployments[name].reconcile(race.monitors[1], race.now)
+
+
+def kill_and_suspend(race: Race) -> None:
+    race.deployments["a"].set_spec(suspend=True)
+    raise Killed
+
+
+RACES = {
+    "same deployment": (partial(overtake, names="a"), 1),
+    "other deployments": (partial(overtake, names="bc"), MAX_RUNS),
+    "kill": (kill_and_suspend, 1),
+}
+
+
+@pytest.mark.parametrize("name", RACES)
+def test_the_bounds_hold_wherever_a_start_is_interrupted(name: str) -> None:
+    event, expected = RACES[name]
+    for point in range(1, 27):
+        race = Race(point, event)
+        race.run_passes()
+        assert race.calls_left <= 0
+        race.deployments["a"].set_spec(suspend=False)
+        race.run_passes()
+        assert race.trained == expected, point

@@ -6,6 +6,7 @@ import sys
 import pytest
 from retraining_world import Deployed, RetrainingWorld
 from sluice_kube.resources import MODEL_DEPLOYMENT
+from sluice_monitor.retraining.launcher import Report
 from sluice_monitor.retraining.retrainer import Retrainer, RetrainingView
 
 
@@ -190,6 +191,14 @@ def test_the_verdict_follows_a_late_rollout_and_its_undoing() -> None:
         world.end_rollout(2, outcome)
         world.advance()
         assert world.story == [f"Drift {outcome}"]
+
+
+def test_a_training_and_its_rollout_may_end_between_two_passes() -> None:
+    world = drifting()
+    (task,) = world.launcher.running
+    world.launcher.reports[task.request.name] = Report(state="Succeeded", model="models:/churn/2")
+    world.end_rollout(2, "Promoted")
+    assert world.reconcile(world.retrainer, world.now).entries[-1].reason == "Promoted"
 
 
 def test_a_version_that_was_rejected_before_has_its_verdict_at_once() -> None:

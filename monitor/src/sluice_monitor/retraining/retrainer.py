@@ -119,16 +119,22 @@ class Retrainer:
         changes: dict[str, object] = dict.fromkeys(ahead, seen.now)
         if seen.incident and run.status.started_at and not run.settled_at:
             changes["incident"] = seen.incident_name
-        if run.status.state is TrainingState.SUCCEEDED:
-            found = find_verdict(run.status, seen.rollout, seen.now)
-            if found and found[0] != run.status.verdict:
-                changes.update(verdict=found[0], verdict_message=found[1], verdict_at=seen.now)
         run = update_status(self._api, adopt_run(self._api, run, deployment), **changes)
-        if run.status.state is not TrainingState.RUNNING:
+        if run.status.state is TrainingState.RUNNING:
+            if not run.status.log:
+                return self._launch(deployment, seen, run)
+            run = self._record(run, self._poll(run) or _LOST, seen.now)
+        return self._record_verdict(seen, run)
+
+    def _record_verdict(self, seen: Observation, run: Run) -> Run:
+        if run.status.state is not TrainingState.SUCCEEDED:
             return run
-        if not run.status.log:
-            return self._launch(deployment, seen, run)
-        return self._record(run, self._poll(run) or _LOST, seen.now)
+        verdict, cause = find_verdict(run.status, seen.rollout, seen.now) or ("", "")
+        if verdict in {"", run.status.verdict}:
+            return run
+        return update_status(
+            self._api, run, verdict=verdict, verdict_message=cause, verdict_at=seen.now
+        )
 
     def _poll(self, run: Run) -> Report | None:
         return self._launcher.poll(namespace_of(run.body), _name_task(run))
