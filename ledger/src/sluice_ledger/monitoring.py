@@ -176,7 +176,10 @@ class MonitoringStore(Protocol):
         ...
 
     def append_reviews(self, rows: Iterable[ReviewRow]) -> int:
-        """Put the new ones into the queue, and return how many were new."""
+        """Put the new ones into the queue, and return how many were new.
+
+        A row that had to make room is new again only once it has a label.
+        """
         ...
 
     def read_reviews(self, deployment: str, cursor: int, *, labelled: bool) -> ReviewPage:

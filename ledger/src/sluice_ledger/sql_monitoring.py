@@ -4,7 +4,8 @@ Each revision numbers its summaries in its own row of `activity`. A writer holds
 commits, so numbers are in the order of commits. The row is never deleted, so no number comes twice.
 
 A row of `review` that had to make room stays without its inputs. So it is not queued a second
-time, and a reviewer's late label is still known to be no fair sample.
+time, and a reviewer's late label is still known to be no fair sample. Once it has a label, handing
+it in again restores its inputs.
 """
 
 from abc import ABC, abstractmethod
@@ -200,9 +201,12 @@ class SqlMonitoring(ABC):
     def append_reviews(self, rows: Iterable[ReviewRow]) -> int:
         """See `MonitoringStore.append_reviews`."""
         fit, refusals = validate_records(rows)
+        distinct: dict[tuple[str, int, str], ReviewRow] = {}
+        for one in fit:
+            distinct.setdefault((one.request_id, one.row, one.deployment), one)
         values = [
             {**asdict(one), "reason": str(one.reason), "size": len(one.inputs.encode())}
-            for one in fit
+            for one in distinct.values()
         ]
         with self._begin_write() as execute:
             new = self._insert_reviews(execute, values) if values else 0

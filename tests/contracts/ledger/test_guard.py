@@ -39,7 +39,10 @@ def post(address: Address, path: str, body: Any, holder: str | None = "all") -> 
         return http.post(path, json=body)
 
 
-@pytest.mark.parametrize("path", ["/v1/labels", "/v1/targets", "/v1/erasures"])
+@pytest.mark.parametrize(
+    "path",
+    ["/v1/labels", "/v1/targets", "/v1/erasures", "/v1/summaries", "/v1/reviews", "/v1/activity"],
+)
 def test_who_may_not_is_told_so_before_his_body_has_come(address, path):
     """The body is announced and never sent: an answer shows that it was not waited for."""
     host, port = address.url.removeprefix("http://").split(":")

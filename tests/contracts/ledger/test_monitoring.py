@@ -226,7 +226,7 @@ def test_a_row_waits_again_if_its_early_label_turns_out_to_be_no_class(ledger):
     assert (read_waiting(ledger), read_labels(ledger)) == (["r"], [])
 
 
-def test_the_oldest_waiting_rows_of_a_reason_make_room_and_do_not_return(ledger):
+def test_the_oldest_waiting_rows_of_a_reason_make_room_and_return_only_with_a_label(ledger):
     ledger.append_reviews([queued("kept"), queued("random", reason=ReviewReason.RANDOM)])
     ledger.append_labels([truth("kept")])
     names = [str(number) for number in range(MAX_WAITING_REVIEWS + 2)]
@@ -238,3 +238,8 @@ def test_the_oldest_waiting_rows_of_a_reason_make_room_and_do_not_return(ledger)
     assert ledger.read_reviews("churn", 0, labelled=True).rows == (queued("kept", label="1"),)
     answers = ledger.read_labelled("churn", STABLE, 0).answers
     assert [one.is_selected for one in answers] == [True, False]
+    assert ledger.append_reviews([queued("0"), queued("0"), queued("kept", inputs="{}")]) == 1
+    assert ledger.read_reviews("churn", 0, labelled=True).rows == (
+        queued("kept", label="1"),
+        queued("0", label="1", labelled_by="ann"),
+    )

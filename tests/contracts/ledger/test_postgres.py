@@ -279,7 +279,7 @@ def test_several_programs_that_start_at_once_make_the_tables_once():
         thread.join()
 
     assert problems == []
-    assert raw(url, "SELECT version FROM ledger_version") == [(1,), (2,), (3,), (4,), (5,)]
+    assert raw(url, "SELECT version FROM ledger_version") == [(1,), (2,), (3,), (4,), (5,), (6,)]
 
 
 def test_a_database_that_is_away_is_an_error_without_the_password():

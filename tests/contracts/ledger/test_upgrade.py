@@ -1,11 +1,11 @@
 """A database of version 1 in the middle of a rollout: no row is lost, and none counted twice."""
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from importlib.resources import files
 
 import psycopg
 import pytest
-from ledger_rows import answered, happened, truth
+from ledger_rows import answered, happened, queued, summarized, truth
 from ledger_world import Hands, shared_postgres
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.records import (
@@ -187,3 +187,30 @@ def test_a_database_of_version_4_opens_whole_and_sums_errors_from_then_on(old, c
         found = ledger.paired_errors(query)
     assert (before.worse, before.same) == (15, 15)
     assert (found.count, found.sums.stable.total, found.sums.candidate.total) == (2, 2.5, 2.5)
+
+
+@pytest.mark.parametrize("version", [1, 2, 3, 4, 5])
+def test_the_monitor_finds_the_labelled_answers_of_an_earlier_version(old, clock, version):
+    with psycopg.connect(old.replace("+psycopg", "")) as raw:
+        for later in range(2, version + 1):
+            raw.execute((_V1.parent / f"000{later}.sql").read_text().encode())
+            raw.execute("INSERT INTO ledger_version VALUES (%s)", (later,))
+        raw.execute("UPDATE prediction SET mirrored = true WHERE request_id = 'r29'")
+    with PostgresLedger(old, lambda: datetime.now(UTC).date() + timedelta(days=9), clock) as ledger:
+        assert ledger.read_activity([("churn", CANDIDATE)])[CANDIDATE]
+        before = ledger.read_labelled("churn", CANDIDATE, 0)
+        ledger.append_labels([truth("r40", "0")])
+        after = ledger.read_labelled("churn", CANDIDATE, before.cursor)
+        ledger.append_reviews([queued("r1")])
+        assert ledger.read_reviews("churn", 0, labelled=True).rows == (queued("r1", label="1"),)
+        assert ledger.append_summaries([summarized("s")]) == 1
+    assert [one.prediction for one in before.answers] == [str(n % 2) for n in range(29)]
+    assert [one.label for one in after.answers] == ["0"]
+
+
+def test_a_program_of_version_5_still_reads_but_cannot_begin_to_write(old, clock):
+    PostgresLedger(old, clock=clock).close()
+    with psycopg.connect(old.replace("+psycopg", "")) as raw:
+        assert raw.execute("SELECT last, tick FROM arrival").fetchall()[0][0] == 210
+        with pytest.raises(psycopg.errors.UndefinedColumn):
+            raw.execute("SELECT last, day, tick FROM arrival FOR UPDATE")

@@ -5,11 +5,12 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from ledger_rows import answered, happened, truth
+from ledger_rows import answered, happened, queued, summarized, truth
 from ledger_version_1 import VERSION_1
 from ledger_version_2 import VERSION_2
 from sluice_ledger.errors import StoreError
 from sluice_ledger.records import CohortOutcomes, Conflicts, MaturityQuery, PairedOutcomes
+from sluice_ledger.sqlite.schema import TO_VERSION_3
 from sluice_ledger.sqlite.store import SqliteLedger
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
@@ -120,8 +121,8 @@ def tables(path: Path) -> dict[str, str]:
         return {name: " ".join(sql.replace('"', "").split()) for name, sql in found}
 
 
-def test_an_upgraded_file_has_the_tables_of_a_new_one(old, second, tmp_path):
-    assert tables(old) == tables(second) == tables(tmp_path / "new.db")
+def test_an_upgraded_file_has_the_tables_of_a_new_one(old, second, third, tmp_path):
+    assert tables(old) == tables(second) == tables(third) == tables(tmp_path / "new.db")
 
 
 @pytest.fixture
@@ -152,3 +153,34 @@ def test_labels_of_version_2_are_read_as_they_were_meant(second):
     """Compared letter by letter, `1.0` and `yes` were the truth of no answer."""
     with SqliteLedger(second, lambda: BEGIN + HOUR) as ledger:
         assert ledger.arm_outcomes("churn", STABLE, 0).wrong == 0
+
+
+@pytest.fixture
+def third(tmp_path: Path) -> Path:
+    path = tmp_path / "third.db"
+    with closing(sqlite3.connect(path, isolation_level=None)) as raw:
+        raw.executescript(f"{VERSION_2};{TO_VERSION_3};PRAGMA user_version = 3")
+    return path
+
+
+@pytest.mark.parametrize(("file", "labels"), [("old", 30), ("second", 3), ("third", 3)])
+def test_the_monitor_finds_the_labelled_answers_of_an_earlier_version(request, file, labels):
+    with SqliteLedger(request.getfixturevalue(file)) as ledger:
+        assert ledger.read_activity([("churn", STABLE)])[STABLE]
+        before = ledger.read_labelled("churn", STABLE, 0)
+        ledger.append_labels([truth(f"r{labels}", "0")])
+        after = ledger.read_labelled("churn", STABLE, before.cursor)
+        ledger.append_reviews([queued("r1")])
+        assert ledger.read_reviews("churn", 0, labelled=True).rows == (queued("r1", label="1"),)
+        assert ledger.append_summaries([summarized("s")]) == 1
+    assert [one.label for one in before.answers + after.answers] == ["1"] * labels + ["0"]
+
+
+def test_answers_of_a_model_server_of_version_3_that_still_runs_reach_the_monitor(third):
+    with (
+        closing(sqlite3.connect(third, isolation_level=None)) as before,
+        SqliteLedger(third) as ledger,
+    ):
+        ledger.append_labels([truth("new")])
+        before.execute("INSERT INTO prediction VALUES (14, 'new', 0, 'churn', 'c', '1', 0.9, 0, 5)")
+        assert len(ledger.read_labelled("churn", "c", 0).answers) == 1

@@ -1,6 +1,12 @@
 import sqlite3
 
 import pytest
+from sluice_ledger.sql_monitoring import (
+    LABELLED_ANSWERS,
+    LABELLED_REVIEWS,
+    SUMMARIES,
+    WAITING_REVIEWS,
+)
 from sluice_ledger.sqlite.queries import (
     AGREEMENT,
     CLASSES,
@@ -41,6 +47,8 @@ QUESTIONS = {
     "waiting pairs": WAITING_PAIRS,
     "first answers": FIRST_ANSWERS,
     "new answers": NEW_ANSWERS,
+    "labelled answers": LABELLED_ANSWERS,
+    "waiting reviews": WAITING_REVIEWS.format(columns="*"),
     "kpi": KPI,
     "cohort": COHORT,
     "worth": WORTH,
@@ -75,3 +83,10 @@ def test_every_other_step_finds_its_row_by_its_whole_key():
     for step in steps:
         assert "request_id=? AND row=?" in step
         assert "revision=?" in step or "label_key" in step
+
+
+@pytest.mark.parametrize("query", [LABELLED_ANSWERS, SUMMARIES, LABELLED_REVIEWS])
+def test_a_page_is_walked_from_the_cursor_on_and_needs_no_sorting(query):
+    steps = plan_of(query.format(columns="*"))
+    assert "sequence>?" in steps[0]
+    assert not any("ORDER BY" in step for step in steps)

@@ -41,7 +41,10 @@ FROM ROWS FROM (json_to_recordset(CAST(:rows AS json)) AS (
 LEFT JOIN label ON label.request_id = new.request_id AND label.row_index = new.row
 WHERE NOT EXISTS (SELECT FROM erased WHERE request = sha256(convert_to(new.request_id, 'UTF8')))
 ORDER BY ordinality
-ON CONFLICT DO NOTHING RETURNING request_id
+ON CONFLICT (request_id, row_index, deployment) DO UPDATE
+SET inputs = excluded.inputs, size = excluded.size
+WHERE review.inputs IS NULL AND review.label IS NOT NULL
+RETURNING request_id
 """
 _EXPIRE_REVIEWS = """
 DELETE FROM review WHERE (request_id, row_index, deployment) IN (

@@ -60,8 +60,12 @@ class Service:
         self.connection.close()
 
 
-def require_scope(service: Service, *scopes: Scope) -> Callable[[Request], Awaitable[None]]:
-    """A dependency that refuses tokens with none of these scopes."""
+def require_scope(
+    service: Service, *scopes: Scope | tuple[Scope, ...]
+) -> Callable[[Request], Awaitable[None]]:
+    """A dependency that refuses tokens with none of these scopes; of a tuple they need all."""
+    choices = [one if isinstance(one, tuple) else (one,) for one in scopes]
+    needed = ", or ".join(" and ".join(one) for one in choices)
 
     async def allow(request: Request) -> None:
         scheme, _, token = request.headers.get("authorization", "").partition(" ")
@@ -70,11 +74,11 @@ def require_scope(service: Service, *scopes: Scope) -> Callable[[Request], Await
         holder = service.tokens.find_entry(token.strip())
         if holder is None:
             raise HttpError(401, "invalid token; ask the ledger's administrator for a valid one")
-        if set(scopes).isdisjoint(holder.scopes):
+        if not any(set(one) <= set(holder.scopes) for one in choices):
             raise HttpError(
                 403,
                 f"token {holder.name}: has the scopes {', '.join(holder.scopes)}, but"
-                f" {request.method} {request.url.path} needs {' or '.join(scopes)}",
+                f" {request.method} {request.url.path} needs {needed}",
             )
 
     return allow

@@ -35,6 +35,7 @@ Version = Annotated[int | None, Query(ge=0, le=MAX_NUMBER)]
 
 DOCUMENT_SCOPES: Final[Mapping[tuple[str, str], tuple[Scope, ...]]] = {
     ("PUT", DocumentKind.REFERENCE): (Scope.WRITE,),
+    ("GET", DocumentKind.REFERENCE): (Scope.MONITOR, Scope.REVIEW),
     ("GET", DocumentKind.REVIEW_POLICY): (Scope.WRITE, Scope.MONITOR),
 }
 """By method and kind; all else needs `Scope.MONITOR`."""
@@ -49,6 +50,7 @@ class _AppendRoute:
 
     name: str
     path: str
+    scopes: tuple[Scope | tuple[Scope, ...], ...]
     body_model: type[BaseModel]
     parse: Callable[[Any], Any]
     append: Callable[[PostgresLedger, Sequence[Any]], int]
@@ -58,6 +60,7 @@ _APPEND_ROUTES = (
     _AppendRoute(
         name="summary",
         path=api_types.SUMMARIES,
+        scopes=(Scope.WRITE,),
         body_model=Batch[SummaryFields],
         parse=lambda item: SummaryRecord(**dict(SummaryFields.model_validate(item))),
         append=PostgresLedger.append_summaries,
@@ -65,6 +68,8 @@ _APPEND_ROUTES = (
     _AppendRoute(
         name="review",
         path=api_types.REVIEWS,
+        # reviewers bring back rows that left the queue while they were being labelled
+        scopes=(Scope.WRITE, (Scope.REVIEW, Scope.LABEL)),
         body_model=Batch[ReviewFields],
         parse=lambda item: ReviewRow(**dict(ReviewFields.model_validate(item))),
         append=PostgresLedger.append_reviews,
@@ -92,7 +97,7 @@ def _add_append(app: FastAPI, service: Service, route: _AppendRoute) -> None:
 
     @app.post(
         route.path,
-        dependencies=[Depends(require_scope(service, Scope.WRITE))],
+        dependencies=[Depends(require_scope(service, *route.scopes))],
         response_model=api_types.TakenOut,
         openapi_extra=describe_body(route.body_model),
     )
@@ -102,22 +107,28 @@ def _add_append(app: FastAPI, service: Service, route: _AppendRoute) -> None:
 
 
 def _add_reads(app: FastAPI, service: Service) -> None:
-    ledger = service.connection.ledger
+    connection = service.connection
     monitor = [Depends(require_scope(service, Scope.MONITOR))]
 
     @app.get(api_types.SUMMARIES, dependencies=monitor)
     def summaries(deployment: Named, revision: Named, cursor: Cursor) -> api_types.SummariesOut:
-        return api_types.SummariesOut(ledger().read_summaries(deployment, revision, cursor))
+        return api_types.SummariesOut(
+            connection.ledger().read_summaries(deployment, revision, cursor)
+        )
 
     @app.get(api_types.LABELLED, dependencies=monitor)
     def labelled_answers(
         deployment: Named, revision: Named, cursor: Cursor
     ) -> api_types.LabelledOut:
-        return api_types.LabelledOut(ledger().read_labelled(deployment, revision, cursor))
+        return api_types.LabelledOut(
+            connection.ledger().read_labelled(deployment, revision, cursor)
+        )
 
     @app.get(api_types.REVIEWS, dependencies=[Depends(require_scope(service, Scope.REVIEW))])
     def reviews(deployment: Named, cursor: Cursor, *, labelled: bool) -> api_types.ReviewsOut:
-        return api_types.ReviewsOut(ledger().read_reviews(deployment, cursor, labelled=labelled))
+        return api_types.ReviewsOut(
+            connection.ledger().read_reviews(deployment, cursor, labelled=labelled)
+        )
 
     @app.post(
         api_types.ACTIVITY, dependencies=monitor, openapi_extra=describe_body(api_types.ActivityIn)
@@ -125,7 +136,9 @@ def _add_reads(app: FastAPI, service: Service) -> None:
     async def activity(request: Request) -> api_types.ActivityOut:
         async with read_body(request, service) as body:
             asked = await asyncio.to_thread(parse_model, api_types.ActivityIn, body)
-            found = await asyncio.to_thread(lambda: ledger().read_activity(asked.revisions))
+            found = await asyncio.to_thread(
+                lambda: connection.ledger().read_activity(asked.revisions)
+            )
         return api_types.ActivityOut(activity=dict(found))
 
 
@@ -137,7 +150,7 @@ Key = Annotated[DocumentKey, Depends(_parse_key)]
 
 
 def _add_documents(app: FastAPI, service: Service) -> None:
-    ledger = service.connection.ledger
+    connection = service.connection
 
     async def allow(request: Request) -> None:
         asked = request.method, request.query_params.get("kind", "")
@@ -145,7 +158,7 @@ def _add_documents(app: FastAPI, service: Service) -> None:
 
     @app.get(api_types.DOCUMENTS, dependencies=[Depends(allow)])
     def get_document(key: Key) -> api_types.DocumentOut:
-        return api_types.DocumentOut(document=ledger().get_document(key))
+        return api_types.DocumentOut(document=connection.ledger().get_document(key))
 
     @app.put(api_types.DOCUMENTS, dependencies=[Depends(allow)], openapi_extra=_ANY_JSON)
     async def put_document(
@@ -157,7 +170,7 @@ def _add_documents(app: FastAPI, service: Service) -> None:
 
     @app.delete(api_types.DOCUMENTS, dependencies=[Depends(allow)])
     def delete_document(key: Key) -> api_types.DocumentOut:
-        ledger().delete_document(key)
+        connection.ledger().delete_document(key)
         return api_types.DocumentOut(document=None)
 
 

@@ -24,7 +24,10 @@ INSERT INTO review
 SELECT NULL, :request_id, :row, :deployment, :revision, :prediction, :confidence, :reason, :at,
        label, COALESCE(labelled_by, ''), :size, :inputs
 FROM (SELECT 1) LEFT JOIN label ON request_id = :request_id AND row = :row WHERE true
-ON CONFLICT DO NOTHING RETURNING sequence
+ON CONFLICT (request_id, row_index, deployment) DO UPDATE
+SET inputs = excluded.inputs, size = excluded.size
+WHERE review.inputs IS NULL AND review.label IS NOT NULL
+RETURNING sequence
 """
 
 

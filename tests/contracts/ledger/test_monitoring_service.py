@@ -1,0 +1,134 @@
+"""Who may use the monitor's paths, what they refuse, and what an earlier service answers."""
+
+import json
+from collections.abc import Callable, Iterator
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from threading import Thread
+
+import pytest
+from ledger_rows import document_key, queued, reviewed, summarized, truth
+from ledger_service import TOKENS, Address, service
+from ledger_world import new_database
+from sluice_ledger.errors import LedgerError, OutdatedServiceError, RefusedError
+from sluice_ledger.http_client import HttpLedger
+
+BODY_BYTES = 200_000
+REFERENCE, STATE, POLICY = map(document_key, ("reference", "state", "review-policy"))
+CALLS: dict[str, Callable[[HttpLedger], object]] = {
+    "append summaries": lambda one: one.append_summaries([summarized("s")]),
+    "append reviews": lambda one: one.append_reviews([queued("r")]),
+    "read summaries": lambda one: one.read_summaries("churn", "churn-a", 0),
+    "read activity": lambda one: one.read_activity([("churn", "churn-a")]),
+    "read labelled": lambda one: one.read_labelled("churn", "churn-a", 0),
+    "read reviews": lambda one: one.read_reviews("churn", 0, labelled=False),
+    "get reference": lambda one: one.get_document(REFERENCE),
+    "get state": lambda one: one.get_document(STATE),
+    "get policy": lambda one: one.get_document(POLICY),
+    "put reference": lambda one: one.put_document(REFERENCE, "{}"),
+    "put state": lambda one: one.put_document(STATE, "{}"),
+    "put policy": lambda one: one.put_document(POLICY, "{}"),
+    "delete reference": lambda one: one.delete_document(REFERENCE),
+    "delete policy": lambda one: one.delete_document(POLICY),
+}
+ALLOWED = {
+    "serving": {"append summaries", "append reviews", "put reference", "get policy"},
+    "monitor": set(CALLS) - {"append summaries", "append reviews", "put reference", "read reviews"},
+    "reviewer": {"read reviews", "append reviews", "get reference"},
+    "training": {"read reviews", "get reference"},
+    "all": set(CALLS),
+}
+
+
+@pytest.fixture(scope="module")
+def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Address]:
+    with service(
+        new_database(), tmp_path_factory.mktemp("service"), body_bytes=BODY_BYTES
+    ) as running:
+        yield running
+
+
+@pytest.mark.parametrize("holder", [*TOKENS, "unknown"])
+def test_a_token_may_do_its_own_work_and_nothing_more(address, holder):
+    allowed = ALLOWED.get(holder, set())
+    refusal = "403: .* needs " if holder in TOKENS else "401: "
+    with address.ledger(holder) as ledger:
+        for name in allowed:
+            CALLS[name](ledger)
+        for name in CALLS.keys() - allowed:
+            with pytest.raises(LedgerError, match=refusal):
+                CALLS[name](ledger)
+
+
+@pytest.mark.parametrize(
+    ("query", "body", "status"),
+    [
+        ("kind=reference&kind=state&name=n", b"{}", 403),
+        ("kind=reference&name=%00", b"{}", 400),
+        (f"kind=reference&name=n&version={2**63}", b"{}", 400),
+        ("kind=reference&name=n", b"\xff", 400),
+        ("kind=reference&name=n", b"\x00", 400),
+    ],
+)
+def test_an_odd_document_is_refused(address, query, body, status):
+    with address.http("serving") as http:
+        assert http.put(f"/v1/documents?deployment=d&{query}", content=body).status_code == status
+
+
+def test_a_summary_longer_than_the_service_takes_is_refused_alone(address):
+    bodies = ["a", "x" * BODY_BYTES, "c"]
+    with address.ledger() as ledger:
+        with pytest.raises(RefusedError, match=r"record 1: .* send at most 200000"):
+            ledger.append_summaries(summarized(one[0], "long", one) for one in bodies)
+        assert ledger.read_summaries("churn", "long", 0).bodies == ("a", "c")
+
+
+def test_an_erasure_says_how_many_review_rows_it_took(address):
+    label = {"request_id": "of-eve", "label": 1, "at": 2, "by": "ann", "subject": "eve"}
+    with address.ledger() as ledger, address.http() as http:
+        ledger.append_reviews([queued("of-eve")])
+        http.post("/v1/labels", json={"records": [label]})
+        assert http.post("/v1/erasures", json={"subject": "eve"}).json()["reviews"] == 1
+
+
+class EarlierService(BaseHTTPRequestHandler):
+    """The answers of the service of version 5 to one label, and to paths that it does not have."""
+
+    def do_POST(self) -> None:
+        body = self.rfile.read(int(self.headers.get("content-length", 0)))
+        path = self.path.partition("?")[0]
+        taken = {"new": 0, "known": 0, "contradicting": 0, "erased": 0}
+        if path != "/v1/labels":
+            self.answer(404, {"error": f"{self.command} {path}: Not Found; see /v1/openapi.json"})
+        elif "by" in json.loads(body)["records"][0]:
+            refused = [{"index": 0, "reason": "by: Extra inputs are not permitted"}]
+            self.answer(422, {**taken, "refused": refused})
+        else:
+            self.answer(200, {**taken, "new": 1})
+
+    do_GET = do_PUT = do_DELETE = do_POST  # noqa: N815 - named by http.server
+
+    def answer(self, status: int, body: object) -> None:
+        self.send_response(status)
+        self.end_headers()
+        self.wfile.write(json.dumps(body).encode())
+
+
+@pytest.fixture
+def earlier() -> Iterator[HttpLedger]:
+    with HTTPServer(("127.0.0.1", 0), EarlierService) as server:
+        Thread(target=server.serve_forever).start()
+        with HttpLedger(f"http://127.0.0.1:{server.server_port}") as ledger:
+            yield ledger
+        server.shutdown()
+
+
+def test_an_earlier_service_takes_plain_labels_and_is_named_as_outdated_for_the_rest(earlier):
+    assert earlier.append_labels([truth("r")]) == 1
+    for call in (*CALLS.values(), lambda one: one.take_labels([reviewed("r")])):
+        with pytest.raises(OutdatedServiceError, match="upgrade the service"):
+            call(earlier)
+
+
+def test_a_wrong_url_is_neither_an_outdated_service_nor_a_missing_document(address):
+    with HttpLedger(f"{address.url}/wrong") as ledger, pytest.raises(LedgerError, match="404: GET"):
+        ledger.get_document(STATE)
