@@ -33,8 +33,11 @@ MAX_DIFFERENCE: Final = 2.5
 """Times the greatest usual difference."""
 PROOF_ERRORS: Final = 2.0
 """A correlation of fewer standard errors is taken for chance."""
-ALIKE_PERIODS: Final = 2
-"""So many in a row count as one: weather and weekends last longer than a day."""
+MEMORY_EXPONENT: Final = 0.56
+"""Weather and seasons last, so n periods in a row count as n to this power of independent ones.
+
+Source: Hurst, Long-term storage capacity of reservoirs (1951): 2 - 2H, with H about 0.72.
+"""
 
 
 def measure_correlation(
@@ -67,13 +70,16 @@ def count_periods(times: Floats, rows: Floats, spans: Floats) -> Floats:
     result: (sets, periods).
     """
     total, found = np.cumsum(rows), []
+    seconds = np.abs(times - times[0]) + np.maximum(spans, spans[0])
     for period in PERIODS:
         starts = find_starts(times // period.seconds)
         before = np.zeros(len(rows))
         before[starts] = (total - rows)[starts]
         within = total - np.maximum.accumulate(before)
         squares = rows * (2 * within - rows) / np.maximum(spans / period.seconds, 1)
-        found.append(1 + (total**2 / np.cumsum(squares) - 1) / ALIKE_PERIODS)
+        # a few hours around midnight are not two days
+        count = np.minimum(total**2 / np.cumsum(squares), seconds / period.seconds)
+        found.append(np.maximum(count, 1) ** MEMORY_EXPONENT)
     return np.column_stack(found)
 
 

@@ -101,6 +101,8 @@ class Calibration(BaseModel):
         within = np.maximum(means[:, SQUARES] - means[:, LOSSES] ** 2, 0)
         # the mean of a cell has used up one row; one with the variance of all takes its place
         overall = max(whole[SQUARES] - whole[LOSSES] ** 2, 0)
+        if not self.classes and whole[LOSSES]:  # where errors are greater, they also vary more
+            overall = overall * np.maximum(means[:, LOSSES] / whole[LOSSES], 1) ** 2
         variances = within + overall / np.maximum(rows, 1)
         return Expectation(rows, means[:, LOSSES], variances, means[:, OUTCOMES:])
 

@@ -115,7 +115,8 @@ class Comparison:
         seen, expected = np.maximum(self.variances, 0), self.expected_variances
         shared = share_variance(self.correlations, self.history.count_periods())
         own = np.maximum(seen, expected) / self._rows
-        return np.asarray(np.sqrt(own + shared * (seen + expected) / 2))
+        pooled = (seen + expected) / 2 + self.excess**2 / 4
+        return np.asarray(np.sqrt(own + shared * pooled))
 
     @cached_property
     def _thresholds(self) -> Floats:
@@ -140,7 +141,7 @@ def share_variance(correlations: Floats, periods: Floats) -> Floats:
 
     Shapes: correlations: (periods, scores); periods: (..., periods); result: (..., scores).
     """
-    return np.asarray((correlations / periods[..., None]).max(axis=-2))
+    return np.asarray((correlations / periods[..., None]).sum(axis=-2))
 
 
 def select_alarming(history: History, alarm: Alarm) -> History:

@@ -9,7 +9,7 @@ from typing import Final
 import numpy as np
 from pydantic import BaseModel, ConfigDict
 from sluice_package.bins import NumberBins
-from sluice_package.correlation import ALIKE_PERIODS, PERIODS
+from sluice_package.correlation import MEMORY_EXPONENT, PERIODS
 from sluice_package.holdout import Calibration, Expectation
 from sluice_package.reference import PREDICTION, Reference
 from sluice_package.shares import Floats
@@ -92,7 +92,7 @@ def estimate_losses(
     means = points.sums / points.rows[:, None]
     seconds = points.ends - points.starts + means[:, SECONDS]
     lengths = np.maximum(seconds[:, None] / [one.seconds for one in PERIODS], 1)
-    periods = 1 + (lengths - 1) / ALIKE_PERIODS
+    periods = lengths**MEMORY_EXPONENT
     shared = share_variance(correlations, periods) + share_variance(correlations, holdout)
     factors = 1 / points.rows + means[:, UNCERTAINTY] + shared[:, 0]
     return means[:, LOSS], np.sqrt(means[:, VARIANCE] * factors)

@@ -46,5 +46,7 @@ def _list_accuracies(points: History, losses: Floats, rows: Floats) -> tuple[Mea
 
 
 def _list_errors(points: History, losses: Floats, errors: Floats) -> tuple[Measurement, ...]:
+    """By a factor to either side: a mean of errors is skewed upwards."""
     half = INTERVAL_ERRORS * errors
-    return points.to_measurements(losses, np.maximum(losses - half, 0), losses + half)
+    middle = np.hypot(losses, half)
+    return points.to_measurements(losses, middle - half, middle + half)

@@ -108,7 +108,8 @@ class History(BaseModel):
             fits = (slots == self.ends // period.seconds) & (slots < slots[0])
             sets = (self.starts[fits], self.rows[fits], totals[fits], squares[fits])
             found.append(measure_correlation(period, *sets))
-        return np.array(found)
+        # hours are kept for two days, which may have been calm; they vary no less than days
+        return np.maximum(found, found[-1])
 
     def to_measurements(
         self, values: Floats, lower: Floats, upper: Floats

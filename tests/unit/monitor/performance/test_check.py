@@ -107,7 +107,7 @@ def test_a_bad_day_is_no_alarm_where_the_holdout_had_such_days(rng, has_times):
     holdout = draw_classes(rng, 20_000, flipped=np.repeat(rng.uniform(0, 0.4, 20), 1000))
     times = START + np.arange(20_000) * DAY / 1000
     watch = Watch(build_reference(holdout, times if has_times else None))
-    alarms = [watch.play(draw_classes(rng, 2000, flipped=0.45), DAY)[0] for _ in range(30)]
+    alarms = [watch.play(draw_classes(rng, 2000, flipped=0.55), DAY)[0] for _ in range(30)]
     assert (alarms[0], alarms[-1]) == (not has_times, True)
 
 
