@@ -60,8 +60,8 @@ def main() -> int:
         )
     wrong = sum(count_false_alarms(rng, 50) for _ in track(range(runs // 20), "no change"))
     batches = runs // 20 * 50
-    words = f"no change: an alarm in {wrong} of {batches:,} batches of 5,000 rows and 30 columns"
-    claims[f"{words}; at most 1 %"] = wrong <= batches / 100
+    words = f"no change: an alarm in {wrong} of {batches:,} batches of 30 columns"
+    claims[f"{words} and 1,000 to 50,000 rows; at most 1 %"] = wrong <= batches / 100
     return publish("monitor-power", given, rows, claims)
 
 
@@ -95,7 +95,8 @@ def count(reference: Reference, columns: dict[str, NDArray[Any]], check: int) ->
 def count_false_alarms(rng: np.random.Generator, batches: int) -> int:
     """Of batches beside one set of training data."""
     reference = build_reference(draw_wide(rng, TRAINING_ROWS))
-    summaries = (summarize(reference, draw_wide(rng, 5000), np.zeros(5000)) for _ in range(batches))
+    sizes = np.geomspace(1000, ROWS, batches).astype(int)
+    summaries = (summarize(reference, draw_wide(rng, size), np.zeros(size)) for size in sizes)
     return sum(any(f.alarm for f in check_batch(reference, one).findings) for one in summaries)
 
 

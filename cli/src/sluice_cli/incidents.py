@@ -97,7 +97,7 @@ def record_action(target: Target, name: str, verb: str, reason: str, output: Out
         cluster, namespace = log_in(target)
         place, user = Rollouts(cluster=cluster, namespace=namespace), cluster.whoami()
     else:
-        place, user = open_rollouts(target), _find_user()
+        place, user = open_rollouts(target), find_user()
     action = IncidentAction(verb=IncidentVerb(verb), by=user, reason=reason)
     incident = append_action(place, name, action)
     if output is Output.JSON:
@@ -150,7 +150,8 @@ def _find_incident(place: Rollouts, name: str) -> Object:
     return body
 
 
-def _find_user() -> str:
+def find_user() -> str:
+    """Who signs in a home."""
     try:
         return getpass.getuser()
     except (KeyError, OSError):  # a container may run under a number that has no name

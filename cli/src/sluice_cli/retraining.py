@@ -1,7 +1,6 @@
 """TrainingRuns of a home or of a cluster, as `sluice retrain` asks for them and shows them."""
 
 import math
-import os
 import time
 from contextlib import suppress
 from dataclasses import dataclass
@@ -22,6 +21,7 @@ from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid
 
 from sluice_cli.commands.options import Output, Target
+from sluice_cli.incidents import find_user
 from sluice_cli.output import console, err_console, print_json, print_warning
 from sluice_cli.rollouts import (
     ANSWER_SECONDS,
@@ -58,7 +58,7 @@ def request_run(target: Target, name: str, options: RetrainOptions, output: Outp
         cluster, namespace = log_in(target)
         rollouts, by = Rollouts(cluster=cluster, namespace=namespace), cluster.whoami()
     else:
-        rollouts, by = open_rollouts(target), os.environ.get("USER") or "unknown"
+        rollouts, by = open_rollouts(target), find_user()
     deployment = rollouts.find(name)
     if not deployment["spec"].get("retraining"):
         example = "cronJob: NAME" if target.is_cluster else "project: sluice.yaml"

@@ -6,6 +6,7 @@ Bins of numbers end between buckets of the sketch, so the counts of the training
 from collections import Counter
 from itertools import pairwise
 from typing import Annotated, Any, Final, Literal, NamedTuple, Self, TypeAlias
+from zlib import crc32
 
 import numpy as np
 import pandas as pd
@@ -23,6 +24,9 @@ COMMON_SHARE: Final = 0.02
 FLOAT32_ERROR: Final = 2.0**-22
 """An extreme value that was sent as FP32 is still within the range."""
 MAX_CATEGORIES: Final = 48
+RARE_GROUPS: Final = 12
+"""Many rare categories are counted in groups by their hash, so that shifts among them show."""
+LEAD_DEVIATIONS: Final = 4
 MISSING, NEW, OTHER = range(3)
 """The first bins of categories; `MISSING` is the first of numbers, too."""
 Values: TypeAlias = "NDArray[Any] | pd.Series[Any]"
@@ -107,7 +111,9 @@ class CategoryBins(BaseModel):
     categories: tuple[str, ...] = ()
     """The commonest first."""
     counts: tuple[int, ...]
-    """Of the training data; three more than there are categories."""
+    """Of the training data; three more than there are categories and groups."""
+    groups: int = 0
+    """Last bins, which take the rare categories in place of `OTHER`."""
     rare: frozenset[str] | None = Field(default=None, exclude=True)
     """The other categories of training, for those who count; None where the sketch does not name
     all, so that nothing can be told to be new."""
@@ -121,22 +127,25 @@ class CategoryBins(BaseModel):
         as those that were seen once.
         """
         seen = sketch.categories
-        repeated = sorted((name for name in seen if seen[name] > 1), key=lambda n: (-seen[n], n))
-        names = tuple(repeated[:MAX_CATEGORIES])
-        is_complete = sum(seen.values()) == sketch.count
-        new = len(seen) - len(repeated) if is_complete else 0
-        counts = [seen[name] for name in names]
-        return cls(
-            categories=names,
-            counts=(sketch.missing, new, sketch.count - new - sum(counts), *counts),
-            rare=frozenset(seen.keys() - names) if is_complete else None,
-            is_boolean=is_boolean,
-        )
+        names = _select_common(seen)
+        rare = frozenset(seen.keys() - names) if sum(seen.values()) == sketch.count else None
+        groups = RARE_GROUPS if len(rare or ()) > RARE_GROUPS else 0
+        bins = cls(categories=names, counts=(), groups=groups, rare=rare, is_boolean=is_boolean)
+        counts = [
+            sketch.missing,
+            0,
+            sketch.count - sum(seen.values()),
+            *[0] * (len(names) + groups),
+        ]
+        for place, count in zip(bins._place([*seen]), seen.values(), strict=True):
+            counts[NEW if count == 1 and rare else place] += count
+        return bins.model_copy(update={"counts": tuple(counts)})
 
     @property
     def names(self) -> tuple[str, ...]:
         """Of each bin, for people."""
-        return ("(missing)", "(new)", "(other)", *self.categories)
+        groups = (f"(rare, group {number + 1})" for number in range(self.groups))
+        return ("(missing)", "(new)", "(other)", *self.categories, *groups)
 
     def assign(self, values: Values) -> NDArray[np.intp]:
         """The bin of each value."""
@@ -157,7 +166,7 @@ class CategoryBins(BaseModel):
 
     def _factorize(self, values: Values) -> tuple[NDArray[np.intp], list[str]]:
         """The distinct values as the profile writes them, and which each row has; -1 for none."""
-        if not self.categories and self.rare is None:
+        if not (self.categories or self.groups) and self.rare is None:
             return -np.asarray(pd.isna(values), dtype=np.intp), [""]
         codes, distinct = pd.factorize(values)
         if self.is_boolean:
@@ -166,8 +175,14 @@ class CategoryBins(BaseModel):
 
     def _place(self, texts: list[str]) -> list[int]:
         places = {name: place for place, name in enumerate(self.categories, OTHER + 1)}
-        rare = self.rare
-        return [places.get(text, OTHER if rare is None or text in rare else NEW) for text in texts]
+        return [places.get(text) or self._place_unnamed(text) for text in texts]
+
+    def _place_unnamed(self, text: str) -> int:
+        if self.rare is not None and text not in self.rare:
+            return NEW
+        if not self.groups:
+            return OTHER
+        return OTHER + 1 + len(self.categories) + crc32(text.encode(errors="replace")) % self.groups
 
 
 Bins: TypeAlias = Annotated[NumberBins | CategoryBins, Field(discriminator="kind")]
@@ -178,6 +193,13 @@ def format_category(value: object) -> str:
     if isinstance(value, bool | np.bool_) or (isinstance(value, float) and value.is_integer()):
         return str(int(value))
     return str(value)
+
+
+def _select_common(seen: dict[str, int]) -> tuple[str, ...]:
+    """The commonest, without those that may lead by luck: traffic would have fewer of them."""
+    ranked = sorted(seen, key=lambda name: (-seen[name], name))
+    behind = seen[ranked[MAX_CATEGORIES]] if ranked[MAX_CATEGORIES:] else int(1 in seen.values())
+    return tuple(name for name in ranked if seen[name] > behind + LEAD_DEVIATIONS * behind**0.5)
 
 
 def _find_ends(key: int, precision: int) -> tuple[float, float]:

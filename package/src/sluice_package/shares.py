@@ -49,7 +49,13 @@ class Shares:
         if isinstance(bins, CategoryBins):
             named = (repr(name) for name in bins.categories)
             rest = "of rare categories" if bins.categories else "filled in"
-            names = ("missing", NEW_CATEGORIES, rest, *named)
+            names = (
+                "missing",
+                NEW_CATEGORIES,
+                rest,
+                *named,
+                *["of some rare categories"] * bins.groups,
+            )
             return cls(names=names, scores=np.eye(len(names)))
         names, scores = zip(*_score_numbers(bins), strict=True)
         return cls(names=names, scores=np.array(scores, dtype=np.float64).T)

@@ -1,5 +1,6 @@
 """One column over hours and weeks; bench/monitor has the rates."""
 
+from collections import Counter
 from dataclasses import replace
 from datetime import timedelta
 
@@ -8,7 +9,8 @@ import pytest
 from sluice_monitor.column_drift import ColumnState, DriftTest
 from sluice_monitor.silence import Pauses
 from sluice_monitor.windows import MAX_WINDOWS, Windows
-from sluice_package.bins import NumberBins
+from sluice_package.bins import CategoryBins, NumberBins
+from sluice_package.category_sketch import CategorySketch
 from sluice_package.number_sketch import NumberSketch
 from sluice_package.variation import DAY, HOUR, Timeline
 
@@ -96,3 +98,18 @@ def test_the_limit_of_silence_follows_nights_but_not_one_outage(hours, limit):
         for hour in hours:
             pauses = pauses.add_rows(day * DAY + hour * HOUR)
     assert pauses.limit / timedelta(hours=1) == pytest.approx(limit, rel=0.01)
+
+
+@pytest.mark.parametrize("rows", [300, 3000, 30_000])
+@pytest.mark.parametrize("categories", [30, 60, 400, 4000])
+@pytest.mark.parametrize("skew", [0, 0.3, 1.2])
+def test_categories_that_led_by_luck_are_no_drift_but_one_that_takes_over_is(
+    rng, rows, categories, skew
+):
+    weights = np.arange(1.0, categories + 1) ** -skew
+    known, later = (rng.choice(categories, n, p=weights / weights.sum()) for n in (rows, 100_000))
+    bins = CategoryBins.from_sketch(CategorySketch.from_counts(Counter(map(str, known)), 0))
+    test = DriftTest(bins=bins, false_alarms=0.02, min_size=0.005)
+    assert not test.update(test.start(), bins.count(later).counts, 0, DAY).alarm
+    later[::2] = known.max()
+    assert test.update(test.start(), bins.count(later).counts, 0, DAY).alarm
