@@ -33,14 +33,15 @@ _TEMPLATES = {kind.lower(): kind for kind in TemplateKind}
 """Kinds as commands print them, and take them."""
 
 
-def start(folder: Path, port: int, workspace: Path) -> None:
+def start(folder: Path, port: int, workspace: Path, metrics_port: int | None = None) -> None:
     """Bring an installation up that outlives this command."""
     home = Home(root=folder)
     log = _prepare_log(home)
+    metrics = ["--metrics-port", str(metrics_port)] if metrics_port else []
     with log.open("ab") as sink:
         begin = sink.tell()
         child = subprocess.Popen(
-            _server_command(home, port, workspace),
+            _server_command(home, port, workspace) + metrics,
             stdin=subprocess.DEVNULL,
             stdout=sink,
             stderr=sink,

@@ -1,6 +1,5 @@
 """Between serving and the model registry: where a version lies, aliases and tags."""
 
-import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -11,7 +10,6 @@ from sluice_components.registry import (
     DIGEST_TAG,
     connect,
     folder_of,
-    set_champion,
     sqlite_file,
     version_by_number,
 )
@@ -24,12 +22,10 @@ from sluice_operator.registry.interface import (
     NotRegisteredError,
     RegistryError,
 )
-from sluice_operator.rollout.status import Status
-from sluice_operator.types import REGISTRY_PREFIX, Event, Revision
+from sluice_operator.registry.uri import parse_version
+from sluice_operator.types import REGISTRY_PREFIX, Revision
 from sluice_package.errors import PackageError
 from sluice_package.manifest import read_manifest
-
-_REGISTERED = re.compile(rf"{REGISTRY_PREFIX}(?P<name>[^/@]+)/(?P<version>[0-9]+)")
 
 
 def tracking_uri(workspace: Path) -> str:
@@ -60,15 +56,15 @@ def build_resolver(uri: str) -> Resolve:
     def resolve(revision: Revision) -> Path:
         if not revision.uri.startswith(REGISTRY_PREFIX):
             return resolve_path(revision)
-        named = _REGISTERED.fullmatch(revision.uri)
+        named = parse_version(revision.uri)
         if named is None:
             raise ModelNotFoundError(
                 f"{revision.name}: {revision.uri!r} names no version; write models:/NAME/NUMBER"
             )
-        version = version_by_number(connect(uri), named["name"], named["version"])
+        version = version_by_number(connect(uri), named.name, named.version)
         if version is None:
             raise ModelNotFoundError(
-                f"{revision.name}: {uri} has no version {named['version']} of {named['name']}; "
+                f"{revision.name}: {uri} has no version {named.version} of {named.name}; "
                 "run `sluice train`, or pass the right --workspace"
             )
         return _check_digest(revision, folder_of(version), version.digest)
@@ -155,18 +151,3 @@ class WorkspaceRegistry:
         except MlflowException as failed:
             error = NotRegisteredError if failed.error_code in NOT_FOUND_CODES else RegistryError
             raise error(f"{self._uri}: {failed.message}") from failed
-
-
-class ChampionUpdater:
-    """Moves the champion's alias when a rollout promotes, so that training compares with it."""
-
-    def __init__(self, uri: str) -> None:
-        self._uri = uri
-
-    def on_event(self, status: Status, event: Event) -> None:
-        """Hear of an event; a registry that is away must not stop the controller."""
-        if event.reason not in {"Promoted", "Adopted", "Undone"} or status.stable is None:
-            return
-        named = _REGISTERED.fullmatch(status.stable.uri)
-        if named is not None:
-            set_champion(self._uri, named["name"], named["version"])

@@ -7,6 +7,7 @@ import subprocess
 import httpx
 import pytest
 from laptop_world import Laptop, children_of, is_alive
+from serving_process import free_ports
 from sluice_operator.laptop.lock import lock_owner_pid
 
 
@@ -85,3 +86,9 @@ def test_a_serving_runtime_that_is_not_there_is_named(nothing_up, monkeypatch):
         refused.err
     )
     assert lock_owner_pid(nothing_up.home) is None
+
+
+def test_the_monitor_can_be_scraped_on_the_port_that_is_named(nothing_up):
+    (port,) = free_ports(1)
+    nothing_up.sluice(*nothing_up.up_words(), "--metrics-port", str(port))
+    assert "sluice_monitor" in httpx.get(f"http://127.0.0.1:{port}/metrics", trust_env=False).text

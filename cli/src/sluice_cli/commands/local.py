@@ -13,16 +13,22 @@ def up(
     port: Annotated[int, typer.Option(help="where requests are answered, on 127.0.0.1")] = 9000,
     workspace: WorkspaceOption = Path("build/sluice"),
     foreground: Annotated[bool, typer.Option("--foreground", help="stay until Ctrl-C")] = False,
+    metrics_port: Annotated[
+        int | None,
+        typer.Option(
+            min=1, max=65535, help="where a Prometheus may scrape the monitor, on 127.0.0.1"
+        ),
+    ] = None,
 ) -> None:
-    """Start serving: Envoy, a model server per revision, and the rollout controller."""
+    """Start serving: Envoy, a model server per revision, the rollout controller, the monitor."""
     if foreground:
         from sluice_cli.local_server import serve
 
-        serve(home, port, workspace)
+        serve(home, port, workspace, metrics_port)
     else:
         from sluice_cli.local import start
 
-        start(home, port, workspace)
+        start(home, port, workspace, metrics_port)
 
 
 def down(home: HomeOption = HOME) -> None:
