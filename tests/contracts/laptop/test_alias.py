@@ -1,0 +1,30 @@
+"""`sluice up` follows an alias in the registry of its workspace."""
+
+from eventually import eventually
+from laptop_world import IMMEDIATE, NAME, START_SECONDS, laptop_in
+from sluice_cli.model_registry import tracking_uri
+from sluice_components.registry import CHAMPION, DIGEST_TAG, connect, version_by_alias
+from sluice_operator.local.envoy_config import ROUTE_HEADER
+from sluice_package.manifest import read_manifest
+
+
+def test_the_version_that_the_alias_moves_to_answers_and_becomes_champion(tmp_path):
+    client = connect(tracking_uri(tmp_path / "workspace"))
+    client.create_registered_model(NAME)
+
+    def release(package):
+        tags = {DIGEST_TAG: read_manifest(package).digest}
+        version = client.create_model_version(NAME, package.as_uri(), tags=tags).version
+        client.set_registered_model_alias(NAME, "challenger", version)
+        moved = version_by_alias(client, NAME, "challenger")
+        eventually(
+            lambda: version_by_alias(client, NAME, CHAMPION) == moved, START_SECONDS, every=0.2
+        )
+
+    with laptop_in(tmp_path) as laptop:
+        first, alias = laptop.package(), f"models:/{NAME}@challenger"
+        laptop.apply(first, model={"uri": alias}, strategy=IMMEDIATE)
+        release(first)
+        release(laptop.package(knows_rare=False))
+        assert laptop.view()["models"][laptop.ask().headers[ROUTE_HEADER]] == f"models:/{NAME}/2"
+        assert f"registry: {alias} is models:/{NAME}/2" in laptop.sluice("rollout", "get", NAME)
