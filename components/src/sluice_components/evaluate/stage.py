@@ -144,7 +144,7 @@ def evaluate(
 
 def _read_seconds(frame: pd.DataFrame, time: str | None) -> NDArray[Any] | None:
     """Since the epoch; NaN where a row has no time."""
-    if time is None or not pd.api.types.is_datetime64_any_dtype(frame.get(time)):
+    if time is None or time not in frame or frame[time].dtype.kind != "M":
         return None
     since = pd.to_datetime(frame[time], utc=True).dt.as_unit("s").dt.tz_localize(None)
     return (since - pd.Timestamp("1970-01-01")).dt.total_seconds().to_numpy(dtype=float)
