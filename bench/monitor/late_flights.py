@@ -31,5 +31,5 @@ def answer_flights(seed: int) -> Answered:
         stated=model.predict_proba(inputs.loc[later.index])[:, 1],
         truth=later["target"].to_numpy(),
         is_holdout=(later["time"] < "2013-04-01").to_numpy(),
-        times=(later["time"] - pd.Timestamp("1970-01-01")).dt.total_seconds().to_numpy(np.float64),
+        times=np.asarray((later["time"] - pd.Timestamp("1970-01-01")).dt.total_seconds()),
     )
