@@ -1,4 +1,4 @@
-"""The closed loop on a laptop, on real flights: after `sluice apply`, only the data are touched.
+"""The closed loop on a laptop, on shuffled flights: after `sluice apply` only the data are touched.
 
 Callers and the warehouse begin to state delays in seconds: drift, an alert at a real Alertmanager,
 retraining, shadow, canary, promotion. Then they return to minutes, while the warehouse records
@@ -117,6 +117,9 @@ def main() -> int:
         claims = play_better_model(laptop) | play_worse_model(laptop)
         laptop.run("incidents", "get", "flights-1")
         laptop.run("monitor", flights.MODEL)
+        CONSOLE.print(
+            [(a["status"], a["startsAt"], a["labels"]) for a in laptop.alerts.list_alerts()]
+        )
         told = sorted(
             one["labels"]["incident"] for one in laptop.alerts.list_alerts(status="firing")
         )

@@ -1,9 +1,9 @@
 """How many incidents do drift and silence open in a month, on data with days, weeks and seasons?
 
 A model is trained on some rows and watched on others, hour by hour, with the defaults. Every
-incident counts, also where the year has really changed the flights. An incident that never ends
-would count once, so the share of the time in alarm is stated, too. At the end a fault is put in, to
-show that the monitor has not gone blind: a number in another unit.
+incident counts. One that never ends would count once, so the share of the time with an open one is
+bounded, too; but not where a model meets seasons that it has not seen, which are true drift. At the
+end a number comes in another unit, which must give a new warning. Labels are `decay.py`'s part.
 """
 
 import sys
@@ -24,7 +24,7 @@ from sluice_kube.resources import INCIDENT
 from sluice_monitor.assessment import Assessment
 from sluice_monitor.deployment import Deployment
 from sluice_monitor.drift import DriftChecker, DriftState
-from sluice_monitor.incident import Observation, advance, should_open
+from sluice_monitor.incident import Observation, advance, list_uncovered
 from sluice_monitor.silence import Pauses, judge_silence
 from sluice_operator.api.incident import Incident
 from sluice_operator.api.monitor import Monitor
@@ -48,6 +48,7 @@ class Case:
     train: pd.DataFrame
     live: pd.DataFrame
     has_time: bool = True
+    has_changed: bool = False
     spec: Monitor = field(default_factory=Monitor)
 
 
@@ -61,13 +62,22 @@ def main() -> int:
         cases = tuple(replace(one, live=one.live[: len(one.live) // 4]) for one in cases)
     lives = pd.DataFrame([watch(case) for case in cases if given.only in case.name])
     rows = [sum_up(str(name), one) for name, one in lives.groupby("name", sort=False)]
-    claims = {
-        f"{row['data']}: {row['incidents']} incidents in {row['months']} months, at most one a"
-        f" month; in alarm {row['in alarm']} of the time; a fault then found after"
-        f" {row['fault found, hours']} h": row["incidents"] <= row["months"]
-        for row in rows
-    }
+    changed = {case.name for case in cases if case.has_changed}
+    claims = dict(state_claim(row, has_changed=row["data"] in changed) for row in rows)
+    given.quick = given.quick or bool(given.only)  # a part is not kept
     return publish("monitor-false-alarms", given, rows, claims)
+
+
+def state_claim(row: Row, *, has_changed: bool) -> tuple[str, bool]:
+    """One line of the table in words, and whether it is as promised."""
+    bound = ", for true drift" if has_changed else ", at most a third"
+    words = (
+        f"{row['data']}: {row['incidents']} incidents in {row['months']} months, at most one a"
+        f" month; one open {row['open']:.0%} of the time{bound}; a fault is then told after"
+        f" {row['fault told, h']:g} h"
+    )
+    is_rare = row["incidents"] <= row["months"] and (has_changed or row["open"] <= 1 / 3)
+    return words, is_rare and row["fault told, h"] < np.inf
 
 
 def list_drawn(rng: np.random.Generator) -> Iterator[Case]:
@@ -92,10 +102,12 @@ def list_flights() -> Iterator[Case]:
             train=flights[week % 2 == half],
             live=closed_up[week % 2 != half],
         )
-    yield cut(
-        "flights after two months of training", flights[["time", "target", *SCHEDULE]], 8 * WEEK
-    )
-    yield cut("flights and weather after five months of training", flights, 21 * WEEK)
+    schedule = flights[["time", "target", *SCHEDULE]]
+    for case in (
+        cut("flights after two months of training", schedule, 8 * WEEK),
+        cut("flights and weather after five months of training", flights, 21 * WEEK),
+    ):
+        yield replace(case, has_changed=True)
 
 
 def cut(name: str, table: pd.DataFrame, training: pd.Timedelta) -> Case:
@@ -161,51 +173,63 @@ def summarize_hours(model: Any, reference: Reference, live: pd.DataFrame) -> Ite
         )
 
 
+class Life:
+    """What the monitor does with the summaries of one model."""
+
+    def __init__(self, reference: Reference, spec: Monitor) -> None:
+        self._spec, self._checker = spec, DriftChecker(reference, spec)
+        self._state = self._checker.start()
+        self._report = self._checker.report(self._state)
+        self.pauses, self.incidents = Pauses(), list[Incident]()
+
+    def check(self, summary: Summary) -> bool:
+        """One more hour; whether an incident is open then."""
+        pause = summary.start - (self.pauses.last_row_at or summary.start)
+        silence = judge_silence(self.pauses.wait(pause), self._spec)
+        self.pauses = self.pauses.add_rows(summary.end)
+        self._state = self._checker.update(self._state, summary)
+        # the report of a calm hour after a calm one would change nothing
+        if any(list_alarms(self._state)) or any(
+            f.alarm is not False for f in self._report.findings
+        ):
+            self._report = self._checker.report(self._state)
+        found = Assessment(findings=(*self._report.findings, silence), inputs=self._report.inputs)
+        record(self.incidents, found, datetime.fromtimestamp(summary.end, UTC))
+        return bool(self.incidents) and not self.incidents[-1].status.closed_at
+
+    def count_hours(self, faulty: Iterator[Summary]) -> float:
+        """Hours with traffic until there is a new warning that has the faulty column as a cause."""
+        began = datetime.fromtimestamp(self.pauses.last_row_at, UTC)
+        for count, summary in enumerate(faulty, 1):
+            status = self.check(summary) and self.incidents[-1].status
+            is_new = status and (status.warned_at or began) > began
+            if status and is_new and FAULTY in {cause.name for cause in status.causes}:
+                return count
+        return np.inf
+
+
 def watch(case: Case) -> Row:
-    """Incidents of one life, and the hours until the fault behind it is found."""
+    """Incidents of one life, and the hours until the fault behind it is told."""
     model, reference = train(case)
-    checker, incidents = DriftChecker(reference, case.spec), list[Incident]()
-    state, pauses, in_alarm = checker.start(), Pauses(), []
-    raised, report = list_alarms(state), checker.report(state)
-    for summary in summarize_hours(model, reference, case.live):
-        silence = judge_silence(
-            pauses.wait(summary.start - (pauses.last_row_at or summary.start)), case.spec
-        )
-        state, pauses = checker.update(state, summary), pauses.add_rows(summary.end)
-        if raised != (raised := list_alarms(state)) or len(in_alarm) % 24 == 0:
-            report = checker.report(state)
-        found = Assessment(findings=(*report.findings, silence), inputs=report.inputs)
-        record(incidents, found, datetime.fromtimestamp(summary.end, UTC))
-        in_alarm.append(bool(found.alarms))
-    CONSOLE.print(f"{case.name}: in alarm {np.mean(in_alarm):.0%}")
-    for one in (incident.status for incident in incidents):
+    life = Life(reference, case.spec)
+    is_open = [life.check(one) for one in summarize_hours(model, reference, case.live)]
+    CONSOLE.print(case.name)
+    for one in (incident.status for incident in life.incidents):
         CONSOLE.print(f"  {one.opened_at} to {one.closed_at}, {one.severity}: {one.summary}")
     last = case.live[case.live["time"] > case.live["time"].max() - WEEK]
     faulty = last.assign(time=last["time"] + WEEK, distance=last[FAULTY] * KILOMETRES)
     return {
         "name": case.name,
-        "months": pauses.seconds / 86400 / 30,
-        "incidents": len(incidents),
-        "warnings": sum(one.status.severity == "warning" for one in incidents),
-        "in_alarm": np.mean(in_alarm),
-        "hours": count_hours(checker, state, summarize_hours(model, reference, faulty)),
+        "months": life.pauses.seconds / 86400 / 30,
+        "incidents": len(life.incidents),
+        "open": np.mean(is_open),
+        "hours": life.count_hours(summarize_hours(model, reference, faulty)),
     }
 
 
 def list_alarms(state: DriftState) -> list[bool]:
     """Of each column."""
     return [bool(one.alarm) for columns in state.columns.values() for one in columns.values()]
-
-
-def count_hours(checker: DriftChecker, state: DriftState, hours: Iterator[Summary]) -> float:
-    """Hours with traffic until the faulty column is reported with a change of a tenth."""
-    for count, summary in enumerate(hours, 1):
-        state = checker.update(state, summary)
-        if any(
-            c.name == FAULTY and c.alarm and c.change > 0.1 for c in checker.report(state).inputs
-        ):
-            return count
-    return np.inf
 
 
 def record(incidents: list[Incident], found: Assessment, now: datetime) -> None:
@@ -215,12 +239,17 @@ def record(incidents: list[Incident], found: Assessment, now: datetime) -> None:
         stable=RevisionStatus(name="v1"), previous="", promoted_at=now,
     )  # fmt: skip
     seen = Observation(deployment=deployment, found=found, now=now)
-    if should_open(incidents[-1] if incidents else None, seen):
-        body = deployment.build_object(INCIDENT, "model", number=len(incidents) + 1, revision="v1")
-        incidents.append(Incident.model_validate(body))
-    if incidents:
+
+    def advance_latest() -> None:
         status = advance(incidents[-1], incidents[-2] if incidents[1:] else None, seen)
         incidents[-1] = incidents[-1].model_copy(update={"status": status})
+
+    if incidents:
+        advance_latest()
+    if list_uncovered(incidents[-1] if incidents else None, seen):
+        body = deployment.build_object(INCIDENT, "model", number=len(incidents) + 1, revision="v1")
+        incidents.append(Incident.model_validate(body))
+        advance_latest()
 
 
 def sum_up(name: str, lives: pd.DataFrame) -> Row:
@@ -229,9 +258,8 @@ def sum_up(name: str, lives: pd.DataFrame) -> Row:
         "data": name,
         "months": round(float(lives["months"].sum()), 1),
         "incidents": int(lives["incidents"].sum()),
-        "warnings": int(lives["warnings"].sum()),
-        "in alarm": f"{lives['in_alarm'].mean():.0%}",
-        "fault found, hours": f"{lives['hours'].max():g}",
+        "open": round(float(lives["open"].mean()), 2),
+        "fault told, h": float(lives["hours"].max()),
     }
 
 

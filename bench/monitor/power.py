@@ -1,7 +1,7 @@
 """How often is a small change in one of 30 columns found, and how often one that is not there?
 
-Each run draws its own training data. The rows come as one batch, or as traffic: 50,000 unchanged
-rows in twelve checks of five minutes, then the changed ones likewise.
+Each run draws its own 100,000 training rows; all rows are independent. They come as one batch, or
+as traffic: 50,000 unchanged rows in twelve checks of five minutes, then the changed ones.
 """
 
 import sys

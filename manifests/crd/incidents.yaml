@@ -159,8 +159,12 @@ spec:
                 description: When the first did.
                 type: string
                 format: date-time
+              warnedAt:
+                description: When it became a warning.
+                type: string
+                format: date-time
               quietSince:
-                description: Since when none does.
+                description: Since when no signal raises an alarm.
                 type: string
                 format: date-time
               closedAt:
@@ -168,8 +172,8 @@ spec:
                 type: string
                 format: date-time
               resolution:
-                description: Recovered, Replaced (another revision took over), Dismissed (by a person)
-                  or Unwatched.
+                description: Recovered, Replaced (by a revision), Superseded (by an incident), Dismissed,
+                  Unwatched.
                 type: string
                 maxLength: 128
               evidence:
@@ -248,8 +252,29 @@ spec:
                       type: string
                       maxLength: 4096
                 maxItems: 100
+              causes:
+                description: What it is about; a cause that is new or has doubled after its first day
+                  opens the next.
+                type: array
+                items:
+                  description: One column or figure that raises an alarm.
+                  type: object
+                  properties:
+                    signal:
+                      description: The alarm.
+                      type: string
+                      maxLength: 128
+                    name:
+                      description: The column or figure.
+                      type: string
+                      maxLength: 512
+                    size:
+                      description: How much it has changed.
+                      type: number
+                maxItems: 2000
               dismissed:
-                description: What raised an alarm when a person closed it, and has done so ever since.
+                description: What raised an alarm when a person closed it or an earlier one, and has ever
+                  since.
                 type: array
                 items:
                   description: One column or figure that raises an alarm.

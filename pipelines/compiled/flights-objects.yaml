@@ -11,11 +11,11 @@ spec:
 apiVersion: pipelines.kubeflow.org/v2beta1
 kind: PipelineVersion
 metadata:
-  name: train-flights-late-1f2a1b0e23c5
+  name: train-flights-late-5606f6849a26
   namespace: kubeflow
 spec:
   description: Trains flights-late
-  displayName: train-flights-late-1f2a1b0e23c5
+  displayName: train-flights-late-5606f6849a26
   pipelineName: train-flights-late
   pipelineSpec:
     components:
@@ -123,6 +123,7 @@ spec:
                         slices:
                         - origin
                         target: late
+                        time: time_hour
                   title:
                     runtimeValue:
                       constant: 'flights-late: evaluation'

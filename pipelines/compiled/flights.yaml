@@ -112,6 +112,7 @@ components:
                     slices:
                     - origin
                     target: late
+                    time: time_hour
               title:
                 runtimeValue:
                   constant: 'flights-late: evaluation'

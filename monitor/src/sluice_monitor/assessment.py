@@ -18,6 +18,8 @@ from sluice_monitor.state import MonitorState
 
 PLOTTED_COLUMNS: Final = 8
 """So many inputs keep their bins in the status."""
+UNREADABLE_SECONDS: Final = 900
+"""For so long, counts that could not be read leave drift unknown."""
 _OF_ROWS: Final = frozenset({Signal.REFUSED_ROWS, Signal.INPUT_DRIFT, Signal.ANSWER_DRIFT})
 _OF_TIME: Final = frozenset({Signal.SILENCE, Signal.STALE})
 
@@ -72,16 +74,29 @@ def assess_unknown(reason: str, message: str) -> Assessment:
 
 
 def assess_time(found: Assessment, state: MonitorState, spec: Monitor, now: datetime) -> Assessment:
-    """With silence and age; in a silence, the last rows no longer prove that all is well."""
+    """With silence and age; rows that are old, or only some of all, do not prove all well."""
     silence = judge_silence(state.pauses, spec)
+    doubt = (silence.reason, "No recent rows") if silence.alarm else _find_doubt(found, state, now)
     findings = (
-        Finding(signal=one.signal, alarm=None, reason=silence.reason, message="No recent rows")
-        if silence.alarm and one.alarm is False and one.signal in _OF_ROWS
+        Finding(signal=one.signal, alarm=None, reason=doubt[0], message=doubt[1])
+        if doubt and not one.alarm and one.signal in _OF_ROWS
         else one
         for one in found.findings
         if one.signal not in _OF_TIME
     )
     return replace(found, findings=(*findings, silence, _judge_age(state.since, spec.max_age, now)))
+
+
+def _find_doubt(found: Assessment, state: MonitorState, now: datetime) -> tuple[str, str] | None:
+    if abs(now.timestamp() - state.unreadable_at) < UNREADABLE_SECONDS:
+        return "UnreadableSummary", (
+            "Some counts do not fit the profile of the model; run model servers and monitor of one"
+            " release"
+        )
+    refused = (one for one in found.alarms if one.signal is Signal.REFUSED_ROWS)
+    if any(one.causes["rows"] > 1 / 2 for one in refused):
+        return "RowsRefused", "Most rows are refused, and so are not compared"
+    return None
 
 
 def _judge_age(since: datetime, limit: timedelta, now: datetime) -> Finding:

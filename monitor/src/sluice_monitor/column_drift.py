@@ -13,10 +13,11 @@ import numpy as np
 from pydantic import BaseModel, ConfigDict
 from scipy.special import ndtri
 from sluice_package.bins import Bins, NumberBins
-from sluice_package.shares import Deviations, Floats, Shares
+from sluice_package.shares import Deviations, Floats, Shares, to_angle
 from sluice_package.variation import DAY, SCALES, Swings, find_scales
 
 from sluice_monitor.cycles import Cycles
+from sluice_monitor.dispersion import Dispersion
 from sluice_monitor.windows import Stretches, Windows
 
 MONTH: Final = 30 * DAY
@@ -27,6 +28,12 @@ MARGIN: Final = 1.5
 CHANCES: Final = 40
 """Overlapping stretches, counted as independent tests: four within the duration of each, and ten
 lengths."""
+SIZE_ERRORS: Final = 3.5
+"""Standard errors by which a change must exceed the least size."""
+MAX_TRAINING_FACTOR: Final = 10
+"""Training rows are taken to be as dependent as live ones, up to this."""
+GROWTH: Final = 1.5
+"""Times its deviation at which an alarm is measured anew."""
 LEARNING_SECONDS: Final = 15 * DAY
 """At first, also swings that raised an alarm are learned as usual, if they swing back."""
 RECOVERY_SHARE: Final = 0.75
@@ -53,6 +60,7 @@ class ColumnState(BaseModel):
 
     windows: Windows
     cycles: Cycles
+    dispersion: Dispersion = Dispersion()
     seconds: float = 0
     """For how long it has been watched."""
     alarm: Alarm | None = None
@@ -74,9 +82,10 @@ class Change:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Comparison:
-    """Shapes: tolerated, surplus: (stretches, shares); sizes: (stretches,)."""
+    """Shapes: tolerated, surplus: (stretches, shares); weights, sizes: (stretches,)."""
 
     stretches: Stretches
+    weights: Floats
     found: Deviations
     tolerated: Floats
     sizes: Floats
@@ -94,14 +103,25 @@ class DriftTest:
     min_size: float
     swings: Swings = ()
     """Of the training data."""
+    row_weight: float = 1
+    """What a row is worth at most, beside an independent one."""
 
     def start(self, before: ColumnState | None = None) -> ColumnState:
-        """Before the first row; with the cycles that the column had in other bins."""
-        cycles = Cycles.start(len(self._shares.names))
-        if before:
-            swings = np.outer(before.cycles.swings.max(axis=1), self._expected > 0)
-            cycles = cycles.model_copy(update={"swings": swings})
-        return ColumnState(windows=Windows.start(len(self.bins.counts)), cycles=cycles)
+        """Before the first row; with what was learned of the column in other bins."""
+        windows, cycles = Windows.start(len(self.bins.counts)), Cycles.start(len(self._expected))
+        if before is None:
+            return ColumnState(windows=windows, cycles=cycles)
+        # the first two shares, of missing and of unseen values, mean the same in any bins
+        same, others = np.hsplit(before.cycles.swings, [2])
+        swings = np.hstack([same, np.outer(others.max(axis=1), self._expected[2:] > 0)])
+        return ColumnState(
+            windows=windows,
+            cycles=cycles.model_copy(update={"swings": swings}),
+            dispersion=Dispersion(
+                ratios=before.dispersion.ratios, freedom=before.dispersion.freedom
+            ),
+            seconds=before.seconds,
+        )
 
     def update(
         self, state: ColumnState, counts: Sequence[int], start: float, end: float
@@ -109,23 +129,27 @@ class DriftTest:
         """With the rows of one more window, of which there are some."""
         passed = max(end - (state.windows.end or start), 0)
         windows = state.windows.add(counts, start, end)
+        after = state.model_copy(
+            update={"windows": windows, "dispersion": state.dispersion.add(counts)}
+        )
         # there is only one first look, so it may take the false alarms of a day
-        seen = self._compare(windows, state.cycles, passed if state.windows.end else DAY)
-        alarm = state.alarm or _find_alarm(seen)
+        seen = self._compare(after, passed if state.windows.end else DAY)
+        alarm = _find_alarm(seen, state.alarm)
         cycles = state.cycles.update(seen.found, seen.stretches.seconds, passed)
         if alarm and state.seconds > LEARNING_SECONDS:
             cycles = cycles.discard_swing()
-        if state.alarm and (healthy := _count_recovered(state.alarm, seen)):
+        if alarm and state.alarm and (healthy := _count_recovered(alarm, seen, self.min_size)):
             alarm, windows = None, windows.keep(healthy)
-        return ColumnState(
-            windows=windows, cycles=cycles, seconds=state.seconds + passed, alarm=alarm
+        seconds = state.seconds + passed
+        return after.model_copy(
+            update={"windows": windows, "cycles": cycles, "seconds": seconds, "alarm": alarm}
         )
 
     def describe(self, state: ColumnState) -> Change | None:
         """Under an alarm its clearest stretch, else all rows that are kept; None for too few."""
         if state.windows.counts.sum() < MIN_ROWS:
             return None
-        seen = self._compare(state.windows, state.cycles, 0)
+        seen = self._compare(state, 0)
         beyond = (np.abs(seen.found.angles) - seen.tolerated) / seen.found.errors
         judged = np.where(seen.stretches.rows >= MIN_ROWS, beyond.max(axis=1), -np.inf)
         stretch = int(judged.argmax()) if state.alarm else -1
@@ -141,20 +165,24 @@ class DriftTest:
             counts=seen.stretches.counts[stretch],
         )
 
-    def _compare(self, windows: Windows, cycles: Cycles, passed: float) -> _Comparison:
-        stretches = windows.stretches
-        found = self._shares.compare(stretches.counts, self._training)
+    def _compare(self, state: ColumnState, passed: float) -> _Comparison:
+        stretches, cycles = state.windows.stretches, state.cycles
+        weights = np.minimum(state.dispersion.compute_weights(stretches.rows), self.row_weight)
+        training = self._training / min(max(state.dispersion.factor, 1), MAX_TRAINING_FACTOR)
+        found = self._shares.compare(stretches.counts * weights[:, None], training)
         tolerated = MARGIN * np.maximum(self._usual, cycles.swings)[find_scales(stretches.seconds)]
         beyond = (np.abs(found.angles) - tolerated) / found.errors
         apart = np.abs(found.shares - self._expected)
         months = np.clip(stretches.seconds, min(max(passed, 1), MONTH), MONTH) / MONTH
         alpha = np.outer(months * self.false_alarms / CHANCES, self._weights)
-        # chance alone moves many rows among many bins: only shares that stand out count here
-        proven = np.where(beyond > HOLD_ERRORS, found.shares - self._expected, 0)
+        least = np.maximum(np.abs(found.angles) - SIZE_ERRORS * found.errors, 0)
+        angles = to_angle(self._expected) + np.sign(found.angles) * least
+        proven = np.sin(angles / 2) ** 2 - self._expected
         is_judged = (stretches.rows >= MIN_ROWS) & (self._sum_moved(proven) >= self.min_size)
         surplus = beyond + ndtri(np.minimum(alpha / 2, 0.01))
         return _Comparison(
             stretches=stretches,
+            weights=weights,
             found=found,
             tolerated=tolerated,
             sizes=apart.max(axis=1) if self._has_rank else apart.sum(axis=1) / 2,
@@ -198,22 +226,24 @@ class DriftTest:
         return swings if swings.shape == shape else np.zeros(shape)
 
 
-def _find_alarm(seen: _Comparison) -> Alarm | None:
+def _find_alarm(seen: _Comparison, before: Alarm | None) -> Alarm | None:
     place = np.unravel_index(seen.surplus.argmax(), seen.surplus.shape)
-    if seen.surplus[place] <= 0:
-        return None
+    least = GROWTH * abs(before.angle) if before else 0
+    if seen.surplus[place] <= 0 or abs(seen.found.angles[place]) < least:
+        return before
     rows = seen.stretches.rows[place[0]]
     return Alarm(share=int(place[1]), angle=seen.found.angles[place], rows=rows)
 
 
-def _count_recovered(alarm: Alarm, seen: _Comparison) -> int:
+def _count_recovered(alarm: Alarm, seen: _Comparison, min_size: float) -> int:
     """How many of the newest windows prove that the alarm is over; 0 while it is not."""
     rows, tolerated = seen.stretches.rows, seen.tolerated[:, alarm.share]
     angles = np.sign(alarm.angle) * seen.found.angles[:, alarm.share]
     is_calm = np.maximum.accumulate(seen.surplus.max(axis=1)) <= 0
     is_usual = angles <= tolerated + HOLD_ERRORS * seen.found.errors[:, alarm.share]
-    if is_calm[-1] and is_usual.all() and rows[-1] >= alarm.rows:
+    is_small = (seen.sizes[rows >= alarm.rows] < min_size).all()
+    if is_calm[-1] and (is_usual.all() or is_small) and rows[-1] >= alarm.rows:
         return len(rows)
-    highest = angles + tolerated + RECOVERY_ERRORS / np.sqrt(rows)
+    highest = angles + tolerated + RECOVERY_ERRORS / np.sqrt(rows * seen.weights)
     is_over = is_calm & (rows >= MIN_ROWS) & (highest < RECOVERY_SHARE * abs(alarm.angle))
     return int(is_over.argmax()) + 1 if is_over.any() else 0

@@ -1,7 +1,7 @@
 """Drift of all inputs and answers of one model, and rows that it refuses. Pure."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final, TypeAlias
 
@@ -23,6 +23,8 @@ ANSWER_SHARE: Final = 0.1
 """Of `falseAlarmsPerMonth`; the rest is for labels, business figures and silence."""
 MIN_REFUSED: Final = 0.01
 """Share of all rows."""
+REFUSED_WEIGHT: Final = 0.1
+"""All rows of a request are refused together."""
 MINOR_IMPACT: Final = 0.02
 """Change times importance of the inputs that drifted, below which an alarm is minor."""
 MINOR_ANSWER_CHANGE: Final = 0.05
@@ -90,7 +92,12 @@ class DriftChecker:
             }
             for part, columns, swings, share in parts
         }
-        refused = DriftTest(bins=_NONE_REFUSED, false_alarms=budget / 100, min_size=MIN_REFUSED)
+        refused = DriftTest(
+            bins=_NONE_REFUSED,
+            false_alarms=budget / 100,
+            min_size=MIN_REFUSED,
+            row_weight=REFUSED_WEIGHT,
+        )
         self._tests[Part.REFUSED] = {"": refused}
 
     def start(self, before: DriftState | None = None) -> DriftState:
@@ -202,13 +209,9 @@ class DriftChecker:
         if drifted:
             weight = sum(one.importance for one in drifted)
             matters = f"; together {weight:.0%} of the model's feature importance"
-            return Finding(
-                signal=signal,
-                alarm=True,
-                reason="Drifted",
-                message=format_drift(drifted) + matters * bool(self._reference.importances) + note,
-                causes={one.name: one.change for one in drifted},
-                is_minor=sum(one.change * one.importance for one in drifted) < MINOR_IMPACT,
+            found = judge_drifted_inputs(drifted)
+            return replace(
+                found, message=found.message + matters * bool(self._reference.importances) + note
             )
         if lacking := ", ".join(sorted(names - ignored - {one.name for one in inputs})):
             message = (
@@ -237,6 +240,18 @@ def check_batch(reference: Reference, summary: Summary, spec: Monitor | None = N
     """The drift of one set of rows by itself, as if there were one such set a day."""
     checker = DriftChecker(reference, spec or Monitor())
     return checker.report(checker.update(checker.start(), summary))
+
+
+def judge_drifted_inputs(drifted: Sequence[ColumnStatus]) -> Finding:
+    """The alarm that these columns raise."""
+    return Finding(
+        signal=Signal.INPUT_DRIFT,
+        alarm=True,
+        reason="Drifted",
+        message=format_drift(drifted),
+        causes={one.name: one.change for one in drifted},
+        is_minor=sum(one.change * one.importance for one in drifted) < MINOR_IMPACT,
+    )
 
 
 def _get_counts(summary: Summary) -> Mapping[Part, Mapping[str, Sequence[int]]]:

@@ -1,15 +1,13 @@
 """When an incident opens, what goes into its record, and when it closes. Pure."""
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Final
 
 from sluice_operator.api.incident import (
-    MAX_CAUSES,
     MAX_ENTRIES,
     MAX_EVIDENCE,
-    Cause,
     Incident,
     IncidentState,
     IncidentStatus,
@@ -20,15 +18,19 @@ from sluice_operator.api.modelmonitor import Signal
 from sluice_operator.text import format_message
 
 from sluice_monitor.assessment import Assessment
+from sluice_monitor.causes import drop_ended, hide_known, list_causes, merge_causes
 from sluice_monitor.deployment import Deployment
+from sluice_monitor.finding import Finding
 
 WARNING, INFO = "warning", "info"
 MAX_QUIET: Final = timedelta(days=1)
 """An incident closes after half of its length without an alarm, but after this at the latest."""
 MAX_RELAPSE: Final = timedelta(days=8)
 """If its alarm came back within this time after the last one, it waits for twice that pause."""
-REOPENING_GROWTH: Final = 2
-"""Times its size at which a cause that was dismissed opens an incident again."""
+ONSET: Final = timedelta(days=1)
+"""What comes within this time is part of the same fault."""
+_CONSEQUENCES: Final = {Signal.ANSWER_DRIFT, Signal.DECAY, Signal.LABEL_SHIFT, Signal.KPI_DECLINE}
+"""They follow a change of the inputs, some of them weeks later."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,36 +43,68 @@ class Observation:
     retraining: tuple[TimelineEntry, ...] = ()
 
 
-def should_open(latest: Incident | None, seen: Observation) -> bool:
-    """Whether there is an alarm that no incident covers, and that no person has dismissed."""
+def list_uncovered(latest: Incident | None, seen: Observation) -> tuple[Finding, ...]:
+    """Alarms that no open incident covers, and that no person has dismissed."""
     if latest and latest.status.state is not IncidentState.CLOSED:
-        return False
-    dismissed = {}
-    if latest and latest.spec.revision == seen.deployment.stable.name:
-        dismissed = {(one.signal, one.name): one.size for one in latest.status.dismissed}
-    return any(
-        cause.size > REOPENING_GROWTH * dismissed.get((cause.signal, cause.name), -1)
-        for cause in _list_causes(seen.found)
-    )
+        return ()
+    is_same = latest and latest.spec.revision == seen.deployment.stable.name
+    return hide_known(seen.found, latest.status.dismissed if latest and is_same else ()).alarms
 
 
 def advance(incident: Incident, previous: Incident | None, seen: Observation) -> IncidentStatus:
-    """The next status of the latest incident; that of a new one is empty so far."""
-    status, deployment, revision = incident.status, seen.deployment, incident.spec.revision
-    if status.state is IncidentState.CLOSED:
-        return _take_actions(_drop_ended_dismissals(status, seen.found), incident, seen)
-    opened = {"opened_at": status.opened_at or seen.now, "owner": deployment.spec.owner}
+    """The next status of an incident; that of a new one is empty so far."""
+    status = incident.status if incident.status.opened_at else _open(incident, previous, seen)
+    if incident.spec.revision == seen.deployment.stable.name:
+        status = status.model_copy(update={"dismissed": drop_ended(status.dismissed, seen.found)})
+        seen = replace(seen, found=hide_known(seen.found, status.dismissed))
+    if status.state is not IncidentState.CLOSED:
+        status = _follow(status, incident.spec.revision, previous, seen)
+    return _take_actions(status, incident, seen)
+
+
+def _open(incident: Incident, previous: Incident | None, seen: Observation) -> IncidentStatus:
+    """What was dismissed stays so, and what superseded the last incident is told first."""
+    if previous is None or previous.spec.revision != incident.spec.revision:
+        return IncidentStatus(opened_at=seen.now)
+    before = previous.status
+    status = IncidentStatus(opened_at=seen.now, dismissed=before.dismissed)
+    if before.resolution != "Superseded":
+        return status
+    news = hide_known(seen.found, merge_causes(*before.dismissed, *before.causes))
+    return _take_alarms(status, replace(seen, found=news))
+
+
+def _follow(
+    status: IncidentStatus, revision: str, previous: Incident | None, seen: Observation
+) -> IncidentStatus:
+    deployment = seen.deployment
     known = {(entry.reason, entry.message) for entry in status.timeline}
     news = [entry for entry in seen.retraining if (entry.reason, entry.message) not in known]
-    status = _record(status.model_copy(update=opened), news[: MAX_ENTRIES - len(status.timeline)])
+    status = status.model_copy(update={"owner": deployment.spec.owner})
+    status = _record(status, news[: MAX_ENTRIES - len(status.timeline)])
     if not deployment.spec.enabled:
-        status = _close(status, "Unwatched", "monitor.enabled was set to false", seen.now)
-    elif revision == deployment.stable.name:
-        status = _close_if_quiet(_take_alarms(status, seen), previous, seen)
-    elif deployment.stable.name and revision != deployment.previous:
+        return _close(status, "Unwatched", "monitor.enabled was set to false", seen.now)
+    if revision == deployment.previous or not deployment.stable.name:
+        return _take_alarms(status.model_copy(update={"quiet_since": None}), seen)
+    if revision != deployment.stable.name:
         message = f"{deployment.stable.uri} was promoted and has taken over from {revision}"
-        status = _close(status, "Replaced", message, seen.now)
-    return _take_actions(status, incident, seen)
+        return _close(status, "Replaced", message, seen.now)
+    if _has_new_fault(status, seen):
+        return _close(status, "Superseded", "A further change opens the next incident", seen.now)
+    return _close_if_quiet(_take_alarms(status, seen), previous, seen)
+
+
+def _has_new_fault(status: IncidentStatus, seen: Observation) -> bool:
+    """An old warning must not hide a new one; a minor incident is told again when it matters."""
+    if status.severity != WARNING or (_is_at_onset(status, seen) and not status.quiet_since):
+        return False
+    expected = {Signal.ANSWER_DRIFT} if status.quiet_since else _CONSEQUENCES
+    news = hide_known(seen.found, status.causes).alarms
+    return any(not one.is_minor and one.signal not in expected for one in news)
+
+
+def _is_at_onset(status: IncidentStatus, seen: Observation) -> bool:
+    return seen.now - (status.warned_at or seen.now) <= ONSET
 
 
 def _take_alarms(status: IncidentStatus, seen: Observation) -> IncidentStatus:
@@ -86,17 +120,24 @@ def _take_alarms(status: IncidentStatus, seen: Observation) -> IncidentStatus:
     news = [
         one
         for one in found.alarms
-        if one.signal not in status.signals or any(column.name in one.causes for column in columns)
+        if (status.quiet_since and one.signal is not Signal.STALE)
+        or one.signal not in status.signals
+        or any(column.name in one.causes for column in columns)
     ]
     changes: dict[str, object] = {
         "signals": tuple(dict.fromkeys([*status.signals, *(one.signal.value for one in news)])),
         "evidence": (*status.evidence, *columns),
     }
+    causes = (
+        c for c in list_causes(found) if _is_at_onset(status, seen) or c.signal in _CONSEQUENCES
+    )
+    changes["causes"] = merge_causes(*status.causes, *causes)
     worst = found.alarms[0]
     severity = INFO if worst.is_minor else WARNING
     if status.severity not in {severity, WARNING}:
         summary = format_message(worst.message)
         changes |= {"severity": severity, "summary": summary, "state": IncidentState.OPEN}
+        changes["warned_at"] = None if worst.is_minor else seen.now
         news = [worst, *(one for one in news if one is not worst)]
     entries = [
         TimelineEntry(at=seen.now, reason=one.signal, message=format_message(one.message))
@@ -135,23 +176,9 @@ def _take_actions(status: IncidentStatus, incident: Incident, seen: Observation)
             status = status.model_copy(update={"state": IncidentState.ACKNOWLEDGED})
         elif action.verb is IncidentVerb.CLOSE:
             status = _close(status, "Dismissed", f"Closed by {action.by}", seen.now)
-            causes = tuple(_list_causes(seen.found))[:MAX_CAUSES]
+            causes = merge_causes(*status.dismissed, *status.causes, *list_causes(seen.found))
             status = status.model_copy(update={"dismissed": causes})
     return status
-
-
-def _drop_ended_dismissals(status: IncidentStatus, found: Assessment) -> IncidentStatus:
-    """What ends and comes back is news again."""
-    unknown = {one.signal for one in found.findings if one.alarm is None}
-    lasting = {(cause.signal, cause.name) for cause in _list_causes(found)}
-    kept = (c for c in status.dismissed if c.signal in unknown or (c.signal, c.name) in lasting)
-    return status.model_copy(update={"dismissed": tuple(kept)})
-
-
-def _list_causes(found: Assessment) -> Iterator[Cause]:
-    for alarm in found.alarms:
-        for name, size in (alarm.causes or {"": 1}).items():
-            yield Cause(signal=alarm.signal, name=name, size=abs(size))
 
 
 def _close(status: IncidentStatus, resolution: str, message: str, now: datetime) -> IncidentStatus:

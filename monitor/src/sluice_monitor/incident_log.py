@@ -12,7 +12,7 @@ from sluice_kube.resources import DEPLOYMENT_LABEL, INCIDENT, Object
 from sluice_operator.api.incident import Incident, IncidentState
 
 from sluice_monitor.deployment import Deployment
-from sluice_monitor.incident import Observation, advance, should_open
+from sluice_monitor.incident import Observation, advance, list_uncovered
 
 KEPT_INCIDENTS: Final = 20
 MINOR_PASSES: Final = 10
@@ -50,8 +50,9 @@ class IncidentLog:
         if self.open:  # people write into it
             self._latest = _parse(self._api.get(INCIDENT, self._namespace, self.open.metadata.name))
         self._latest = self._advance(self._latest, seen)
-        self._waited = self._waited + 1 if should_open(self._latest, seen) else 0
-        if self._waited and (self._waited >= MINOR_PASSES or not seen.found.alarms[0].is_minor):
+        alarms = list_uncovered(self._latest, seen)
+        self._waited = self._waited + 1 if alarms else 0
+        if alarms and (self._waited >= MINOR_PASSES or not alarms[0].is_minor):
             self._create(seen.deployment)
             self._latest = self._advance(self._latest, replace(seen, retraining=()))
 

@@ -48,7 +48,7 @@ class Pauses(BaseModel):
     def limit(self) -> timedelta:
         """The pause that would be unusual, in whole minutes."""
         seconds = max(MARGIN * self.longest[1], MIN_LIMIT_SECONDS)
-        if self.seconds < LEARNING_SECONDS:
+        if self.seconds < max(LEARNING_SECONDS, MARGIN * self.longest[0]):
             seconds = max(MARGIN * self.longest[0], FIRST_LIMIT_SECONDS)
         return timedelta(minutes=round(seconds / 60))
 

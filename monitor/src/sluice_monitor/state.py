@@ -31,8 +31,8 @@ class MonitorState(BaseModel):
     label_cursors: dict[str, int] = Field(default_factory=dict)
     kpi_cursors: dict[str, tuple[int, ...]] = Field(default_factory=dict)
     rows: int = 0
-    has_unreadable_summary: bool = False
-    """Whether the latest one does not fit the reference."""
+    unreadable_at: float = 0
+    """When a summary came last that does not fit the reference."""
     drift: DriftState = DriftState()
     performance: PerformanceState = PerformanceState()
     kpis: dict[str, KpiState] = Field(default_factory=dict)

@@ -19,8 +19,8 @@ from sluice_package.variation import HOUR
 
 from sluice_monitor.assessment import Assessment, assess_data, assess_unknown
 from sluice_monitor.deployment import Deployment, list_ledger_revisions
-from sluice_monitor.drift import DriftChecker
-from sluice_monitor.performance.check import update_performance
+from sluice_monitor.drift import DriftChecker, DriftReport
+from sluice_monitor.performance.check import PerformanceState, update_performance
 from sluice_monitor.performance.kpi import KpiState, update_kpi
 from sluice_monitor.state import MonitorState, extend_history
 
@@ -61,22 +61,11 @@ class Tracker:
         self.is_behind = self._read_summaries(reference, checker, now.timestamp())
         if self.is_behind:
             return assess_unknown("CatchingUp", "Earlier traffic is being read")
-        if state.has_unreadable_summary:
-            self._model = None
-            return assess_unknown(
-                "UnreadableSummary",
-                "The latest counts do not fit the profile of the model; run model servers and"
-                " monitor of one release",
-            )
         self.is_behind = max(self._read_labels(reference, one) for one in self._revisions)
         self._read_kpis(now.timestamp())
-        found = assess_data(state, reference, checker.report(state.drift), self._deployment.spec)
-        if rows := state.rows - sum(point.rows for point in state.history):
-            at = datetime.fromtimestamp(state.pauses.last_row_at, UTC)
-            alarm = any(column.alarm for column in found.inputs)
-            point = DriftPoint(at=at, rows=rows, impact=round(found.impact, 4), alarm=alarm)
-            state.history = extend_history(state.history, point)
-        return found
+        report = checker.report(state.drift)
+        _note_history(state, report, state.pauses.last_row_at)
+        return assess_data(state, reference, report, self._deployment.spec)
 
     def save(self) -> bool:
         """Write a checkpoint; False if another monitor has, or the ledger was restored, since."""
@@ -95,6 +84,7 @@ class Tracker:
         digest = hashlib.sha256(bins.encode()).hexdigest()
         if digest != self.state.bins_digest:
             self.state.drift, self.state.bins_digest = checker.start(self.state.drift), digest
+            self.state.performance = PerformanceState()
         return reference, checker
 
     def _read_summaries(self, reference: Reference, checker: DriftChecker, now: float) -> bool:
@@ -108,6 +98,8 @@ class Tracker:
                     state.performance, reference, spec, window, ()
                 )
                 state.rows += window.rows
+                if now - window.end > MAX_WINDOW_SECONDS:
+                    _note_history(state, checker.report(state.drift), window.end)
             state.summary_cursor = page.cursor
             if not page.has_more:
                 return False
@@ -122,11 +114,10 @@ class Tracker:
             summary = _parse_summary(body)
             if summary is None or not checker.fits(summary):
                 _log.warning("%s: a summary does not fit the reference", state.revision)
-                state.has_unreadable_summary = True
+                state.unreadable_at, self._model = now, None  # there may be a new reference
                 continue
             ahead = max(summary.end - now, 0)
             start, end = summary.start - ahead, summary.end - ahead
-            state.has_unreadable_summary = False
             state.pauses = state.pauses.add_rows(min(max(end, state.pauses.last_row_at), now))
             yield summary.model_copy(update={"start": start, "end": end})
 
@@ -191,6 +182,18 @@ def set_review_policy(ledger: Ledger, deployment: Deployment) -> None:
 
 def _build_key(kind: DocumentKind, deployment: Deployment) -> DocumentKey:
     return DocumentKey(kind=kind, deployment=deployment.name, name=deployment.stable.name)
+
+
+def _note_history(state: MonitorState, report: DriftReport, at: float) -> None:
+    """A point for the rows that have none yet."""
+    if rows := state.rows - sum(point.rows for point in state.history):
+        point = DriftPoint(
+            at=datetime.fromtimestamp(at, UTC),
+            rows=rows,
+            impact=round(report.impact, 4),
+            alarm=any(column.alarm for column in report.inputs),
+        )
+        state.history = extend_history(state.history, point)
 
 
 def _restore_state(saved: str, deployment: Deployment) -> MonitorState:

@@ -54,7 +54,8 @@ class NumberBins(BaseModel):
         reached = np.searchsorted(below, np.multiply(QUANTILES, sketch.count))
         common = reached[counts[reached] >= COMMON_SHARE * sketch.count]
         cuts = sorted({*reached.tolist(), *(common - 1).tolist()} - {-1, len(keys) - 1})
-        ends = [_find_ends(key, sketch.precision) for key in keys.tolist()]
+        needed = (0, -1, *cuts, *(cut + 1 for cut in cuts))
+        ends = {place: _find_ends(int(keys[place]), sketch.precision) for place in needed}
         lowest, highest = ends[0][0], ends[-1][1]
         inner = [ends[cut][1] / 2 + ends[cut + 1][0] / 2 for cut in cuts]
         within = np.diff(below[[*cuts, -1]], prepend=0).tolist()

@@ -25,6 +25,8 @@ MIN_PRECISION = 6
 MAX_BUCKETS = 2048
 MANTISSA_BITS = 52
 SAMPLE_SIZE = 20_000
+CHUNK_SIZE = 1 << 14
+"""Values whose intermediate arrays stay in the processor's cache."""
 MAX_TABLE_SIZE = 1 << 22
 
 Keys = NDArray[np.int64]
@@ -56,7 +58,11 @@ def count_values(values: NDArray[np.float64]) -> BucketCounts:
     """
     sample = _count_keys(_compute_keys(values[:SAMPLE_SIZE], MAX_PRECISION))
     precision = _limit_buckets(BucketCounts(MAX_PRECISION, *sample)).precision
-    return _limit_buckets(BucketCounts(precision, *_count_keys(_compute_keys(values, precision))))
+    keys = np.empty(len(values), dtype=np.int64)
+    for start in range(0, len(values), CHUNK_SIZE):
+        chunk = slice(start, start + CHUNK_SIZE)
+        keys[chunk] = _compute_keys(values[chunk], precision)
+    return _limit_buckets(BucketCounts(precision, *_count_keys(keys)))
 
 
 def merge_counts(left: BucketCounts, right: BucketCounts) -> BucketCounts:
@@ -86,18 +92,21 @@ def bucket_edges(key: int, precision: int) -> tuple[float, float]:
 
 def _compute_keys(values: NDArray[np.float64], precision: int) -> Keys:
     bits = np.ascontiguousarray(values + 0.0).view(np.int64)  # + 0.0 makes one zero of the two
-    magnitude = (bits & np.int64(0x7FFF_FFFF_FFFF_FFFF)) >> (MANTISSA_BITS - precision)
-    return np.where(bits < 0, ~magnitude, magnitude)
+    bits >>= MANTISSA_BITS - precision
+    # below zero the shift has filled in ones; turning the other bits makes the key `~magnitude`
+    bits ^= (bits >> 63) & np.int64(0x7FFF_FFFF_FFFF_FFFF >> (MANTISSA_BITS - precision))
+    return bits
 
 
 def _count_keys(keys: Keys) -> tuple[Keys, Keys]:
+    """Each key once, and how often it occurs; the array is overwritten."""
     if keys.size == 0:
         return keys, keys
     lowest = keys.min()
     if int(keys.max()) - int(lowest) >= MAX_TABLE_SIZE:
         found, counts = np.unique(keys, return_counts=True)
         return found, counts.astype(np.int64)
-    table = np.bincount(keys - lowest)
+    table = np.bincount(np.subtract(keys, lowest, out=keys))
     filled = np.flatnonzero(table)
     return filled + lowest, table[filled].astype(np.int64)
 

@@ -49,8 +49,9 @@ class NumberSketch(BaseModel):
 
         Shapes: values: (rows,) float64.
         """
-        missing = int(np.isnan(values).sum())
-        finite = values[np.isfinite(values)] if not np.isfinite(values).all() else values
+        is_finite = np.isfinite(values)
+        finite = values if is_finite.all() else values[is_finite]
+        missing = 0 if finite is values else int(np.isnan(values).sum())
         sketch = cls(missing=missing, infinite=values.size - missing - finite.size)
         return sketch if finite.size == 0 else sketch._add_values(finite)
 
@@ -125,7 +126,8 @@ class NumberSketch(BaseModel):
     def _add_values(self, finite: NDArray[np.float64]) -> Self:
         with np.errstate(over="ignore", invalid="ignore"):
             mean = float(finite.mean())
-            squares = float(np.square(finite - mean).sum())
+            apart = finite - mean
+            squares = float(np.square(apart, out=apart).sum())
         fields = {
             "count": int(finite.size),
             "minimum": float(finite.min()),

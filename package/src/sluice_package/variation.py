@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import BaseModel, ConfigDict, Field
 
-from sluice_package.bins import Bins, NumberBins, Values
+from sluice_package.bins import MISSING, Bins, NumberBins, Values
 from sluice_package.shares import Deviations, Floats, Shares
 
 HOUR: Final = 3600.0
@@ -63,7 +63,13 @@ class Timeline:
         swings = np.zeros((len(SCALES), len(shares.names)))
         excess = _bound_swings(shares.compare(self._sum_stretches(by_slot), whole))
         for scale in np.unique(self._scales):
-            swings[scale:] = excess[self._scales == scale].max(axis=0)  # longer ones are unknown
+            stretches = np.flatnonzero(self._scales == scale)
+            swings[scale:] = excess[stretches].max(axis=0)  # longer ones are unknown
+            # values that were missing once were an outage: only what two thirds show is usual
+            thirds = np.array_split(
+                stretches[np.argsort(self._starts[stretches], kind="stable")], 3
+            )
+            swings[scale:, MISSING] = np.median([excess[k, MISSING].max(initial=0) for k in thirds])
         # hours of the day and days of the week show also where single hours have few rows
         for part, cycle in ((HOUR, DAY), (DAY, 7 * DAY)):
             groups = _count_groups((self._seconds % cycle // part).astype(np.intp), places, size)

@@ -113,3 +113,51 @@ def test_categories_that_led_by_luck_are_no_drift_but_one_that_takes_over_is(
     assert not test.update(test.start(), bins.count(later).counts, 0, DAY).alarm
     later[::2] = known.max()
     assert test.update(test.start(), bins.count(later).counts, 0, DAY).alarm
+
+
+def feed(test, windows, seconds):
+    state, alarms = test.start(), []
+    for turn, values in enumerate(windows, 1):
+        state = test.update(state, test.bins.count(values), turn * seconds, (turn + 1) * seconds)
+        alarms.append(bool(state.alarm))
+    return np.array(alarms)
+
+
+def test_the_same_customers_every_night_are_no_more_evidence_than_once(rng):
+    test, customers = train(rng, np.zeros(500)), rng.normal(size=2000)
+    alarms = feed(test, [customers] * 40 + [customers + 0.3], DAY)
+    assert not alarms[5:-1].any()
+    assert alarms[-1]
+
+
+def test_ten_rows_of_each_user_count_as_one(rng):
+    windows = (np.repeat(rng.normal(mean, size=50), 10) for mean in [0] * 600 + [0.5] * 10)
+    alarms = feed(train(rng, np.zeros(500)), windows, 60)
+    assert not alarms[30:600].any()
+    assert alarms[-1]
+
+
+def test_chance_does_not_lift_a_change_over_the_least_size(rng):
+    test = replace(train(rng, np.zeros(500)), min_size=0.05)
+    assert not feed(test, rng.normal(0.075, size=(700, 500)), 60).any()
+
+
+@pytest.mark.parametrize("days", [1, 14])
+def test_an_outage_in_the_training_data_does_not_make_the_next_one_usual(rng, days):
+    means = np.where(np.arange(56 * 24) < days * 24, np.nan, 0)
+    alarms, _ = watch(rng, train(rng, means, rows=50), [0] * 24 + [np.nan])
+    assert alarms.tolist() == [False] * 24 + [True]
+
+
+def test_an_alarm_that_began_small_ends_soon_after_the_repair(rng):
+    shifts = np.repeat([0.3, 1.5, 0], 96)
+    alarms, _ = watch(rng, train(rng, daily(960) / 2), daily(288) / 2 + shifts)
+    assert alarms[95:192].all()
+    assert not alarms[216:].any()
+
+
+def test_monthly_batches_are_no_silence_from_the_second_on():
+    pauses = Pauses().add_rows(DAY)
+    for month in range(1, 6):
+        pauses = pauses.add_rows((1 + 30 * month) * DAY)
+        assert pauses.limit > timedelta(days=31)

@@ -76,7 +76,7 @@ def test_what_was_dismissed_opens_nothing_until_it_gets_worse(model, worse):
     model.monitors = [model.start_monitor()]
     model.serve(4, age=0.5)
     assert (model.endings, model.status.state) == (["Dismissed"], "Alarm")
-    model.serve(3, **worse)
+    model.serve(12, **worse)
     assert model.endings == ["Dismissed", "Open"]
 
 
@@ -167,9 +167,9 @@ def test_a_profile_without_the_column_is_not_no_drift(model):
 def test_counts_that_cannot_be_read_are_not_no_drift(model, body):
     model.serve(1)
     model.report(body)
-    model.wait(1)
-    assert model.condition("InputDrift").reason == "UnreadableSummary"
     model.serve(1)
+    assert model.condition("InputDrift").reason == "UnreadableSummary"
+    model.wait(15)
     assert (model.status.state, model.status.rows) == ("Ok", 1000)
 
 
@@ -233,3 +233,56 @@ def test_findings_that_cannot_be_written_are_unknown_in_the_metrics(model):
     (model.api.root / INCIDENT.plural).write_text("no folder")
     model.serve(1, age=1)
     assert model.monitors[0].snapshot()[0].status.state == "Unknown"
+
+
+def test_a_dismissal_outlasts_the_next_incident(model):
+    model.serve(3, age=1.5)
+    model.act("Close")
+    model.serve(12, age=1.5, spend=2)
+    model.serve(10, age=1.5)
+    assert model.endings == ["Dismissed", "Recovered"]
+    assert model.incidents[1].status.summary.startswith("spend has drifted")
+    model.serve(10, age=-9)
+    assert model.endings[2:] == ["Open"]
+
+
+def test_an_old_incident_hides_no_new_fault(model):
+    model.serve(3, age=0.5)
+    model.now += timedelta(days=2)
+    model.serve(3, age=0.5)
+    assert model.endings == ["Open"]
+    model.serve(5, age=4)
+    assert model.endings == ["Superseded", "Open"]
+
+
+def test_an_incident_that_waits_for_a_relapse_hides_no_new_fault(model):
+    model.serve(20, age=0.5)
+    model.serve(6)
+    assert model.incidents[0].status.quiet_since
+    model.serve(2, age=-5)
+    assert model.endings == ["Superseded", "Open"]
+
+
+def test_a_greater_least_size_ends_the_alarm(model):
+    model.serve(3, age=0.4)
+    model.apply(minDrift="0.3")
+    model.serve(4, age=0.4)
+    assert model.endings == ["Recovered"]
+
+
+def test_the_warm_up_does_not_begin_again_with_each_revision(model):
+    model.apply(warmUp="5m")
+    model.serve(1, age=1)
+    assert model.condition("InputDrift").reason == "WarmingUp"
+    model.serve(6)
+    model.promote("v2")
+    model.serve(1, age=1)
+    assert model.endings == ["Open"]
+
+
+def test_drift_that_came_and_went_while_the_monitor_was_away_is_in_the_history(model):
+    for age in (0, 3, 0, 0):
+        model.report(model.summarize(age=age).model_dump_json())
+        model.now += timedelta(hours=1)
+    model.wait(1)
+    assert [point.alarm for point in model.status.history] == [False, True, False, False]

@@ -823,8 +823,8 @@ spec:
                       maxLength: 256
                     maxItems: 256
                   warmUp:
-                    description: Time in which a revision's drift raises no alarm, while the cycles of
-                      its traffic are learned; `192h` for weekly ones. Not needed where the project names
+                    description: Time from the first row in which drift raises no alarm, while the cycles
+                      of traffic are learned; `192h` for weekly ones. Not needed where the project names
                       a `time` column.
                     type: string
                     default: 0s

@@ -99,18 +99,22 @@ class IncidentStatus(StatusModel):
     """All that have raised an alarm in it."""
     opened_at: Instant | None = None
     """When the first did."""
+    warned_at: Instant | None = None
+    """When it became a warning."""
     quiet_since: Instant | None = None
-    """Since when none does."""
+    """Since when no signal raises an alarm."""
     closed_at: Instant | None = None
     """When it ended."""
     resolution: Word = ""
-    """Recovered, Replaced (another revision took over), Dismissed (by a person) or Unwatched."""
+    """Recovered, Replaced (by a revision), Superseded (by an incident), Dismissed, Unwatched."""
     evidence: tuple[ColumnStatus, ...] = Field(default=(), max_length=MAX_EVIDENCE)
     """Columns that drifted, each as it was at its alarm."""
     timeline: tuple[TimelineEntry, ...] = Field(default=(), max_length=MAX_ENTRIES)
     """Alarms, actions, training runs and verdicts, oldest first."""
+    causes: tuple[Cause, ...] = Field(default=(), max_length=MAX_CAUSES)
+    """What it is about; a cause that is new or has doubled after its first day opens the next."""
     dismissed: tuple[Cause, ...] = Field(default=(), max_length=MAX_CAUSES)
-    """What raised an alarm when a person closed it, and has done so ever since."""
+    """What raised an alarm when a person closed it or an earlier one, and has ever since."""
     actions_seen: Count = 0
     """How many of `spec.actions` are in the timeline."""
 

@@ -58,7 +58,7 @@ class Monitor(ApiModel):
     )
     """Inputs that are shown but raise no alarm, such as a counter or the month."""
     warm_up: Duration = timedelta(0)
-    """Time in which a revision's drift raises no alarm, while the cycles of its traffic are
+    """Time from the first row in which drift raises no alarm, while the cycles of traffic are
     learned; `192h` for weekly ones. Not needed where the project names a `time` column."""
     interval: Duration | None = None
     """Time between two checks; without it, it follows how fast rows come and change."""

@@ -1,0 +1,55 @@
+"""The causes of alarms, and which of them are news. Pure."""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+
+from sluice_operator.api.incident import MAX_CAUSES, Cause
+from sluice_operator.api.modelmonitor import Signal
+
+from sluice_monitor.assessment import Assessment
+from sluice_monitor.drift import judge_drifted_inputs
+from sluice_monitor.finding import Finding
+
+
+def list_causes(found: Assessment) -> Iterator[Cause]:
+    """Of all alarms."""
+    for alarm in found.alarms:
+        for name, size in _get_sizes(alarm).items():
+            yield Cause(signal=alarm.signal, name=name, size=round(size, 3))
+
+
+def merge_causes(*causes: Cause) -> tuple[Cause, ...]:
+    """Each once, at its greatest size."""
+    greatest = {(one.signal, one.name): one for one in sorted(causes, key=lambda one: one.size)}
+    return tuple(greatest[key] for key in sorted(greatest))[:MAX_CAUSES]
+
+
+def drop_ended(causes: Iterable[Cause], found: Assessment) -> tuple[Cause, ...]:
+    """Those that still raise an alarm, or of which that is unknown."""
+    unknown = {one.signal for one in found.findings if one.alarm is None}
+    lasting = {(cause.signal, cause.name) for cause in list_causes(found)}
+    return tuple(c for c in causes if c.signal in unknown or (c.signal, c.name) in lasting)
+
+
+def hide_known(found: Assessment, known: Iterable[Cause]) -> Assessment:
+    """As if known causes raised no alarm, unless they have doubled."""
+    limits = {(one.signal, one.name): _double(one.size) for one in known}
+
+    def hide(alarm: Finding) -> Finding:
+        sizes = _get_sizes(alarm)
+        news = {n: size for n, size in sizes.items() if size > limits.get((alarm.signal, n), -1)}
+        columns = [one for one in found.inputs if one.name in news]
+        if alarm.signal is Signal.INPUT_DRIFT and columns and news != sizes:
+            alarm = judge_drifted_inputs(columns)
+        return replace(alarm, alarm=bool(news), causes=news)
+
+    return replace(found, findings=tuple(hide(one) if one.alarm else one for one in found.findings))
+
+
+def _double(size: float) -> float:
+    """A share of more than a third gets half of the way to all rows."""
+    return min(2 * size, (1 + size) / 2) if size < 1 else 2 * size
+
+
+def _get_sizes(alarm: Finding) -> dict[str, float]:
+    return {name: abs(size) for name, size in alarm.causes.items()} or {"": 1}
