@@ -28,6 +28,8 @@ class Mlflow:
     client: Any
     app: Any
     is_away: bool = False
+    errors: dict[str, str] = field(default_factory=dict)
+    """By query, the status of an answer in plain text, as MLflow's login gives them."""
     requests: list[str] = field(default_factory=list)
 
     def __call__(self, environ: Any, start_response: Any) -> Iterable[bytes]:
@@ -36,6 +38,9 @@ class Mlflow:
         if self.is_away:
             start_response("503 Service Unavailable", [])
             return [b"no healthy upstream"]
+        if status := self.errors.get(environ["QUERY_STRING"]):
+            start_response(status, [])
+            return [status.encode()]
         answer: Iterable[bytes] = self.app(environ, start_response)
         return answer
 

@@ -15,7 +15,7 @@ def empty_mlflow(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mlflow]:
 @pytest.fixture
 def mlflow(empty_mlflow: Mlflow) -> Iterator[Mlflow]:
     """`challenger` names the first version."""
-    empty_mlflow.is_away = False
+    empty_mlflow.is_away, empty_mlflow.errors = False, {}
     empty_mlflow.register(*(f"s3://models/churn/{number}" for number in (1, 2, 3)))
     empty_mlflow.move(1)
     yield empty_mlflow

@@ -217,6 +217,7 @@ def test_a_spec_whose_alias_is_unresolved_does_not_pass_for_promoted(laptop):
     serve(laptop, uri("1"))
     apply(laptop, "models:/churn@typo").look()
     assert conditions(laptop)["FollowingAlias"]["status"] == "Unknown"
+    assert conditions(laptop)["Reconciling"]["observedGeneration"] == 1  # `kubectl wait` reads it
     assert watch_result(laptop) == watch_result(laptop.run(1)) == UNDECIDED
 
 
@@ -291,3 +292,42 @@ def test_a_thousand_deployments_cost_one_request_a_round(registry, mlflow):
     assert count_requests_and_news() == (3, 1000 / len(aliases))
     mlflow.is_away = True
     assert count_requests_and_news() == (1 + MAX_FAILURES, 1000)
+
+
+def look_up(poller, alias):
+    wanted = Subscription(alias=RegisteredModel(name="churn", alias=alias), digest="", known=None)
+    return poller.subscribe(("ml", alias), wanted)
+
+
+@pytest.mark.parametrize(
+    ("status", "reason"),
+    [
+        ("401 Unauthorized", "RegistryRefused"),
+        ("403 Forbidden", "RegistryRefused"),
+        ("500 Internal Server Error", "RegistryUnavailable"),
+    ],
+)
+def test_aliases_that_cannot_be_read_hold_up_no_other(registry, mlflow, status, reason):
+    unreadable, poller = [f"a{n}" for n in range(MAX_FAILURES)], AliasPoller(registry)
+    mlflow.errors = {f"name=churn&alias={alias}": status for alias in unreadable}
+    for alias in (*unreadable, "challenger"):
+        look_up(poller, alias)
+    poller.poll(lambda _: None)
+    for version in (2, 3):
+        mlflow.move(version)
+        poller.poll(lambda _: None)
+        assert look_up(poller, "challenger").version.uri == uri(str(version))
+    assert look_up(poller, "a0").reason == reason
+
+
+def test_a_model_that_is_registered_anew_is_read_anew(registry, mlflow):
+    poller = AliasPoller(registry)
+    for alias in ("challenger", *(f"a{n}" for n in range(MAX_SINGLE_LOOKUPS))):
+        look_up(poller, alias)
+    poller.poll(lambda _: None)
+    mlflow.client.delete_registered_model("churn")
+    poller.poll(lambda _: None)
+    mlflow.register("s3://models/other")
+    mlflow.move(1)
+    poller.poll(lambda _: None)
+    assert look_up(poller, "challenger").version.source == "s3://models/other"

@@ -101,7 +101,7 @@ class StatusView:
             "gates": gates or (body.get("status") or {}).get("gates"),
             "history": [_attempt(past) for past in status.history] or None,
             "registry": registry.to_dict() if registry else None,
-            "conditions": _with_transition_times(self.conditions, seen.now, body),
+            "conditions": _with_transition_times(self.conditions, seen.now, body, generation),
         }
         return _without_none(shown)
 
@@ -290,14 +290,13 @@ def rounded(value: float | None) -> float | None:
 
 
 def _with_transition_times(
-    conditions: tuple[Condition, ...], now: datetime, body: Object
+    conditions: tuple[Condition, ...], now: datetime, body: Object, generation: int
 ) -> list[Plain]:
     """Each condition since when it says so.
 
     Source: metav1.Condition, lastTransitionTime changes with the status only.
     """
     before = {c["type"]: c for c in (body.get("status") or {}).get("conditions", ())}
-    generation = body["metadata"].get("generation", 0)
     return [_condition(c, before.get(c.type), now, generation) for c in conditions]
 
 

@@ -11,6 +11,7 @@ from sluice_operator.api.status import VersionStatus
 from sluice_operator.registry.interface import (
     MAX_FAILURES,
     Key,
+    LoginRefusedError,
     ModelRegistry,
     NotRegisteredError,
     RegistryError,
@@ -44,6 +45,8 @@ class Subscription:
     known: VersionStatus | None
     """What the alias named last."""
     answer: Lookup | None = None
+    failures: int = 0
+    """Of its own lookups, in a row; who has most is asked last, and so holds up no other."""
 
 
 class AliasPoller:
@@ -70,7 +73,9 @@ class AliasPoller:
     def poll(self, notify: Callable[[Key], None], *, only_new: bool = False) -> None:
         """Ask for each alias at most once, and name the deployments whose answer has changed."""
         groups: dict[RegisteredModel, dict[Key, Subscription]] = defaultdict(dict)
-        for key, one in self._subscriptions.copy().items():
+        for key, one in sorted(
+            self._subscriptions.copy().items(), key=lambda item: item[1].failures
+        ):
             if one.answer is None or not only_new:
                 groups[one.alias][key] = one
         listed = self._list_aliases() if len(groups) > MAX_SINGLE_LOOKUPS else None
@@ -80,9 +85,13 @@ class AliasPoller:
                 first = next(iter(group.values()))
                 answer = _find_unchanged(first, listed) or self._look_up(first)
                 failures = failures + 1 if answer.reason == UNAVAILABLE else 0
+                for one in group.values():
+                    one.failures = one.failures + 1 if failures else 0
             for key, one in group.items():
                 if one.answer != answer:
-                    one.answer, one.known = answer, answer.version or one.known
+                    # a model that is deleted and registered anew counts its versions from 1
+                    kept = None if answer.reason == NOT_FOUND else one.known
+                    one.answer, one.known = answer, answer.version or kept
                     notify(key)
 
     def _list_aliases(self) -> Mapping[tuple[str, str], str] | None:
@@ -97,7 +106,7 @@ class AliasPoller:
         except NotRegisteredError as absent:
             advice = "set the alias in the registry, or correct model.uri"
             return Lookup(reason=NOT_FOUND, message=f"{absent}".rstrip(".") + f"; {advice}")
-        except RegistryRefusedError as refused:
+        except (RegistryRefusedError, LoginRefusedError) as refused:
             return Lookup(reason="RegistryRefused", message=f"{refused}; check the login")
         except RegistryError as away:
             return Lookup(reason=UNAVAILABLE, message=str(away))

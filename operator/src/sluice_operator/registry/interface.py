@@ -20,6 +20,10 @@ class RegistryError(ExternalError):
     """The registry did not do what was asked."""
 
 
+class LoginRefusedError(RegistryError):
+    """The login in front of it said no; that is no fault of the model."""
+
+
 class RegistryRefusedError(RegistryError):
     """It answered, and refused."""
 

@@ -11,6 +11,7 @@ from sluice_ledger.network import find_proxy, format_proxy, load_authorities
 from sluice_operator.registry.interface import (
     NOT_FOUND_CODES,
     PAGE_SIZE,
+    LoginRefusedError,
     ModelVersion,
     NotRegisteredError,
     RegistryError,
@@ -108,10 +109,10 @@ class MlflowRegistry:
         try:
             said = answer.json()
         except ValueError as garbled:  # a proxy, or MLflow's own login
-            raise RegistryError(
-                f"{self._shown} does not answer with JSON, but {answer.status_code}"
-                f" {answer.text[:120]!r}"
-            ) from garbled
+            text = f"{answer.status_code} {answer.text[:120]!r}"
+            if answer.status_code in {httpx.codes.UNAUTHORIZED, httpx.codes.FORBIDDEN}:
+                raise LoginRefusedError(f"{self._shown} refuses it: {text}") from garbled
+            raise RegistryError(f"{self._shown} does not answer with JSON, but {text}") from garbled
         if answer.status_code == httpx.codes.OK:
             return said
         told = said if isinstance(said, dict) else {}

@@ -83,6 +83,7 @@ def answering(status, text):
         (200, "[]"),
         (200, '"well"'),
         (500, '{"error_code": "INTERNAL_ERROR"}'),
+        (403, "Permission denied"),
         (429, "{}"),
         (502, "[]"),
         (302, ""),
