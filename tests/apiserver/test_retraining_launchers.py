@@ -97,6 +97,8 @@ class Cluster(Site):
         state = {"terminated": {"exitCode": code, "reason": reason, "message": text}}
         pod["status"]["containerStatuses"] = [{"name": "train", "state": state}]
         self.api.replace_status(POD, pod)
+        if not job_reason:
+            return
         types = ("FailureTarget", "Failed") if code else ("SuccessCriteriaMet", "Complete")
         conditions = [{"type": one, "status": "True", "reason": job_reason} for one in types]
         times = {"startTime": now} | ({} if code else {"completionTime": now})
@@ -214,6 +216,37 @@ def test_a_job_belongs_to_its_run_and_a_reason_stays_text(cluster) -> None:
     assert job["metadata"]["ownerReferences"][0]["name"] == "by.hand"
     cluster.end("", reason="OOMKilled")
     assert "ran out of memory" in cluster.poll().message
+
+
+@pytest.mark.parametrize(
+    ("text", "reason", "state"),
+    [
+        (DONE.model_dump_json(), "Completed", "Succeeded"),
+        ('{"state": "Refused"}', "Error", "Refused"),
+        ("", "OOMKilled", "Failed"),
+    ],
+)
+def test_a_task_ends_with_its_worker_while_a_sidecar_keeps_the_job(cluster, text, reason, state):
+    cluster.launcher.start(cluster.task)
+    cluster.end(text, reason, job_reason="")
+    assert cluster.poll().state == state
+
+
+def test_a_worker_that_is_stopped_at_the_deadline_has_failed_before_its_job_has(cluster) -> None:
+    cluster.launcher.start(cluster.task)
+    cluster.end('{"state": "Interrupted"}', job_reason="")
+    condition = {"type": "FailureTarget", "status": "True", "reason": "DeadlineExceeded"}
+    job = cluster.api.get(JOB, cluster.namespace, "task")
+    cluster.api.replace_status(JOB, job | {"status": {"conditions": [condition]}})
+    assert "stopped after 5m" in cluster.poll().message
+
+
+def test_jobs_and_their_pods_stay_out_of_backups(cluster) -> None:
+    cluster.launcher.start(cluster.task)
+    cluster.end("")
+    for kind in (JOB, POD):
+        selector = "velero.io/exclude-from-backup=true"
+        assert len(cluster.api.list(kind, cluster.namespace, selector=selector)) == 1
 
 
 def test_runs_by_hand_and_by_drift_go_through_jobs_to_their_verdicts(cluster) -> None:

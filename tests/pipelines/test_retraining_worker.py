@@ -122,10 +122,28 @@ def test_a_source_that_is_absent_or_empty_has_no_fingerprint(tmp_path, spoil) ->
     assert "tumours.csv" in report.message
 
 
-def test_kubeflow_gets_one_run_for_a_request_after_a_leftover_has_ended(trained, tmp_path) -> None:
-    def stop_worker(_steps) -> None:
-        raise KeyboardInterrupt
+def stop_worker(_steps) -> None:
+    raise KeyboardInterrupt
 
+
+def test_a_leftover_that_never_ends_is_named_and_is_no_fault_of_the_inputs(tmp_path, monkeypatch):
+    monkeypatch.setattr("sluice_monitor.retraining.kubeflow.TERMINATION_SECONDS", 0)
+    project = tumour_project(tmp_path)
+    options = TrainingOptions(
+        file=tmp_path / "sluice.yaml", workspace=tmp_path, is_cluster=True, uses_kubeflow=True
+    )
+    with kubeflow_double() as double:
+        settings = {"host": double.url, "base": str(tmp_path), "tracking_uri": double.url}
+        (tmp_path / "cluster.yaml").write_text(yaml.safe_dump(settings))
+        with pytest.raises(KeyboardInterrupt):
+            train_in_kubeflow(project, ClusterSettings(**settings), REQUEST, stop_worker)
+        report = carry_out(REQUEST.model_copy(update={"name": "two"}), options)
+        (left,) = double.runs
+    assert report.state == "Interrupted"
+    assert report.message.endswith(left)
+
+
+def test_kubeflow_gets_one_run_for_a_request_after_a_leftover_has_ended(trained, tmp_path) -> None:
     project = tumour_project(tmp_path)
     options = TrainingOptions(
         file=tmp_path / "sluice.yaml", workspace=tmp_path, is_cluster=True, uses_kubeflow=True

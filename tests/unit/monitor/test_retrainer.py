@@ -5,8 +5,8 @@ import sys
 
 import pytest
 from retraining_world import Deployed, RetrainingWorld
-from sluice_kube.resources import MODEL_DEPLOYMENT
-from sluice_monitor.retraining.launcher import Report
+from sluice_kube.resources import MODEL_DEPLOYMENT, TRAINING_RUN
+from sluice_monitor.retraining.launcher import Report, dump_report, parse_report
 from sluice_monitor.retraining.retrainer import Retrainer, RetrainingView
 
 
@@ -240,6 +240,35 @@ def test_the_run_of_a_deleted_deployment_frees_its_place_and_keeps_its_name() ->
     assert "the limit is 1 at once" in world.advance().message
     world.api.delete(MODEL_DEPLOYMENT, "default", "other")
     assert world.advance(seconds=5).message == "No new run: run churn-2 is training"
+
+
+def test_runs_that_a_backup_brings_back_without_their_status_are_not_repeated() -> None:
+    world = drifting()
+    world.end_training("Failed")
+    world.ask("forced", force=True)
+    world.advance()
+    world.end_training("Failed")
+    backup = [(MODEL_DEPLOYMENT, world.body), *((TRAINING_RUN, run.body) for run in world.runs)]
+    for kind, body in reversed(backup):
+        world.api.delete(kind, "default", body["metadata"]["name"])
+    for kind, body in backup:
+        kept = {"name", "namespace", "labels", "annotations"} & body["metadata"].keys()
+        metadata = {key: body["metadata"][key] for key in kept}
+        world.api.create(kind, {"metadata": metadata, "spec": body["spec"]})
+    world.set_status(phase="Healthy")
+    world.ask("new")
+    world.advance()
+    states = {run.name: run.status.state for run in world.runs}
+    assert states == {"churn-1": "Skipped", "forced": "Skipped", "new": "Running"}
+
+
+@pytest.mark.parametrize("character", ["a", '"', "\x1b", "語"])
+def test_a_long_report_outlasts_the_cut_of_a_pod_with_eight_containers(character) -> None:
+    inputs = dict.fromkeys(("data", "code", "packages", "parameters"), "sha256:" + "0" * 64)
+    report = Report(state="Failed", message=character * 4000, fingerprints=inputs)
+    read = parse_report(dump_report(report).encode()[: 12 * 1024 // 8].decode())
+    assert read.fingerprints == report.fingerprints
+    assert read.message.startswith(character * 100)
 
 
 def test_a_damaged_run_is_named_and_starts_no_other() -> None:

@@ -41,6 +41,8 @@ JOB: Final = Kind(group="batch", version="v1", kind="Job", plural="jobs")
 CRON_JOB: Final = Kind(group="batch", version="v1", kind="CronJob", plural="cronjobs")
 RETRAINS_LABEL: Final = "sluice.dev/retrains"
 CHECK_TTL_SECONDS: Final = 600
+_NO_BACKUP: Final = {"velero.io/exclude-from-backup": "true"}
+"""A Job that has failed or is running would train again when restored, outside of all bounds."""
 
 
 def build_cluster_retrainer(
@@ -80,9 +82,12 @@ class JobLauncher:
         selector = f"batch.kubernetes.io/controller-uid={job['metadata']['uid']}"
         pods = self._api.list(POD, namespace, selector=selector)
         state = _find_worker_state(pods[-1]) if pods else {}
-        for condition in job.get("status", {}).get("conditions", ()):
-            if condition["type"] in {"Complete", "Failed"} and condition["status"] == "True":
-                return _report_end(job, condition, state.get("terminated", {}))
+        conditions = job.get("status", {}).get("conditions", ())
+        reasons = {one["type"]: one.get("reason") for one in conditions if one["status"] == "True"}
+        # a sidecar keeps the Job from ending until its deadline, which deletes the report
+        if "terminated" in state or reasons.keys() & {"Complete", "Failed"}:
+            is_late = "DeadlineExceeded" in reasons.values()
+            return _report_end(job, state.get("terminated", {}), is_late=is_late)
         if state and "waiting" not in state:
             return Report()
         reason = state.get("waiting", {}).get("reason", "Pending")
@@ -121,6 +126,7 @@ class JobLauncher:
 def _build_job(task: Task, template: Object) -> Plain:
     """One Pod, tried once: the policy decides about further attempts."""
     pod = copy.deepcopy(template["spec"]["template"])
+    pod.setdefault("metadata", {}).setdefault("labels", {}).update(_NO_BACKUP)
     pod["spec"]["restartPolicy"] = "Never"
     worker = pod["spec"]["containers"][0]
     # the kubelet would replace $(NAME) in a reason by that variable, which may hold a secret
@@ -136,6 +142,7 @@ def _build_job(task: Task, template: Object) -> Plain:
             "namespace": namespace_of(task.deployment),
             "labels": given.get("labels", {})
             | MANAGED_BY
+            | _NO_BACKUP
             | {RETRAINS_LABEL: name_of(task.deployment)},
             "annotations": given.get("annotations", {}),
             "ownerReferences": [build_owner(*owner)],
@@ -160,9 +167,9 @@ def _find_worker_state(pod: Object) -> Object:
     return next((one["state"] for one in statuses if one["name"] in workers), {})
 
 
-def _report_end(job: Object, condition: Object, terminated: Object) -> Report:
+def _report_end(job: Object, terminated: Object, *, is_late: bool) -> Report:
     report = parse_report(terminated.get("message", ""))
-    if condition.get("reason") == "DeadlineExceeded" and not (report and report.model):
+    if is_late and not (report and report.model):
         return report_timeout(timedelta(seconds=job["spec"]["activeDeadlineSeconds"]))
     if report:
         return report

@@ -1,11 +1,13 @@
 """A retraining as a run of Kubeflow, started and awaited by the worker under its Job's identity."""
 
 import logging
+import time
 from contextlib import suppress
+from typing import Final
 
 from sluice_components.project.config import Project
 from sluice_components.retry import retry
-from sluice_pipelines.errors import KubeflowError, KubeflowUnavailableError, RunFailedError
+from sluice_pipelines.errors import KubeflowError, KubeflowNotFoundError, KubeflowUnavailableError
 from sluice_pipelines.kubeflow.client import Kubeflow
 from sluice_pipelines.kubeflow.wait import PollSettings, wait_for_run
 from sluice_pipelines.manifest import compile_pipeline
@@ -16,6 +18,7 @@ from sluice_pipelines.train import ClusterTarget
 
 from sluice_monitor.retraining.launcher import Request
 
+TERMINATION_SECONDS: Final = 300
 log = logging.getLogger(__name__)
 
 
@@ -50,12 +53,24 @@ def _start_once(
         if run.name == name:
             return run.id
     for left in (run for run in ours if not run.has_ended):
-        kubeflow.terminate(left.id)
-        with suppress(RunFailedError):
-            wait_for_run(kubeflow, left.id, lambda _: None)
+        with suppress(KubeflowNotFoundError):
+            _end_leftover(kubeflow, left.id)
     # without the step `deploy`, which would replace the alias in the deployment by a version
     text = compile_pipeline(project, ClusterTarget(settings=settings))
     uploaded = kubeflow.upload(pipeline, text)
     return kubeflow.start(
         uploaded, {}, experiment=pipeline, account=settings.service_account, name=name
     )
+
+
+def _end_leftover(kubeflow: Kubeflow, run: str) -> None:
+    """A run whose Workflow is gone, or was not reached, stays CANCELING for good."""
+    kubeflow.terminate(run)
+    deadline = time.monotonic() + TERMINATION_SECONDS
+    while not kubeflow.get_run_status(run).has_ended:
+        if time.monotonic() >= deadline:
+            raise KubeflowError(
+                "another run is under way and does not end when it is terminated; delete it in"
+                f" Kubeflow: {kubeflow.find_run_url(run)}"
+            )
+        time.sleep(PollSettings().poll_seconds)

@@ -17,6 +17,8 @@ from sluice_operator.api.trainingrun import Fingerprints, TrainingState
 REQUEST_VARIABLE: Final = "SLUICE_RETRAINING_REQUEST"
 """Environment variable in which the worker finds its `Request`."""
 TERMINATION_LOG: Final = "/dev/termination-log"
+MAX_REPORT_BYTES: Final = 1536
+"""The kubelet divides 12 KiB of termination messages among a Pod's containers; this allows 8."""
 _ENDS: Final = frozenset(
     {
         TrainingState.SUCCEEDED,
@@ -105,6 +107,16 @@ def build_task_name(prefix: str, identity: str) -> str:
     """A name that fits a Job and a file."""
     digest = hashlib.sha256(identity.encode()).hexdigest()[:10]
     return f"{prefix[:52].replace('.', '-').rstrip('-')}-{digest}"
+
+
+def dump_report(report: Report) -> str:
+    """JSON that fits a termination message, with as much of the message as there is room for."""
+    message = report.message[:MAX_REPORT_BYTES].encode(errors="replace").decode()
+    while True:
+        text = report.model_copy(update={"message": message}).model_dump_json()
+        if len(text.encode()) <= MAX_REPORT_BYTES or not message:
+            return text
+        message = message[:-1]
 
 
 def parse_report(text: str) -> Report | None:

@@ -37,6 +37,7 @@ from sluice_monitor.retraining.runs import (
     Run,
     adopt_run,
     create_run,
+    is_restored,
     list_runs,
     sort_runs,
     update_status,
@@ -49,6 +50,7 @@ CLOCK_SKEW: Final = timedelta(minutes=5)
 RECOUNT_INTERVAL: Final = timedelta(seconds=5)
 """While the cap on all runs is reached, they are listed no more often than this."""
 _NOT_CONFIGURED: Final = "the deployment has no spec.retraining; add it, and ask again"
+_RESTORED: Final = "it was asked of an earlier deployment of this name; ask again if it is needed"
 _LOST: Final = Report(
     state=TrainingState.INTERRUPTED, message="its process or Job is gone and has left no result"
 )
@@ -120,6 +122,8 @@ class Retrainer:
         if seen.incident and run.status.started_at and not run.settled_at:
             changes["incident"] = seen.incident_name
         run = update_status(self._api, adopt_run(self._api, run, deployment), **changes)
+        if run.status.state is TrainingState.PENDING and is_restored(run, deployment):
+            return self._skip(seen, run, _RESTORED)
         if run.status.state is TrainingState.RUNNING:
             if not run.status.log:
                 return self._launch(deployment, seen, run)

@@ -27,6 +27,8 @@ from sluice_operator.errors import SpecError
 from sluice_operator.rollout.status import Outcome
 
 ACTIVE_STATES: Final = frozenset({TrainingState.STARTING, TrainingState.RUNNING})
+OWNER_ANNOTATION: Final = "sluice.dev/deployment-uid"
+"""A restore from a backup keeps annotations, but as a rule neither owners nor the status."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -135,9 +137,17 @@ def adopt_run(api: KubernetesApi, run: Run, deployment: Object) -> Run:
     return Run.parse(api.replace(TRAINING_RUN, {**run.body, "metadata": metadata}))
 
 
+def is_restored(run: Run, deployment: Object) -> bool:
+    """Whether the run was asked of an earlier deployment of that name."""
+    owner = run.body["metadata"].get("annotations", {}).get(OWNER_ANNOTATION)
+    return owner not in {None, deployment["metadata"]["uid"]}
+
+
 def _add_owner(metadata: Object, deployment: Object) -> Plain:
+    first_owner = {OWNER_ANNOTATION: deployment["metadata"]["uid"]}
     return {
         **metadata,
+        "annotations": first_owner | metadata.get("annotations", {}),
         "labels": {**metadata.get("labels", {}), DEPLOYMENT_LABEL: name_of(deployment)},
         "ownerReferences": [build_owner(MODEL_DEPLOYMENT, deployment)],
     }

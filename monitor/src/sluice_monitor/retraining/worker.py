@@ -8,16 +8,18 @@ from collections.abc import Sequence
 from contextlib import nullcontext
 from pathlib import Path
 from tempfile import gettempdir
-from typing import Final
 
 from sluice_components.credentials import hide_passwords
 from sluice_operator.api.trainingrun import TrainingState
 from sluice_pipelines.module_runner import fork_module_runner
 
-from sluice_monitor.retraining.launcher import REQUEST_VARIABLE, TERMINATION_LOG, Report, Request
-
-LONGEST_MESSAGE: Final = 1500
-"""Bytes; the kubelet keeps 4,096 of a termination message, and JSON may double a text."""
+from sluice_monitor.retraining.launcher import (
+    REQUEST_VARIABLE,
+    TERMINATION_LOG,
+    Report,
+    Request,
+    dump_report,
+)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -33,8 +35,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         report = Report(state=TrainingState.INTERRUPTED, message="it was stopped from outside")
     message = hide_passwords(" ".join(report.message.split()))
     sys.stderr.write(f"{report.state}: {message}\n")
-    short = message.encode(errors="replace")[:LONGEST_MESSAGE].decode(errors="ignore")
-    text = report.model_copy(update={"message": short}).model_dump_json()
+    text = dump_report(report.model_copy(update={"message": message}))
     options.report.write_text(text, encoding="utf-8")
     return int(report.state is not TrainingState.SUCCEEDED)
 
