@@ -13,7 +13,7 @@ import os
 import re
 import stat
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -61,6 +61,15 @@ class TableRow:
     """File and number of the line."""
     values: Mapping[str, str]
     """By column, without blanks around them; empty for a column that is not there."""
+
+    def require_values(self, columns: Iterable[str]) -> None:
+        """Make sure that these cells are filled in.
+
+        Raises:
+            LedgerError: One is empty.
+        """
+        for name in (name for name in columns if not self.values[name]):
+            raise LedgerError(f"{self.location}: {name} is empty; fill it in, or remove the line")
 
 
 def read_csv_table(
@@ -219,9 +228,11 @@ def _parse_rows(
             _check_cells(location, cells, len(names))
             for name in twice:
                 _check_agreement(location, name, zip(names, cells, strict=False))
-            values = _parse_values(location, names, cells, columns, optional)
+            values = _parse_values(location, names, cells, (*columns, *optional))
+            line = TableRow(location=location, values=values)
+            line.require_values(name for name in columns if name not in optional)
             _check_is_no_header(location, values, columns)
-            yield TableRow(location=location, values=values)
+            yield line
     if repeated:
         lines = ", ".join(map(str, repeated[:_MAX_SHOWN]))
         more = f" and {len(repeated) - _MAX_SHOWN} more" if len(repeated) > _MAX_SHOWN else ""
@@ -258,20 +269,14 @@ def _check_is_no_header(location: str, values: Mapping[str, str], columns: Seque
 
 
 def _parse_values(
-    location: str,
-    names: Sequence[str],
-    cells: Sequence[str],
-    columns: Sequence[str],
-    optional: Sequence[str],
+    location: str, names: Sequence[str], cells: Sequence[str], columns: Sequence[str]
 ) -> Mapping[str, str]:
     found = {name: cell.strip() for name, cell in zip(names, cells, strict=False)}
-    values = {name: found.get(_normalize_name(name), "") for name in (*columns, *optional)}
+    values = {name: found.get(_normalize_name(name), "") for name in columns}
     for name, value in values.items():
         if _UNREADABLE.search(value):
             raise LedgerError(
                 f"{location}: {name} cannot be read as UTF-8; save the file as UTF-8, or name its"
                 " encoding, for example --encoding cp1252"
             )
-        if not value and name not in optional:
-            raise LedgerError(f"{location}: {name} is empty; fill it in, or remove the line")
     return values

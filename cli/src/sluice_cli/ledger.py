@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Generic, NamedTuple, TypeVar
 
 from rich.markup import escape
+from sluice_components.predict.batch_revision import BATCH_REQUEST_ID
 from sluice_ledger.batch import BatchResult, Contradiction
 from sluice_ledger.errors import LedgerError, Refusal, StoreError
 from sluice_ledger.interface import Ledger
@@ -61,7 +62,7 @@ def submit_labels(
     Raises:
         LedgerError: A line cannot be read, and nothing was taken; or some labels were refused.
     """
-    lines: Sequence[TableRow] = read_csv_table(file, ("request_id", "label"), encoding)
+    lines: Sequence[TableRow] = _read_label_lines(file, encoding)
     doubtful = _check_long_ids(lines, "request_id")
     lines = read_thousands(lines, "label")
     labels = [LocatedRecord(line.location, _parse_label(line, correct=correct)) for line in lines]
@@ -114,6 +115,28 @@ def open_named_ledger(folder: Path, url: str | None) -> Ledger:
         )
     home.create()
     return open_ledger(home.ledger_url)
+
+
+def _read_label_lines(file: Path, encoding: str | None) -> list[TableRow]:
+    """The output of a batch has refused rows, which have no id, and rows without a label yet."""
+    columns = ("request_id", "label")
+    lines = read_csv_table(file, columns, encoding, optional=(*columns, "row"))
+    with_id = [line for line in lines if line.values["request_id"]]
+    labelled = [line for line in with_id if line.values["label"]]
+    if not (labelled and all(map(_is_of_batch, with_id))):
+        for line in lines:
+            line.require_values(columns)
+    for column, cause in (("request_id", ", as refused rows have none"), ("label", "")):
+        if empty := [line.location for line in lines if not line.values[column]]:
+            print_warning(
+                f"{empty[0]}: no {column}{cause}; such lines are left out:"
+                f" {len(empty):,} of {len(lines):,}"
+            )
+    return labelled
+
+
+def _is_of_batch(line: TableRow) -> bool:
+    return BATCH_REQUEST_ID.fullmatch(line.values["request_id"]) is not None
 
 
 def _parse_label(line: TableRow, *, correct: bool) -> Label:
@@ -183,6 +206,8 @@ def _check_long_ids(lines: Iterable[TableRow], column: str) -> Collection[str]:
 
 def _parse_row(line: TableRow) -> int:
     """The position; pandas writes whole numbers of a column with gaps as `2.0`."""
+    if _is_of_batch(line):
+        return 0  # a column `row` there is one of the batch's source
     text = line.values["row"] or "0"
     whole = _WHOLE_NUMBER.fullmatch(text)
     if whole is None or int(whole[1]) > MAX_ROW:

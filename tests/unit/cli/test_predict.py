@@ -7,7 +7,7 @@ from contextlib import closing
 import pandas as pd
 import pytest
 import yaml
-from batches import HEADER, seal_project
+from batches import HEADER, TWO_LOANS, run_batch, seal_project
 from command_line import sluice
 from kubeflow_double import kubeflow_double
 from packages import loans
@@ -83,6 +83,21 @@ def test_the_batch_of_a_deployment_opens_an_incident_and_its_labels_count(run, t
     (measured,) = monitor["status"]["performance"]["measured"]
     assert (monitor["status"]["rows"], measured["rows"]) == (500, 500)
     assert measured["value"] == pytest.approx((labels["label"] == labels["prediction"]).mean())
+
+
+def test_the_output_with_some_labels_filled_in_is_a_file_of_labels(run, tmp_path):
+    home, stable = Home(root=tmp_path / ".sluice"), {"deployment": "loans", "revision": "loans-1"}
+    home.create()
+    (tmp_path / "in.csv").write_text(TWO_LOANS.replace("id,", "row,") + "009,5,old,north,1\n")
+    run_batch(tmp_path, "in.csv", "out.csv", ledger=home.ledger_url, model=stable)
+    written = pd.read_csv(tmp_path / "out.csv")
+    written.assign(label="").to_csv(tmp_path / "labels.csv")
+    assert "label is empty" in run("ledger label labels.csv", status=1)
+    written.assign(label=["1", "", "0"]).to_csv(tmp_path / "labels.csv", sep=";")
+    said = run("ledger label labels.csv")
+    assert said.startswith("1 new labels\n")
+    assert "labels.csv:3: no label" in said
+    assert "labels.csv:4: no request_id" in said
 
 
 def test_the_pipeline_writes_what_the_command_writes(run, tmp_path):

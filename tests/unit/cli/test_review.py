@@ -10,6 +10,7 @@ from xml.etree import ElementTree as ET
 import httpx
 import pytest
 from command_line import sluice
+from file_size_limit import limit_file_size
 from ledger_service import service, token_of
 from ledger_world import shared_postgres
 from packages import LOAN_CONTRACT
@@ -204,3 +205,13 @@ def test_the_page_answers_only_at_its_own_address(ledger, page):
         assert page.get(path, headers=headers).status_code == 403
         assert page.post(path, headers=headers, data={"label": "1"}).status_code == 403
     assert read_labels(ledger) == {}
+
+
+@pytest.mark.parametrize("name", ["q.csv", "q.json"])
+def test_an_export_that_fills_the_disk_leaves_no_part_behind(ledger, review, tmp_path, name):
+    enqueue(ledger, [review_row(f"r{n}", {"text": "x" * 9000}) for n in range(50)])
+    with limit_file_size(300_000):
+        done = review("export", "loans", name)
+    assert f"{name}: File too large" in done.stderr
+    assert not list(tmp_path.glob(f"*{name}*"))
+    assert "53 rows" in review("export", "loans", name).stdout

@@ -4,6 +4,7 @@ from dataclasses import asdict
 from typing import Any, Final
 
 from rich.markup import escape
+from sluice_components.predict.full_disk import name_full_disk
 from sluice_components.predict.job import BatchReport
 from sluice_monitor.drift import DriftReport, check_batch
 from sluice_operator.api.monitor import Monitor
@@ -36,7 +37,8 @@ def print_result(
     if options.report:
         from sluice_cli.monitor.report import write_batch_report  # noqa: PLC0415 - slow to import
 
-        write_batch_report(options.report, f"{report.model.uri} on {report.source}", drift)
+        with name_full_disk(options.report):
+            write_batch_report(options.report, f"{report.model.uri} on {report.source}", drift)
     report.require_success()
     needs_attention = report.reasons or any(finding.alarm for finding in drift.findings)
     return NEEDS_ATTENTION if options.exit_code and needs_attention else 0
@@ -58,7 +60,10 @@ def _print_text(report: BatchReport, drift: DriftReport, options: PredictOptions
         console.print(render_columns(drifted))
     if report.recorded:
         command = options.place.format_command("monitor", report.model.deployment)
-        print_line(f"recorded for `{escape(command)}`; labels join by the column request_id")
+        column = f"{options.prefix}request_id, renamed to " if options.prefix else ""
+        print_line(
+            escape(f"recorded for `{command}`; labels join by the column {column}request_id")
+        )
 
 
 def _to_plain(report: BatchReport, drift: DriftReport) -> dict[str, Any]:

@@ -6,11 +6,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from rich.markup import escape
+from sluice_components.predict.full_disk import name_full_disk
 from sluice_ledger.batch import BatchResult
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.label_parser import labels_agree
 from sluice_ledger.monitoring import ReviewRow
 from sluice_ledger.records import Label
+from sluice_package.atomic_write import write_atomically
 
 from sluice_cli.ledger import LocatedRecord, submit_records
 from sluice_cli.output import print_line, print_warning
@@ -31,12 +33,13 @@ def export_rows(queue: ReviewQueue, deployment: str, file: Path, limit: int) -> 
     rows = queue.read(deployment)[: limit or None]
     if not rows:
         raise LedgerError(f"no rows of {deployment} wait for a label; {HOW_TO_FILL}")
-    if _is_json(file):
-        config = _write_tasks(queue, rows, file)
-        step = f"import it into a project of Label Studio with the configuration {config}"
-    else:
-        spreadsheet.write_rows(rows, file)
-        step = "fill in the column label"
+    with name_full_disk(file):
+        if _is_json(file):
+            config = _write_tasks(queue, rows, file)
+            step = f"import it into a project of Label Studio with the configuration {config}"
+        else:
+            spreadsheet.write_rows(rows, file)
+            step = "fill in the column label"
     then = "then hand in the labels with `sluice review import`"
     print_line(escape(f"{len(rows):,} rows in {file}; {step}, {then}"))
 
@@ -47,9 +50,9 @@ def _write_tasks(queue: ReviewQueue, rows: Sequence[ReviewRow], file: Path) -> P
     config, text = file.with_suffix(".xml"), label_studio.build_config(classes).encode()
     if config.exists() and config.read_bytes() != text:
         raise LedgerError(f"{config}: exists with other content; remove it, or name another file")
-    config.write_bytes(text)
+    write_atomically(config, text)
     tasks = [label_studio.build_task(row, classes) for row in rows]
-    file.write_text(json.dumps(tasks, indent=1), encoding="utf-8")
+    write_atomically(file, json.dumps(tasks, indent=1).encode())
     return config
 
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pandas as pd
 from sluice_components.quarantine import write_spreadsheet
@@ -28,7 +29,11 @@ def write_rows(rows: Sequence[ReviewRow], file: Path) -> None:
         }
         for row in rows
     ]
-    write_spreadsheet(pd.DataFrame(lines).assign(**{FIELD: list(map(pack_row, rows))}), file)
+    file.parent.mkdir(parents=True, exist_ok=True)
+    with TemporaryDirectory(prefix=f".{file.name}.", dir=file.parent) as folder:
+        draft = Path(folder, file.name)
+        write_spreadsheet(pd.DataFrame(lines).assign(**{FIELD: list(map(pack_row, rows))}), draft)
+        draft.replace(file)
 
 
 def read_rows(file: Path, by: str, encoding: str | None) -> list[GivenLabel]:

@@ -1,4 +1,10 @@
-"""The name under which the ledger keeps what a revision has answered in batches."""
+"""The names under which the ledger keeps what a revision has answered in batches."""
+
+import re
+from typing import Final
+
+BATCH_REQUEST_ID: Final = re.compile(r"batch-[0-9a-f]{16}-[0-9]+")
+"""Each row of a batch is a request of its own."""
 
 
 def name_batch_revision(revision: str) -> str:

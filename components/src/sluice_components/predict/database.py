@@ -1,7 +1,7 @@
 """A table of a database as the target: its rows are replaced in one transaction."""
 
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any, Final
 
@@ -34,6 +34,8 @@ def open_table(job: BatchJob) -> Iterator[Callable[[pa.Schema, Iterable[pa.Table
         engine.dispose()  # reading the source may take longer than an idle connection lasts
         yield partial(_replace_rows, engine, job)
     except DBAPIError as failed:
+        if engine.name == "sqlite":
+            _finish_rollback(engine)
         # SQLite quotes no cell
         cause = failed.orig if engine.name == "sqlite" else format_fault(failed.orig)
         raise OutputError(
@@ -42,6 +44,12 @@ def open_table(job: BatchJob) -> Iterator[Callable[[pa.Schema, Iterable[pa.Table
         ) from None
     finally:
         engine.dispose()
+
+
+def _finish_rollback(engine: sa.Engine) -> None:
+    """SQLite leaves that to the next reader; until then the disk stays full."""
+    with suppress(DBAPIError):
+        sa.inspect(engine).get_table_names()
 
 
 def _replace_rows(

@@ -1,6 +1,7 @@
 """Reads the source of a batch once, to its end: a broken one fails before any row is answered."""
 
-from collections.abc import Callable, Sequence
+import shlex
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from difflib import get_close_matches
 from typing import Final
@@ -16,10 +17,13 @@ from sluice_components.predict.job import BatchJob
 from sluice_components.predict.training_source import TrainingSource
 from sluice_components.table.arrow_types import has_text, to_text
 from sluice_components.table.cells import EXACT_FLOAT
-from sluice_components.table.format import TableFormat
+from sluice_components.table.file import TableFile
+from sluice_components.table.format import FileType, TableFormat
+from sluice_components.table.read import choose_type
 from sluice_components.table.records import format_cell
 from sluice_components.table.spool import TableSpool
 from sluice_components.table.stream import iter_pieces
+from sluice_components.table.workbook import count_error_cells, find_further_sheets
 
 _ANY_SIZE: Final = 2**62
 """The rows of a query wait on disk, so the limit that guards training's memory does not hold."""
@@ -35,6 +39,7 @@ class SourceRows:
     title: str
     digest: str
     """Of the content and of how it is read; empty unless the batch is a deployment's."""
+    warnings: tuple[str, ...] = ()
 
     def require_columns(self, names: Sequence[str], purpose: str) -> None:
         """Make sure that the columns are there.
@@ -68,25 +73,50 @@ def read_rows(
     keys = [key for join in training.joins for key in join.on]
     needed = [name for name in inputs if name not in joined]
     others = None if job.keep is None else [*job.keep, *joined, *keys]
+    warnings = list[str]()
     with watch_files("", source) as files:
         for file in files:
-            for piece in iter_pieces(
-                file, training.inherit_layout(source, file, needed), needed, others
-            ):
+            layout, rows_before = training.inherit_layout(source, file, needed), spool.rows
+            for piece in iter_pieces(file, layout, needed, others):
                 spool.add(piece)
                 types.add(piece)
                 on_rows(spool.rows)
+            if spool.rows == rows_before:
+                warnings.append(f"{file.name}: has no rows; check the program that writes it")
+            warnings += _check_workbook(file, layout, needed)
         contents = [file.digest() for file in files] if job.model.deployment else []
-    if not spool.rows:
+    if not types.has_values:
+        lacking = "only empty rows" if spool.rows else "no rows"
         raise SourceError(
-            f"{source.title}: the source has no rows, so {job.target_title} was not written; "
+            f"{source.title}: the source has {lacking}, so {job.target_title} was not written; "
             "check the program that fills the source"
         )
     stated = source.model_dump(mode="json", include=set(TableFormat.model_fields))
     digest = digest_json([contents, stated]) if contents else ""
-    rows = SourceRows(pieces=spool, schema=types.unify(), title=source.title, digest=digest)
+    rows = SourceRows(
+        pieces=spool,
+        schema=types.unify(),
+        title=source.title,
+        digest=digest,
+        warnings=tuple(warnings),
+    )
     rows.require_columns(needed, "which the model needs")
     return rows
+
+
+def _check_workbook(file: TableFile, layout: TableFormat, needed: Sequence[str]) -> Iterator[str]:
+    if choose_type(file, layout) is not FileType.EXCEL:
+        return
+    if errors := count_error_cells(file):
+        yield (
+            f"{file.name}: cells with an error such as #REF! are read as missing, and the workbook "
+            f"has {errors:,}; correct those among the model's inputs"
+        )
+    for name in find_further_sheets(file, needed) if layout.sheet is None else ():
+        yield (
+            f"{file.name}: the sheet {name!r} has the model's inputs too, and was not read; "
+            f"answer it in another batch, with --source sheet={shlex.quote(name)}"
+        )
 
 
 def fit_column(piece: pa.Table, field: pa.Field) -> pa.ChunkedArray:
@@ -120,6 +150,10 @@ class _ColumnTypes:
             self._filled.setdefault(name, set()).add(column.type)
             if column.type == pa.int64() and pc.max(pc.abs(column)).as_py() > EXACT_FLOAT:
                 self._beyond_floats.add(name)
+
+    @property
+    def has_values(self) -> bool:
+        return bool(self._filled)
 
     def unify(self) -> pa.Schema:
         return pa.schema([(name, self._choose(name)) for name in self._first])

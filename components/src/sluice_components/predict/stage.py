@@ -8,16 +8,21 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
+from tempfile import gettempdir
 from typing import Any
+from unicodedata import is_normalized
 
 import pyarrow as pa
 from sluice_ledger.errors import LedgerError, StoreError
+from sluice_package.bins import NEW, CategoryBins
+from sluice_package.reference import Reference
 from sluice_package.summary import Summary
 
 from sluice_components.errors import DataError, StoreUnavailableError
 from sluice_components.parameter import unpack
-from sluice_components.personal import find_personal
+from sluice_components.personal import HIDDEN, find_personal
 from sluice_components.predict.answers import BatchModel
+from sluice_components.predict.full_disk import name_full_disk
 from sluice_components.predict.inputs import InputReader
 from sluice_components.predict.job import LEDGER_URL, BatchJob, BatchReport, Locations
 from sluice_components.predict.model import open_model
@@ -47,7 +52,10 @@ def predict(
     """
     job = job.fill_date(datetime.fromtimestamp(clock(), UTC).date())
     check_target(job)
-    with ExitStack() as stack:
+    with (
+        name_full_disk(f"{gettempdir()} (for temporary files; TMPDIR names another folder)"),
+        ExitStack() as stack,
+    ):
         choice, package = stack.enter_context(open_model(job.model, locations.tracking_uri))
         require_apart(job, str(package.folder))
         training = TrainingSource.from_package(package)
@@ -103,9 +111,8 @@ class _Batch:
                 require_apart(job, address)
             self._start_recorder([rows.digest, *reader.joined.values()], stack)
             output = OutputTable(job, rows, self.model.outputs, has_ids=self.recorder is not None)
-            self.warnings += reader.warnings + write(
-                output.schema, self._answer(rows, reader, output)
-            )
+            self.warnings += [*rows.warnings, *reader.warnings]
+            self.warnings += write(output.schema, self._answer(rows, reader, output))
 
     def _start_recorder(self, digests: list[str], stack: ExitStack) -> None:
         choice = self.job.model
@@ -151,7 +158,7 @@ class _Batch:
             summary=summary,
             rows=self.rows,
             reasons=dict(self.reasons.most_common()),
-            warnings=(*self.warnings, *hints),
+            warnings=(*self.warnings, *hints, *_list_new_categories(reference, summary)),
             recorded=self.recorder is not None and not error,
             ledger_error=error,
         )
@@ -167,3 +174,21 @@ class _Batch:
         except LedgerError as failed:
             return str(failed)
         return ""
+
+
+def _list_new_categories(reference: Reference, summary: Summary) -> Iterator[str]:
+    """Another spelling or encoding changes answers, also in too few rows for a drift alarm."""
+    for name, counts in summary.inputs.items():
+        bins = reference.inputs[name]
+        if isinstance(bins, CategoryBins) and counts[NEW] and not bins.counts[NEW]:
+            examples = ", ".join(map(_show_category, summary.new_categories.get(name, ())))
+            yield (
+                f"{name}: {counts[NEW]:,} of {summary.rows:,} answers are for a category that "
+                f"training has not seen ({examples or HIDDEN}); if a known one is meant, correct "
+                "its spelling, or pass --source encoding=NAME"
+            )
+
+
+def _show_category(text: str) -> str:
+    """An accent that is a character of its own would look like the letter that training had."""
+    return repr(text) if is_normalized("NFC", text) else ascii(text)

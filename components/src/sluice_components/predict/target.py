@@ -1,6 +1,7 @@
 """Where the answers go. A target holds what it held before, or all of the batch."""
 
 import fcntl
+import io
 import os
 import shutil
 from collections.abc import Callable, Iterable, Iterator
@@ -17,6 +18,7 @@ from sluice_components.credentials import hide_passwords, shows_secret
 from sluice_components.ingest.source_file import upload_file
 from sluice_components.predict.errors import OutputError
 from sluice_components.predict.file_formats import FORMATS, WriteFile
+from sluice_components.predict.full_disk import NamedFile, name_full_disk
 from sluice_components.predict.job import BatchJob
 from sluice_components.table.file import TableFile
 
@@ -100,7 +102,8 @@ def _open_file(path: Path, write: WriteFile) -> Iterator[WriteTable]:
         raise OutputError(f"{path}: this is no plain file; name a file as the target")
     path.parent.mkdir(parents=True, exist_ok=True)
     part = path.with_name(f".{path.name}.partial")
-    with os.fdopen(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o666), "wb") as file:
+    descriptor = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o666)
+    with io.BufferedWriter(NamedFile(descriptor, path)) as file:
         if not _lock(file.fileno(), part):
             raise OutputError(f"{path}: another batch is writing it; wait, or name another target")
         try:
@@ -109,7 +112,8 @@ def _open_file(path: Path, write: WriteFile) -> Iterator[WriteTable]:
                 shutil.copymode(path, part)
             yield partial(write, file)
             file.flush()
-            os.fsync(file.fileno())
+            with name_full_disk(path):
+                os.fsync(file.fileno())
             part.replace(path)
         except BaseException:
             part.unlink(missing_ok=True)

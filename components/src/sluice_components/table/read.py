@@ -258,6 +258,8 @@ def _find_cause(opened: OpenedFile, column: str) -> str:
             "its first line looks like data; if it has no header, name all columns in their order "
             "with `header: [first, second]` under the source"
         )
+    if same := [name for name in opened.names if name.casefold() == column.casefold()]:
+        return f"did you mean {same[0]!r}? Upper and lower case count, so rename it"
     near = get_close_matches(column, opened.names, n=1)
     return f"did you mean {near[0]!r}?" if near else ""
 

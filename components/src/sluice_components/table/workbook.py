@@ -1,6 +1,10 @@
 """Reads a sheet of a workbook: .xlsx, .xlsm, .xlsb, .xls and .ods."""
 
+import io
+import re
+import zipfile
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from itertools import islice
 from typing import Any
 
@@ -14,6 +18,8 @@ from sluice_components.table.records import Records, build_column, format_cell
 
 _HEADER_ROWS = 500
 _ENCRYPTED = "EncryptedPackage".encode("utf-16-le")
+_ERROR_CELL = re.compile(rb'<(?:\w+:)?c [^>]*\bt="e"')
+_SCAN_BYTES = 2**20
 Cells = Sequence[Any]
 
 
@@ -31,10 +37,7 @@ def read_workbook(file: TableFile, stated: TableFormat, expected: Collection[str
     rows = [(number, row) for number, row in rows if any(cell is not None for cell in row)]
     if not rows:
         raise SourceError(f"{file.name}: the workbook holds no table")
-    texts = [
-        [" ".join((format_cell(cell) or "").split()) for cell in row]
-        for _, row in rows[:_HEADER_ROWS]
-    ]
+    texts = [_format_row(row) for _, row in rows[:_HEADER_ROWS]]
     first, has_header = find_header(texts, expected) if stated.skip is None else (0, True)
     if stated.header is not None:
         if len(stated.header) > len(texts[first]):
@@ -51,6 +54,44 @@ def read_workbook(file: TableFile, stated: TableFormat, expected: Collection[str
     return Records(
         table=pa.Table.from_arrays(columns, names=names), lines=[number for number, _ in body]
     )
+
+
+def find_further_sheets(file: TableFile, columns: Collection[str]) -> list[str]:
+    """The sheets with these columns but the first, of a workbook that could be read."""
+    import python_calamine as calamine  # noqa: PLC0415 - few tables need it
+
+    wanted, heads = set(_format_row(list(columns))), {}
+    with file.open() as stream:
+        book = calamine.load_workbook(stream)
+        for name in book.sheet_names if len(book.sheet_names) > 1 else ():
+            with suppress(calamine.CalamineError):  # such as a sheet that is a chart
+                heads[name] = book.get_sheet_by_name(name).to_python(nrows=_HEADER_ROWS)
+    return [
+        name for name, rows in heads.items() if any(map(wanted.issubset, map(_format_row, rows)))
+    ][1:]
+
+
+def count_error_cells(file: TableFile) -> int:
+    """Cells such as #REF! in all sheets of an .xlsx or .xlsm; calamine gives them as empty ones."""
+    with file.open() as stream:
+        content = io.BytesIO(stream.read())
+    with suppress(zipfile.BadZipFile), zipfile.ZipFile(content) as book:
+        sheets = (name for name in book.namelist() if name.startswith("xl/worksheets/"))
+        return sum(_count_errors(book, name) for name in sheets)
+    return 0
+
+
+def _count_errors(book: zipfile.ZipFile, sheet: str) -> int:
+    count, rest = 0, b""
+    with book.open(sheet) as stream:
+        while block := stream.read(_SCAN_BYTES):
+            whole, _, rest = (rest[-_SCAN_BYTES:] + block).rpartition(b">")
+            count += len(_ERROR_CELL.findall(whole))
+    return count
+
+
+def _format_row(row: Cells) -> list[str]:
+    return [" ".join((format_cell(cell) or "").split()) for cell in row]
 
 
 def _read_rows(file: TableFile, sheet: str | None) -> list[list[Any]]:

@@ -1,7 +1,9 @@
 """A batch reads what training reads, as training reads it."""
 
+import io
 import json
 import sqlite3
+import zipfile
 from contextlib import closing
 
 import fastavro
@@ -9,7 +11,7 @@ import pandas as pd
 import pyarrow as pa
 import pytest
 from batches import HEADER, TWO_LOANS, answer, run_batch, seal_project
-from packages import loan_model, loans
+from packages import LOAN_CONTRACT, loan_model, loans
 from sluice_components.errors import JoinError, SourceError
 from sluice_components.table import records, stream
 from sluice_components.table.convert import convert_column
@@ -182,6 +184,8 @@ def test_inputs_that_the_source_lacks_are_joined_as_in_training(tmp_path):
         ("", "the file is empty"),
         (HEADER, "has no rows, so .* was not written"),
         (HEADER.strip(), "has no rows"),
+        (f"{HEADER},,,,\n,,,,\n", "has only empty rows"),
+        (TWO_LOANS.replace("age", "AGE"), "did you mean 'AGE'"),
         ("[]", "has no rows"),
         (TWO_LOANS.replace("age", "aeg"), "no column 'age'; did you mean 'aeg'"),
         ('{"age": 3}', "no column 'amount', which the model needs"),
@@ -195,3 +199,43 @@ def test_an_empty_or_broken_source_leaves_the_target_as_it_was(tmp_path, text, m
     with pytest.raises(SourceError, match=message):
         answer(tmp_path, text)
     assert (tmp_path / "out.parquet").read_text() == "yesterday"
+
+
+def test_a_file_without_rows_among_others_is_named(tmp_path):
+    write_folder(loans(40), tmp_path / "days")
+    (warning,) = run_batch(tmp_path, "days").warnings
+    assert "2.csv: has no rows" in warning
+
+
+def test_a_sheet_that_is_left_out_is_named(tmp_path):
+    content = workbook([line.split(",") for line in TWO_LOANS.splitlines()])
+    second = b'<sheet name="May" sheetId="2" r:id="r1"/></sheets>'
+    with (
+        zipfile.ZipFile(io.BytesIO(content)) as one,
+        zipfile.ZipFile(tmp_path / "in.xlsx", "w") as two,
+    ):
+        for name in one.namelist():
+            two.writestr(name, one.read(name).replace(b"</sheets>", second))
+    (warning,) = run_batch(tmp_path, "in.xlsx").warnings
+    assert "--source sheet=May" in warning
+    assert not run_batch(tmp_path, "in.xlsx", source={"sheet": "May"}).warnings
+
+
+@pytest.mark.parametrize("personal", [False, True])
+def test_a_category_that_training_has_not_seen_is_named_unless_personal(tmp_path, personal):
+    free = {"categories": None, "personal": personal}
+    columns = tuple(one.model_copy(update=free) for one in LOAN_CONTRACT.input.columns)
+    inputs = LOAN_CONTRACT.input.model_copy(update={"columns": columns})
+    seal_project(tmp_path, contract=LOAN_CONTRACT.model_copy(update={"input": inputs}))
+    (tmp_path / "in.csv").write_text(TWO_LOANS.replace("north", "no\u0308rth"), encoding="utf-8")
+    said = [warning.partition(";")[0] for warning in run_batch(tmp_path).warnings]
+    named = r"region: 1 of 2 answers are for a category that training has not seen ('no\u0308rth')"
+    assert said == ([] if personal else [named])
+
+
+def test_error_cells_of_a_workbook_are_counted(tmp_path):
+    broken = '<row><c><v>9</v></c><c t="e"><v>#REF!</v></c></row>'
+    rows = [line.split(",") for line in TWO_LOANS.splitlines()]
+    (tmp_path / "in.xlsx").write_bytes(workbook(rows, broken))
+    (warning,) = run_batch(tmp_path, "in.xlsx").warnings
+    assert "are read as missing, and the workbook has 1;" in warning

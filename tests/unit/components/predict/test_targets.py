@@ -1,7 +1,6 @@
 """A target holds what it held before, or the whole batch."""
 
 import json
-import resource
 from datetime import date
 from decimal import Decimal
 
@@ -9,6 +8,7 @@ import pandas as pd
 import pytest
 import sqlalchemy as sa
 from batches import HEADER, TWO_LOANS, answer, build_job, run_batch
+from file_size_limit import limit_file_size
 from object_store import object_store
 from packages import loans
 from postgres_server import postgres
@@ -56,17 +56,22 @@ def test_ctrl_c_leaves_the_file_as_it_was_and_nothing_beside_it(tmp_path):
     assert [path.read_text() for path in tmp_path.glob("*out*")] == ["yesterday"]
 
 
-def test_a_disk_that_takes_no_more_leaves_the_file_as_it_was(tmp_path):
+@pytest.mark.parametrize(("room", "place"), [(2_000_000, "out.csv"), (100_000, "TMPDIR")])
+def test_a_disk_that_takes_no_more_is_named_and_leaves_the_file_as_it_was(tmp_path, room, place):
     (tmp_path / "out.csv").write_text("yesterday")
     loans(20_000).to_csv(tmp_path / "in.csv")
-    job, limits = build_job(tmp_path, write="out.csv"), resource.getrlimit(resource.RLIMIT_FSIZE)
-    resource.setrlimit(resource.RLIMIT_FSIZE, (2_000_000, limits[1]))
-    try:
-        with pytest.raises(OSError, match="File too large"):
-            predict(job, Locations())
-    finally:
-        resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+    job = build_job(tmp_path, write="out.csv")
+    with pytest.raises(OSError, match=f"File too large.*{place}"), limit_file_size(room):
+        predict(job, Locations())
     assert [path.read_text() for path in tmp_path.glob("*out*")] == ["yesterday"]
+
+
+def test_a_database_file_that_filled_the_disk_gives_the_room_back(tmp_path):
+    (tmp_path / "in.csv").write_text(HEADER + f"{'x' * 2000},5,30,north,1\n" * 3000)
+    job = build_job(tmp_path, write="shop.db", table="answers")
+    with pytest.raises(OutputError, match="room on the disk"), limit_file_size(1_000_000):
+        predict(job, Locations())
+    assert [path.stat().st_size for path in tmp_path.glob("shop*")] == [0]
 
 
 def test_what_a_killed_batch_left_is_taken_over_and_a_private_target_stays_so(tmp_path):
