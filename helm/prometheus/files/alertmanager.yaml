@@ -7,5 +7,8 @@ route:
   group_interval: 5m
   # Start Alertmanager with --data.retention=2160h, or it forgets after five days what it has sent.
   repeat_interval: 2160h
+  routes:
+    # Faults of the stack itself are repeated; no incident is critical.
+    - {matchers: ['severity="critical"'], repeat_interval: 4h}
 receivers:
   - name: default

@@ -9,7 +9,7 @@
 {{- if not .defaultReceiver }}
 {{- fail "prometheus: alertmanager.defaultReceiver: name where alerts without a known owner go, or they would be lost: docs/alerts.md" }}
 {{- end }}
-{{- $routes := list }}
+{{- $routes := $config.route.routes }}
 {{- $receivers := list (merge (dict "name" "default") .defaultReceiver) }}
 {{- range $owner, $receiver := .owners }}
 {{- $name := printf "owner-%s" $owner }}

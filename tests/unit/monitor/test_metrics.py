@@ -65,7 +65,7 @@ def test_an_incident_carries_the_text_of_its_alert_on_one_line() -> None:
     (incident,) = scrape(Snapshot([build_watched()]))["incident"]
     assert incident.labels.items() >= {
         ("summary", r'new: "a\nb\x1b"'),
-        ("opened", "2026-03-01T09:10Z"),
+        ("opened", "2026-03-01T09:17:00Z"),
         ("flags", "--home /srv/models"),
         ("runbook", "https://wiki.example.org/churn"),
     }

@@ -22,8 +22,6 @@ from sluice_monitor.controller import Watched
 from sluice_monitor.server.settings import RUNBOOK
 
 STATES: Final = ("Ok", "Alarm", "Waiting", "Unknown")
-GROUP_MINUTES: Final = 10
-"""Incidents of one owner that open within the same so many minutes share a notification."""
 FAMILIES: Final = {
     "leading": "1 while this replica holds the lease.",
     "last_pass_seconds": "When the last pass ended (Unix time); absent before the first.",
@@ -133,20 +131,16 @@ def serve_metrics(
 
 
 def _describe(incident: Incident) -> dict[str, str]:
-    status = incident.status
+    status, opened = incident.status, incident.status.opened_at
     return {
         "incident": incident.metadata.name,
         "severity": status.severity or "warning",
         "state": status.state.value,
-        "opened": _format_period(status.opened_at) if status.opened_at else "",
+        # the same for all that open in one pass, so Alertmanager groups by it
+        "opened": f"{opened.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}" if opened else "",
         "signals": ", ".join(status.signals),
         "summary": _clean(status.summary),
     }
-
-
-def _format_period(moment: datetime) -> str:
-    utc = moment.astimezone(UTC)
-    return f"{utc.replace(minute=utc.minute - utc.minute % GROUP_MINUTES):%Y-%m-%dT%H:%MZ}"
 
 
 def _list_figures(watched: Watched) -> Iterator[Sample]:
