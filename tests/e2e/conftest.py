@@ -7,12 +7,20 @@ from image_pod import KubectlError
 from stack import Stack, kubeconfig_in, make_room, take_away
 from stack_training import Trainer
 
+SECONDS: dict[str, float] = {}
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """Print how long each stage of the stack took."""
+    for stage, seconds in SECONDS.items():
+        terminalreporter.write_line(f"{stage:<46} {seconds:5.0f} s")
+
 
 @pytest.fixture(scope="session")
 def stack(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
     """Everything installed and ready."""
     try:
-        found = Stack(kubeconfig=kubeconfig_in(tmp_path_factory.mktemp("node")))
+        found = Stack(kubeconfig=kubeconfig_in(tmp_path_factory.mktemp("node")), seconds=SECONDS)
     except KubectlError as down:
         pytest.fail(f"the node does not answer: make node-up parts\n{down}")
     make_room()

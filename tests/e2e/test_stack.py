@@ -271,3 +271,4 @@ def test_an_uninstalled_release_leaves_data_and_a_new_one_goes_on_with_them(
     users = Users(stack=stack, plan=Plan(model=MODEL))
     users.start()
     eventually(lambda: answered(users)[stable] > 100, within=120, every=1.0)
+    users.stop()

@@ -30,8 +30,8 @@ MORE_VALUES = "SLUICE_STACK_VALUES"
 SLUICE = Path(sys.executable).with_name("sluice")
 PROFILE = ROOT / "helm" / "sluice" / "values-kind.yaml"
 READY_SECONDS = 420.0
-DEPLOYED = ("sluice-operator", "sluice-ledger", "sluice-mlflow")
-STATEFUL = ("sluice-postgresql", "sluice-object-store", "sluice-prometheus")
+DEPLOYED = ("sluice-operator", "sluice-monitor", "sluice-ledger", "sluice-mlflow")
+STATEFUL = ("sluice-postgresql", "sluice-object-store", "sluice-prometheus", "sluice-alertmanager")
 OF_SELDON_V2 = ("deployment/sluice-gateway", "statefulset/sluice")
 
 Object = dict[str, Any]

@@ -21,6 +21,7 @@ from training_projects import tumour_rows, write_tumour_project
 COMMON, RARE = ("left", "right"), "both"
 """Sides of the body; versions that were trained on a part of the rows do not know the rare one."""
 STORE = "sluice-object-store"
+LEDGER = "sluice-ledger"
 WEAK = ["symmetry", "fractal_dimension"]
 RUNNER_ROLE = ROOT / "manifests" / "rbac" / "pipeline-runner.yaml"
 BUCKET = "mlflow"
@@ -109,7 +110,12 @@ class Trainer:
             "AWS_ENDPOINT_URL": endpoint,
             "MLFLOW_S3_ENDPOINT_URL": endpoint,
             "AWS_DEFAULT_REGION": "us-east-1",
+            "SLUICE_LEDGER_URL": f"http://{LEDGER}.{NAMESPACE}:8080",
         }
+        token = {"serving-token": self.stack.secret(LEDGER)["serving-token"]}
+        self.stack.apply(
+            head | {"kind": "Secret", "metadata": {"name": LEDGER}, "data": token}, RUNS
+        )
         self.stack.apply(head | {"kind": "Secret", "data": secret}, RUNS)
         self.stack.apply(head | {"kind": "ConfigMap", "data": addresses}, RUNS)
         account = {"kind": "ServiceAccount", "metadata": {"name": "pipeline-runner"}}
@@ -160,17 +166,26 @@ def forwarded(what: str, port: int) -> Iterator[int]:
 
 def versions(name: str) -> list[dict[str, Any]]:
     """What the registry knows of a model, the newest first."""
+    return list(_ask_registry("model-versions/search", filter=f"name='{name}'")["model_versions"])
+
+
+def read_aliases(name: str) -> dict[str, str]:
+    """The version of each alias of a model."""
+    model = _ask_registry("registered-models/get", name=name)["registered_model"]
+    return {one["alias"]: one["version"] for one in model.get("aliases", ())}
+
+
+def _ask_registry(path: str, **query: str) -> Any:
     service = "sluice-mlflow"
     with forwarded(f"service/{service}", 5000) as port:
         answer = httpx.get(
-            f"http://127.0.0.1:{port}/api/2.0/mlflow/model-versions/search",
-            params={"filter": f"name='{name}'"},
+            f"http://127.0.0.1:{port}/api/2.0/mlflow/{path}",
+            params=query,
             headers={"Host": f"{service}:5000"},  # MLflow answers to its own names alone
             timeout=30,
         )
     answer.raise_for_status()
-    found: list[dict[str, Any]] = answer.json()["model_versions"]
-    return found
+    return answer.json()
 
 
 def left_behind() -> list[str]:

@@ -1,6 +1,8 @@
 """Users of a model of the stack, in a Pod, and what they saw."""
 
+import gzip
 import json
+from base64 import b64encode
 from collections import Counter
 from dataclasses import dataclass
 from typing import Any
@@ -88,10 +90,14 @@ class Users:
             "late": self.plan.late,
             "every": self.plan.every,
         }
-        files = {"plan.json": json.dumps(plan), "users.py": (FILES / "users.py").read_text()}
+        packed = b64encode(gzip.compress(json.dumps(plan).encode(), 6)).decode()
+        files = {
+            "binaryData": {"plan.json.gz": packed},
+            "data": {"users.py": (FILES / "users.py").read_text()},
+        }
         head = {"apiVersion": "v1", "metadata": {"name": self.name}}
         # created, for an apply would put all of the plan into an annotation, too
-        for body in ({"kind": "ConfigMap", "data": files}, {"kind": "Pod", "spec": self._spec()}):
+        for body in ({"kind": "ConfigMap", **files}, {"kind": "Pod", "spec": self._spec()}):
             kubectl("create", "-n", NAMESPACE, "-f", "-", stdin=json.dumps(head | body))
         eventually(self.seen, within=120, every=1.0)
 

@@ -1,12 +1,13 @@
 """Users of a model, in a Pod: they ask at a steady rate, and count who answered them and how.
 
-Reads `/users/plan.json`: `url`, `rate` (requests a second), `rows` with `inputs` (V2) and
+Reads `/users/plan.json.gz`: `url`, `rate` (requests a second), `rows` with `inputs` (V2) and
 `label`; with `ledger` set, each label is handed in there `late` seconds after its answer; `sticky`
 is the share of users who keep the route that they were given, until it is gone. Every `every`
 seconds it prints one line of JSON: the time, and how often which revision gave which status.
 """
 
 import collections
+import gzip
 import itertools
 import json
 import pathlib
@@ -18,7 +19,7 @@ import time
 import urllib.error
 import urllib.request
 
-PLAN = json.loads(pathlib.Path("/users/plan.json").read_text(encoding="utf-8"))
+PLAN = json.loads(gzip.decompress(pathlib.Path("/users/plan.json.gz").read_bytes()))
 TOKEN = pathlib.Path("/token/label-token")
 PATIENCE_SECONDS = 10
 THREADS = 24

@@ -1,0 +1,177 @@
+"""The closed loop on the node, on real flights: after the first model, only the data are touched.
+
+The stories build on each other, in this order.
+"""
+
+import json
+from collections.abc import Iterator
+
+import pytest
+import yaml
+from eventually import eventually
+from image_pod import kubectl
+from stack import NAMESPACE, RUNS, Object, Stack
+from stack_flights import (
+    MINUTES,
+    MODEL,
+    SECONDS,
+    TRAINING_ROWS,
+    FlightPlan,
+    deploy,
+    list_alerts,
+    start_webhook,
+    write_source,
+)
+from stack_rollout import Deployment
+from stack_training import BUCKET, Trainer, read_aliases
+from stack_users import Users
+
+FIRST, BETTER, WORSE = (f"models:/{MODEL}/{number}" for number in (1, 2, 3))
+pytestmark = pytest.mark.timeout(1500)
+
+
+def list_objects(kind: str) -> list[Object]:
+    """Those of the deployment, oldest first."""
+    order = "--sort-by=.metadata.creationTimestamp"
+    found = json.loads(kubectl("get", kind, "-n", NAMESPACE, order, "-o", "json"))["items"]
+    return [one for one in found if one["spec"]["deployment"] == MODEL]
+
+
+def await_status(kind: str, number: int, **wanted: str) -> Object:
+    """The status of the object with that number, once it has these fields."""
+
+    def read() -> Object:
+        found = list_objects(kind)
+        assert len(found) >= number, found
+        status = found[number - 1].get("status", {})
+        assert wanted.items() <= status.items(), status
+        return status
+
+    return eventually(read, within=300, every=1.0)
+
+
+def await_alert(number: int, status: str) -> Object:
+    return eventually(lambda: list_alerts(f"{MODEL}-{number}", status), within=120, every=1.0)[0]
+
+
+def list_reasons(number: int) -> list[str]:
+    return [entry["reason"] for entry in await_status("incidents", number)["timeline"]]
+
+
+def build_users(stack: Stack, unit: int = MINUTES) -> Users:
+    return Users(stack=stack, plan=FlightPlan(unit=unit))
+
+
+def change_unit(stack: Stack, unit: int) -> None:
+    """Users state the delay of a departure in another unit from now on."""
+    users = build_users(stack, unit)
+    users.stop()
+    users.start()
+
+
+@pytest.fixture(scope="module")
+def deployment(stack: Stack, trainer: Trainer) -> Iterator[Deployment]:
+    """The first model, with users."""
+    found = Deployment(stack=stack, name=MODEL)
+    with stack.timed("loop: first model trained and serving"):
+        start_webhook(stack)
+        write_source(trainer, MINUTES)
+        deploy(stack)
+        found.await_phase("Healthy", FIRST)
+        build_users(stack).start()
+    yield found
+    kubectl("delete", "modeldeployment", MODEL, "-n", NAMESPACE, "--wait=false")
+
+
+def test_a_model_is_watched_from_its_first_requests(stack, deployment) -> None:
+    with stack.timed("loop: watched, no alarm"):
+        status = await_status("modelmonitors", 1, state="Ok", uri=FIRST)
+    assert status["inputCount"] == 4
+    assert list_objects("incidents") == []
+
+
+def test_drift_is_told_to_the_owner_with_commands_that_work(stack, trainer, deployment) -> None:
+    write_source(trainer, SECONDS)
+    with stack.timed("loop: drift until the incident"):
+        change_unit(stack, SECONDS)
+        await_status("incidents", 1, severity="warning")
+    with stack.timed("loop: until the alert"):
+        alert = await_alert(1, "firing")
+    assert alert["receiver"] == "owner-dispatch"
+    evidence, _ = alert["annotations"]["description"].split("`")[1::2]
+    shown = stack.sluice(*evidence.split()[1:])
+    assert "dep_delay" in shown.stdout, shown.stderr
+
+
+def test_a_retrained_model_takes_over_although_the_monitor_restarts(stack, deployment) -> None:
+    with stack.timed("loop: until retrained"):
+        await_status("trainingruns", 1, model=BETTER, incident=f"{MODEL}-1")
+    kubectl(
+        "delete", "pod", "-n", NAMESPACE, "-l", "app.kubernetes.io/name=monitor", "--wait=false"
+    )
+    for stage, phase in {
+        "shadow": "Shadowing",
+        "canary": "Progressing",
+        "promotion": "Healthy",
+    }.items():
+        with stack.timed(f"loop: until the {stage}"):
+            deployment.await_phase(phase, BETTER)
+    with stack.timed("loop: until the incident is closed"):
+        await_status("incidents", 1, state="Closed", resolution="Replaced")
+    assert {"TrainingStarted", "TrainingSucceeded", "Promoted"} <= set(list_reasons(1))
+    eventually(lambda: read_aliases(MODEL).get("champion") == "2", every=1.0)
+    assert stack.get("modeldeployment", MODEL)["metadata"]["generation"] == 1
+
+
+def test_a_worse_model_is_taken_back_and_not_trained_again(stack, trainer, deployment) -> None:
+    """Its hold-out has the same wrong arrivals as its training data, so it is accepted."""
+    write_source(trainer, MINUTES, clock_error=45)
+    with stack.timed("loop: second drift until retrained"):
+        change_unit(stack, MINUTES)
+        await_status("trainingruns", 2, model=WORSE, incident=f"{MODEL}-2")
+    with stack.timed("loop: until the worse model is taken back"):
+        status = deployment.await_phase("RolledBack", WORSE)
+    users = build_users(stack)
+    assert {revision for revision, _ in users.totals()} - {"-"} == {status["stable"]["name"]}
+    users.stop()
+    assert status["stable"]["uri"] == BETTER
+    with stack.timed("loop: until a further run is declined"):
+        eventually(lambda: "RetrainingBlocked" in list_reasons(2), within=120, every=1.0)
+    verdicts = [one["status"].get("verdict") for one in list_objects("trainingruns")]
+    assert verdicts == ["Promoted", "RolledBack"]
+    assert read_aliases(MODEL)["champion"] == "2"
+
+
+def test_each_incident_was_told_once(deployment) -> None:
+    """One that is found at its very beginning is `info` before it is a warning."""
+    await_alert(1, "resolved")
+    await_alert(2, "firing")
+    warnings = [
+        [one["status"] for one in list_alerts(name) if one["labels"]["severity"] == "warning"]
+        for name in (f"{MODEL}-1", f"{MODEL}-2")
+    ]
+    assert warnings == [["firing", "resolved"], ["firing"]]
+
+
+def test_a_batch_is_answered_in_a_pod_and_watched(stack, trainer, deployment) -> None:
+    before = await_status("modelmonitors", 1)["rows"]
+    settings = trainer.folder / "batch.yaml"
+    registry = f"http://sluice-mlflow.{NAMESPACE}:5000"
+    small = {"predict": {"cpu": "100m", "memory": "256Mi"}}
+    settings.write_text(
+        yaml.safe_dump({"namespace": RUNS, "tracking_uri": registry, "steps": small})
+    )
+    with stack.timed("batch prediction in a Pod"):
+        done = stack.sluice(
+            *("predict", MODEL, f"s3://{BUCKET}/raw/flights.csv", "-o", f"s3://{BUCKET}/late.csv"),
+            *("--pods", "--settings", str(settings), "-w", str(trainer.folder / "workspace")),
+            *("-n", NAMESPACE, "--json"),
+        )
+    assert done.returncode == 0, done.stderr
+    told = json.loads(done.stdout)
+    assert (told["rows"]["answered"], told["recorded"]) == (TRAINING_ROWS, True)
+    with trainer.store() as store:
+        answers = store.get_object(Bucket=BUCKET, Key="late.csv")["Body"].read()
+    assert len(answers.splitlines()) == 1 + TRAINING_ROWS
+    least = before + TRAINING_ROWS
+    eventually(lambda: await_status("modelmonitors", 1)["rows"] >= least, within=60, every=1.0)
