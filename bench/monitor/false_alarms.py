@@ -2,7 +2,7 @@
 
 A model is trained on some rows and watched on others, hour by hour, with the defaults. Every
 incident counts. One that never ends would count once, so the share of the time with an open one is
-bounded, too; but not where a model meets seasons that it has not seen, which are true drift. At the
+bounded, too; but not where a model meets seasons that its package does not know of. At the
 end a number comes in another unit, which must give a new warning. Labels are `decay.py`'s part.
 """
 
@@ -70,7 +70,7 @@ def main() -> int:
 
 def state_claim(row: Row, *, has_changed: bool) -> tuple[str, bool]:
     """One line of the table in words, and whether it is as promised."""
-    bound = ", for true drift" if has_changed else ", at most a third"
+    bound = ", for seasons that the package does not know" if has_changed else ", at most a third"
     words = (
         f"{row['data']}: {row['incidents']} incidents in {row['months']} months, at most one a"
         f" month; one open {row['open']:.0%} of the time{bound}; a fault is then told after"
@@ -97,11 +97,13 @@ def list_flights() -> Iterator[Case]:
     week = (flights["time"] - flights["time"].min()) // WEEK
     for half in (0, 1):
         closed_up = flights.assign(time=flights["time"] - (week + 1) // 2 * WEEK)
-        yield Case(
+        case = Case(
             name="a year of flights, trained on every other week",
             train=flights[week % 2 == half],
             live=closed_up[week % 2 != half],
         )
+        yield case
+        yield replace(case, name=f"{case.name}, no time column", has_time=False, has_changed=True)
     schedule = flights[["time", "target", *SCHEDULE]]
     for case in (
         cut("flights after two months of training", schedule, 8 * WEEK),

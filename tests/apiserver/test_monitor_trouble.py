@@ -44,6 +44,7 @@ def test_two_monitors_and_an_hour_without_the_ledger_give_one_incident(
     assert [one.reason for one in incident.status.timeline] == [
         "InputDrift",
         "Acknowledge",
+        "InputDriftEnded",
         "Recovered",
     ]
     assert (model.status.state, model.status.rows) == ("Ok", 55 * 500)

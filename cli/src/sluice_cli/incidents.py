@@ -196,7 +196,11 @@ def _format_row(incident: Incident) -> tuple[str, ...]:
 
 def _render_incident(incident: Incident) -> RenderableType:
     status = incident.status
-    evidence = ("", render_columns(status.evidence, len(status.evidence)))
+    evidence = (
+        "",
+        Text("columns as they were at their alarm:", "dim"),
+        render_columns(status.evidence, len(status.evidence)),
+    )
     return TitledPanel(
         f"{incident.metadata.name} · {incident.spec.revision}",
         Text.assemble(render_state(status.state), "  ", status.summary),

@@ -112,11 +112,13 @@ class DriftTest:
         if before is None:
             return ColumnState(windows=windows, cycles=cycles)
         # the first two shares, of missing and of unseen values, mean the same in any bins
-        same, others = np.hsplit(before.cycles.swings, [2])
+        same, others = np.hsplit(before.cycles.usual, [2])
         swings = np.hstack([same, np.outer(others.max(axis=1), self._expected[2:] > 0)])
         return ColumnState(
             windows=windows,
-            cycles=cycles.model_copy(update={"swings": swings}),
+            cycles=cycles.model_copy(
+                update={"swings": swings, "is_cyclic": before.cycles.is_cyclic}
+            ),
             dispersion=Dispersion(
                 ratios=before.dispersion.ratios, freedom=before.dispersion.freedom
             ),
@@ -135,9 +137,9 @@ class DriftTest:
         # there is only one first look, so it may take the false alarms of a day
         seen = self._compare(after, passed if state.windows.end else DAY)
         alarm = _find_alarm(seen, state.alarm)
-        cycles = state.cycles.update(seen.found, seen.stretches.seconds, passed)
-        if alarm and state.seconds > LEARNING_SECONDS:
-            cycles = cycles.discard_swing()
+        cycles = state.cycles
+        if not alarm or state.seconds <= LEARNING_SECONDS:
+            cycles = cycles.update(seen.found, seen.stretches.seconds, passed)
         if alarm and state.alarm and (healthy := _count_recovered(alarm, seen, self.min_size)):
             alarm, windows = None, windows.keep(healthy)
         seconds = state.seconds + passed
@@ -151,8 +153,7 @@ class DriftTest:
             return None
         seen = self._compare(state, 0)
         beyond = (np.abs(seen.found.angles) - seen.tolerated) / seen.found.errors
-        judged = np.where(seen.stretches.rows >= MIN_ROWS, beyond.max(axis=1), -np.inf)
-        stretch = int(judged.argmax()) if state.alarm else -1
+        stretch = _locate_change(seen, beyond) if state.alarm else -1
         apart = np.abs(seen.found.shares[stretch] - self._expected)
         clarity = apart * np.maximum(beyond[stretch], 1)
         share = int(clarity[: -1 if self._has_rank else None].argmax())
@@ -170,7 +171,7 @@ class DriftTest:
         weights = np.minimum(state.dispersion.compute_weights(stretches.rows), self.row_weight)
         training = self._training / min(max(state.dispersion.factor, 1), MAX_TRAINING_FACTOR)
         found = self._shares.compare(stretches.counts * weights[:, None], training)
-        tolerated = MARGIN * np.maximum(self._usual, cycles.swings)[find_scales(stretches.seconds)]
+        tolerated = MARGIN * np.maximum(self._usual, cycles.usual)[find_scales(stretches.seconds)]
         beyond = (np.abs(found.angles) - tolerated) / found.errors
         apart = np.abs(found.shares - self._expected)
         months = np.clip(stretches.seconds, min(max(passed, 1), MONTH), MONTH) / MONTH
@@ -224,6 +225,14 @@ class DriftTest:
     def _usual(self) -> Floats:
         swings, shape = np.array(self.swings), (len(SCALES), len(self._shares.names))
         return swings if swings.shape == shape else np.zeros(shape)
+
+
+def _locate_change(seen: _Comparison, beyond: Floats) -> int:
+    """The stretch since the change: a longer one swings less and may prove it, but dilutes it."""
+    is_judged = seen.stretches.rows[:, None] >= MIN_ROWS
+    longest, share = np.unravel_index(np.where(is_judged, beyond, -np.inf).argmax(), beyond.shape)
+    clarity = np.where(is_judged, np.abs(seen.found.angles) / seen.found.errors, -np.inf)
+    return int(clarity[: longest + 1, share].argmax())
 
 
 def _find_alarm(seen: _Comparison, before: Alarm | None) -> Alarm | None:

@@ -1,8 +1,8 @@
 """Cycles of live traffic that the package does not know of. Pure.
 
 Training data are a mixture of all hours and days, so a share that follows a cycle swings to both
-sides of its value in training. A fault or a trend stays on one side. So a swing is learned as usual
-only once the share has swung to the other side.
+sides of its value in training. A fault or a trend stays on one side. So swings are usual only in a
+column that has been proven on both sides, and each counts only once it has swung back.
 """
 
 from typing import Final, Self
@@ -28,19 +28,25 @@ class Cycles(BaseModel):
     model_config = ConfigDict(frozen=True, use_attribute_docstrings=True)
 
     swings: Array
-    """Greatest deviations that are usual."""
+    """Greatest deviations that have swung back."""
     peaks: Array
-    """Greatest deviations of the swing that is under way."""
+    """Greatest deviations of the swings that are under way, with their signs."""
     sides: Array
-    """Where it goes: 1, -1, or 0 before the first."""
+    """Where a deviation was proven last: 1, -1, or 0 before the first."""
     seconds: Array
-    """How long it has lasted."""
+    """Since it was proven there first."""
+    is_cyclic: bool = False
 
     @classmethod
     def start(cls, shares: int) -> Self:
         """None is known."""
         zeros = np.zeros((len(SCALES), shares))
         return cls(swings=zeros, peaks=zeros, sides=zeros[0], seconds=zeros[0])
+
+    @property
+    def usual(self) -> Floats:
+        """The swings that are no drift."""
+        return self.swings * self.is_cyclic
 
     def update(self, found: Deviations, durations: Floats, passed: float) -> "Cycles":
         """With the deviations of the stretches that end now, the shortest first."""
@@ -49,18 +55,23 @@ class Cycles(BaseModel):
             return self
         latest = np.sign(excess[(excess != 0).argmax(axis=0), np.arange(excess.shape[1])])
         sides = np.where(latest != 0, latest, self.sides)
-        has_turned = sides != self.sides
-        ended = self.peaks * (has_turned & (self.seconds + passed >= MIN_SWING_SECONDS))
+        has_turned = (sides * self.sides < 0) & (self.seconds + passed >= MIN_SWING_SECONDS)
+        present = _find_extremes(found, durations)
+        is_back = present * self.peaks < 0
         faded = self.swings * 0.5 ** (passed / HALF_LIFE_SECONDS)
-        peaks = self.peaks * ~has_turned
-        np.maximum.at(peaks, find_scales(durations), excess * sides)
         return Cycles(
-            swings=np.maximum(faded, (_DILUTION * ended).max(axis=1)),
-            peaks=peaks,
+            swings=np.maximum(faded, (_DILUTION * np.abs(self.peaks) * is_back).max(axis=1)),
+            peaks=np.where(is_back | (np.abs(present) > np.abs(self.peaks)), present, self.peaks),
             sides=sides,
-            seconds=(self.seconds + passed) * ~has_turned,
+            seconds=(self.seconds + passed) * (sides == self.sides),
+            is_cyclic=self.is_cyclic or bool(has_turned.any()),
         )
 
-    def discard_swing(self) -> "Cycles":
-        """The swing that is under way is not to be learned."""
-        return self.model_copy(update={"peaks": np.zeros_like(self.peaks)})
+
+def _find_extremes(found: Deviations, durations: Floats) -> Floats:
+    """By scale and share, the deviation that goes furthest beyond its standard error."""
+    beyond = np.sign(found.angles) * np.maximum(np.abs(found.angles) - found.errors, 0)
+    is_of_scale = find_scales(durations) == np.arange(len(SCALES))[:, None]
+    by_scale = is_of_scale[:, :, None] * beyond
+    highest, lowest = by_scale.max(axis=1), by_scale.min(axis=1)
+    return np.where(highest >= -lowest, highest, lowest)

@@ -33,9 +33,7 @@ def format_refusals(change: Change, columns: Mapping[str, int]) -> str:
     refused = int(change.counts[MISSING])
     names = _format_names(sorted(columns, key=lambda name: -columns[name]))
     cause = f", lately in {names}" if refused and names else ""
-    return (
-        f"{refused:,} of {change.rows:,} rows broke the model's contract and got no answer{cause}"
-    )
+    return f"{refused:,} of {change.rows:,} rows were refused for a breach of the contract{cause}"
 
 
 def _format_names(names: Sequence[str]) -> str:

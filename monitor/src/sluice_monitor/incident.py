@@ -62,6 +62,14 @@ def advance(incident: Incident, previous: Incident | None, seen: Observation) ->
     return _take_actions(status, incident, seen)
 
 
+def settle(incident: Incident, seen: Observation) -> IncidentStatus:
+    """The status of an incident that is not the latest."""
+    status = incident.status
+    if not status.closed_at:
+        status = _close(status, "Superseded", "Its status was lost, as in a restore", seen.now)
+    return _take_actions(status, incident, seen)
+
+
 def _open(incident: Incident, previous: Incident | None, seen: Observation) -> IncidentStatus:
     """What was dismissed stays so, and what superseded the last incident is told first."""
     if previous is None or previous.spec.revision != incident.spec.revision:
@@ -85,13 +93,13 @@ def _follow(
     if not deployment.spec.enabled:
         return _close(status, "Unwatched", "monitor.enabled was set to false", seen.now)
     if revision == deployment.previous or not deployment.stable.name:
-        return _take_alarms(status.model_copy(update={"quiet_since": None}), seen)
+        return _take_alarms(status, seen)
     if revision != deployment.stable.name:
         message = f"{deployment.stable.uri} was promoted and has taken over from {revision}"
         return _close(status, "Replaced", message, seen.now)
     if _has_new_fault(status, seen):
         return _close(status, "Superseded", "A further change opens the next incident", seen.now)
-    return _close_if_quiet(_take_alarms(status, seen), previous, seen)
+    return _close_if_quiet(_take_ends(_take_alarms(status, seen), seen), previous, seen)
 
 
 def _has_new_fault(status: IncidentStatus, seen: Observation) -> bool:
@@ -120,7 +128,7 @@ def _take_alarms(status: IncidentStatus, seen: Observation) -> IncidentStatus:
     news = [
         one
         for one in found.alarms
-        if (status.quiet_since and one.signal is not Signal.STALE)
+        if _has_ended(status, one.signal)
         or one.signal not in status.signals
         or any(column.name in one.causes for column in columns)
     ]
@@ -144,6 +152,23 @@ def _take_alarms(status: IncidentStatus, seen: Observation) -> IncidentStatus:
         for one in news
     ]
     return _record(IncidentStatus.model_validate(dict(status) | changes), entries)
+
+
+def _take_ends(status: IncidentStatus, seen: Observation) -> IncidentStatus:
+    """Record signals whose alarm is over, unless they flap so often that they fill the timeline."""
+    entries = [
+        TimelineEntry(at=seen.now, reason=f"{one.signal}Ended", message="No alarm any more")
+        for one in seen.found.findings
+        if one.alarm is False
+        and one.signal in status.signals
+        and not _has_ended(status, one.signal)
+    ]
+    return _record(status, entries) if len(status.timeline) < MAX_ENTRIES // 2 else status
+
+
+def _has_ended(status: IncidentStatus, signal: Signal) -> bool:
+    reasons = [entry.reason for entry in status.timeline if entry.reason.startswith(signal)]
+    return reasons[-1:] == [f"{signal}Ended"]
 
 
 def _close_if_quiet(

@@ -9,10 +9,10 @@ from typing import Final
 
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import DEPLOYMENT_LABEL, INCIDENT, Object
-from sluice_operator.api.incident import Incident, IncidentState
+from sluice_operator.api.incident import Incident, IncidentState, IncidentStatus
 
 from sluice_monitor.deployment import Deployment
-from sluice_monitor.incident import Observation, advance, list_uncovered
+from sluice_monitor.incident import Observation, advance, list_uncovered, settle
 
 KEPT_INCIDENTS: Final = 20
 MINOR_PASSES: Final = 10
@@ -32,8 +32,12 @@ class IncidentLog:
         )
         found = sorted(map(Incident.model_validate, listed), key=lambda one: one.spec.number)
         self._previous, self._latest = [None, None, *found][-2:]
-        self._annotated = [one for one in found[:-1] if one.spec.actions[one.status.actions_seen :]]
-        """Earlier ones to which people have added since."""
+        self._unsettled = [
+            one
+            for one in found[:-1]
+            if not one.status.closed_at or one.spec.actions[one.status.actions_seen :]
+        ]
+        """Earlier ones that a backup gave back without a status, or to which people have added."""
         self._waited = 0
         self._number = self._latest.spec.number if self._latest else 0
 
@@ -45,8 +49,9 @@ class IncidentLog:
 
     def update(self, seen: Observation) -> None:
         """Bring the latest one up to date, and open the next if there is a cause."""
-        while self._annotated:
-            self._advance(self._annotated.pop(), seen)
+        while self._unsettled:
+            earlier = self._unsettled.pop()
+            self._write(earlier, settle(earlier, seen))
         if self.open:  # people write into it
             self._latest = _parse(self._api.get(INCIDENT, self._namespace, self.open.metadata.name))
         self._latest = self._advance(self._latest, seen)
@@ -68,7 +73,10 @@ class IncidentLog:
         self._previous, self._latest, self._number = self._latest, created, number
 
     def _advance(self, incident: Incident | None, seen: Observation) -> Incident | None:
-        if not incident or (status := advance(incident, self._previous, seen)) == incident.status:
+        return incident and self._write(incident, advance(incident, self._previous, seen))
+
+    def _write(self, incident: Incident, status: IncidentStatus) -> Incident | None:
+        if status == incident.status:
             return incident
         body = incident.model_copy(update={"status": status}).to_dict()
         written = _parse(self._api.replace_status(INCIDENT, body))

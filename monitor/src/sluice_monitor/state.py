@@ -47,7 +47,6 @@ class MonitorState(BaseModel):
             since=since,
             drift=self.drift,
             kpis=self.kpis,
-            kpi_cursors=self.kpi_cursors,
             pauses=self.pauses,
         )
 

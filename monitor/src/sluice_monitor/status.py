@@ -30,7 +30,7 @@ def build_status(
 ) -> MonitorStatus:
     """Without incident and retraining; `state` is None where it could not be read."""
     word, message = _sum_up(found)
-    last_row = state.pauses.last_row_at if state else 0
+    last_row = state.pauses.last_row_at if state and state.summary_cursor else 0
     shown = (
         f for f in found.findings if deployment.spec.kpis or f.signal is not Signal.KPI_DECLINE
     )

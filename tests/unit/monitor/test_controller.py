@@ -50,7 +50,8 @@ def test_drift_that_comes_and_goes_is_not_told_again_and_again(model):
     for _ in range(6):
         model.serve(2, age=1)
         model.serve(6)
-    assert len(model.incidents) == 2
+    _, second = model.incidents
+    assert [one.reason for one in second.status.timeline] == ["InputDrift", "InputDriftEnded"] * 5
 
 
 def test_an_acknowledged_minor_incident_is_open_again_once_it_matters(model):
@@ -123,7 +124,7 @@ def test_refused_rows_are_an_alarm_that_names_the_column(model):
     model.report(model.summarize().model_copy(update=refused).model_dump_json())
     model.wait(1)
     assert model.incidents[0].status.summary == (
-        "100 of 600 rows broke the model's contract and got no answer, lately in city"
+        "100 of 600 rows were refused for a breach of the contract, lately in city"
     )
 
 
@@ -286,3 +287,14 @@ def test_drift_that_came_and_went_while_the_monitor_was_away_is_in_the_history(m
         model.now += timedelta(hours=1)
     model.wait(1)
     assert [point.alarm for point in model.status.history] == [False, True, False, False]
+
+
+def test_of_incidents_that_were_restored_without_status_only_the_latest_is_open(model):
+    model.serve(1, age=1)
+    model.promote("v2")
+    model.serve(1, age=1)
+    for body in model.api.list(INCIDENT):
+        model.api.replace_status(INCIDENT, {**body, "status": {}})
+    model.monitors = [model.start_monitor()]
+    model.wait(1)
+    assert model.endings == ["Superseded", "Open"]

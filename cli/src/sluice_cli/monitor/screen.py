@@ -84,7 +84,8 @@ def print_monitor(view: MonitorView) -> None:
 
 def _render_status(status: MonitorStatus, *, is_outdated: bool) -> Iterator[RenderableType]:
     yield Text(wording.format_traffic(status), "dim")
-    yield Text(f"incident: {status.incident or 'none is open'}")
+    why = "; the alarm was dismissed, or is minor and new" if status.state == "Alarm" else ""
+    yield Text(f"incident: {status.incident or 'none is open' + why}")
     if status.retraining:
         yield Text(f"retraining: {status.retraining}")
     yield ""

@@ -24,7 +24,7 @@ def measure_variation(
         return Variation()
     rows = train.iloc[np.random.default_rng(0).permutation(timed)[:MAX_ROWS]]
     since_epoch = pd.to_datetime(rows[time], utc=True) - pd.Timestamp(0, unit="s", tz="UTC")
-    seconds = since_epoch.dt.total_seconds().to_numpy(dtype=np.float64)
+    seconds = np.asarray(since_epoch.dt.total_seconds(), dtype=np.float64)
     inputs = select_inputs(rows, [column.name for column in reference.contract.input.columns])
     answers = _predict(model, inputs[:MAX_PREDICTED_ROWS], CONFIDENCE in reference.answers)
     asked, answered = Timeline(seconds), Timeline(seconds[:MAX_PREDICTED_ROWS])
