@@ -2,7 +2,8 @@
 
 The monitor's clock leaps from pass to pass. Each deployment begins with a full checkpoint, is
 watched for an hour without rows, and then for a quarter of an hour with 600 rows a minute; one in a
-hundred drifts then. CPU is that of the passes, memory that of this whole process.
+hundred drifts then. CPU is that of the passes, memory that of this whole process. There are no
+labels, business figures or retrainings. The monitor asks Prometheus nothing.
 """
 
 import resource

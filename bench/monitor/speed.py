@@ -2,7 +2,8 @@
 
 Both get the same two files, and reading them counts for neither. Sluice profiles the training rows,
 counts the current ones and judges them; Evidently compares unbinned values, and also prepares
-plots. Then ten million rows are streamed. Each measurement has a process of its own.
+plots. Then ten million rows are streamed. Each measurement has a process of its own. The rows have
+no time, so no swings are measured.
 """
 
 import json

@@ -16,7 +16,10 @@ from sluice_components.project.load import load_project
 from sluice_components.project.parse import parse_sections
 from sluice_components.project.problem import format_path
 from sluice_components.project.yaml_document import parse_value
+from sluice_components.table.format import FileType
 from sluice_components.table.profile import profile_table
+from sluice_components.table.read import choose_type
+from sluice_components.table.workbook import check_error_cells
 
 from sluice_cli.output import console
 from sluice_cli.project import require_name, write_project_file
@@ -42,13 +45,16 @@ def write_draft(name: str, file: Path, source: Mapping[str, str], target: str | 
     require_name(name)
     stated = parse_source(source, file.parent)
     with keep_snapshots():
-        profile = profile_table(open_files(file.parent, stated), stated)
+        files = open_files(file.parent, stated)
+        profile = profile_table(files, stated)
+        books = (one for one in files if choose_type(one, stated) is FileType.EXCEL)
+        warnings = [warning for book in books for warning in check_error_cells(book)]
     if isinstance(stated.location, dict):  # no file, whose format would be worth a word
         profile = replace(profile, format=profile.format.model_copy(update={"format": None}))
     draft = draft_project(name, stated, profile, target, datetime.now(UTC))
     write_project_file(file, draft.text)
     load_project(file)
-    for finding in draft.findings:
+    for finding in (*draft.findings, *warnings):
         console.print(finding, markup=False, soft_wrap=True)
     console.print(f"{file}: written; run `sluice train`, or edit it first", markup=False)
 

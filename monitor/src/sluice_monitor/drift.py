@@ -265,7 +265,7 @@ def _widen(swings: Swings) -> Swings:
 
 
 def _wait_for_rows(signal: Signal) -> Finding:
-    message = f"Fewer than {MIN_ROWS} rows so far"
+    message = f"Fewer than {MIN_ROWS} rows, too few to tell"
     return Finding(signal=signal, alarm=None, reason="TooFewRows", message=message)
 
 

@@ -74,6 +74,13 @@ def test_old_findings_are_not_ok(home, hours, revision, why):
     assert "Silence was ok" in show(home, "churn")
 
 
+def test_findings_on_a_full_disk_are_not_ok(home, monkeypatch):
+    write_monitor(home.objects, state="Ok")
+    monkeypatch.setattr("sluice_cli.monitor.view.FULL_BYTES", 2**62)
+    view = json.loads(show(home, "churn", "-o", "json"))
+    assert (view["state"], "is full" in view["message"]) == ("Outdated", True)
+
+
 def test_while_nothing_is_up_the_next_command_starts_the_same_home(stopped):
     assert "Unwatched nothing is up" in show(stopped, "churn")
     write_monitor(stopped.objects)

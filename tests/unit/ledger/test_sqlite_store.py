@@ -53,7 +53,9 @@ def test_a_new_file_that_somebody_else_is_just_making_is_waited_for(tmp_path):
 def test_a_file_that_is_no_database_is_refused_by_name(tmp_path):
     path = tmp_path / "notes.txt"
     path.write_text("not a database, but long enough to be read as one " * 30)
-    with pytest.raises(StoreError, match=r"notes.txt: cannot open: file is not a database"):
+    with pytest.raises(
+        StoreError, match=r"notes.txt: cannot open: file is not a database; restore"
+    ):
         SqliteLedger(path)
 
 

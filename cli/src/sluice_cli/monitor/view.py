@@ -1,6 +1,7 @@
 """What the monitor has found about a deployment, and whether that still holds."""
 
 import shlex
+import shutil
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
@@ -13,6 +14,7 @@ from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid
 
 from sluice_cli.commands.options import Target
+from sluice_cli.local import FULL_BYTES
 from sluice_cli.monitor.objects import list_objects, parse_object, suggest_names
 from sluice_cli.monitor.wording import format_time
 
@@ -115,6 +117,10 @@ def _explain_age(target: Target, deployment: Object, status: MonitorStatus, now:
     """Why the findings say nothing about the present; empty where they do."""
     if is_down(target):
         return "nothing is up, so nothing is checked"
+    if not target.is_cluster and shutil.disk_usage(target.home).free < FULL_BYTES:
+        return (
+            f"the disk of {target.home} is full, so findings are not written until space is freed"
+        )
     if status.checked_at is None or now - status.checked_at > MAX_AGE:
         return "the monitor has stopped checking it"
     if status.checked_at - now > MAX_AGE:

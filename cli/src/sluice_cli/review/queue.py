@@ -19,7 +19,10 @@ from sluice_package.contract import Contract
 from sluice_cli.ledger import open_named_ledger
 from sluice_cli.output import print_warning
 
-HOW_TO_FILL = "rows are kept once the ModelDeployment has `monitor: {review: {}}` and gets requests"
+HOW_TO_FILL = (
+    "rows come while the ModelDeployment has `monitor: {review: {}}` and gets requests, and leave"
+    " the queue with their label (`sluice review list --labelled`)"
+)
 
 
 class GivenLabel(NamedTuple):

@@ -23,7 +23,7 @@ from sluice_components.table.read import choose_type
 from sluice_components.table.records import format_cell
 from sluice_components.table.spool import TableSpool
 from sluice_components.table.stream import iter_pieces
-from sluice_components.table.workbook import count_error_cells, find_further_sheets
+from sluice_components.table.workbook import check_error_cells, find_further_sheets
 
 _ANY_SIZE: Final = 2**62
 """The rows of a query wait on disk, so the limit that guards training's memory does not hold."""
@@ -107,11 +107,7 @@ def read_rows(
 def _check_workbook(file: TableFile, layout: TableFormat, needed: Sequence[str]) -> Iterator[str]:
     if choose_type(file, layout) is not FileType.EXCEL:
         return
-    if errors := count_error_cells(file):
-        yield (
-            f"{file.name}: cells with an error such as #REF! are read as missing, and the workbook "
-            f"has {errors:,}; correct those among the model's inputs"
-        )
+    yield from check_error_cells(file)
     for name in find_further_sheets(file, needed) if layout.sheet is None else ():
         yield (
             f"{file.name}: the sheet {name!r} has the model's inputs too, and was not read; "

@@ -3,7 +3,7 @@
 import io
 import re
 import zipfile
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 from typing import Any
@@ -71,7 +71,16 @@ def find_further_sheets(file: TableFile, columns: Collection[str]) -> list[str]:
     ][1:]
 
 
-def count_error_cells(file: TableFile) -> int:
+def check_error_cells(file: TableFile) -> Iterator[str]:
+    """A warning, if a workbook has cells with errors."""
+    if errors := _count_error_cells(file):
+        yield (
+            f"{file.name}: cells with an error such as #REF! are read as missing, and the workbook "
+            f"has {errors:,}; correct those among the model's inputs"
+        )
+
+
+def _count_error_cells(file: TableFile) -> int:
     """Cells such as #REF! in all sheets of an .xlsx or .xlsm; calamine gives them as empty ones."""
     with file.open() as stream:
         content = io.BytesIO(stream.read())

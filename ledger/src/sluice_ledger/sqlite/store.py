@@ -390,6 +390,11 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             raise
 
     def _store_error(self, verb: str, broken: Exception) -> StoreError:
+        if _get_code(broken) in {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB}:
+            return StoreError(
+                f"{self._path}: cannot {verb}: {broken}; restore it from a copy, or move it away"
+                " with its -wal and -shm files to begin an empty ledger"
+            )
         return StoreError(
             f"{self._path}: cannot {verb}: {_explain(broken, self._path)}; what the ledger held"
             " before is intact"
@@ -425,9 +430,13 @@ def _use_write_ahead_log(connection: sqlite3.Connection) -> None:
             return
 
 
+def _get_code(broken: Exception) -> int:
+    return getattr(broken, "sqlite_errorcode", 0) & _PRIMARY_CODE
+
+
 def _explain(broken: Exception, path: Path) -> str:
     """The cause, also where SQLite names only what came of it."""
-    code = getattr(broken, "sqlite_errorcode", 0) & _PRIMARY_CODE
+    code = _get_code(broken)
     if code == sqlite3.SQLITE_BUSY:
         return f"another process is writing to it ({broken}); try again once that has finished"
     if code in {sqlite3.SQLITE_READONLY, sqlite3.SQLITE_CANTOPEN}:

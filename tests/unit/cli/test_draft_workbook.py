@@ -1,0 +1,10 @@
+from sluice_cli.draft import write_draft
+from workbooks import workbook
+
+
+def test_error_cells_of_a_workbook_are_counted(tmp_path, capsys):
+    rows = [["age", "bought"], *([20 + k % 37, "yes" if k % 3 else "no"] for k in range(90))]
+    broken = '<row><c t="e"><v>#REF!</v></c></row>'
+    (tmp_path / "in.xlsx").write_bytes(workbook(rows, broken))
+    write_draft("shop", tmp_path / "sluice.yaml", {"path": str(tmp_path / "in.xlsx")}, "bought")
+    assert "are read as missing, and the workbook has 1;" in capsys.readouterr().out
