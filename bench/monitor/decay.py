@@ -56,6 +56,7 @@ class Run:
     worth: Floats
     has_time_column: bool = True
     interval: float = 4 * HOUR
+    is_batched: bool = False
 
 
 def main() -> int:
@@ -82,6 +83,13 @@ def main() -> int:
         "flights, 35 % flipped": partial(spoil_flights, flights, rng, 0.35),
         "flights, all flipped": partial(spoil_flights, flights, rng, 1),
     }
+    # with a generator of their own, so that the other cases do not depend on them
+    (other,) = rng.spawn(1)
+    calm["flights, shuffled, weekly batches"] = (4, lambda: batch_weekly(fly(flights, other)))
+    calm["flights, weekly batches"] = (1, lambda: batch_weekly(fly(flights)))
+    changed["flights, all flipped, weekly batches"] = lambda: batch_weekly(
+        spoil_flights(flights, other, 1)
+    )
     rows, claims, began = [], {}, time.process_time()
     for name, (runs, draw) in list(calm.items())[: 1 if given.quick else None]:
         found = count_alarms([draw() for _ in range(1 if given.quick else runs)])
@@ -128,6 +136,11 @@ def hide_times(run: Run) -> Run:
     return replace(run, has_time_column=False)
 
 
+def batch_weekly(run: Run) -> Run:
+    """The rows of each week are answered at once, at its end."""
+    return replace(run, interval=WEEK, is_batched=True)
+
+
 def fly(flights: Answered, rng: Rng | None = None) -> Run:
     """In their order, or with the weeks shuffled."""
     assert flights.times is not None
@@ -156,7 +169,9 @@ def watch_run(run: Run) -> Iterator[tuple[bool, bool, bool]]:
     times = run.times[holdout] if run.has_time_column else None
     watch, kpi = Watch(build_reference(run.said.at(holdout), times)), KpiState()
     for rows, cut in zip(checks, cuts, strict=True):
-        labels = watch.answer_at(run.said.at(rows), run.times[rows]) if len(rows) else []
+        at = np.full(len(rows), cut + run.interval) if run.is_batched else run.times[rows]
+        span = run.interval * run.is_batched
+        labels = watch.answer_at(run.said.at(rows), at, span) if len(rows) else []
         kpi = update_kpi(kpi, KPI, sum_worth(run.worth[rows]), cut + run.interval, KPI_SHARE)
         yield *watch.label(labels), kpi.decline.alarm is not None
 

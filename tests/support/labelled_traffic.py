@@ -101,13 +101,26 @@ class Watch:
         self.now += seconds
         return self.answer_at(said, times)
 
-    def answer_at(self, said: AnyPredictions, times: Floats) -> list[LabelledAnswer]:
-        """The same at these times."""
+    def answer_batch(self, said: AnyPredictions, span: float) -> list[LabelledAnswer]:
+        """The same of a batch, three minutes later, whose rows stand for so many seconds."""
+        self.now += 180
+        labels = self.answer_at(said, np.full(said.rows, self.now), span)
+        self.now += 180
+        return labels
+
+    def answer_at(
+        self, said: AnyPredictions, times: Floats, span: float = 0
+    ) -> list[LabelledAnswer]:
+        """The same at these times, in one summary a day."""
         sure = None
         if isinstance(said, Predictions) and said.probability is not None:
             sure = said.probability[np.arange(said.rows), said.predicted]
-        summary = summarize(self.reference, {}, said.predicted, sure, (times.min(), times.max()))
-        self.state = update_performance(self.state, self.reference, self.spec, summary, ())
+        for day in np.unique(times // DAY):
+            rows = times // DAY == day
+            period = (times[rows].min() - span, times[rows].max())
+            stated = None if sure is None else sure[rows]
+            summary = summarize(self.reference, {}, said.predicted[rows], stated, period)
+            self.state = update_performance(self.state, self.reference, self.spec, summary, ())
         columns = (said.predicted, np.full(said.rows, None) if sure is None else sure, said.truth)
         return [
             LabelledAnswer(prediction=str(answer), confidence=confidence, label=str(truth), at=at)

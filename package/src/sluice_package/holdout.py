@@ -126,6 +126,8 @@ class HoldoutPerformance(BaseModel):
     each outcome less its expected share. Empty without a time column."""
     periods: tuple[float, float] = (1, 1)
     """Independent hours and days of the hold-out, where there are `correlations`."""
+    worst_days: tuple[NonNegativeFloat, ...] = ()
+    """Of the same scores: how far the mean of one day was from that of all, at most."""
 
     @classmethod
     def from_accuracy(cls, accuracy: float, rows: int, calibration: Calibration | None) -> Self:

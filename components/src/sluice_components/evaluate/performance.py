@@ -4,7 +4,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 from sluice_package.bins import NumberBins
-from sluice_package.correlation import PERIODS, count_periods, measure_correlation
+from sluice_package.correlation import PERIODS, count_periods, find_starts, measure_correlation
 from sluice_package.holdout import (
     CAP_FACTOR,
     Calibration,
@@ -15,6 +15,7 @@ from sluice_package.holdout import (
 from sluice_package.number_sketch import NumberSketch
 from sluice_package.shares import Floats
 from sluice_package.summary import CONFIDENCE_BINS
+from sluice_package.variation import DAY
 
 from sluice_components.evaluate.predictions import (
     AnyPredictions,
@@ -87,5 +88,14 @@ def _add_correlations(
         update={
             "correlations": tuple(tuple(one.round(8).tolist()) for one in correlations),
             "periods": tuple(count_periods(times, rows, 0 * rows)[-1].round(2).tolist()),
+            "worst_days": tuple(_measure_worst_days(times, values).round(8).tolist()),
         }
     )
+
+
+def _measure_worst_days(times: Floats, values: Floats) -> Floats:
+    """Days with less than half of the usual rows are left out: they are off by chance."""
+    starts = find_starts(times // DAY)
+    rows = np.diff(starts, append=len(times))
+    apart = np.abs(np.add.reduceat(values, starts) / rows[:, None] - values.mean(axis=0))
+    return np.asarray(apart[2 * rows >= np.median(rows)].max(axis=0))

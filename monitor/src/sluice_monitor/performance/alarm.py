@@ -22,6 +22,10 @@ CHANCES: Final = 40
 ALPHA_RANGE: Final = (1e-15, 0.01)
 MINOR_FACTOR: Final = 2
 """A change of less than so many least sizes hardly matters."""
+LATEST_ROWS: Final = (300, 3000)
+"""Stretches that tell how things are now."""
+SUSPECT_ERRORS: Final = 3
+NOT_PROVEN: Final = "NotProven"
 TINY: Final = 1e-150
 
 
@@ -66,6 +70,11 @@ class Comparison:
     """Per month, of all scores together."""
     is_baseline_fixed: bool = True
     """A fixed baseline errs once, and not anew at every look."""
+    least_periods: Floats | float = 1
+    """Independent hours and days of each stretch, where batches have more than their times show."""
+    least_seconds: Floats | float = 1
+    ceilings: Floats | float = np.inf
+    """An excess that no bad day explains."""
 
     def update(self, state: AlarmState) -> AlarmState:
         """End the alarm if it is over, and raise one if there is none."""
@@ -75,13 +84,32 @@ class Comparison:
             if not healthy:
                 return state
             state = AlarmState(cleared_at=starts[healthy - 1])
-        # a time in the future is that of a clock that has been set back since
-        cleared_at = state.cleared_at if state.cleared_at <= self.history.ends[0] + DAY else 0
+        cleared_at = self._find_cleared_at(state)
         is_judged = (starts[:, None] >= cleared_at) & (self._rows >= MIN_ROWS)
         clarity = np.where(is_judged, (self.excess - self.margins) / self._limits, 0)
         stretch, score = np.unravel_index(clarity.argmax(), clarity.shape)
         alarm = Alarm(score=int(score), since=starts[stretch]) if clarity.max() > 1 else None
         return AlarmState(alarm=alarm, cleared_at=cleared_at)
+
+    def find_suspect(self, state: AlarmState, least: Floats | float = 0) -> Alarm | None:
+        """A great change in the latest rows: more than their chance, if perhaps only a bad day."""
+        starts, rows = self.history.starts, self._rows[:, 0]
+        count = max(int(np.sum(starts >= self._find_cleared_at(state))), 1)
+        sizes = np.maximum(MINOR_FACTOR * self.margins, least)
+        clarity = self.excess / (np.maximum(sizes, SUSPECT_ERRORS * self._own_errors) + TINY)
+        if (today := int(np.sum(starts > self.history.ends[0] - DAY))) < len(starts):
+            # the usual bad hours of a sound day would keep an incident open for ever
+            hourly = np.sqrt(self.correlations[0] * self.expected_variances)
+            is_bad_day = (self.excess > sizes)[min(today, count) - 1]
+            clarity = clarity * (is_bad_day | (self.excess > SUSPECT_ERRORS * hourly))
+        for stretch in np.minimum(np.searchsorted(rows, LATEST_ROWS), count - 1):
+            if rows[stretch] >= MIN_ROWS and clarity[stretch].max() > 1:
+                return Alarm(score=int(clarity[stretch].argmax()), since=starts[stretch])
+        return None
+
+    def _find_cleared_at(self, state: AlarmState) -> float:
+        """A time in the future is that of a clock that has been set back since."""
+        return state.cleared_at if state.cleared_at <= self.history.ends[0] + DAY else 0
 
     def _count_recovered(self, alarm: Alarm) -> int:
         """How many of the newest windows are healthy again; 0 while the alarm lasts."""
@@ -92,7 +120,7 @@ class Comparison:
                 self._rows,
                 self.excess,
                 self.margins,
-                self._thresholds * self._errors,
+                np.minimum(self._thresholds * self._errors, self._extremes),
                 self._limits,
                 self.baseline_errors,
             )
@@ -110,19 +138,29 @@ class Comparison:
         return np.cumsum(self.history.rows)[:, None]
 
     @cached_property
-    def _errors(self) -> Floats:
+    def _own_errors(self) -> Floats:
         """With the greater variance, neither rare events nor their absence prove too much."""
-        seen, expected = np.maximum(self.variances, 0), self.expected_variances
-        shared = share_variance(self.correlations, self.history.count_periods())
-        own = np.maximum(seen, expected) / self._rows
-        pooled = (seen + expected) / 2 + self.excess**2 / 4
-        return np.asarray(np.sqrt(own + shared * pooled))
+        return np.asarray(np.sqrt(np.maximum(self.variances, self.expected_variances) / self._rows))
+
+    @cached_property
+    def _errors(self) -> Floats:
+        periods = np.maximum(self.history.count_periods(), self.least_periods)
+        shared = share_variance(self.correlations, periods)
+        pooled = (np.maximum(self.variances, 0) + self.expected_variances) / 2 + self.excess**2 / 4
+        return np.asarray(np.sqrt(self._own_errors**2 + shared * pooled))
+
+    @cached_property
+    def _extremes(self) -> Floats:
+        """What the worst of days and chance explain together."""
+        chance = self._thresholds * self._own_errors + INTERVAL_ERRORS * self.baseline_errors
+        return np.asarray(np.hypot(self.ceilings, chance))
 
     @cached_property
     def _thresholds(self) -> Floats:
         """In standard errors: a month has many short stretches, so each gets few false alarms."""
         ends = self.history.ends
-        seconds = np.clip(ends[0] - np.append(ends[1:], self.history.starts[-1]), 1, MONTH)
+        seconds = ends[0] - np.append(ends[1:], self.history.starts[-1])
+        seconds = np.clip(np.maximum(seconds, self.least_seconds), 1, MONTH)
         alpha = self.false_alarms * seconds / MONTH / CHANCES / self.excess.shape[1]
         return np.asarray(-ndtri(np.clip(alpha, *ALPHA_RANGE))[:, None])
 
@@ -133,7 +171,7 @@ class Comparison:
         if self.is_baseline_fixed:
             apart = self._thresholds * self._errors + INTERVAL_ERRORS * self.baseline_errors
             limits = np.minimum(limits, apart)
-        return np.asarray(np.maximum(limits, TINY))
+        return np.asarray(np.maximum(np.minimum(limits, self._extremes), TINY))
 
 
 def share_variance(correlations: Floats, periods: Floats) -> Floats:

@@ -15,7 +15,7 @@ from sluice_package.reference import Reference
 from sluice_package.summary import Summary
 
 from sluice_monitor.finding import Finding
-from sluice_monitor.performance.alarm import AlarmState
+from sluice_monitor.performance.alarm import NOT_PROVEN, AlarmState
 from sluice_monitor.performance.estimate import MAX_UNSEEN_SHARE, Answers, explain_no_estimate
 from sluice_monitor.performance.evidence import Evidence
 from sluice_monitor.performance.figure import list_estimated, list_measured
@@ -64,11 +64,14 @@ def update_performance(
     labelled: Sequence[LabelledAnswer],
 ) -> PerformanceState:
     """With the answers and labels that are new; either may be empty."""
-    if summary.rows:
-        state = state.model_copy(update={"answers": state.answers.add(reference, summary)})
+    answers = state.answers.add(reference, summary) if summary.rows else state.answers
+    labels = state.labels
+    if labelled:
+        labels = labels.add(reference, labelled, answers.arrivals, answers.latest_at)
+    labels = labels.admit_selected(answers.arrivals, spec)
+    state = state.model_copy(update={"answers": answers, "labels": labels})
     if not labelled:
         return state
-    labels = state.labels.add(reference, labelled, state.answers.latest_at)
     sample = labels.select_sample(reference, spec, state.answers.history)
     decay, shift = state.decay, state.shift
     if not sample.gap and (evidence := _build_evidence(state, reference, spec, sample)):
@@ -100,7 +103,7 @@ def report_performance(
             expected=1 - evidence.holdout.loss if is_classifier else evidence.holdout.loss,
             measured=figure.measured,
             estimated=list_estimated(state.answers.select_estimates(), evidence),
-            message=figure.message or _doubt_estimate(state.answers, evidence, shift),
+            message=figure.message or _doubt_estimate(state, evidence, shift),
         ),
     )
 
@@ -116,6 +119,7 @@ def _build_evidence(
         calibration=find_calibration(reference),
         spec=spec,
         uncertainty=state.answers.uncertainty or 1 / reference.performance.rows,
+        batches=state.labels.batches,
     )
 
 
@@ -135,14 +139,15 @@ def _judge(state: PerformanceState, evidence: Evidence, note: str) -> tuple[Find
     )
 
 
-def _doubt_estimate(answers: Answers, evidence: Evidence, shift: Finding) -> str:
+def _doubt_estimate(state: PerformanceState, evidence: Evidence, shift: Finding) -> str:
+    answers, since = state.answers, max(state.decay.cleared_at, state.shift.cleared_at)
     if not len(answers.history.rows):
         return "No estimate: the model has not answered yet."
     if not len(answers.cells):
         return f"No estimate. {NO_CONFIDENCES.message}"
     doubt = ""
-    if shift.alarm is not None:
-        doubt = shift.message if shift.alarm else evidence.find_contradiction()
+    if shift.alarm is not None or shift.reason == NOT_PROVEN:
+        doubt = shift.message if shift.alarm else evidence.find_contradiction(since)
     if not doubt and answers.unseen_share > MAX_UNSEEN_SHARE:
         doubt = f"{answers.unseen_share:.0%} of the latest answers are unlike any on the hold-out."
     return doubt and f"The estimate is unreliable. {doubt}"

@@ -14,10 +14,10 @@ from sluice_package.holdout import Calibration, Expectation
 from sluice_package.reference import PREDICTION, Reference
 from sluice_package.shares import Floats
 from sluice_package.summary import CONFIDENCE_BINS, Summary
-from sluice_package.variation import DAY
 
 from sluice_monitor.arrays import Array
 from sluice_monitor.performance.alarm import TINY, share_variance
+from sluice_monitor.performance.arrivals import Arrivals
 from sluice_monitor.performance.history import History
 from sluice_monitor.performance.scores import find_calibration
 
@@ -26,7 +26,6 @@ ROWS, LOSS, VARIANCE, UNCERTAINTY, SECONDS = range(5)
 RECENT_ROWS: Final = 5000
 MAX_UNSEEN_SHARE: Final = 0.25
 """Of recent answers in cells without a row of the hold-out."""
-MAX_PARTS: Final = 100
 
 
 class Answers(BaseModel):
@@ -36,6 +35,7 @@ class Answers(BaseModel):
 
     history: History = History()
     """Rows, and then the columns of the estimates."""
+    arrivals: Arrivals = Arrivals()
     latest_at: float = 0
     cells: Array = np.zeros(0)
     """Recent answers by cell."""
@@ -44,20 +44,22 @@ class Answers(BaseModel):
     unseen_share: float = 0
 
     def add(self, reference: Reference, summary: Summary) -> "Answers":
-        """With a summary that has rows."""
+        """With a summary that has rows; they count at its end, as the labels of a batch do."""
         calibration, sums, found = find_calibration(reference), np.zeros(SECONDS + 1), self
-        times, parts = _split_by_day(summary)
         counts = _count_cells(calibration, reference, summary)
         if rows := counts.sum():
             known = calibration.compute_expectation()
             found = self._add_cells(counts, known)
-            seconds = np.clip(summary.end - (summary.start or summary.end), 0, DAY)
+            seconds = max(summary.end - (summary.start or summary.end), 0)
             sums[:UNCERTAINTY] = rows, counts @ known.losses, counts @ known.variances
             sums[UNCERTAINTY:] = rows * found.uncertainty, rows * seconds
         # one summary may just be late; two in a row show that the clock was set back
         history = self.history.discard_future(max(summary.end, self.latest_at))
-        history = history.add(times, np.outer(parts, [1, *sums / summary.rows]))
-        return found.model_copy(update={"history": history, "latest_at": summary.end})
+        history = history.add(np.array([summary.end]), np.array([[summary.rows, *sums]]))
+        arrivals = self.arrivals.add(summary, history.starts[-1])
+        return found.model_copy(
+            update={"history": history, "arrivals": arrivals, "latest_at": summary.end}
+        )
 
     def select_estimates(self) -> History:
         """The windows that have one."""
@@ -121,13 +123,3 @@ def _count_cells(calibration: Calibration, reference: Reference, summary: Summar
     for place, levels in zip(places, summary.confidences.values(), strict=True):
         counts.reshape(-1, CONFIDENCE_BINS)[place] += levels
     return counts
-
-
-def _split_by_day(summary: Summary) -> tuple[Floats, Floats]:
-    """The end of its part of each day, and its rows in that part if they came evenly."""
-    start, end = summary.start or summary.end, summary.end
-    if not 0 < end // DAY - start // DAY < MAX_PARTS:
-        return np.array([end]), np.array([summary.rows], dtype=np.float64)
-    cuts = np.unique([start, *np.arange(start // DAY + 1, end // DAY + 1) * DAY, end])
-    rows = np.diff(np.round((cuts - start) / (end - start) * summary.rows))
-    return np.nextafter(cuts[1:], 0), rows

@@ -1,6 +1,6 @@
 """Labels beside the hold-out: the tests of decay and of label shift, and their words."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Final
 
@@ -8,13 +8,15 @@ import numpy as np
 from scipy.special import ndtri
 from sluice_operator.api.modelmonitor import Signal
 from sluice_operator.api.monitor import Monitor
-from sluice_package.correlation import PERIODS
-from sluice_package.holdout import Calibration, HoldoutPerformance
+from sluice_package.correlation import MEMORY_EXPONENT, PERIODS
+from sluice_package.holdout import Calibration, HoldoutPerformance, Places
 from sluice_package.shares import Floats
 
 from sluice_monitor.finding import Finding
 from sluice_monitor.performance.alarm import (
+    LATEST_ROWS,
     MINOR_FACTOR,
+    NOT_PROVEN,
     TINY,
     Alarm,
     AlarmState,
@@ -23,7 +25,7 @@ from sluice_monitor.performance.alarm import (
     select_alarming,
     share_variance,
 )
-from sluice_monitor.performance.history import History
+from sluice_monitor.performance.history import MIN_ROWS, History
 from sluice_monitor.performance.scores import (
     CAPPED,
     CAPPED_SQUARES,
@@ -31,14 +33,17 @@ from sluice_monitor.performance.scores import (
     LOSS,
     OBSERVED,
     RESIDUAL_SQUARES,
+    ROWS,
     VARIANCE,
 )
 
 DECAY_SHARE: Final = 0.2
 LABEL_SHIFT_SHARE: Final = 0.1
 """Of `falseAlarmsPerMonth`."""
-LATEST_LABELS: Final = (300, 3000)
-"""By so many the estimate is checked."""
+FAR_FACTOR: Final = 2
+"""So many times as far off as the hold-out's worst day is no bad day."""
+WORST_DEVIATIONS: Final = 3
+"""Of hours or days: how far off a worst day is at least, for a short hold-out may have had none."""
 DOUBT_ALPHA: Final = 0.02
 """Share of the time in which a right estimate may be called unreliable."""
 
@@ -53,6 +58,8 @@ class Evidence:
     spec: Monitor
     uncertainty: float
     """One over the rows of the hold-out that stand for recent answers."""
+    batches: History = field(default_factory=History)
+    """As in `Labels`."""
 
     def compare_losses(self) -> Comparison:
         """Capped losses beside those of the hold-out."""
@@ -67,6 +74,9 @@ class Evidence:
             baseline_errors=np.sqrt(holdout.variance * (1 / holdout.rows + shared)),
             correlations=self.correlations[:, :1],
             false_alarms=DECAY_SHARE * self.spec.false_alarms_per_month,
+            least_periods=self._batch_periods,
+            least_seconds=self._batch_sums[:, 1],
+            ceilings=self._compute_ceilings(np.array([0]), holdout.variance),
         )
 
     def compare_outcomes(self) -> Comparison:
@@ -88,22 +98,31 @@ class Evidence:
             baseline_errors=np.sqrt(np.maximum(variances, seen) * self.uncertainty),
             correlations=self.correlations[:, 1 + scores],
             false_alarms=LABEL_SHIFT_SHARE * self.spec.false_alarms_per_month,
+            least_periods=self._batch_periods,
+            least_seconds=self._batch_sums[:, 1],
+            ceilings=self._compute_ceilings(1 + scores, variances),
         )
 
     def describe_decay(self, state: AlarmState) -> Finding:
         """The loss since the alarm began, or else of the latest labels."""
-        rows, means = self._summarize(state)
+        shown = state.alarm or self.compare_losses().find_suspect(state)
+        rows, means = self._summarize(shown, state.cleared_at)
         loss, usual = means[LOSS], self.holdout.loss
-        name, label, now, then = "mae", "Mean absolute error", f"{loss:.4g}", f"{usual:.4g}"
+        name, label = "mae", "Mean absolute error"
         if self.calibration.classes:
-            name, label, now, then = "accuracy", "Accuracy", f"{1 - loss:.2%}", f"{1 - usual:.2%}"
-        said = f"{label} is {now} on the latest {rows:,.0f} labels, and was {then} on the hold-out"
+            name, label = "accuracy", "Accuracy"
+        said = (
+            f"{label} is {self._format_loss(loss)} on the latest {rows:,.0f} labels"
+            f"{self._describe_last_point(rows)}, and was {self._format_loss(usual)} on the hold-out"
+        )
         growth = float((loss - usual) / (usual or self.holdout.cap / self.holdout.rows))
-        if not state.alarm:
+        if not shown:
             doubt = "; chance or a bad day may explain that" * (growth > self.spec.min_decay)
             return Finding(
                 signal=Signal.DECAY, alarm=False, reason="NoDecay", message=f"{said}{doubt}."
             )
+        if not state.alarm:
+            return _report_unproven(Signal.DECAY, said)
         return Finding(
             signal=Signal.DECAY,
             alarm=True,
@@ -115,15 +134,18 @@ class Evidence:
 
     def describe_shift(self, state: AlarmState) -> Finding:
         """The outcome of the alarm, or else the one that differs most."""
-        rows, means = self._summarize(state)
+        shown = state.alarm or self.compare_outcomes().find_suspect(state)
+        rows, means = self._summarize(shown, state.cleared_at)
         apart = np.abs(means[OBSERVED] - means[EXPECTED])
-        score = self._find_score(state.alarm, apart)
+        score = self._find_score(shown, apart)
         said, expected = self._describe_score(score, rows, means), means[EXPECTED][score]
-        if not state.alarm:
+        if not shown:
             message = f"No lasting shift is proven: {said}."
             return Finding(
                 signal=Signal.LABEL_SHIFT, alarm=False, reason="NoShift", message=message
             )
+        if not state.alarm:
+            return _report_unproven(Signal.LABEL_SHIFT, said)
         least = MINOR_FACTOR * self.spec.min_decay * min(expected, 1 - expected)
         return Finding(
             signal=Signal.LABEL_SHIFT,
@@ -134,12 +156,16 @@ class Evidence:
             is_minor=bool(apart[score] < least),
         )
 
-    def find_contradiction(self) -> str:
+    def find_contradiction(self, since: float) -> str:
         """What in the latest labels contradicts the estimate, be it only for one stormy day."""
         scores = np.append(self._outcomes, 0)
-        threshold = -ndtri(DOUBT_ALPHA / 2 / len(scores) / len(LATEST_LABELS))
-        for count in LATEST_LABELS:
-            latest = self.history.select_latest(count)
+        threshold = -ndtri(DOUBT_ALPHA / 2 / len(scores) / len(LATEST_ROWS))
+        windows = max(
+            np.count_nonzero(self.history.ends >= since),
+            len(self.history.select_latest(MIN_ROWS).rows),
+        )
+        for count in LATEST_ROWS:
+            latest = self.history.select(slice(windows)).select_latest(count)
             rows, means = latest.rows.sum(), self._means[len(latest.rows) - 1]
             apart, expected = np.abs(means[OBSERVED] - means[EXPECTED]), means[EXPECTED]
             variances = np.maximum(means[VARIANCE], means[RESIDUAL_SQUARES] - apart**2)
@@ -148,8 +174,7 @@ class Evidence:
             is_off = (apart > np.maximum(chance, self.spec.min_decay * sizes) + TINY)[scores]
             if is_off.any():
                 score = scores[is_off.argmax()]
-                said = self._describe_score(score, rows, means)
-                return f"Label shift: {said}." if score else f"Labels differ: {said}."
+                return f"Labels differ: {self._describe_score(score, rows, means)}."
         return ""
 
     @cached_property
@@ -178,16 +203,57 @@ class Evidence:
         is_binary = len(self.calibration.classes) in {0, 2}
         return [2] if is_binary else list(range(1, 1 + self.calibration.shape[1]))
 
+    @cached_property
+    def _period_rows(self) -> Floats:
+        """Of an hour and of a day of the hold-out; infinite if it has too few days to tell."""
+        counts = np.array(self.holdout.periods) ** (1 / MEMORY_EXPONENT)
+        return np.where(counts[-1] >= PERIODS[-1].least, self.holdout.rows / counts, np.inf)
+
+    @cached_property
+    def _batch_sums(self) -> Floats:
+        """Of each stretch: labels of batches, and the seconds that they stand for."""
+        known = dict(zip(self.batches.starts, self.batches.sums, strict=True))
+        sums = np.array([known.get(start, np.zeros(2)) for start in self.history.starts])
+        weights = np.minimum(self.history.rows / np.maximum(sums[:, 0], 1), 1)
+        return np.cumsum(sums * weights[:, None], axis=0)
+
+    @cached_property
+    def _batch_periods(self) -> Floats:
+        """No more than the hold-out needed for as many rows; other labels are one moment here."""
+        rows, seconds = np.hsplit(self._batch_sums, 2)
+        counts = np.minimum(seconds / [one.seconds for one in PERIODS], rows / self._period_rows)
+        shares = rows / np.cumsum(self.history.rows)[:, None]
+        return np.asarray(1 / (1 - shares + shares / np.maximum(counts, 1) ** MEMORY_EXPONENT))
+
+    def _compute_ceilings(self, scores: Places, variances: Floats | float) -> Floats:
+        """Only a stretch with the rows of a whole day is compared with the worst one."""
+        worst = WORST_DEVIATIONS * np.sqrt(self.correlations[:, scores].max(axis=0) * variances)
+        if len(self.holdout.worst_days) == self.correlations.shape[1]:
+            worst = np.maximum(worst, np.array(self.holdout.worst_days)[scores])
+        is_day = np.cumsum(self.history.rows)[:, None] >= self._period_rows[-1]
+        return np.where(is_day, FAR_FACTOR * worst, np.inf)
+
+    def _format_loss(self, loss: float) -> str:
+        return f"{1 - loss:.2%}" if self.calibration.classes else f"{loss:.4g}"
+
+    def _describe_last_point(self, rows: float) -> str:
+        """The measured figure that is shown beside the finding, if it is of other labels."""
+        last = self.history.merge_to_points().sums[-1]
+        if round(last[ROWS]) == round(rows):
+            return ""
+        loss = self._format_loss(last[LOSS] / last[ROWS])
+        return f" ({loss} in the last measured window, of {last[ROWS]:,.0f})"
+
     def _find_score(self, alarm: Alarm | None, apart: Floats) -> int:
         place = alarm.score if alarm else int(apart[self._outcomes].argmax())
         return self._outcomes[place % len(self._outcomes)]
 
-    def _summarize(self, state: AlarmState) -> tuple[float, Floats]:
-        if state.alarm:
-            count = len(select_alarming(self.history, state.alarm).rows)
+    def _summarize(self, alarm: Alarm | None, cleared_at: float) -> tuple[float, Floats]:
+        if alarm:
+            count = len(select_alarming(self.history, alarm).rows)
         else:
-            latest = self.history.select_latest(LATEST_LABELS[-1])
-            count = max(int(np.count_nonzero(latest.ends >= state.cleared_at)), 1)
+            latest = self.history.select_latest(LATEST_ROWS[-1])
+            count = max(int(np.count_nonzero(latest.ends >= cleared_at)), 1)
         return self.history.rows[:count].sum(), self._means[count - 1]
 
     def _describe_score(self, score: int, rows: float, means: Floats) -> str:
@@ -201,3 +267,8 @@ class Evidence:
         else:
             return f"{labels} show an error of {seen:.4g}, where {expected:.4g} was estimated"
         return f"{seen:.2%} of {labels} {what}, where the answers let expect {expected:.2%}"
+
+
+def _report_unproven(signal: Signal, said: str) -> Finding:
+    message = f"Not yet proven: {said}. Further labels will tell whether that is only a bad day."
+    return Finding(signal=signal, alarm=None, reason=NOT_PROVEN, message=message)

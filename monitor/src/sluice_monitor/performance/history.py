@@ -4,6 +4,7 @@ Unlike inputs, labels come in any order, so windows lie on a fixed grid of time.
 """
 
 from datetime import UTC, datetime
+from math import isclose
 from typing import Any, Final
 
 import numpy as np
@@ -23,6 +24,7 @@ MAX_DAYS: Final = 100
 MIN_ROWS: Final = 100
 """Fewer are not judged, and make no point of their own."""
 LAST_SECOND: Final = datetime(9999, 1, 1, tzinfo=UTC).timestamp()
+ROUNDING: Final = 1e-6
 INTERVAL_ERRORS: Final = 1.645
 """Standard errors to either side of a 90 % interval."""
 
@@ -114,15 +116,15 @@ class History(BaseModel):
     def to_measurements(
         self, values: Floats, lower: Floats, upper: Floats
     ) -> tuple[Measurement, ...]:
-        """One for each window."""
+        """One for each window; values that are all the same tell no interval."""
         table = np.column_stack([self.ends, self.rows, values, lower, upper]).tolist()
         return tuple(
             Measurement(
                 at=datetime.fromtimestamp(int(end), UTC),
                 rows=round(rows),
                 value=float(f"{value:.6g}"),
-                lower=float(f"{low:.6g}"),
-                upper=float(f"{high:.6g}"),
+                lower=None if isclose(low, high, rel_tol=ROUNDING) else float(f"{low:.6g}"),
+                upper=None if isclose(low, high, rel_tol=ROUNDING) else float(f"{high:.6g}"),
             )
             for end, rows, value, low, high in table
         )

@@ -15,6 +15,8 @@ from sluice_package.variation import DAY
 from sluice_monitor.finding import Finding
 from sluice_monitor.performance.alarm import (
     MINOR_FACTOR,
+    NOT_PROVEN,
+    Alarm,
     AlarmState,
     Comparison,
     compute_means,
@@ -40,7 +42,11 @@ class KpiState(BaseModel):
     definition: str = ""
     """A figure that is counted in another way starts anew."""
     history: History = History()
+    usual: History = History()
+    """The same windows without the answers of any alarm."""
     decline: AlarmState = AlarmState()
+    suspect: Alarm | None = None
+    """A great decline that is not proven."""
     past: tuple[float, ...] = ()
     """During an alarm: the time before it, so that a lasting decline never becomes usual."""
     is_unreadable: bool = False
@@ -60,13 +66,28 @@ def update_kpi(
     if not (np.abs(sums) < MAX_NUMBER**2).all():
         return state.model_copy(update={"is_unreadable": True})
     answered_at = now - kpi.maturity.total_seconds()
-    history = state.history.discard_future(answered_at).add(np.array([answered_at]), sums)
-    pasts = np.array([state.past]) if state.past else _list_pasts(history)
-    decline, past = _compare(history, pasts, kpi, false_alarms).update(state.decline), ()
-    if decline.alarm:
-        stretch = len(select_alarming(history, decline.alarm).rows) - 1
-        past = pasts[0 if state.past else stretch].tolist()
-    return KpiState(definition=definition, history=history, decline=decline, past=past)
+    times = np.array([answered_at])
+    history = state.history.discard_future(answered_at).add(times, sums)
+    usual = _get_usual(state).discard_future(answered_at).add(times, sums * (not state.past))
+    pasts = np.array([state.past]) if state.past else _list_pasts(usual)
+    comparison = _compare(history, pasts, kpi, false_alarms)
+    decline, kept = comparison.update(state.decline), usual.sums.copy()
+    past, suspect = state.past if decline.alarm else (), None
+    if not decline.alarm:
+        is_healthy = history.starts >= decline.cleared_at
+        kept[is_healthy] = history.sums[is_healthy]
+        suspect = comparison.find_suspect(decline, MAX_CYCLE * np.abs(pasts[:, [VALUE]]))
+    elif not past:
+        count = len(select_alarming(history, decline.alarm).rows)
+        past, kept[:count] = pasts[count - 1].tolist(), 0
+    return KpiState(
+        definition=definition,
+        history=history,
+        usual=usual.model_copy(update={"sums": kept}),
+        decline=decline,
+        suspect=suspect,
+        past=past,
+    )
 
 
 def report_kpis(
@@ -94,12 +115,20 @@ def report_kpis(
     )
 
 
-def _list_pasts(history: History) -> Floats:
-    """For each stretch all that came before it; the longest is compared with itself."""
-    rising = history.select(slice(None, None, -1))
+def _get_usual(state: KpiState) -> History:
+    return state.usual if len(state.usual.rows) else state.history
+
+
+def _list_pasts(usual: History) -> Floats:
+    """For each stretch all that was usual before it; one row, too few to judge, if nothing was."""
+    has_rows = usual.rows > 0
+    rising = usual.select(np.flatnonzero(has_rows)[::-1])
     means = compute_means(rising)[:, VALUE:]
     pasts = np.column_stack([np.cumsum(rising.rows), means, rising.count_periods()])
-    return np.roll(pasts[::-1], -1, axis=0)
+    earlier = has_rows.sum() - np.cumsum(has_rows)
+    pasts = pasts[earlier - 1]
+    pasts[earlier == 0, ROWS] = 1
+    return np.asarray(pasts)
 
 
 def _compare(history: History, pasts: Floats, kpi: MonitoredKpi, false_alarms: float) -> Comparison:
@@ -140,6 +169,13 @@ def _judge(state: KpiState, kpi: MonitoredKpi) -> Finding:
     if not history.sums[:, SQUARES].any():
         advice = "Check the name, and send events to the ledger's `/v1/events`."
         return _report_gap("NoEvents", f"No event {name} has followed an answer. {advice}")
+    if state.suspect:
+        rows, total, _ = select_alarming(history, state.suspect).sums.sum(axis=0)
+        return _report_gap(
+            NOT_PROVEN,
+            f"Not yet proven: {name} is {total / rows:.4g} per answer in the latest {rows:,.0f} "
+            f"answers, and usually {_find_usual(state):.4g}. That may be a bad day or a cycle.",
+        )
     message = f"{name} is not proven worse than its usual {_find_usual(state):.4g} per answer."
     return Finding(signal=Signal.KPI_DECLINE, alarm=False, reason="NoDecline", message=message)
 
@@ -163,7 +199,12 @@ def _describe_decline(state: KpiState, kpi: MonitoredKpi, since: History) -> Fin
 
 
 def _find_usual(state: KpiState) -> float:
-    return state.past[VALUE] if state.past else float(compute_means(state.history)[-1, VALUE])
+    if state.past:
+        return state.past[VALUE]
+    usual = _get_usual(state)
+    is_before = usual.ends < (state.suspect.since if state.suspect else np.inf)
+    sums = usual.sums[is_before if usual.rows[is_before].any() else slice(None)].sum(axis=0)
+    return float(sums[VALUE] / sums[ROWS])
 
 
 def _build_figure(state: KpiState, kpi: MonitoredKpi, found: Finding) -> FigureStatus:

@@ -11,6 +11,7 @@ from sluice_package.reference import Reference
 from sluice_package.shares import Floats
 from sluice_package.variation import DAY, HOUR
 
+from sluice_monitor.performance.arrivals import Arrivals
 from sluice_monitor.performance.delays import Delays
 from sluice_monitor.performance.history import MIN_ROWS, History
 from sluice_monitor.performance.scores import (
@@ -43,7 +44,7 @@ class Sample(NamedTuple):
     history: History
     gap: Gap | None = None
     note: str = ""
-    """What has been left out."""
+    """What has been left out or weighted."""
 
 
 class Labels(BaseModel):
@@ -53,12 +54,16 @@ class Labels(BaseModel):
 
     history: History = History()
     """The columns of `scores` twice: of ordinary rows, then of those selected for review."""
+    batches: History = History()
+    """In the same windows: labels of batches, and the seconds that they stand for."""
     delays: Delays = Delays()
     arrived_at: float = 0
     longest_pause: float = 0
     has_confidences: bool = False
 
-    def add(self, reference: Reference, new: Sequence[LabelledAnswer], now: float) -> "Labels":
+    def add(
+        self, reference: Reference, new: Sequence[LabelledAnswer], arrivals: Arrivals, now: float
+    ) -> "Labels":
         """With some more; `now` is 0 while no answer has been counted."""
         sums, kinds = score_answers(reference, new)
         times = np.array([one.at for one in new], dtype=np.float64)
@@ -68,13 +73,35 @@ class Labels(BaseModel):
         behind = np.maximum(history.ends[history.rows > 0].max(initial=0) - times, 0)
         both = np.hstack([sums * is_fair[:, None], sums * ~is_fair[:, None]])
         pause = now - self.arrived_at if self.arrived_at else 0
+        batches = self.batches.discard_future(arrived_at) if now else self.batches
+        paces = arrivals.find_paces(times)
         return Labels(
             history=history.add(times, both),
+            batches=batches.add(times, np.column_stack([paces > 0, paces])),
             delays=self.delays.add(kinds[is_fair], behind[is_fair]),
             arrived_at=arrived_at,
             longest_pause=max(self.longest_pause, pause),
             has_confidences=self.has_confidences or any(a.confidence is not None for a in new),
         )
+
+    def admit_selected(self, arrivals: Arrivals, spec: Monitor) -> "Labels":
+        """Selected rows become ordinary ones, for good, where they stand for their batch.
+
+        They do if nearly all of it is labelled, or if they are most of it.
+        """
+        history = self.history
+        if not len(history.rows):
+            return self
+        fair, selected = np.hsplit(history.sums, 2)
+        if not selected.any():
+            return self
+        chosen, others = (
+            arrivals.compute_shares(history, one[:, ROWS]) for one in (selected, fair)
+        )
+        most = (1 + (spec.review.unsure if spec.review else 0)) / 2
+        moved = selected * ((chosen + others >= NEARLY_ALL) | (chosen > most))[:, None]
+        history = history.model_copy(update={"sums": np.hstack([fair + moved, selected - moved])})
+        return self.model_copy(update={"history": history})
 
     def check_pause(self, now: float) -> Gap | None:
         """Whether labels have stopped while answers go on."""
@@ -98,9 +125,11 @@ class Labels(BaseModel):
         if gap:
             return Sample(History(), gap)
         history = history.select(~_is_unreadable(history.sums) | (history.rows < MISSED_LABELS))
-        note = _describe_unreadable(whole, reference)
+        weighted = _describe_weights(selected[:, ROWS], weights)
+        note = f"{weighted} {_describe_unreadable(whole, reference)}".strip()
         if history.rows.sum() < MIN_ROWS:
-            return Sample(history, _describe_few(history.rows.sum(), selected[:, ROWS].sum()), note)
+            few = _describe_few(history.rows.sum(), selected[:, ROWS].sum())
+            return Sample(history, Gap(few.reason, f"{few.message} {note}".strip()))
         wait = self.delays.compute_wait() if unlabelled > 0 else 0
         return _select_settled(history, wait, note) if wait else Sample(history, note=note)
 
@@ -127,6 +156,16 @@ def _weigh_selected(fair: History, selected: Floats, answers: History, random: f
     is_whole = (chosen + others >= answered) | (chosen >= NEARLY_ALL * answered)
     weights = np.where(is_whole, 1, np.minimum(due / np.maximum(selected, 1), 1))
     return np.where(answered >= chosen, weights, 0)
+
+
+def _describe_weights(selected: Floats, weights: Floats) -> str:
+    rows, counted = round(selected.sum()), round(float(selected @ weights))
+    if counted == rows:
+        return ""
+    return (
+        f"Counts are weighted for a fair sample: {rows:,} labels of unsure or unusual rows count "
+        f"as {counted:,}."
+    )
 
 
 def _select_settled(history: History, wait: float, note: str) -> Sample:

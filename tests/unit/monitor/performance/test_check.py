@@ -269,3 +269,91 @@ def test_the_state_stays_small(watch, rng):
         watch.play(draw_classes(rng, 100), seconds)
     assert len(watch.state.model_dump_json()) < 40_000
     assert len(watch.report().figure.measured) == 48
+
+
+def select(labels, count):
+    return [replace(one, is_selected=place < count) for place, one in enumerate(labels)]
+
+
+@pytest.mark.parametrize("span", [0, 23 * DAY])
+@pytest.mark.parametrize("delay", [0, 9 * DAY])
+@pytest.mark.parametrize("selected", [200, 545])
+def test_a_fully_labelled_batch_counts_in_full(regression, rng, span, delay, selected):
+    assert regression.play(draw_numbers(rng, 552, scale=5), 4)[0]
+    labels = select(regression.answer_batch(draw_numbers(rng, 552, scale=0.6), span), selected)
+    for page in (labels[:400], labels[400:]):
+        regression.answer(draw_numbers(rng, 552), 4)
+        regression.now += delay
+        regression.label(page)
+    report = regression.report()
+    assert sum(one.rows for one in report.figure.measured) == 1104
+    assert report.findings[0].alarm is False
+    assert "on the latest 552 labels" in report.findings[0].message
+
+
+@pytest.mark.parametrize(("selected", "alarm"), [(150, None), (2000, False)])
+def test_selected_rows_stand_for_a_batch_only_as_most_of_it(regression, rng, selected, alarm):
+    regression.now += 12 * HOUR
+    labels = regression.answer_batch(draw_numbers(rng, 3000), 10 * DAY)
+    regression.label(select(labels[:selected], selected))
+    assert list_alarms(regression)[0] is alarm
+
+
+def test_weighted_counts_are_called_so(watch, rng):
+    watch.label(select(watch.answer(draw_classes(rng, 2100))[:1100][::-1], 100))
+    assert "100 labels of unsure or unusual rows count as" in watch.report().findings[0].message
+
+
+def test_the_finding_names_the_last_window_where_that_is_of_other_labels(watch, rng):
+    watch.label(watch.answer_batch(draw_classes(rng, 863), 0))
+    assert "window" not in watch.report().findings[0].message
+    watch.label(watch.answer_batch(draw_classes(rng, 136), 0))
+    report = watch.report()
+    said = (
+        f"999 labels ({report.figure.measured[-1].value:.2%} in the last measured window, of 136)"
+    )
+    assert said in report.findings[0].message
+
+
+def watch_weather(rng, worst=1.7):
+    """A regression whose hold-out has 60 days of 50 rows, each with its own error and bias."""
+    scales, biases = np.append(rng.uniform(0.3, 1.7, 59), worst), rng.normal(0, 0.7, 60)
+    said = draw_numbers(rng, 3000, scale=np.repeat(scales, 50), bias=np.repeat(biases, 50))
+    return Watch(build_reference(said, START + np.arange(3000) // 50 * DAY))
+
+
+def test_a_great_change_that_a_bad_day_may_explain_is_unknown(rng):
+    watch = watch_weather(rng)
+    watch.play(draw_numbers(rng, 600, bias=2.5), 4)
+    assert find_gap(watch) == "NotProven"
+    assert watch.report().figure.message.startswith("The estimate is unreliable. Labels differ")
+    watch.play(draw_numbers(rng, 4000), 4)
+    assert list_alarms(watch) == QUIET
+
+
+@pytest.mark.parametrize(("worst", "alarm"), [(1.7, True), (7, None)])
+def test_errors_far_beyond_the_worst_day_are_an_alarm_even_in_a_fast_replay(rng, worst, alarm):
+    watch = watch_weather(rng, worst)
+    watch.play(draw_numbers(rng, 600, scale=6), 4)
+    assert list_alarms(watch)[0] is alarm
+    watch.play(draw_numbers(rng, 4000), 4)
+    assert list_alarms(watch)[0] is False
+
+
+@pytest.mark.parametrize(
+    ("span", "scale", "alarm"), [(30 * DAY, 2.5, True), (0, 2.5, None), (30 * DAY, 1.1, False)]
+)
+def test_a_batch_counts_as_the_days_that_it_stands_for(rng, span, scale, alarm):
+    watch = watch_weather(rng)
+    watch.label(watch.answer_batch(draw_numbers(rng, 1500, scale=scale), span))
+    assert list_alarms(watch)[0] is alarm
+
+
+def test_nights_that_are_as_bad_as_ever_are_not_unknown(rng):
+    shares = np.tile([0, 0, 0, 0.25], 10)
+    holdout = draw_classes(rng, 40_000, flipped=np.repeat(shares, 1000))
+    watch, found = Watch(build_reference(holdout, START + np.arange(40_000) * DAY / 4000)), []
+    for share in shares[:16]:
+        watch.play(draw_classes(rng, 2000, flipped=share), 6 * HOUR)
+        found.append(list_alarms(watch)[0])
+    assert set(found[4:]) == {False}

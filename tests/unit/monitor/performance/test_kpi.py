@@ -71,3 +71,23 @@ def test_values_that_no_sum_holds_are_named():
     state = update_kpi(play([0.1] * 3)[0], PURCHASE, sum_worth(np.array([np.inf])), START, 0.1)
     found, _ = report_kpis({"purchase": state}, Monitor(kpis=(PURCHASE,)))
     assert (found.alarm, found.reason) == (None, "UnreadableValues")
+
+
+@pytest.mark.parametrize("seconds", [60, HOUR, DAY])
+def test_the_time_of_an_alarm_is_not_usual_after_it_either(seconds):
+    state, findings = play([0.1] * 5 + [0] * 4 + [0.1] * 14, seconds)
+    (figure,) = report_kpis({"purchase": state}, Monitor(kpis=(PURCHASE,)))[1]
+    assert (findings[8].alarm, findings[-1].alarm) == (True, False)
+    assert figure.expected == pytest.approx(0.1 * np.exp(0.5**2 / 2), rel=0.03)
+
+
+def test_values_that_are_all_the_same_have_no_interval():
+    (figure,) = report_kpis({"purchase": play([0.1, 0])[0]}, Monitor(kpis=(PURCHASE,)))[1]
+    varied, same = figure.measured
+    assert varied.lower < varied.value < varied.upper
+    assert (same.value, same.lower, same.upper) == (0, None, None)
+
+
+def test_a_great_decline_of_a_figure_that_varies_much_is_not_called_healthy():
+    last = play([0.4, 0.3, 0.2] * 7 + [0.14], DAY)[1][-1]
+    assert (last.alarm, last.reason) == (None, "NotProven")
