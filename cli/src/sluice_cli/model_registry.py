@@ -96,7 +96,9 @@ class WorkspaceRegistry:
         """See `ModelRegistry`."""
         with self._open() as client:
             found = client.get_model_version_by_alias(name, alias)
-        return ModelVersion(number=str(found.version), digest=found.tags.get(DIGEST_TAG, ""))
+        return ModelVersion(
+            number=str(found.version), digest=found.tags.get(DIGEST_TAG, ""), tags=found.tags
+        )
 
     def list_aliases(self) -> Mapping[tuple[str, str], str]:
         """See `ModelRegistry`."""
