@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from datetime import UTC, datetime
@@ -12,7 +13,7 @@ import yaml
 from eventually import eventually
 from kubeflow_double import kubeflow_double
 from retraining_world import Deployed
-from sluice_components.registry import connect
+from sluice_components.registry import connect, set_champion
 from sluice_monitor.retraining.kubeflow import train_in_kubeflow
 from sluice_monitor.retraining.launcher import REQUEST_VARIABLE, Report, Request
 from sluice_monitor.retraining.process import WORKER, build_local_retrainer
@@ -35,15 +36,11 @@ def check(file: Path, uri: str = REQUEST.uri) -> Report:
     )
 
 
-@pytest.fixture(scope="module")
-def trained(tmp_path_factory):
-    """A run that drift has started on a laptop, and the URI of its registry."""
-    folder = tmp_path_factory.mktemp("laptop")
-    write_tumour_project(folder)
+def retrain_on_drift(folder: Path, stable: int):
     home = Home(root=folder / ".sluice")
     home.create()
     deployed = Deployed(home.objects, "tumours")
-    deployed.set_status(stable=deployed.revision(0))
+    deployed.set_status(stable=deployed.revision(stable))
     deployed.open_incident("InputDrift")
 
     def has_ended() -> bool:
@@ -54,12 +51,33 @@ def trained(tmp_path_factory):
 
     with closing(build_local_retrainer(home, folder / "workspace")) as retrainer:
         eventually(has_ended, within=240, every=0.5)
-    return deployed.runs[0], f"sqlite:///{folder}/workspace/mlflow.db"
+    return deployed.runs[0]
+
+
+@pytest.fixture(scope="module")
+def trained(tmp_path_factory):
+    """A run that drift has started on a laptop, and the URI of its registry."""
+    folder = tmp_path_factory.mktemp("laptop")
+    write_tumour_project(folder)
+    return retrain_on_drift(folder, stable=0), f"sqlite:///{folder}/workspace/mlflow.db"
+
+
+def test_the_inputs_of_a_champion_that_was_trained_by_hand_give_no_version(tmp_path, monkeypatch):
+    (tmp_path / "site" / "extra-1.0.dist-info").mkdir(parents=True)
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path / "site"), prepend=os.pathsep)
+    write_tumour_project(tmp_path, champion={"metric": "roc_auc"})
+    train = [Path(sys.executable).with_name("sluice"), "train", "-w", "workspace"]
+    subprocess.run(train, cwd=tmp_path, check=True)
+    set_champion(f"sqlite:///{tmp_path}/workspace/mlflow.db", "tumours", "1")
+    status = retrain_on_drift(tmp_path, stable=1).status
+    assert (status.state, status.model) == ("Unchanged", "models:/tumours/1"), status.message
+    assert "stable already (569 rows read" in status.message
 
 
 def test_a_run_moves_the_alias_and_its_cause_reaches_the_registry(trained) -> None:
     run, uri = trained
-    assert run.status.message == "registered models:/tumours/1"
+    assert run.status.message.startswith("registered models:/tumours/1 (569 rows read, 0 in q")
+    assert "569 rows read, 569 kept" in Path(run.status.log).read_text()
     assert run.status.fingerprints.data == run.spec.fingerprints.data
     assert "evaluate" in Path(run.status.log).read_text()
     client = connect(uri)
@@ -165,3 +183,13 @@ def test_kubeflow_gets_one_run_for_a_request_after_a_leftover_has_ended(trained,
         double.paint(run, "SUCCEEDED")
         assert worker.result().model == carry_out(REQUEST, options).model == "models:/tumours/1"
         assert len(double.runs) == 2
+
+
+def test_a_full_disk_is_named_and_is_no_fault_of_the_inputs(tmp_path, monkeypatch) -> None:
+    def fill_disk(*_) -> None:
+        Path("/dev/full").write_text("rows")
+
+    monkeypatch.setattr("sluice_monitor.retraining.training.take_fingerprints", fill_disk)
+    report = check(write_tumour_project(tmp_path))
+    assert report.state == "Interrupted"
+    assert report.message.startswith(f"{tmp_path}: the disk is full")

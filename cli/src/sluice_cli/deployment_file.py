@@ -6,7 +6,9 @@ from typing import Final
 
 from sluice_components.errors import ProjectError
 from sluice_components.registry import newest_version
-from sluice_operator.errors import ModelNotFoundError
+from sluice_operator.api.load import load
+from sluice_operator.api.v1alpha1 import Model
+from sluice_operator.errors import ModelNotFoundError, SpecError
 
 from sluice_cli.model_registry import open_workspace
 from sluice_cli.output import console
@@ -55,8 +57,35 @@ def write_deployment(name: str, file: Path | None, workspace: Path) -> None:
         with file.open("x", encoding="utf-8") as target:
             target.write(_TEXT.format(name=name, uri=uri, file=shown))
     except FileExistsError:
-        raise ProjectError(
-            f"{file}: exists; name {uri} in it, or give another file with --file"
-        ) from None
+        model, advice = _read_model(file), f"name {uri} in it"
+        if model and model.uri.startswith(f"models:/{name}@"):
+            advice = f"it follows {model.uri}, so apply it"
+        raise ProjectError(f"{file}: exists; {advice}, or give another file with --file") from None
     said = f"{file}: written; run `sluice up`, then `sluice apply -f {shown}`"
     console.print(said, markup=False, soft_wrap=True)
+
+
+def advise_on_file(file: Path, name: str, version: str, alias: str, digest: str) -> str:
+    """How the deployment in a file comes to serve a version that has just been given an alias."""
+    model, uri = _read_model(file), f"models:/{name}/{version}"
+    apply, moved = f"`sluice apply -f {shlex.quote(str(file))}`", f"models:/{name}@{alias}"
+    if model and model.uri != moved and model.uri.startswith(f"models:/{name}@"):
+        return f"{file} follows {model.uri}; to serve it, move that alias to version {version}"
+    edits = [] if model and model.uri in {uri, moved} else [uri]
+    if model and model.digest not in {"", digest}:
+        edits.append(f"the digest {digest}")
+    if edits:
+        return f"to serve it, name {' and '.join(edits)} in {file} and run {apply}"
+    if model and model.uri == moved:
+        return (
+            f"{file} follows {moved}, which now names this version; if the file is not applied"
+            f" yet, run {apply}"
+        )
+    return f"to serve it, run {apply}"
+
+
+def _read_model(file: Path) -> Model | None:
+    try:
+        return load(file).spec.model
+    except SpecError:  # `sluice apply` says what is wrong with it
+        return None

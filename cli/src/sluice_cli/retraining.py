@@ -2,10 +2,12 @@
 
 import math
 import time
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
+import typer
 from pydantic import ValidationError
 from rich.table import Table
 from rich.text import Text
@@ -51,7 +53,8 @@ def request_run(target: Target, name: str, options: RetrainOptions, output: Outp
     """Ask for a run, and show the monitor's first answer or, if told to, all; the exit code.
 
     Raises:
-        SpecError: The deployment cannot be retrained, or an option is wrong.
+        SpecError: The deployment cannot be retrained.
+        typer.BadParameter: An option is wrong.
     """
     seconds = _parse_timeout(options.timeout) if options.wait else ANSWER_SECONDS
     if target.is_cluster:
@@ -69,12 +72,12 @@ def request_run(target: Target, name: str, options: RetrainOptions, output: Outp
     try:
         spec = TrainingRunSpec(deployment=name, by=by, reason=options.reason, force=options.force)
     except ValidationError as wrong:
-        raise SpecError(f"--reason: {wrong.errors()[0]['msg']}") from wrong
+        raise typer.BadParameter(wrong.errors()[0]["msg"], param_hint="--reason") from wrong
     run, shown = _create(rollouts.cluster, deployment, spec), ""
     deadline = time.monotonic() + seconds
     progress = err_console if output is Output.JSON else console
     while True:
-        if (line := _format_progress(target, run)) != shown:
+        for line in _list_news(target, run, shown):
             progress.print(shown := line, markup=False, soft_wrap=True)
         is_answered = run.settled_at if options.wait else run.status.message or run.status.log
         if is_answered or not _keep_waiting(target, run, deadline):
@@ -89,7 +92,7 @@ def _parse_timeout(text: str) -> float:
     try:
         return parse_duration(text).total_seconds() if text else math.inf
     except ValueError as wrong:
-        raise SpecError(f"--timeout: {wrong}") from wrong
+        raise typer.BadParameter(str(wrong), param_hint="--timeout") from wrong
 
 
 def _create(api: KubernetesApi, deployment: Object, spec: TrainingRunSpec) -> Run:
@@ -99,9 +102,13 @@ def _create(api: KubernetesApi, deployment: Object, spec: TrainingRunSpec) -> Ru
     return create_run(api, deployment, spec, list_runs(api, deployment))
 
 
+def _is_down(target: Target) -> bool:
+    return not target.is_cluster and lock_owner_pid(Home(root=target.home)) is None
+
+
 def _keep_waiting(target: Target, run: Run, deadline: float) -> bool:
     """Pause until the next look, or say why there is none."""
-    if not target.is_cluster and lock_owner_pid(Home(root=target.home)) is None:
+    if _is_down(target):
         print_warning(f"nothing is up: `{target.format_command('up')}` goes on with the run")
         return False
     if time.monotonic() >= deadline:
@@ -130,6 +137,13 @@ def _find_exit_code(run: Run) -> int:
     return PROMOTED if run.is_in_charge else ROLLED_BACK
 
 
+def _list_news(target: Target, run: Run, shown: str) -> Iterator[str]:
+    if run.status.verdict and run.status.message not in shown:  # both came since the last look
+        yield f"{run.name}: {run.status.state}: {run.status.message}"
+    if (line := _format_progress(target, run)) != shown:
+        yield line
+
+
 def _format_progress(target: Target, run: Run) -> str:
     line = ": ".join(filter(None, (run.name, run.outcome, _format_detail(run))))
     if run.outcome == TrainingState.SUCCEEDED:
@@ -147,6 +161,9 @@ def show_runs(target: Target, name: str, output: Output) -> None:
     """One line for each run of a deployment, oldest first."""
     rollouts = open_rollouts(target)
     runs = list_runs(rollouts.cluster, rollouts.find(name))
+    if any(run.settled_at is None for run in runs) and _is_down(target):
+        up = target.format_command("up")
+        print_warning(f"nothing is up, so nothing trains; `{up}` brings the runs up to date")
     if output is Output.JSON:
         print_json([_to_dict(run) for run in runs])
         return

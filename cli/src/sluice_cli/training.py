@@ -5,16 +5,14 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
-import pyarrow.parquet as pq
 from rich.console import Console
 from sluice_components.evaluation_report import NOT_MEASURED, format_value
 from sluice_components.hints import find_hints
 from sluice_components.project.config import Project
 from sluice_components.project.load import load_project
-from sluice_components.reviewed_rows import ReviewReport, read_review_report
-from sluice_components.row_use import describe_row_use
 from sluice_pipelines.module_runner import ModuleRunner
 from sluice_pipelines.progress import show_progress
+from sluice_pipelines.result_text import format_rows, list_warnings, read_reviewed
 from sluice_pipelines.runner import TrainingResult, run_local
 
 from sluice_cli.commands.options import DEFAULT_WORKSPACE
@@ -35,7 +33,11 @@ def train_with_progress(
         )
     print_hints(project, result, to)
     told = print_result(result, to, project)
-    to.print(_format_next_step(result, workspace), markup=False, soft_wrap=True)
+    to.print(
+        _format_next_step(result, project.registration.alias, workspace),
+        markup=False,
+        soft_wrap=True,
+    )
     return told
 
 
@@ -52,12 +54,13 @@ def print_result(
     """The result on the terminal, and as plain values; with the project, the use of rows too."""
     to.print(_format_result(result))
     to.print(_format_metrics(result), markup=False, soft_wrap=True)
-    for warning in result.warnings:
+    warnings = list_warnings(result, project) if project else list(result.warnings)
+    for warning in warnings:
         to.print(f"warning: {warning}", markup=False, soft_wrap=True)
     if result.dropped:
         to.print(_format_dropped(result.dropped), markup=False, soft_wrap=True)
-    reviewed = _read_reviewed(result) if project and project.reviewed else None
-    to.print(_format_rows(result, project, reviewed), markup=False, soft_wrap=True)
+    reviewed = read_reviewed(result) if project and project.reviewed else None
+    to.print(format_rows(result, project, reviewed), markup=False, soft_wrap=True)
     return {
         "model": f"models:/{result.model_name}/{result.version}",
         "digest": result.digest,
@@ -65,7 +68,7 @@ def print_result(
         "run": result.run_id,
         "metrics": dict(result.metrics),
         "baseline": dict(result.baseline),
-        "warnings": list(result.warnings),
+        "warnings": warnings,
         "dropped": list(result.dropped),
         "rows": {
             "read": result.rows.read,
@@ -103,38 +106,13 @@ def _format_dropped(names: Sequence[str]) -> str:
     return f"features dropped, for they do not help: {shown}; the report says why"
 
 
-def _read_reviewed(result: TrainingResult) -> ReviewReport | None:
-    """From the head of the training table, which needs no pandas."""
-    head = pq.read_schema(result.artifacts["train"]).pandas_metadata or {}
-    return read_review_report(head.get("attributes", {}))
-
-
-def _format_rows(
-    result: TrainingResult, project: Project | None, reviewed: ReviewReport | None
-) -> str:
-    """Where the rows went, and what to open."""
-    rows = result.rows
-    lines = [f"{rows.read:,} rows read, {rows.kept:,} kept, {rows.quarantined:,} in quarantine"]
-    if rows.quarantined:
-        lines = [f"{lines[0]}: {rows.reasons}", str(result.quarantine)]
-    if project is not None:
-        sides = {
-            side: pq.read_metadata(result.artifacts[side]).num_rows for side in ("train", "holdout")
-        }
-        sides["train"] -= reviewed.rows if reviewed else 0
-        lines.insert(1, describe_row_use(project, kept=rows.kept, **sides))
-    if reviewed is not None:
-        where = "; if you have labelled some, set `reviewed.deployment` and `reviewed.ledger`"
-        lines.append(reviewed.describe() + ("" if reviewed.keys else where))
-    return "\n".join([*lines, str(result.report)])
-
-
-def _format_next_step(result: TrainingResult, workspace: Path) -> str:
+def _format_next_step(result: TrainingResult, alias: str, workspace: Path) -> str:
     """How the model comes to be served."""
     name = result.model_name
     file = Path(f"{name}.yaml")
     if file.exists():
-        uri = f"models:/{name}/{result.version}"
-        return f"to serve it, name {uri} in {file} and run `sluice apply -f {file}`"
+        from sluice_cli.deployment_file import advise_on_file  # noqa: PLC0415 - slow to import
+
+        return advise_on_file(file, name, result.version, alias, result.digest)
     where = "" if workspace == DEFAULT_WORKSPACE else f" -w {shlex.quote(str(workspace))}"
     return f"to serve it, run `sluice rollout init {name}{where}`"

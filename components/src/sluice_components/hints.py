@@ -1,5 +1,6 @@
 """What looks wrong in a project once its rows are seen, though a model came of it."""
 
+import reprlib
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -14,6 +15,9 @@ _MOST_CLASSES: Final = 10
 """Whole numbers with more values than this are an amount more often than classes."""
 _LEAST_ROWS: Final = 10
 """Fewer rows than this say little: their categories may all differ."""
+_LEAST_UNSEEN_ROWS: Final = 5
+"""A rarer category may fall into the hold-out by chance."""
+_MOST_NAMED: Final = 3
 
 
 def find_hints(project: Project, train: Path) -> Iterator[str]:
@@ -40,3 +44,28 @@ def find_hints(project: Project, train: Path) -> Iterator[str]:
                 f"{name!r} has another value in each of {len(cells):,} rows; a category that never "
                 "repeats teaches nothing: leave it out of `features`, or name it under `entity`"
             )
+
+
+def find_unseen_categories(project: Project, train: Path, holdout: Path) -> Iterator[str]:
+    """A warning for each feature with categories that only the hold-out has."""
+    names = list(project.features.categorical)
+    learned, held = (pq.read_table(path, columns=names) for path in (train, holdout))
+    personal = {column.name for column in project.columns if column.personal}
+    for name in names:
+        known = {None, *pc.unique(learned[name]).to_pylist()}
+        counts = {
+            one["values"]: one["counts"]
+            for one in pc.value_counts(held[name]).to_pylist()
+            if one["values"] not in known
+        }
+        if max(counts.values(), default=0) < _LEAST_UNSEEN_ROWS:
+            continue
+        commonest = sorted(counts, key=counts.__getitem__, reverse=True)[:_MOST_NAMED]
+        named = ", ".join(map(reprlib.repr, commonest))
+        named += " and others" if len(counts) > _MOST_NAMED else ""
+        yield (
+            f"{name!r}: {sum(counts.values()):,} of {held.num_rows:,} held-out rows have a category"
+            f" that no training row has{'' if name in personal else f' ({named})'}; the model does"
+            " not know it, and requests with it can count as drift: add such rows to training,"
+            " hold out fewer, or leave the column out of `features`"
+        )

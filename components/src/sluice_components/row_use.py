@@ -1,6 +1,13 @@
 """What became of the rows that validation kept, in words for the terminal and the model card."""
 
+from collections.abc import Mapping
+from typing import Any, Final
+
 from sluice_components.project.config import Project, TemporalSplit
+from sluice_components.reviewed_rows import REPORT_KEY, ReviewReport
+
+ROWS_TAG: Final = "sluice.rows"
+"""Of a registered version: what `summarize_rows` says of it."""
 
 
 def describe_row_use(project: Project, *, kept: int, train: int, holdout: int) -> str:
@@ -16,3 +23,21 @@ def describe_row_use(project: Project, *, kept: int, train: int, holdout: int) -
     }
     why = " or ".join(reason for reason, applies in reasons.items() if applies)
     return f"{used}, {unused:,} not used: {why}"
+
+
+def summarize_rows(data: Mapping[str, Any]) -> str:
+    """The counts in the `data` of a lineage, without cells or names of people."""
+    counts = dict(data)
+    if REPORT_KEY in data:
+        reviewed = ReviewReport.model_validate(data[REPORT_KEY])
+        counts["training_rows"] -= reviewed.rows
+        counts |= {"added": reviewed.rows, "left_out": sum(reviewed.left_out.values())}
+    words = {
+        "source_rows": "rows read",
+        "quarantined_rows": "in quarantine",
+        "training_rows": "for training",
+        "holdout_rows": "held out",
+        "added": "reviewed rows added",
+        "left_out": "left out",
+    }
+    return ", ".join(f"{counts[key]:,} {text}" for key, text in words.items() if key in counts)

@@ -1,11 +1,19 @@
 """A deployment follows an alias of a real MLflow, and writes back what came of it."""
 
+from dataclasses import replace
+from datetime import UTC, datetime
+
 import pytest
 from laptop_simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, uri, wanted
 from mlflow_app import digest_of
+from retraining_world import ScriptedLauncher
 from sluice_cli.model_registry import WorkspaceRegistry
 from sluice_cli.rollout_view import build_view
 from sluice_cli.rollouts import PROMOTED, UNDECIDED, exit_code
+from sluice_monitor.retraining.launcher import Report
+from sluice_monitor.retraining.retrainer import Retrainer
+from sluice_monitor.retraining.runs import create_run, list_runs
+from sluice_operator.api.trainingrun import TrainingRunSpec
 from sluice_operator.laptop.home import Home
 from sluice_operator.registry.alias_poller import MAX_SINGLE_LOOKUPS, AliasPoller, Subscription
 from sluice_operator.registry.interface import MAX_FAILURES
@@ -331,3 +339,66 @@ def test_a_model_that_is_registered_anew_is_read_anew(registry, mlflow):
     mlflow.move(1)
     poller.poll(lambda _: None)
     assert look_up(poller, "challenger").version.source == "s3://models/other"
+
+
+@both
+def test_a_deployment_that_is_created_anew_does_not_serve_what_was_taken_back(laptop, mlflow):
+    serve(laptop)
+    mlflow.move(3)
+    laptop.until(Phase.ROLLED_BACK).run(1)
+    laptop.home.delete(NAME)
+    assert laptop.run(5).home.deployments() == ()
+    apply(laptop).run(2).restart()
+    assert (laptop.run(2).status.phase, mlflow.champion) == (Phase.PENDING, 1)
+    assert "churn/3 ended as RolledBack in default/" in conditions(laptop)["Stalled"]["message"]
+    mlflow.move(1)
+    assert history(laptop.until(Phase.HEALTHY)) == ["1 Promoted"]
+
+
+@pytest.mark.parametrize(
+    ("own", "latest", "reason"),
+    [
+        ({}, ("test/churn", "Undone"), "VersionRejected"),
+        ({}, ("test/churn", "Superseded"), "Following"),
+        ({2: "RolledBack"}, ("test/churn", "Promoted"), "VersionRejected"),
+        ({9: "RolledBack", 10: "Promoted"}, ("test/churn", "RolledBack"), "Following"),
+        ({2: "RolledBack", 3: "Reverted"}, ("default/churn", "Reverted"), "VersionRejected"),
+        ({1: "Promoted", 2: "RolledBack"}, ("default/churn", "Promoted"), "Following"),
+    ],
+)
+def test_the_last_verdict_of_the_deployment_itself_goes_first(laptop, mlflow, own, latest, reason):
+    tags = {f"verdict.default.churn-{number}": f"{end}: why" for number, end in own.items()}
+    tags["rollout.deployment"], tags["rollout.outcome"] = latest
+    for key, value in tags.items():
+        mlflow.client.set_model_version_tag("churn", "1", f"sluice.{key}", value)
+    assert conditions(apply(laptop).run(1))["FollowingAlias"]["reason"] == reason
+
+
+def test_tags_are_read_anew_although_the_list_shows_no_move(registry, mlflow):
+    poller, alias = AliasPoller(registry), RegisteredModel(name="churn", alias="challenger")
+    for name in (alias.alias, *(f"a{n}" for n in range(MAX_SINGLE_LOOKUPS))):
+        look_up(poller, name)
+    first = Subscription(alias=alias, digest="", known=None, needs_tags=True)
+    poller.subscribe(("ml", "new"), replace(first))
+    for value in ("one", "two"):
+        mlflow.client.set_model_version_tag("churn", "1", "note", value)
+        poller.poll(lambda _: None)
+        assert poller.subscribe(("ml", "new"), first).tags["note"] == value
+
+
+def test_retraining_gives_a_new_deployment_its_first_model(laptop, mlflow):
+    apply(laptop, "models:/churn@next", retraining={"project": "sluice.yaml"}).run(1)
+    api, launcher = laptop.home.objects, ScriptedLauncher()
+    create_run(api, laptop.home.rollouts.find(NAME), TrainingRunSpec(deployment=NAME), ())
+
+    def reconcile():
+        body = laptop.home.rollouts.find(NAME)
+        runs = [run.body for run in list_runs(api, body)]
+        Retrainer(api, launcher).reconcile(body, runs, None, datetime.now(UTC))
+        return list_runs(api, body)[0]
+
+    assert reconcile().outcome == "Running", reconcile().status.message
+    launcher.reports = dict.fromkeys(launcher.tasks, Report(state="Succeeded", model=uri("2")))
+    mlflow.move(2, "next")
+    laptop.until(Phase.HEALTHY)
+    assert reconcile().outcome == "Promoted"

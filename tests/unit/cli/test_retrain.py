@@ -31,6 +31,7 @@ def test_a_run_is_kept_until_sluice_is_up_and_listed_as_typed(deployed, tmp_path
     assert done.returncode == 3
     assert "nothing is up" in done.stderr
     assert "Manual by ann: [/new] tariff" in sluice(tmp_path, "retrain", "churn", "--list").stdout
+    assert "nothing trains" in sluice(tmp_path, "retrain", "churn", "--list").stderr
     (run,) = json.loads(sluice(tmp_path, "retrain", "churn", "--list", "-o", "json").stdout)
     assert (run["name"], run["status"]["state"]) == (deployed.runs[0].name, "Pending")
 
@@ -42,7 +43,9 @@ def test_waiting_ends_with_the_verdict(home, deployed, tmp_path, outcome, code) 
         retrainer = Retrainer(home.objects, launcher)
         eventually(lambda: deployed.reconcile(retrainer, datetime.now(UTC)) and launcher.tasks)
         (name,) = launcher.tasks
-        launcher.reports[name] = Report(state="Succeeded", model="models:/churn/2")
+        launcher.reports[name] = Report(
+            state="Succeeded", model="models:/churn/2", message="9 rows"
+        )
         deployed.reconcile(retrainer, datetime.now(UTC))
         deployed.end_rollout(2, outcome)
         deployed.reconcile(retrainer, datetime.now(UTC))
@@ -52,6 +55,7 @@ def test_waiting_ends_with_the_verdict(home, deployed, tmp_path, outcome, code) 
         done = sluice(tmp_path, "retrain", "churn", "--wait", "--timeout", "1m", "-o", "json")
         running.result()
     assert (done.returncode, json.loads(done.stdout)["status"]["verdict"]) == (code, outcome)
+    assert done.stderr.count("9 rows") == 1
 
 
 @pytest.mark.parametrize(
@@ -67,6 +71,6 @@ def test_waiting_ends_with_the_verdict(home, deployed, tmp_path, outcome, code) 
 def test_a_wrong_request_creates_no_run(home, deployed, tmp_path, words, said) -> None:
     Deployed(home.objects, "plain").set_spec(retraining=None)
     done = sluice(tmp_path, "retrain", *words)
-    assert done.returncode
+    assert done.returncode == (2 if words[1:] else 1)
     assert said in done.stderr
     assert not deployed.runs

@@ -3,7 +3,9 @@
 from io import StringIO
 from pathlib import Path
 
+import pytest
 from rich.console import Console
+from sluice_cli.deployment_file import advise_on_file
 from sluice_cli.training import print_result
 from sluice_pipelines.runner import RowCounts, TrainingResult
 
@@ -50,3 +52,23 @@ def test_metrics_stand_beside_a_constant_answer_and_warnings_below_them():
     assert told["rows"] == {"read": 5, "kept": 4, "quarantined": 1}
     assert told["baseline"] == result.baseline
     assert told["warnings"] == list(result.warnings)
+
+
+@pytest.mark.parametrize(
+    ("model", "advice"),
+    [
+        ("uri: models:/bank@challenger", "follows models:/bank@challenger, which now names this"),
+        ("uri: models:/bank@live", "move that alias to version 3"),
+        ("uri: models:/bank/3", "to serve it, run `sluice apply"),
+        ("uri: models:/bank/2", "name models:/bank/3 in"),
+        (f"uri: models:/bank@challenger, digest: sha256:{'b' * 64}", "name the digest sha256:aa"),
+        ("uri: [", "name models:/bank/3 in"),
+    ],
+)
+def test_the_next_step_fits_what_the_deployment_file_names(tmp_path, model, advice):
+    file = tmp_path / "bank.yaml"
+    file.write_text(
+        "apiVersion: sluice.dev/v1alpha1\nkind: ModelDeployment\nmetadata: {name: bank}\n"
+        f"spec: {{model: {{{model}}}, strategy: {{type: Canary}}}}"
+    )
+    assert advice in advise_on_file(file, "bank", "3", "challenger", "sha256:" + "a" * 64)

@@ -1,24 +1,31 @@
 """A project that can be trained, and yet says something else than its author means."""
 
-from sluice_components.hints import find_hints
+import pytest
+from sluice_components.hints import find_hints, find_unseen_categories
 from sluice_components.project.config import Project
 from tables import parquet_file
 
 
-def hints(folder, **columns):
+def build_project(personal=()):
     kinds = {"id": "string", "age": "integer", "rentals": "integer"}
-    project = Project.model_validate(
+    return Project.model_validate(
         {
             "name": "demo",
             "source": {"path": "d.csv"},
-            "schema": [{"name": name, "type": kind} for name, kind in kinds.items()],
+            "schema": [
+                {"name": name, "type": kind, "personal": name in personal}
+                for name, kind in kinds.items()
+            ],
             "target": {"column": "rentals"},
             "features": {"numeric": ["age"], "categorical": ["id"]},
             "split": {"method": "stratified", "holdout": 0.3},
             "estimator": {"class": "sklearn.linear_model.LogisticRegression"},
         }
     )
-    return list(find_hints(project, parquet_file(folder, "train", **columns)))
+
+
+def hints(folder, **columns):
+    return list(find_hints(build_project(), parquet_file(folder, "train", **columns)))
 
 
 def test_an_id_as_a_category_and_an_amount_as_classes_are_said(tmp_path):
@@ -35,3 +42,20 @@ def test_an_id_is_told_by_the_few_rows_that_a_small_table_leaves_for_training(tm
 
 def test_classes_and_categories_that_repeat_draw_no_hint(tmp_path):
     assert hints(tmp_path, id=["a", "b"] * 14, rentals=[0, 1] * 14) == []
+
+
+def warn(folder, held, personal=()):
+    train = parquet_file(folder, "train", id=["Spring", "Summer"] * 10)
+    holdout = parquet_file(folder, "holdout", id=held)
+    return list(find_unseen_categories(build_project(personal), train, holdout))
+
+
+@pytest.mark.parametrize("personal", [(), ("id",)])
+def test_a_category_of_the_holdout_alone_is_named_unless_it_is_personal(tmp_path, personal):
+    (warning,) = warn(tmp_path, ["Summer"] * 2 + ["Autumn"] * 6, personal)
+    assert warning.startswith("'id': 6 of 8 held-out rows have a category that no training row")
+    assert ("Autumn" in warning) == (not personal)
+
+
+def test_rare_categories_and_empty_cells_draw_no_warning(tmp_path):
+    assert warn(tmp_path, [*"abcdefg", *["Summer", None] * 9]) == []

@@ -294,3 +294,32 @@ def test_the_monitor_imports_neither_kubeflow_nor_mlflow() -> None:
         "print(*{'kfp', 'mlflow', 'sklearn'} & sys.modules.keys())"
     )
     assert not subprocess.check_output([sys.executable, "-P", "-c", code], text=True).strip()
+
+
+@pytest.mark.parametrize("phase", ["Pending", "Degraded"])
+def test_a_deployment_without_a_working_model_is_trained_and_gets_a_verdict(phase) -> None:
+    world = RetrainingWorld()
+    world.set_status(phase=phase)
+    world.ask("now")
+    world.advance()
+    world.end_training(version=2)
+    world.advance(minutes=16)
+    assert world.story == ["Manual NotRolledOut"]
+
+
+def test_a_first_model_that_does_not_start_ends_its_run() -> None:
+    world = drifting()
+    world.set_status(phase="Failed", candidate=world.revision(2), message="it cannot be loaded")
+    world.end_training(version=2)
+    assert world.runs[0].status.verdict_message == "it cannot be loaded"
+
+
+def test_a_promoted_manual_run_ends_the_exhaustion_unless_it_is_undone() -> None:
+    world = drifting(maxRunsPerIncident=1)
+    assert world.end_training("Failed").is_exhausted
+    world.ask("now", force=True)
+    world.advance()
+    world.end_training(version=2)
+    for outcome in ("Promoted", "Undone"):
+        world.end_rollout(2, outcome)
+        assert world.advance().is_exhausted == (outcome == "Undone")

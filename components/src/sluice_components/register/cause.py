@@ -1,4 +1,4 @@
-"""Writes into the registry why a model was retrained.
+"""Writes into the registry why a model was retrained, and reads what it was trained on.
 
 The cause is no part of the package, so that the same inputs give the same version. The TrainingRun
 has it too, so a registry that is unavailable costs a warning and not the model.
@@ -13,6 +13,7 @@ from typing import Final
 from sluice_components.credentials import hide_passwords
 from sluice_components.register.mlflow_run import ACCEPTED_TAG, REFUSALS_TAG
 from sluice_components.registry import connect
+from sluice_components.row_use import ROWS_TAG
 
 TAG_PREFIX: Final = "sluice.retraining."
 log = logging.getLogger(__name__)
@@ -47,9 +48,17 @@ def tag_refused_run(uri: str, name: str, since: datetime, tags: Mapping[str, str
     return refusals
 
 
+def read_row_counts(uri: str, name: str, version: str) -> str:
+    """What became of the rows of a version; empty if the registry does not say."""
+    tags: Mapping[str, str] = {}
+    with _warn_on_failure("The row counts were not read from the registry"):
+        tags = connect(uri).get_model_version(name, version).tags
+    return tags.get(ROWS_TAG, "")
+
+
 @contextmanager
-def _warn_on_failure() -> Iterator[None]:
+def _warn_on_failure(what: str = "The cause was not written to the registry") -> Iterator[None]:
     try:
         yield
     except Exception as error:  # noqa: BLE001 - MLflow passes on the errors of its stores
-        log.warning("The cause was not written to the registry: %s", hide_passwords(str(error)))
+        log.warning("%s: %s", what, hide_passwords(str(error)))

@@ -15,6 +15,7 @@ from sluice_components.register.checks import (
     require_accepted,
 )
 from sluice_components.register.mlflow_run import build_tags, log_run, open_run
+from sluice_components.register.same_model import MODEL_TAG, digest_model, find_deployed_version
 from sluice_components.registry import (
     CHAMPION,
     Reference,
@@ -26,6 +27,7 @@ from sluice_components.registry import (
     version_by_digest,
 )
 from sluice_components.retry import retry
+from sluice_components.row_use import ROWS_TAG, summarize_rows
 
 PACKAGE_FOLDER: Final = "package"
 """Where the package lies among the artifacts of its run."""
@@ -49,7 +51,7 @@ def register(
     """Register the package and move the alias to it; doing it again changes nothing.
 
     A package with the same digest is the same version, whose files are stored again if they were
-    removed. A model that was not accepted leaves a run
+    removed. So is the same model as a deployed one. A model that was not accepted leaves a run
     that says so, and no version.
 
     Raises:
@@ -58,7 +60,9 @@ def register(
     """
     package = open_complete_package(folder)
     client = _connect_with_retry(location.tracking_uri)
-    version = version_by_digest(client, location.name, package.digest)
+    is_accepted = read_evaluation(package).accepted
+    deployed = find_deployed_version(client, location.name, package) if is_accepted else None
+    version = deployed or version_by_digest(client, location.name, package.digest)
     if version is None:
         version = _log_and_register(client, package, location, report)
     elif is_lost(version):
@@ -117,7 +121,10 @@ def _create_version(
     if not client.search_registered_models(f"name='{location.name}'", max_results=1):
         client.create_registered_model(location.name)
     source = f"{client.get_run(run).info.artifact_uri}/{PACKAGE_FOLDER}"
-    made = client.create_model_version(location.name, source, run, tags=build_tags(package))
+    tags = build_tags(package) | {MODEL_TAG: digest_model(package)}
+    if rows := summarize_rows(package.lineage["data"]):
+        tags[ROWS_TAG] = rows
+    made = client.create_model_version(location.name, source, run, tags=tags)
     return RegisteredVersion(
         name=location.name,
         version=str(made.version),

@@ -13,10 +13,11 @@ from sluice_operator.api.modelmonitor import Signal
 from sluice_operator.api.retraining import Retraining, Trigger
 from sluice_operator.api.status import ModelDeploymentStatus
 from sluice_operator.api.trainingrun import Cause, Fingerprints, TrainingRunSpec, TrainingState
-from sluice_operator.rollout.status import IDLE_PHASES, Outcome
+from sluice_operator.rollout.status import Outcome
 from sluice_pipelines.kubeflow.cron import find_next_time
 
 from sluice_monitor.retraining.runs import ACTIVE_STATES, Run
+from sluice_monitor.retraining.verdict import RESTING_PHASES
 
 LONGEST_PAUSE: Final = timedelta(days=7)
 """Pauses grow up to this, or up to `minInterval` if that is longer."""
@@ -79,7 +80,7 @@ def find_deployment_wait(seen: Observation) -> str:
         return "spec.retraining.suspend is set"
     if seen.rollout.observed_generation < seen.generation:
         return "the operator has not taken up the deployment's spec yet"
-    if seen.rollout.phase not in IDLE_PHASES:
+    if seen.rollout.phase not in RESTING_PHASES:
         return "a rollout is under way"
     return ""
 
@@ -175,6 +176,12 @@ def is_exhausted(seen: Observation) -> bool:
     return _has_reached_cap(seen) and all(
         run.settled_at and run.outcome != Outcome.PROMOTED for run in runs
     )
+
+
+def has_promoted_run(seen: Observation) -> bool:
+    """Whether a run of any cause has brought a new stable model during the open incident."""
+    runs = (run for run in seen.started if run.status.incident == seen.incident_name)
+    return any(run.outcome == Outcome.PROMOTED for run in runs)
 
 
 def find_scheduled_time(seen: Observation) -> datetime | None:

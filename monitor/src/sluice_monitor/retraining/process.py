@@ -1,5 +1,6 @@
 """The launcher of a laptop: each task is a process that ends with `sluice down`."""
 
+import os
 import shutil
 import sys
 import time
@@ -13,7 +14,7 @@ from sluice_kube.errors import SluiceError
 from sluice_kube.resources import MODEL_DEPLOYMENT, TRAINING_RUN, name_of, namespace_of
 from sluice_operator.api.trainingrun import TrainingState
 from sluice_operator.laptop.home import Home, write_text_atomically
-from sluice_operator.local.process import Process
+from sluice_operator.local.process import PYTHON_VARIABLES, Process
 
 from sluice_monitor.retraining.launcher import (
     REQUEST_VARIABLE,
@@ -92,7 +93,9 @@ class ProcessLauncher:
             raise LaunchError(f"{project}: no such file; correct spec.retraining.project")
         request = f"{REQUEST_VARIABLE}={task.request.model_dump_json()}"
         ledger = f"SLUICE_LEDGER_URL={self._home.ledger_url}"
-        environment = ("/usr/bin/env", request, ledger, f"TMPDIR={folder / _SCRATCH}")
+        # `Process` drops these, but the worker has to import what `sluice train` does
+        python = (f"{name}={os.environ[name]}" for name in PYTHON_VARIABLES if name in os.environ)
+        environment = ("/usr/bin/env", *python, request, ledger, f"TMPDIR={folder / _SCRATCH}")
         return [*environment, *self._command, "--report", str(folder / _REPORT), str(project)]
 
     def _supervise(self, task: Task, command: Sequence[str], folder: Path) -> None:

@@ -106,7 +106,7 @@ class Retrainer:
         except (SluiceError, OSError) as error:
             message = f"Cannot retrain: {error}"
         entries = tuple(build_entries(seen, blocker))
-        if policy.is_exhausted(seen):
+        if policy.is_exhausted(seen) and not policy.has_promoted_run(seen):
             return RetrainingView(format_exhausted(seen), entries, is_exhausted=True)
         return RetrainingView(message, entries)
 
@@ -160,7 +160,8 @@ class Retrainer:
             return update_status(self._api, run, message=report.message)
         changes = dict(report)
         if report.model and report.model == run.status.stable:
-            message = f"the model is {report.model} again, which is stable already"
+            rows = report.message.partition(report.model)[2]
+            message = f"the model is {report.model} again, which is stable already{rows}"
             changes.update(state=TrainingState.UNCHANGED, message=message)
         run = update_status(self._api, run, finished_at=now, **changes)
         log.info("%s: run %s: %s", run.spec.deployment, run.name, run.status.message)

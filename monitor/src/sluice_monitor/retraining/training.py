@@ -1,5 +1,6 @@
 """What the worker does: one check or one training of a project, here or through Kubeflow."""
 
+import errno
 import fcntl
 import logging
 import os
@@ -22,7 +23,7 @@ from sluice_components.errors import (
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.project.config import Project
 from sluice_components.project.load import load_project
-from sluice_components.register.cause import tag_refused_run, tag_version
+from sluice_components.register.cause import read_row_counts, tag_refused_run, tag_version
 from sluice_components.registry import TRACKING_URI, connect, version_by_alias
 from sluice_components.retry import retry
 from sluice_operator.api.trainingrun import TrainingState
@@ -67,7 +68,10 @@ class TrainingOptions:
 
 def carry_out(request: Request, options: TrainingOptions) -> Report:
     """Take the fingerprints and, unless that is all, train; a known failure is a report, too."""
-    inputs, model = None, ""
+    inputs, report = (
+        None,
+        Report(state=TrainingState.SUCCEEDED, message="the fingerprints are taken"),
+    )
     try:
         if not request.is_check:
             _wait_for_workspace(options.workspace)
@@ -76,17 +80,23 @@ def carry_out(request: Request, options: TrainingOptions) -> Report:
             image = settings.image if options.uses_kubeflow else ""
             inputs = take_fingerprints(project, settings.base or options.file.parent, image)
             if not request.is_check:
-                model = _Training(request, options, project, settings).run()
+                report = _Training(request, options, project, settings).run()
     except (ComponentError, PipelineError, OSError) as error:
-        return Report(state=_classify(error), message=str(error), fingerprints=inputs)
-    message = f"registered {model}" if model else "the fingerprints are taken"
-    return Report(state=TrainingState.SUCCEEDED, message=message, model=model, fingerprints=inputs)
+        message = _format_error(error, options.workspace)
+        return Report(state=_classify(error, message), message=message, fingerprints=inputs)
+    return report.model_copy(update={"fingerprints": inputs})
 
 
-def _classify(error: Exception) -> TrainingState:
+def _format_error(error: Exception, workspace: Path) -> str:
+    if isinstance(error, OSError) and error.errno in {errno.ENOSPC, errno.EDQUOT}:
+        return f"{error.filename or workspace}: the disk is full; make room there"
+    return str(error)
+
+
+def _classify(error: Exception, message: str) -> TrainingState:
     if isinstance(error, AcceptanceError):
         return TrainingState.REFUSED
-    is_outage = isinstance(error, _OUTAGES) or _OUTAGE_WORDS.search(str(error))
+    is_outage = isinstance(error, _OUTAGES) or _OUTAGE_WORDS.search(message)
     return TrainingState.INTERRUPTED if is_outage else TrainingState.FAILED
 
 
@@ -137,8 +147,8 @@ class _Training:
     project: Project
     settings: ClusterSettings
 
-    def run(self) -> str:
-        """The registered model."""
+    def run(self) -> Report:
+        """Train; the registered model and its rows."""
         name, tags = self.project.registered_name, dict(self.request.tags)
         train = self._train_in_kubeflow if self.options.uses_kubeflow else self._train_here
         began = datetime.now(UTC)
@@ -155,7 +165,9 @@ class _Training:
         model = f"models:/{name}/{version}"
         if model != self.request.stable:
             tag_version(self._find_registry(), name, version, tags)
-        return model
+        rows = read_row_counts(self._find_registry(), name, version)
+        message = f"registered {model}" + (f" ({rows})" if rows else "")
+        return Report(state=TrainingState.SUCCEEDED, message=message, model=model)
 
     def _find_registry(self) -> str:
         from sluice_pipelines.runner import Workspace  # noqa: PLC0415
@@ -165,21 +177,27 @@ class _Training:
         return Workspace(root=self.options.workspace.absolute()).tracking_uri
 
     def _train_here(self, on_progress: OnProgress) -> str:
+        from sluice_pipelines import result_text  # noqa: PLC0415
         from sluice_pipelines.runner import run_local  # noqa: PLC0415
 
         try:
-            return run_local(
+            result = run_local(
                 self.project,
                 base=self.options.file.parent,
                 workspace=self.options.workspace,
                 on_progress=on_progress,
                 runner=self.options.runner,
                 settings=self.settings,
-            ).version
+            )
         except PipelineFailedError as failed:
             if self.options.is_cluster:  # the file goes with the Pod
                 log.warning("%s", Path(failed.log).read_text(encoding="utf-8", errors="replace"))
             raise
+        for warning in result_text.list_warnings(result, self.project):
+            log.warning("warning: %s", warning)
+        reviewed = result_text.read_reviewed(result)
+        log.warning("%s", result_text.format_rows(result, self.project, reviewed))
+        return result.version
 
     def _train_in_kubeflow(self, on_progress: OnProgress) -> str:
         from sluice_monitor.retraining.kubeflow import train_in_kubeflow  # noqa: PLC0415

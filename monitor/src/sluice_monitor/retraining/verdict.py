@@ -5,11 +5,14 @@ from typing import Final
 
 from sluice_operator.api.status import ModelDeploymentStatus, RevisionStatus
 from sluice_operator.api.trainingrun import TrainingRunStatus
-from sluice_operator.rollout.status import IDLE_PHASES, Outcome
+from sluice_operator.controller.status import DEGRADED
+from sluice_operator.rollout.status import IDLE_PHASES, Outcome, Phase
 
 NOT_ROLLED_OUT: Final = "NotRolledOut"
 PICKUP_LIMIT: Final = timedelta(minutes=15)
 """Time in which an operator at rest has begun to roll out a moved alias, if it ever does."""
+RESTING_PHASES: Final = frozenset({*IDLE_PHASES, Phase.PENDING, DEGRADED})
+"""No rollout is under way: also before the first model, and while stable does not answer."""
 
 
 def find_version(rollout: ModelDeploymentStatus, revision: RevisionStatus | None) -> str:
@@ -33,8 +36,10 @@ def find_verdict(
     ]
     if attempts:
         return attempts[-1].outcome, attempts[-1].cause
-    if run.verdict or rollout.phase not in IDLE_PHASES:
+    if run.verdict or rollout.phase not in RESTING_PHASES:
         return None
+    if rollout.phase == Phase.FAILED and find_version(rollout, rollout.candidate) == run.model:
+        return NOT_ROLLED_OUT, rollout.message
     if find_version(rollout, rollout.stable) == run.model:
         return Outcome.PROMOTED, "it is stable"
     if run.finished_at and now - run.finished_at > PICKUP_LIMIT:

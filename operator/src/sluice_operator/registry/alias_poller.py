@@ -4,7 +4,7 @@ import re
 import threading
 from collections import defaultdict
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from sluice_operator.api.scalars import DIGEST
 from sluice_operator.api.status import VersionStatus
@@ -13,6 +13,7 @@ from sluice_operator.registry.interface import (
     Key,
     LoginRefusedError,
     ModelRegistry,
+    ModelVersion,
     NotRegisteredError,
     RegistryError,
     RegistryRefusedError,
@@ -33,6 +34,8 @@ class Lookup:
     version: VersionStatus | None = None
     reason: str = ""
     message: str = ""
+    tags: Mapping[str, str] = field(default_factory=dict)
+    """Of the version; certain only for a subscription that needs them."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -44,6 +47,8 @@ class Subscription:
     """Of the spec; who changes it has just moved the alias, so an older answer will not do."""
     known: VersionStatus | None
     """What the alias named last."""
+    needs_tags: bool = False
+    """They change while the alias stays, which the list of aliases does not show."""
     answer: Lookup | None = None
     failures: int = 0
     """Of its own lookups, in a row; who has most is asked last, and so holds up no other."""
@@ -60,7 +65,12 @@ class AliasPoller:
     def subscribe(self, key: Key, wanted: Subscription) -> Lookup | None:
         """The last answer; None until the registry was asked after the subscription began."""
         held = self._subscriptions.get(key)
-        if held is not None and (held.alias, held.digest) == (wanted.alias, wanted.digest):
+        if (
+            held is not None
+            and (held.alias, held.digest) == (wanted.alias, wanted.digest)
+            and (held.needs_tags or not wanted.needs_tags)
+        ):
+            held.needs_tags = wanted.needs_tags
             return held.answer
         self._subscriptions[key] = wanted
         self.has_work.set()
@@ -82,7 +92,7 @@ class AliasPoller:
         answer, failures = Lookup(), 0
         for group in groups.values():
             if failures < MAX_FAILURES:
-                first = next(iter(group.values()))
+                first = max(group.values(), key=lambda one: one.needs_tags)
                 answer = _find_unchanged(first, listed) or self._look_up(first)
                 failures = failures + 1 if answer.reason == UNAVAILABLE else 0
                 for one in group.values():
@@ -102,7 +112,9 @@ class AliasPoller:
 
     def _look_up(self, wanted: Subscription) -> Lookup:
         try:
-            return Lookup(version=self._read_version(wanted.alias, wanted.known))
+            found = self._registry.get_alias(wanted.alias.name, wanted.alias.alias)
+            version = self._read_version(wanted.alias, found, wanted.known)
+            return Lookup(version=version, tags=found.tags if wanted.needs_tags else {})
         except NotRegisteredError as absent:
             advice = "set the alias in the registry, or correct model.uri"
             return Lookup(reason=NOT_FOUND, message=f"{absent}".rstrip(".") + f"; {advice}")
@@ -113,8 +125,9 @@ class AliasPoller:
         except ValueError as unusable:
             return Lookup(reason="VersionInvalid", message=str(unusable))
 
-    def _read_version(self, alias: RegisteredModel, known: VersionStatus | None) -> VersionStatus:
-        found = self._registry.get_alias(alias.name, alias.alias)
+    def _read_version(
+        self, alias: RegisteredModel, found: ModelVersion, known: VersionStatus | None
+    ) -> VersionStatus:
         uri = format_version(alias.name, found.number)
         if known is not None and (known.uri, known.digest) == (uri, found.digest):
             return known
@@ -134,4 +147,4 @@ def _find_unchanged(
     if (name, alias) not in listed:
         return one.answer if one.answer and one.answer.reason == NOT_FOUND else None
     is_same = one.known is not None and one.known.uri == format_version(name, listed[name, alias])
-    return Lookup(version=one.known) if is_same else None
+    return Lookup(version=one.known) if is_same and not one.needs_tags else None

@@ -1,7 +1,7 @@
 """What the operator needs of a model registry; an MLflow server and a workspace implement it."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Protocol
 
 from sluice_kube.errors import ExternalError
@@ -39,6 +39,7 @@ class ModelVersion:
     number: str
     digest: str
     """Of its package, as registered; empty if none is."""
+    tags: Mapping[str, str] = field(default_factory=dict)
 
 
 class ModelRegistry(Protocol):

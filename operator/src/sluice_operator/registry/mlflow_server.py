@@ -56,7 +56,9 @@ class MlflowRegistry:
         with self._expect("model_version.version"):
             found = answer["model_version"]
             tags = {tag["key"]: tag.get("value", "") for tag in found.get("tags", ())}
-            return ModelVersion(number=str(found["version"]), digest=tags.get(DIGEST_TAG, ""))
+            return ModelVersion(
+                number=str(found["version"]), digest=tags.get(DIGEST_TAG, ""), tags=tags
+            )
 
     def list_aliases(self) -> Mapping[tuple[str, str], str]:
         """See `ModelRegistry`."""

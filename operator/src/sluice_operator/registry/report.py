@@ -12,6 +12,8 @@ from sluice_operator.text import format_message
 from sluice_operator.types import Revision
 
 CHAMPION = "champion"
+VERDICT_TAG_PREFIX = "sluice.verdict."
+DEPLOYMENT_TAG, OUTCOME_TAG = "sluice.rollout.deployment", "sluice.rollout.outcome"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -116,9 +118,9 @@ def _build_tags(namespace: str, status: Status, attempt: Attempt) -> dict[str, s
     """One tag that stays, and those of the latest rollout; the outcome last, to be waited for."""
     run, cause = run_name(status.deployment, attempt.number), format_message(attempt.cause)
     return {
-        f"sluice.verdict.{namespace}.{run}": f"{attempt.outcome.value}: {cause}",
-        "sluice.rollout.deployment": f"{namespace}/{status.deployment}",
+        f"{VERDICT_TAG_PREFIX}{namespace}.{run}": f"{attempt.outcome.value}: {cause}",
+        DEPLOYMENT_TAG: f"{namespace}/{status.deployment}",
         "sluice.rollout.run": run,
         "sluice.rollout.cause": cause,
-        "sluice.rollout.outcome": attempt.outcome.value,
+        OUTCOME_TAG: attempt.outcome.value,
     }

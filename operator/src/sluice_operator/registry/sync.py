@@ -11,6 +11,7 @@ from functools import partial
 from sluice_operator.api.status import RegistryStatus
 from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.registry.alias_poller import AliasPoller, Lookup, Subscription
+from sluice_operator.registry.first_version import check_first_version
 from sluice_operator.registry.follow import ResolvedSpec, follow_alias
 from sluice_operator.registry.interface import Key, ModelRegistry
 from sluice_operator.registry.report import build_report, mark_reported
@@ -49,8 +50,15 @@ class RegistrySync:
             if self._poller:
                 self._poller.forget(key)
         else:
-            wanted = Subscription(alias=alias, digest=spec.model.digest, known=known.version)
+            wanted = Subscription(
+                alias=alias,
+                digest=spec.model.digest,
+                known=known.version,
+                needs_tags=status.stable is None,
+            )
             lookup = self._poller.subscribe(key, wanted) if self._poller else _NO_REGISTRY
+            if lookup is not None:
+                lookup = check_first_version(key, status, lookup)
             resolved = follow_alias(spec, status, known, lookup)
         self._known[key] = resolved.known
         return resolved

@@ -20,6 +20,7 @@ from sluice_components.register.stage import (
     register_plain,
 )
 from sluice_components.registry import Reference, connect, folder_of, set_champion, version_by_alias
+from sluice_components.row_use import summarize_rows
 from sluice_package.digest import content_paths, sha256_of_file
 from sluice_package.manifest import manifest_of
 from sluice_package.verify import verify
@@ -258,3 +259,32 @@ def test_a_run_whose_batch_is_refused_ends_as_failed(trips, shelf, monkeypatch):
     client = connect(shelf.tracking_uri)
     runs = client.search_runs([client.get_experiment_by_name(shelf.name).experiment_id])
     assert [run.info.status for run in runs] == ["FAILED"]
+
+
+@pytest.mark.parametrize(
+    "case",
+    [
+        ("champion", "sluice/lineage.json", "1"),
+        ("tried", "sluice/lineage.json", "1"),
+        ("none", "sluice/lineage.json", "2"),
+        ("champion", "model.pkl", "2"),
+    ],
+)
+def test_a_deployed_model_keeps_its_version_at_another_commit(trips, shelf, tmp_path, case):
+    use, path, version = case
+    shelf = replace(shelf, name=f"{use}-{version}", artifacts=str(tmp_path / "artifacts"))
+    register(trips, shelf)
+    if use == "champion":
+        set_champion(shelf.tracking_uri, shelf.name, "1")
+    if use == "tried":
+        client = connect(shelf.tracking_uri)
+        client.set_model_version_tag(shelf.name, "1", "sluice.rollout.outcome", "RolledBack")
+    again = shutil.copytree(trips, tmp_path / "again")
+    (again / path).write_bytes((trips / path).read_bytes().replace(b"c0ffee", b"decade") + b" ")
+    assert register(resealed(again), shelf).version == version
+
+
+def test_the_summary_of_rows_counts_reviewed_ones_apart_and_names_nobody():
+    reviewed = {"by": {"ann": 7, "bob": 3}, "left_out": {"held out": 2}}
+    said = summarize_rows({"training_rows": 1010, "holdout_rows": 200, "reviewed": reviewed})
+    assert said == "1,000 for training, 200 held out, 10 reviewed rows added, 2 left out"

@@ -1,0 +1,42 @@
+"""What people are told of a training's rows, on the terminal and in the log of a retraining."""
+
+import pyarrow.parquet as pq
+from sluice_components.hints import find_unseen_categories
+from sluice_components.project.config import Project
+from sluice_components.reviewed_rows import ReviewReport, read_review_report
+from sluice_components.row_use import describe_row_use
+
+from sluice_pipelines.runner import TrainingResult
+
+
+def list_warnings(result: TrainingResult, project: Project) -> list[str]:
+    """Those of the evaluation, and those about the rows."""
+    seen = project.model_copy(update={"features": project.features.without(result.dropped)})
+    train, holdout = result.artifacts["train"], result.artifacts["holdout"]
+    return [*result.warnings, *find_unseen_categories(seen, train, holdout)]
+
+
+def read_reviewed(result: TrainingResult) -> ReviewReport | None:
+    """From the head of the training table, which needs no pandas."""
+    head = pq.read_schema(result.artifacts["train"]).pandas_metadata or {}
+    return read_review_report(head.get("attributes", {}))
+
+
+def format_rows(
+    result: TrainingResult, project: Project | None, reviewed: ReviewReport | None
+) -> str:
+    """Where the rows went, and what to open."""
+    rows = result.rows
+    lines = [f"{rows.read:,} rows read, {rows.kept:,} kept, {rows.quarantined:,} in quarantine"]
+    if rows.quarantined:
+        lines = [f"{lines[0]}: {rows.reasons}", str(result.quarantine)]
+    if project is not None:
+        sides = {
+            side: pq.read_metadata(result.artifacts[side]).num_rows for side in ("train", "holdout")
+        }
+        sides["train"] -= reviewed.rows if reviewed else 0
+        lines.insert(1, describe_row_use(project, kept=rows.kept, **sides))
+    if reviewed is not None:
+        where = "; if you have labelled some, set `reviewed.deployment` and `reviewed.ledger`"
+        lines.append(reviewed.describe() + ("" if reviewed.keys else where))
+    return "\n".join([*lines, str(result.report)])
