@@ -37,6 +37,10 @@ class Gap(NamedTuple):
     reason: str
     message: str
 
+    def add_note(self, note: str) -> "Gap":
+        """With a further sentence, if there is one."""
+        return Gap(self.reason, f"{self.message} {note}".strip())
+
 
 class Sample(NamedTuple):
     """Windows that stand for all answers of their time."""
@@ -121,15 +125,16 @@ class Labels(BaseModel):
         weights = _weigh_selected(self.history, selected[:, ROWS], answers, random)
         history = whole.model_copy(update={"sums": fair + weights[:, None] * selected})
         history = history.select(history.rows > 0)
-        gap = _check_readable(whole, reference) or _check_classes(history, reference, unlabelled)
-        if gap:
-            return Sample(History(), gap)
-        history = history.select(~_is_unreadable(history.sums) | (history.rows < MISSED_LABELS))
         weighted = _describe_weights(selected[:, ROWS], weights)
+        if gap := _check_readable(whole, reference):
+            return Sample(History(), gap)
+        if gap := _check_classes(history, reference, unlabelled):
+            return Sample(History(), gap.add_note(weighted))
+        history = history.select(~_is_unreadable(history.sums) | (history.rows < MISSED_LABELS))
         note = f"{weighted} {_describe_unreadable(whole, reference)}".strip()
         if history.rows.sum() < MIN_ROWS:
             few = _describe_few(history.rows.sum(), selected[:, ROWS].sum())
-            return Sample(history, Gap(few.reason, f"{few.message} {note}".strip()))
+            return Sample(history, few.add_note(note))
         wait = self.delays.compute_wait() if unlabelled > 0 else 0
         return _select_settled(history, wait, note) if wait else Sample(history, note=note)
 
@@ -175,7 +180,9 @@ def _select_settled(history: History, wait: float, note: str) -> Sample:
         f"{format_span(wait)}."
     )
     if settled.rows.sum() < MIN_ROWS:
-        return Sample(settled, Gap("LabelsIncomplete", f"{why} Too few are that old yet."))
+        return Sample(
+            settled, Gap("LabelsIncomplete", f"{why} Too few are that old yet.").add_note(note)
+        )
     return Sample(settled, note=f"{note} {why}".strip())
 
 

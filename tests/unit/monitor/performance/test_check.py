@@ -299,8 +299,9 @@ def test_selected_rows_stand_for_a_batch_only_as_most_of_it(regression, rng, sel
     assert list_alarms(regression)[0] is alarm
 
 
-def test_weighted_counts_are_called_so(watch, rng):
-    watch.label(select(watch.answer(draw_classes(rng, 2100))[:1100][::-1], 100))
+@pytest.mark.parametrize(("rate", "count"), [(1, 1100), (0, 1100), (1, 150)])
+def test_weighted_counts_are_called_so(watch, rng, rate, count):
+    watch.label(select(watch.answer(draw_classes(rng, 2100, rate=rate))[:count][::-1], 100))
     assert "100 labels of unsure or unusual rows count as" in watch.report().findings[0].message
 
 
