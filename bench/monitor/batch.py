@@ -11,6 +11,7 @@ import sys
 import time
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import Any
 
 import numpy as np
 import pandas as pd
@@ -104,7 +105,7 @@ def write_package(folder: Path, rng: np.random.Generator) -> None:
     seal(folder, contract=contract, profile=profile, lineage={}, metrics={}, card="# Batch\n")
 
 
-def compare(folder: Path, size: int, rng: np.random.Generator) -> dict:
+def compare(folder: Path, size: int, rng: np.random.Generator) -> dict[str, Any]:
     """Both programs on one CSV file."""
     with (folder / "rows.csv").open("wb") as file:
         for start in range(0, size, CHUNK_ROWS):

@@ -74,4 +74,5 @@ def _find_extremes(found: Deviations, durations: Floats) -> Floats:
     is_of_scale = find_scales(durations) == np.arange(len(SCALES))[:, None]
     by_scale = is_of_scale[:, :, None] * beyond
     highest, lowest = by_scale.max(axis=1), by_scale.min(axis=1)
-    return np.where(highest >= -lowest, highest, lowest)
+    extremes: Floats = np.where(highest >= -lowest, highest, lowest)
+    return extremes

@@ -144,7 +144,7 @@ class DriftChecker:
         inputs, answers = self._describe(state, Part.INPUTS), self._describe(state, Part.ANSWERS)
         findings = (
             self._judge_refusals(state),
-            self._find_obstacle(state, Part.INPUTS, inputs) or self._judge_inputs(inputs),
+            self._find_obstacle(state, Part.INPUTS, inputs) or self._judge_inputs(state, inputs),
             self._find_obstacle(state, Part.ANSWERS, answers) or _judge_answers(answers),
         )
         return DriftReport(findings=findings, inputs=inputs, answers=answers)
@@ -200,13 +200,18 @@ class DriftChecker:
             return Finding(signal=signal, alarm=None, reason="WarmingUp", message=message)
         return None
 
-    def _judge_inputs(self, inputs: Sequence[ColumnStatus]) -> Finding:
+    def _judge_inputs(self, state: DriftState, inputs: Sequence[ColumnStatus]) -> Finding:
         signal, drifted = Signal.INPUT_DRIFT, [one for one in inputs if one.alarm]
         names = {column.name for column in self._reference.contract.input.columns}
         ignored = set(self._spec.ignore_columns)
         unknown = ", ".join(sorted(ignored - names))
         note = unknown and f"; monitor.ignoreColumns names what the model does not take: {unknown}"
         if drifted:
+            is_cyclic = state.columns[Part.INPUTS][drifted[0].name].cycles.is_cyclic
+            if is_cyclic and not self._reference.variation.inputs:
+                note += (
+                    "; it swings, and the package does not say how far: name `time` in sluice.yaml"
+                )
             weight = sum(one.importance for one in drifted)
             matters = f"; together {weight:.0%} of the model's feature importance"
             found = judge_drifted_inputs(drifted)
