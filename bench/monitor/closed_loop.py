@@ -117,9 +117,6 @@ def main() -> int:
         claims = play_better_model(laptop) | play_worse_model(laptop)
         laptop.run("incidents", "get", "flights-1")
         laptop.run("monitor", flights.MODEL)
-        CONSOLE.print(
-            [(a["status"], a["startsAt"], a["labels"]) for a in laptop.alerts.list_alerts()]
-        )
         told = sorted(
             one["labels"]["incident"] for one in laptop.alerts.list_alerts(status="firing")
         )
@@ -133,7 +130,7 @@ def play_better_model(laptop: Laptop) -> dict[str, bool]:
     first = len(laptop.stages)
     laptop.change_data(flights.SECONDS)
     laptop.serve_until("alert", lambda: laptop.alerts.list_alerts("flights-1"))
-    laptop.await_status("retrained", TRAINING_RUN, "state", "Succeeded")
+    laptop.serve_until("retrained", lambda: any(laptop.read(MODEL_DEPLOYMENT, "candidate")))
     for stage, phase in (
         ("shadow", "Shadowing"),
         ("canary", "Progressing"),

@@ -2,12 +2,14 @@
 
 A model is trained on some rows and watched on others, hour by hour, with the defaults. Every
 incident counts. One that never ends would count once, so the share of the time with an open one is
-bounded, too; but not where a model meets seasons that its package does not know of. At the
-end a number comes in another unit, which must give a new warning. Labels are `decay.py`'s part.
+bounded, too; but not where a model meets seasons that its package does not know of. In a copy
+of the last two weeks a number comes in another unit, which must give a new warning. Labels are
+`decay.py`'s part.
 """
 
 import sys
 from collections.abc import Iterator
+from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
@@ -211,21 +213,24 @@ class Life:
 
 
 def watch(case: Case) -> Row:
-    """Incidents of one life, and the hours until the fault behind it is told."""
+    """Incidents of one life, and the hours until a fault in its last two weeks would be told."""
     model, reference = train(case)
     life = Life(reference, case.spec)
-    is_open = [life.check(one) for one in summarize_hours(model, reference, case.live)]
+    is_early = case.live["time"] < case.live["time"].max() - 2 * WEEK
+    early, late = case.live[is_early], case.live[~is_early]
+    is_open = [life.check(one) for one in summarize_hours(model, reference, early)]
+    faulty = late.assign(**{FAULTY: late[FAULTY] * KILOMETRES})
+    hours = deepcopy(life).count_hours(summarize_hours(model, reference, faulty))
+    is_open += [life.check(one) for one in summarize_hours(model, reference, late)]
     CONSOLE.print(case.name)
     for one in (incident.status for incident in life.incidents):
         CONSOLE.print(f"  {one.opened_at} to {one.closed_at}, {one.severity}: {one.summary}")
-    last = case.live[case.live["time"] > case.live["time"].max() - WEEK]
-    faulty = last.assign(time=last["time"] + WEEK, distance=last[FAULTY] * KILOMETRES)
     return {
         "name": case.name,
         "months": life.pauses.seconds / 86400 / 30,
         "incidents": len(life.incidents),
         "open": np.mean(is_open),
-        "hours": life.count_hours(summarize_hours(model, reference, faulty)),
+        "hours": hours,
     }
 
 

@@ -231,6 +231,8 @@ def _locate_change(seen: _Comparison, beyond: Floats) -> int:
     """The stretch since the change: a longer one swings less and may prove it, but dilutes it."""
     is_judged = seen.stretches.rows[:, None] >= MIN_ROWS
     longest, share = np.unravel_index(np.where(is_judged, beyond, -np.inf).argmax(), beyond.shape)
+    if beyond[longest, share] < SIZE_ERRORS:
+        return -1  # the alarm only holds on; a short stretch would tell its swings as the change
     clarity = np.where(is_judged, np.abs(seen.found.angles) / seen.found.errors, -np.inf)
     return int(clarity[: longest + 1, share].argmax())
 

@@ -1,6 +1,7 @@
 """The spec of a ModelDeployment, version `sluice.dev/v1alpha1`.
 
 Rules that one field can state stand on the field; rules across fields are in `validation/`.
+Kept rehearsals are found by the `repr` of a spec, so it leaves out fields that change no rollout.
 """
 
 from datetime import timedelta
@@ -157,7 +158,7 @@ class Model(ApiModel):
     """Copies of each revision; without it one, or as many as an autoscaler of the Models sets."""
     secret_name: SecretName | None = None
     """Secret of the same namespace with the credentials for `uri`."""
-    set_champion: bool | None = None
+    set_champion: bool | None = Field(default=None, repr=False)
     """`false` keeps this deployment from moving the registry's alias `champion`, as for staging."""
 
 
@@ -324,9 +325,9 @@ class Spec(ApiModel):
     of the template that is named first."""
     rollback: Rollback = Rollback()
     """How long the way back stays open."""
-    monitor: Monitor | None = None
+    monitor: Monitor | None = Field(default=None, repr=False)
     """How the stable revision is watched; without it, by the defaults."""
-    retraining: Retraining | None = None
+    retraining: Retraining | None = Field(default=None, repr=False)
     """When the next version is trained; without it, never."""
     suspend: bool = False
     """Freezes the rollout; a candidate that is proven harmful is still taken back."""
