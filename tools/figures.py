@@ -162,7 +162,6 @@ SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = 
     "bench/monitor/power.py": ("bench/monitor-power.json", claims),
     "bench/monitor/closed_loop.py": ("bench/monitor-closed-loop.json", claims),
     "bench/monitor/fleet.py": ("bench/monitor-fleet.json", claims),
-    "bench/monitor/batch.py": ("bench/batch.json", claims),
     "bench/stack/rollouts.py": ("bench/rollouts.json", claims),
     "bench/stack/gateway.py on 2.6.0": ("bench/gateway-2.6.0.json", claims),
     "bench/stack/gateway.py on 2.10.2": ("bench/gateway-2.10.2.json", claims),

@@ -58,6 +58,8 @@ def _print_text(report: BatchReport, drift: DriftReport, options: PredictOptions
         print_line(f"{finding.signal} {_STATES[finding.alarm]}: {escape(finding.message)}")
     if drifted := [column for column in drift.inputs if column.alarm]:
         console.print(render_columns(drifted))
+    if report.mirrored:
+        print_line(f"{report.mirrored:,} rows were also answered by the candidate in the shadow")
     if report.recorded:
         command = options.place.format_command("monitor", report.model.deployment)
         column = f"{options.prefix}request_id, renamed to " if options.prefix else ""
@@ -80,6 +82,7 @@ def _to_plain(report: BatchReport, drift: DriftReport) -> dict[str, Any]:
         "reasons": report.reasons,
         "warnings": report.warnings,
         "recorded": report.recorded,
+        "mirrored": report.mirrored,
         "drift": {
             "findings": [asdict(finding) for finding in drift.findings],
             "inputs": [column.model_dump(exclude=plots) for column in drift.inputs],

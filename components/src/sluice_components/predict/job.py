@@ -30,6 +30,9 @@ class ModelChoice(_Value):
     deployment: str = ""
     namespace: str = ""
     revision: str = ""
+    candidate: "ModelChoice | None" = None
+    """The revision that is in the shadow of this one."""
+    mirror_percent: int = 0
 
 
 class BatchJob(_Value):
@@ -96,6 +99,8 @@ class BatchReport(_Value):
     """Rows that were not answered by reason, the commonest first; a row may have several."""
     warnings: tuple[str, ...] = ()
     recorded: bool = False
+    mirrored: int = 0
+    """Rows that the candidate has answered, too."""
     ledger_error: str = ""
 
     def require_success(self) -> None:

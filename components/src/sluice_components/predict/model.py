@@ -39,12 +39,20 @@ def choose_stable(deployment: Object) -> ModelChoice:
     # a revision from before aliases were followed names one that may have moved since
     pinned = (deployment["status"].get("registry") or {}).get("pinned", ())
     served = (one.get("uri") or one["source"] for one in pinned if one["name"] == stable["name"])
+    percent = (deployment["status"].get("traffic") or {}).get("mirrorPercent", 0)
+    tried = deployment["status"].get("candidate") if percent else None
     return ModelChoice(
         uri=next(served, stable["uri"]),
         digest=stable.get("digest", ""),
         deployment=name,
         namespace=namespace_of(deployment),
         revision=stable["name"],
+        candidate=ModelChoice(
+            uri=tried["uri"], digest=tried.get("digest", ""), revision=tried["name"]
+        )
+        if tried
+        else None,
+        mirror_percent=percent,
     )
 
 

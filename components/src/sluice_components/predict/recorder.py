@@ -34,7 +34,7 @@ from sluice_components.predict.job import ModelChoice
 from sluice_components.predict.output import REQUEST_ID
 from sluice_components.table.spool import TableSpool
 
-_WRITE_ROWS: Final = 5_000
+WRITE_ROWS: Final = 5_000
 """Predictions that are written at once; model servers write in between."""
 _ID_DIGITS: Final = 16
 _INPUTS: Final = "inputs"
@@ -53,10 +53,14 @@ class BatchRecorder:
         self._revision = name_batch_revision(choice.revision)
         self._id = digest_json([choice.revision, choice.digest, content])[-_ID_DIGITS:]
 
+    def name_request(self, number: int) -> str:
+        """The id of a row; they are counted from 1."""
+        return f"batch-{self._id}-{number}"
+
     def add(self, answers: Answers, rows_before: int) -> pa.Array:
         """Keep the answered rows of a piece; their request ids, which end with their number."""
         numbers = (answers.inputs.index + rows_before + 1).tolist()
-        ids = pa.array([f"batch-{self._id}-{number}" for number in numbers], pa.string())
+        ids = pa.array([self.name_request(number) for number in numbers], pa.string())
         if numbers:
             inputs = pa.Table.from_pandas(answers.inputs, preserve_index=False).to_struct_array()
             self._spool.add(
@@ -74,7 +78,7 @@ class BatchRecorder:
         with closing(open_ledger(url)) as ledger:
             self._declare(ledger)
             selector = self._read_policy(ledger)
-            for part in (part for piece in self._spool for part in piece.to_batches(_WRITE_ROWS)):
+            for part in (part for piece in self._spool for part in piece.to_batches(WRITE_ROWS)):
                 rows = part.drop_columns([_INPUTS]).to_pylist()
                 predictions = [self._build_prediction(row, summary.end) for row in rows]
                 ledger.append_predictions(predictions)

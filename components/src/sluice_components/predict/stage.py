@@ -29,6 +29,7 @@ from sluice_components.predict.model import open_model
 from sluice_components.predict.output import OutputTable
 from sluice_components.predict.progress import OnRows, ProgressLog
 from sluice_components.predict.recorder import BatchRecorder
+from sluice_components.predict.shadow import Shadow
 from sluice_components.predict.source import SourceRows, read_rows
 from sluice_components.predict.target import check_target, open_target, require_apart
 from sluice_components.predict.training_source import TrainingSource
@@ -95,6 +96,7 @@ class _Batch:
     model: BatchModel
     on_rows: OnRows
     recorder: BatchRecorder | None = None
+    shadow: Shadow | None = None
     rows: int = 0
     summary: Summary = field(default_factory=Summary)
     reasons: Counter[str] = field(default_factory=Counter)
@@ -103,7 +105,8 @@ class _Batch:
 
     def write(self, training: TrainingSource, stack: ExitStack) -> None:
         job, columns = self.job, self.model.columns
-        with open_target(job) as write, open_spool() as spool:
+        spool = stack.enter_context(open_spool())
+        with open_target(job) as write:
             names = [column.name for column in columns]
             rows = read_rows(job, training, names, spool, lambda n: self.on_rows("read", n, None))
             reader = InputReader(rows, job.source, training, columns, self.locations.base)
@@ -113,6 +116,10 @@ class _Batch:
             output = OutputTable(job, rows, self.model.outputs, has_ids=self.recorder is not None)
             self.warnings += [*rows.warnings, *reader.warnings]
             self.warnings += write(output.schema, self._answer(rows, reader, output))
+        if self.recorder and job.model.candidate:
+            self.shadow = Shadow(
+                job, rows, lambda piece: self.model.answer(reader.convert(piece)), self.recorder
+            )
 
     def _start_recorder(self, digests: list[str], stack: ExitStack) -> None:
         choice = self.job.model
@@ -147,6 +154,7 @@ class _Batch:
         seconds = self.rows / reference.rows * reference.variation.seconds if reference.rows else 0
         summary = self.summary.model_copy(update={"start": now - seconds, "end": now})
         error = self._tell_ledger(self.recorder, summary) if self.recorder else ""
+        mirrored = self._mirror(self.shadow, now) if self.shadow and not error else 0
         hints = [
             f"{name}: {hint} (here as --source KEY=VALUE)" for name, hint in self.hints.items()
         ]
@@ -160,8 +168,21 @@ class _Batch:
             reasons=dict(self.reasons.most_common()),
             warnings=(*self.warnings, *hints, *_list_new_categories(reference, summary)),
             recorded=self.recorder is not None and not error,
+            mirrored=mirrored,
             ledger_error=error,
         )
+
+    def _mirror(self, shadow: Shadow, now: float) -> int:
+        try:
+            return shadow.record(
+                self.locations, now, lambda n: self.on_rows("mirrored", n, self.rows)
+            )
+        except Exception as failed:  # noqa: BLE001 - no fault of a candidate may fail stable's batch
+            cause = failed.without_data if isinstance(failed, DataError) else failed
+            self.warnings.append(
+                f"the candidate in the shadow was not tried on this batch: {cause}"
+            )
+            return 0
 
     def _tell_ledger(self, recorder: BatchRecorder, summary: Summary) -> str:
         """Why the ledger lacks the batch; empty if it has it."""

@@ -5,15 +5,18 @@ from contextlib import closing
 
 import pandas as pd
 import pytest
-from batches import TWO_LOANS, answer, run_batch, seal_project
+from batches import HEADER, TWO_LOANS, answer, run_batch, seal_project
 from ledger_service import service, token_of
+from packages import LOAN_CONTRACT
 from postgres_server import postgres
 from sluice_components.predict.batch_revision import name_batch_revision
 from sluice_components.predict.errors import BatchError
+from sluice_components.predict.model import choose_stable
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.records import Label
 from sluice_ledger.url import open_ledger, sqlite_url
 from sluice_package.atomic_write import write_atomically
+from sluice_package.contract import Contract
 from sluice_package.layout import VARIATION
 
 STABLE = {"deployment": "loans", "revision": "loans-1"}
@@ -76,3 +79,40 @@ def test_a_ledger_that_fails_costs_no_answer_and_is_said(tmp_path):
     with pytest.raises(BatchError, match="is complete, but the monitor has not seen"):
         report.require_success()
     assert "no ledger is known" in run_batch(tmp_path, model=STABLE).warnings[0]
+
+
+def shadowed(folder, percent):
+    status = {
+        "stable": {"name": "loans-1", "uri": str(folder / "model")},
+        "candidate": {"name": "loans-2", "uri": str(folder / "next" / "model")},
+        "traffic": {"mirrorPercent": percent},
+    }
+    return choose_stable({"metadata": {"name": "loans"}, "status": status}).model_dump()
+
+
+def test_a_candidate_in_the_shadow_gets_pairs_and_no_answer_that_users_saw(tmp_path, opened):
+    url, ledger = opened
+    seal_project(tmp_path / "next")
+    text = TWO_LOANS + TWO_LOANS.removeprefix(HEADER) * 9 + "9,5,3,north,1\n"
+    for percent, pairs in ((0, 0), (25, 5), (100, 20)):
+        ids = answer(tmp_path, text, ledger=url, model=shadowed(tmp_path, percent))["request_id"]
+        ledger.append_labels(
+            Label(request_id=one, row=0, label="1", at=1.0) for one in ids.dropna()
+        )
+        found = ledger.paired_outcomes("loans", "loans-1", "loans-2", 0)
+        assert (found.same, found.better, found.worse) == (pairs, 0, 0)
+    for revision in ("loans-1", "loans-2"):
+        assert ledger.arm_outcomes("loans", revision, 0).total == 20
+        assert ledger.read_labelled("loans", revision, 0).answers == ()
+
+
+def test_a_candidate_that_fails_costs_no_answer_and_gains_no_evidence(tmp_path):
+    (tmp_path / "in.csv").write_text(TWO_LOANS)
+    asked = {"ledger": sqlite_url(tmp_path / "ledger.db"), "model": shadowed(tmp_path, 100)}
+    assert "shadow was not tried" in run_batch(tmp_path, **asked).warnings[0]
+    stricter = LOAN_CONTRACT.model_dump()
+    stricter["input"]["columns"][0]["nullable"] = False
+    seal_project(tmp_path / "next", contract=Contract.model_validate(stricter))
+    report = run_batch(tmp_path, **asked)
+    assert (report.recorded, report.mirrored) == (True, 0)
+    assert "refuses rows that stable answers: amount" in report.warnings[0]

@@ -1,0 +1,93 @@
+"""Lets a candidate in the shadow answer a batch, so that it can prove itself without requests.
+
+Both revisions' answers go into the ledger as mirrored ones: gates count them as they count copies
+of requests, and the monitor does not count them again.
+"""
+
+from collections.abc import Callable, Iterator
+from contextlib import closing
+
+import pyarrow as pa
+from sluice_ledger.records import Prediction, canonical_text
+from sluice_ledger.url import open_ledger
+from sluice_package.reference import CONFIDENCE, PREDICTION
+
+from sluice_components.predict.answers import Answers, BatchModel
+from sluice_components.predict.errors import BatchError
+from sluice_components.predict.inputs import InputReader
+from sluice_components.predict.job import BatchJob, Locations
+from sluice_components.predict.model import open_model
+from sluice_components.predict.recorder import WRITE_ROWS, BatchRecorder
+from sluice_components.predict.source import SourceRows
+from sluice_components.predict.training_source import TrainingSource
+from sluice_components.table.spool import open_spool
+
+Answer = Callable[[pa.Table], Answers]
+
+
+class Shadow:
+    """The candidate of one batch's deployment."""
+
+    def __init__(
+        self, job: BatchJob, rows: SourceRows, stable: Answer, recorder: BatchRecorder
+    ) -> None:
+        assert job.model.candidate is not None
+        self._job, self._candidate = job, job.model.candidate
+        self._rows, self._stable, self._recorder = rows, stable, recorder
+
+    def record(self, locations: Locations, now: float, on_rows: Callable[[int], None]) -> int:
+        """Answer the mirrored share of the rows; how many pairs the ledger got.
+
+        Raises:
+            BatchError: The candidate fails on a row that stable answers; no pair is written then.
+        """
+        with (
+            open_model(self._candidate, locations.tracking_uri) as (_, package),
+            open_spool() as spool,
+        ):
+            model, training = BatchModel(package), TrainingSource.from_package(package)
+            joined = {name for join in training.joins for name in join.names}
+            needed = [column.name for column in model.columns if column.name not in joined]
+            self._rows.require_columns(needed, "which the candidate needs")
+            reader = InputReader(
+                self._rows, self._job.source, training, model.columns, locations.base
+            )
+            for pairs in self._answer(lambda piece: model.answer(reader.convert(piece)), on_rows):
+                spool.add(pairs)
+            with closing(open_ledger(locations.ledger)) as ledger:
+                for part in (part for piece in spool for part in piece.to_batches(WRITE_ROWS)):
+                    ledger.append_predictions(self._build_predictions(part, now))
+            return spool.rows
+
+    def _answer(self, candidate: Answer, on_rows: Callable[[int], None]) -> Iterator[pa.Table]:
+        done, percent = 0, self._job.model.mirror_percent
+        for piece in self._rows.pieces:
+            stable, tried = self._stable(piece), candidate(piece)
+            places = tried.inputs.index.get_indexer(stable.inputs.index)
+            if (places < 0).any():
+                reasons = tried.refusals.by_reason - stable.refusals.by_reason
+                raise BatchError(f"it refuses rows that stable answers: {', '.join(reasons)}")
+            numbers = stable.inputs.index.to_numpy() + done + 1
+            if (is_mirrored := numbers * percent % 100 < percent).any():
+                outputs = (stable.outputs, tried.outputs.take(places))
+                columns = [numbers, *(one.to_struct_array() for one in outputs)]
+                yield pa.table(columns, names=["number", "stable", "candidate"]).filter(is_mirrored)
+            done += len(piece)
+            on_rows(done)
+
+    def _build_predictions(self, pairs: pa.RecordBatch, now: float) -> list[Prediction]:
+        sides = {"stable": self._job.model, "candidate": self._candidate}
+        return [
+            Prediction(
+                request_id=self._recorder.name_request(pair["number"]),
+                row=0,
+                deployment=self._job.model.deployment,
+                revision=choice.revision,
+                prediction=canonical_text(pair[side][PREDICTION]),
+                confidence=pair[side].get(CONFIDENCE),
+                mirrored=True,
+                at=now,
+            )
+            for pair in pairs.to_pylist()
+            for side, choice in sides.items()
+        ]
