@@ -92,10 +92,43 @@ TRIAL = deployment(
     },
     gates=[BEST],
 )
+WATCHED = deployment(
+    model={"uri": "models:/churn@challenger", "setChampion": False},
+    monitor={
+        "enabled": True,
+        "owner": "growth",
+        "runbook": "https://example.org/runbook",
+        "falseAlarmsPerMonth": "0.5",
+        "minDrift": "0.05",
+        "minDecay": "0.2",
+        "ignoreColumns": ["month"],
+        "warmUp": "192h",
+        "interval": "5m",
+        "maxAge": "720h",
+        "maxSilence": "2h",
+        "kpis": [FIGURE | {"lowest": "0", "highest": "9", "better": "Lower", "minChange": "0.1"}],
+        "review": {"unsure": "0.05", "unusual": False, "random": "0.01"},
+    },
+    retraining={
+        "project": "sluice.yaml",
+        "cronJob": "train-churn",
+        "triggers": ["Drift"],
+        "schedule": "30 4 * * 1",
+        "minInterval": "12h",
+        "checkInterval": "1h",
+        "timeout": "2h",
+        "maxRunsPerIncident": 2,
+        "historyLimit": 10,
+        "suspend": False,
+    },
+)
+GOOD = {"canary": CANARY, "trial": TRIAL, "watched": WATCHED}
+AFTER_LAUNCH = {"monitor", "retraining", "setChampion"}
 EXPERIMENT = ("strategy", "experiment")
 WRONG = [
     *mutations(SCHEMA, CANARY, ("spec",)),
     *(m for m in mutations(SCHEMA, TRIAL, ("spec",)) if m.path[:2] == EXPERIMENT),
+    *(m for m in mutations(SCHEMA, WATCHED, ("spec",)) if AFTER_LAUNCH.intersection(m.path)),
 ]
 
 
@@ -116,12 +149,12 @@ def laptop_says(document: Document) -> str:
 
 def test_the_good_documents_have_every_field_of_the_schema() -> None:
     told = {
-        shape(path) for document in (CANARY, TRIAL) for path, _ in places(SCHEMA, document["spec"])
+        shape(path) for document in GOOD.values() for path, _ in places(SCHEMA, document["spec"])
     }
     assert told == set(fields(SCHEMA))
 
 
-@pytest.mark.parametrize("document", [CANARY, TRIAL], ids=["canary", "trial"])
+@pytest.mark.parametrize("document", GOOD.values(), ids=GOOD)
 def test_the_good_documents_are_good(document: Document, admission: Admission) -> None:
     assert (laptop_says(document), admission.says(document)) == ("", "")
 
