@@ -38,7 +38,7 @@ class IncidentLog:
             if not one.status.closed_at or one.spec.actions[one.status.actions_seen :]
         ]
         """Earlier ones that a backup gave back without a status, or to which people have added."""
-        self._waited = 0
+        self._waited, self._is_just_listed = 0, True
         self._number = self._latest.spec.number if self._latest else 0
 
     @property
@@ -47,13 +47,18 @@ class IncidentLog:
         latest = self._latest
         return latest if latest and latest.status.state is not IncidentState.CLOSED else None
 
+    def refresh(self) -> bool:
+        """Read the open one, for people write into it; whether another monitor may have."""
+        before, was_listed, self._is_just_listed = self._latest, self._is_just_listed, False
+        if self.open and not was_listed:
+            self._latest = _parse(self._api.get(INCIDENT, self._namespace, self.open.metadata.name))
+        return self._latest != before or (was_listed and before is not None)
+
     def update(self, seen: Observation) -> None:
         """Bring the latest one up to date, and open the next if there is a cause."""
         while self._unsettled:
             earlier = self._unsettled.pop()
             self._write(earlier, settle(earlier, seen))
-        if self.open:  # people write into it
-            self._latest = _parse(self._api.get(INCIDENT, self._namespace, self.open.metadata.name))
         self._latest = self._advance(self._latest, seen)
         alarms = list_uncovered(self._latest, seen)
         self._waited = self._waited + 1 if alarms else 0

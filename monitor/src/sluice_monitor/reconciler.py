@@ -83,6 +83,8 @@ class Reconciler:
         if self._incidents is None or poll.uptime - self._listed_at >= self._relist_seconds:
             self._incidents, self._listed_at = IncidentLog(self._api, deployment), poll.uptime
         incidents, is_enabled = self._incidents, deployment.spec.enabled
+        if incidents.refresh():
+            self.watcher.hurry()  # older findings must not undo what newer ones have written
         found = self.watcher.assess(deployment, poll) if is_enabled else Assessment(findings=())
         retraining = RetrainingView()
         if self._retrainer:

@@ -76,6 +76,10 @@ class Watcher:
                 self._tracker = None
             self._saved_at = self._polled_at
 
+    def hurry(self) -> None:
+        """The next `assess` reads the ledger, due or not."""
+        self._activity = None
+
     def stop(self) -> None:
         """Until `assess` is called again."""
         self.save()
