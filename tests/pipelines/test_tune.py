@@ -10,10 +10,10 @@ from sluice_pipelines.pod.parallel_tasks import run_alike_tasks_together
 from sluice_pipelines.progress import StepState
 from sluice_pipelines.runner import (
     Workspace,
-    _local_kubeflow,
     build_result,
     capture_kfp_output,
     run_local,
+    use_local_kubeflow,
 )
 from sluice_pipelines.settings import ClusterSettings
 from sluice_pipelines.train import ClusterTarget, training_pipeline
@@ -66,7 +66,7 @@ def test_the_parallel_steps_of_a_cluster_find_one_model_together(tmp_path, monke
     with start_module_runner() as runner:
         with (
             capture_kfp_output(pipeline, place.logs, seen.append) as parser,
-            _local_kubeflow(place),
+            use_local_kubeflow(place),
             run_steps_in_forks(runner),
             run_alike_tasks_together(pipeline, lambda: None),
         ):
