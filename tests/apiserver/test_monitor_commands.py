@@ -46,7 +46,7 @@ def test_a_viewer_reads_findings_and_impact(api, namespace, log_in_as, tmp_path)
     (view,) = json.loads(run("monitor", "-o", "json").stdout)
     assert (view["state"], view["next"].split()[1:-1]) == ("Outdated", ["doctor", "--kubeconfig"])
     write_wine_project(tmp_path)
-    said = run("impact", "column", "alcohol").stdout
+    said = " ".join(run("impact", "column", "alcohol").stdout.split())
     assert "once the change reaches CronJob train" in said
     assert "not looked at: models: pass the address" in said
 

@@ -154,6 +154,7 @@ def test_each_incident_was_told_once(deployment) -> None:
 
 
 def test_a_batch_is_answered_in_a_pod_and_watched(stack, trainer, deployment) -> None:
+    trainer.let_steps_deploy()  # an uninstall in an earlier story takes the binding with it
     before = await_status("modelmonitors", 1)["rows"]
     settings = trainer.folder / "batch.yaml"
     registry = f"http://sluice-mlflow.{NAMESPACE}:5000"

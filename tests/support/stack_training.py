@@ -120,9 +120,9 @@ class Trainer:
         self.stack.apply(head | {"kind": "ConfigMap", "data": addresses}, RUNS)
         account = {"kind": "ServiceAccount", "metadata": {"name": "pipeline-runner"}}
         self.stack.apply({"apiVersion": "v1", **account}, RUNS)
-        self._let_steps_deploy()
+        self.let_steps_deploy()
 
-    def _let_steps_deploy(self) -> None:
+    def let_steps_deploy(self) -> None:
         """What `deploy` may do in the namespace of the models, as the generated Role has it."""
         role, binding = yaml.safe_load_all(RUNNER_ROLE.read_text())
         binding["subjects"] = [one | {"namespace": RUNS} for one in binding["subjects"]]

@@ -67,3 +67,13 @@ tests:
     promql_expr_test:
       - {expr: *firing, eval_time: 1m, exp_samples: []}
       - {expr: *firing, eval_time: 2m, exp_samples: [{labels: '{alertname="SluiceRowsUnwatched"}', value: 1}]}
+  - name: a Pod that ended while Prometheus was away has no stale marker, and does not count as reporting
+    interval: 1m
+    input_series:
+      - {series: 'sluice_monitor_last_pass_seconds{installation="a",pod="gone"}', values: "0"}
+      - {series: 'sluice_monitor_last_pass_seconds{installation="a",pod="old"}', values: _ 60 stale}
+      - {series: 'sluice_monitor_incident{installation="a",pod="old",incident="churn-1"}', values: _ 1 stale}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3m
+        exp_samples: [{labels: '{alertname="SluiceIncident",incident="churn-1"}', value: 1}]

@@ -5,17 +5,19 @@ groups:
       # When each monitor last reported; remembered for a day after it has gone.
       - record: sluice:monitor_seen:seconds
         expr: |-
-          max by (installation) (timestamp(sluice_monitor_last_pass_seconds))
+          (max by (installation) (timestamp(sluice_monitor_last_pass_seconds))
+            unless max by (installation) (timestamp(sluice_monitor_last_pass_seconds)) < sluice:monitor_seen:seconds)
             or sluice:monitor_seen:seconds > time() - 86400
       # The next two keep their last value while no replica reports, so that a restart
-      # or a change of leader neither resolves an alert nor repeats it.
+      # or a change of leader neither resolves an alert nor repeats it. Only the newest report counts:
+      # that of a Pod which ended while Prometheus was away stays visible for five minutes.
       - record: sluice:monitor_incident:held
         expr: |-
           topk by (installation, namespace, incident) (1,
             max by (installation, namespace, deployment, incident, owner, severity, opened, state, signals, summary, runbook, flags) (
               sluice_monitor_incident
                 or (sluice:monitor_incident:held
-                  unless on (installation) sluice_monitor_last_pass_seconds
+                  unless on (installation) (max by (installation) (timestamp(sluice_monitor_last_pass_seconds)) >= sluice:monitor_seen:seconds)
                   and on (installation) sluice:monitor_seen:seconds)))
       - record: sluice:monitor_retraining_exhausted:held
         expr: |-
@@ -23,7 +25,7 @@ groups:
             max by (installation, namespace, deployment, owner, summary, runbook, flags) (
               sluice_monitor_retraining_exhausted
                 or (sluice:monitor_retraining_exhausted:held
-                  unless on (installation) sluice_monitor_last_pass_seconds
+                  unless on (installation) (max by (installation) (timestamp(sluice_monitor_last_pass_seconds)) >= sluice:monitor_seen:seconds)
                   and on (installation) sluice:monitor_seen:seconds)))
       - alert: SluiceIncident
         expr: sluice:monitor_incident:held

@@ -131,7 +131,9 @@ def test_a_service_that_is_asked_to_end_answers_what_it_has_begun(process):
         WHERE wait_event_type = 'Lock' AND datname = current_database()
         AND query LIKE '%arrival%'"""
     with psycopg.connect(process.database.replace("+psycopg", ""), autocommit=True) as raw:
-        eventually(lambda: raw.execute(waiting).fetchone() == (1,))
+        eventually(lambda: raw.execute(waiting).fetchone() >= (1,))
+    with process.address.http() as http:  # the first to wait for the lock may be the maintenance
+        eventually(lambda: "sluice_ledger_waiting_bytes 0.0" not in http.get("/metrics").text)
     ended: list[int] = []
     stopping = threading.Thread(target=lambda: ended.append(process.stop()))
     stopping.start()

@@ -99,7 +99,8 @@ def test_the_list_says_why_a_deployment_has_no_findings(home):
     write_monitor(home.objects)
     assert show(home).splitlines()[1].startswith("churn Alarm 24,000 churn-1")
     home.objects.path(MODEL_MONITOR, ("default", "churn")).write_text("{")
-    assert re.search("churn Unknown .*churn.json", show(home))
+    (view,) = (one for one in json.loads(show(home, "-o", "json")) if one["name"] == "churn")
+    assert (view["state"], "churn.json" in view["message"]) == ("Unknown", True)
 
 
 def test_a_misspelt_name_is_answered_with_the_near_one(home, tmp_path):
