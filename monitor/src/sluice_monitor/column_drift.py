@@ -82,12 +82,14 @@ class Change:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Comparison:
-    """Shapes: tolerated, surplus: (stretches, shares); weights, sizes: (stretches,)."""
+    """Shapes: tolerated, beyond, surplus: (stretches, shares); weights, sizes: (stretches,)."""
 
     stretches: Stretches
     weights: Floats
     found: Deviations
     tolerated: Floats
+    beyond: Floats
+    """Standard errors beyond what is tolerated."""
     sizes: Floats
     surplus: Floats
     """Standard errors beyond the limit; above 0 is an alarm."""
@@ -152,10 +154,9 @@ class DriftTest:
         if state.windows.counts.sum() < MIN_ROWS:
             return None
         seen = self._compare(state, 0)
-        beyond = (np.abs(seen.found.angles) - seen.tolerated) / seen.found.errors
-        stretch = _locate_change(seen, beyond) if state.alarm else -1
+        stretch = _locate_change(seen) if state.alarm else -1
         apart = np.abs(seen.found.shares[stretch] - self._expected)
-        clarity = apart * np.maximum(beyond[stretch], 1)
+        clarity = apart * np.maximum(seen.beyond[stretch], 1)
         share = int(clarity[: -1 if self._has_rank else None].argmax())
         return Change(
             rows=int(seen.stretches.rows[stretch]),
@@ -186,6 +187,7 @@ class DriftTest:
             weights=weights,
             found=found,
             tolerated=tolerated,
+            beyond=beyond,
             sizes=apart.max(axis=1) if self._has_rank else apart.sum(axis=1) / 2,
             surplus=np.where(is_judged[:, None], surplus, -np.inf),
         )
@@ -227,9 +229,9 @@ class DriftTest:
         return swings if swings.shape == shape else np.zeros(shape)
 
 
-def _locate_change(seen: _Comparison, beyond: Floats) -> int:
+def _locate_change(seen: _Comparison) -> int:
     """The stretch since the change: a longer one swings less and may prove it, but dilutes it."""
-    is_judged = seen.stretches.rows[:, None] >= MIN_ROWS
+    beyond, is_judged = seen.beyond, seen.stretches.rows[:, None] >= MIN_ROWS
     longest, share = np.unravel_index(np.where(is_judged, beyond, -np.inf).argmax(), beyond.shape)
     if beyond[longest, share] < SIZE_ERRORS:
         return -1  # the alarm only holds on; a short stretch would tell its swings as the change

@@ -13,7 +13,7 @@ import pandas as pd
 from numpy.typing import NDArray
 from pydantic import BaseModel, ConfigDict, Field
 
-from sluice_package.buckets import bucket_edges
+from sluice_package.buckets import bucket_range
 from sluice_package.category_sketch import CategorySketch
 from sluice_package.number_sketch import NumberSketch
 
@@ -55,7 +55,7 @@ class NumberBins(BaseModel):
         common = reached[counts[reached] >= COMMON_SHARE * sketch.count]
         cuts = sorted({*reached.tolist(), *(common - 1).tolist()} - {-1, len(keys) - 1})
         needed = (0, -1, *cuts, *(cut + 1 for cut in cuts))
-        ends = {place: _find_ends(int(keys[place]), sketch.precision) for place in needed}
+        ends = {place: bucket_range(int(keys[place]), sketch.precision) for place in needed}
         lowest, highest = ends[0][0], ends[-1][1]
         inner = [ends[cut][1] / 2 + ends[cut + 1][0] / 2 for cut in cuts]
         within = np.diff(below[[*cuts, -1]], prepend=0).tolist()
@@ -201,14 +201,6 @@ def _select_common(seen: dict[str, int]) -> tuple[str, ...]:
     ranked = sorted(seen, key=lambda name: (-seen[name], name))
     behind = seen[ranked[MAX_CATEGORIES]] if ranked[MAX_CATEGORIES:] else int(1 in seen.values())
     return tuple(name for name in ranked if seen[name] > behind + LEAD_DEVIATIONS * behind**0.5)
-
-
-def _find_ends(key: int, precision: int) -> tuple[float, float]:
-    """The least value of a bucket, and the least one above it."""
-    near, far = bucket_edges(key, precision)
-    if key >= 0:
-        return near, far
-    return float(np.nextafter(far, np.inf)), float(np.nextafter(near, np.inf)) if near else 0.0
 
 
 def _to_numbers(values: Values) -> NDArray[np.float64]:

@@ -90,6 +90,14 @@ def bucket_edges(key: int, precision: int) -> tuple[float, float]:
     return (near, far) if key >= 0 else (-near, -far)
 
 
+def bucket_range(key: int, precision: int) -> tuple[float, float]:
+    """The least value of a bucket, and the least one above it; zero has no sign here."""
+    near, far = bucket_edges(key, precision)
+    if key >= 0:
+        return near, far
+    return float(np.nextafter(far, np.inf)), float(np.nextafter(near, np.inf)) if near else 0.0
+
+
 def _compute_keys(values: NDArray[np.float64], precision: int) -> Keys:
     bits = np.ascontiguousarray(values + 0.0).view(np.int64)  # + 0.0 makes one zero of the two
     bits >>= MANTISSA_BITS - precision

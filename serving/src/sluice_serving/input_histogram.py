@@ -13,7 +13,7 @@ from zlib import crc32
 
 import numpy as np
 from numpy.typing import NDArray
-from sluice_package.buckets import bucket_edges
+from sluice_package.buckets import bucket_range
 from sluice_package.category_sketch import CategorySketch
 from sluice_package.contract import Contract
 from sluice_package.number_sketch import NumberSketch
@@ -118,8 +118,8 @@ def _build_number_bins(sketch: NumberSketch) -> FieldBins:
     parts = MAX_BINS - 3
     wanted = np.arange(1, parts + 1) * sketch.count / parts
     last = np.unique(np.searchsorted(below, wanted))
-    starts = [_bucket_start(int(keys[0]), sketch.precision)]
-    starts += [_bucket_end(int(keys[place]), sketch.precision) for place in last]
+    starts = [bucket_range(int(keys[0]), sketch.precision)[0]]
+    starts += [bucket_range(int(keys[place]), sketch.precision)[1] for place in last]
     lowest = np.array(starts)
 
     def assign(values: list[NDArray[Any]]) -> NDArray[np.intp]:
@@ -144,20 +144,6 @@ def _format_ranges(starts: list[float]) -> tuple[str, ...]:
     if len(set(texts)) < len(texts):
         texts = [repr(start) for start in starts]
     return tuple(f"{low}..{high}" for low, high in zip(["", *texts], [*texts, ""], strict=True))
-
-
-def _bucket_start(key: int, precision: int) -> float:
-    """The least value of a bucket; the end that is nearer to zero belongs to it."""
-    near, far = bucket_edges(key, precision)
-    return near if key >= 0 else float(np.nextafter(far, np.inf))
-
-
-def _bucket_end(key: int, precision: int) -> float:
-    """The least value that is above a bucket."""
-    near, far = bucket_edges(key, precision)
-    if key == -1:
-        return 0.0  # zero has no sign here
-    return far if key >= 0 else float(np.nextafter(near, np.inf))
 
 
 def _build_category_bins(sketch: CategorySketch, kind: ColumnType) -> FieldBins:

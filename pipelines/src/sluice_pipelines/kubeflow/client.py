@@ -176,11 +176,7 @@ class Kubeflow:
     def list_runs(self, experiment: str) -> tuple[RunStatus, ...]:
         """The runs of an experiment, newest first."""
         with self._explain_errors():
-            try:
-                held = self._client.get_experiment(experiment_name=experiment)
-            except ValueError:  # so the client says that there is none
-                return ()
-            pages = _list_pages(self._client.list_runs, experiment_id=held.experiment_id)
+            pages = self._list_in_experiment(self._client.list_runs, experiment)
             return tuple(parse_run(run) for page in pages for run in page.runs or ())
 
     def terminate(self, run: str) -> None:
@@ -218,12 +214,16 @@ class Kubeflow:
     def schedules(self, experiment: str) -> tuple[Schedule, ...]:
         """What is scheduled in an experiment."""
         with self._explain_errors():
-            try:
-                held = self._client.get_experiment(experiment_name=experiment)
-            except ValueError:  # so the client says that there is none
-                return ()
-            pages = _list_pages(self._client.list_recurring_runs, experiment_id=held.experiment_id)
+            pages = self._list_in_experiment(self._client.list_recurring_runs, experiment)
             return tuple(_to_schedule(one) for page in pages for one in page.recurring_runs or ())
+
+    def _list_in_experiment(self, ask: Callable[..., Any], experiment: str) -> Iterator[Any]:
+        """The pages of a list; none where there is no such experiment."""
+        try:
+            held = self._client.get_experiment(experiment_name=experiment)
+        except ValueError:  # so the client says that there is none
+            return
+        yield from _list_pages(ask, experiment_id=held.experiment_id)
 
     def unschedule(self, schedule: str) -> bool:
         """Start no further run of a schedule; whether it is gone.
