@@ -6,14 +6,14 @@ from sluice_operator.local.free_ports import PortPool, is_free, require_free_por
 
 
 def test_a_pool_lends_no_port_twice_until_it_is_given_back():
-    # outside PORTS, of which the servers of tests that run beside this one take theirs
-    pool = PortPool(range(19_500, 19_503))
+    # below the ports of the model servers and API servers that other tests start meanwhile
+    pool = PortPool(range(7_500, 7_503))
     lent = {pool.acquire() for _ in range(3)}
     assert len(lent) == 3
-    with pytest.raises(ServingEngineError, match=r"no free port .* 19500-19502"):
+    with pytest.raises(ServingEngineError, match=r"no free port .* 7500-7502"):
         pool.acquire()
-    pool.release(19_501)
-    assert pool.acquire() == 19_501
+    pool.release(7_501)
+    assert pool.acquire() == 7_501
 
 
 def test_a_pool_does_not_lend_a_port_on_which_somebody_listens():
