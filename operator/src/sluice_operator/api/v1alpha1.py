@@ -10,7 +10,10 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
+from sluice_operator.api.access import Access
+from sluice_operator.api.autoscaling import Autoscaling
 from sluice_operator.api.base import ApiModel
+from sluice_operator.api.fallback import Fallback
 from sluice_operator.api.gate import (
     MAX_GATES,
     AnswerPart,
@@ -25,6 +28,7 @@ from sluice_operator.api.gate import (
 )
 from sluice_operator.api.metric import Comparison, GateRole, Metric
 from sluice_operator.api.monitor import Monitor
+from sluice_operator.api.outputs import Outputs
 from sluice_operator.api.retraining import Retraining
 from sluice_operator.api.scalars import DIGEST, Duration, Name, Percent, Quantity, SecretName, Uri
 
@@ -329,6 +333,14 @@ class Spec(ApiModel):
     """How the stable revision is watched; without it, by the defaults."""
     retraining: Retraining | None = Field(default=None, repr=False)
     """When the next version is trained; without it, never."""
+    access: Access | None = Field(default=None, repr=False)
+    """Who may ask, and how much."""
+    outputs: Outputs | None = Field(default=None, repr=False)
+    """Which answers are sensible, and what becomes of the others."""
+    fallback: Fallback | None = Field(default=None, repr=False)
+    """Who answers when the model fails or is too slow; without it, users get the error."""
+    autoscaling: Autoscaling | None = Field(default=None, repr=False)
+    """How replicas follow the load, in a cluster."""
     suspend: bool = False
     """Freezes the rollout; a candidate that is proven harmful is still taken back."""
     progress_deadline: Annotated[Duration, Field(ge=timedelta(seconds=30))] = timedelta(minutes=10)

@@ -1,0 +1,1 @@
+"""What answers with numpy and ONNX Runtime alone; edge bundles carry a copy of it."""
