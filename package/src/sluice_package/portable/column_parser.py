@@ -1,0 +1,215 @@
+"""From the values of one tensor to one column, checked against its contract.
+
+The usual request costs one pass over the types of the values and a few vector operations; rows are
+looked at one by one only to name the bad ones.
+"""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, fields
+from functools import partial
+from typing import Any, Self, TypeAlias
+
+import numpy as np
+from numpy.typing import NDArray
+
+from .problems import format_names, format_row_error
+from .times import parse_time
+
+Array: TypeAlias = NDArray[Any]
+Parser: TypeAlias = Callable[[list[Any]], Array]
+Types: TypeAlias = frozenset[type[Any]]
+NUMBERS: Types = frozenset({int, float, type(None)})
+TEXTS: Types = frozenset({str, type(None)})
+MAX_FLOAT = float(np.finfo(np.float64).max)
+BOOLEANS: Types = frozenset({bool, int, float, type(None)})
+
+
+class InvalidValueError(Exception):
+    """A value does not fit its column; the message names the row."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ColumnRule:
+    """What the contract of a column says of single values."""
+
+    name: str
+    type: str
+    nullable: bool = False
+    minimum: float | None = None
+    maximum: float | None = None
+    categories: Sequence[str] | None = None
+
+    @classmethod
+    def from_dict(cls, column: Mapping[str, Any]) -> Self:
+        """Of a column as `sluice/schema.json` has it."""
+        return cls(**{one.name: column[one.name] for one in fields(cls) if one.name in column})
+
+
+def parser_for(column: ColumnRule, learned: Collection[str] = ()) -> Parser:
+    """The function that turns values into an array, or raises InvalidValueError.
+
+    Numbers become int64 or float64, truths bool or float64, texts object, times datetime64[us] in
+    UTC. Missing values are NaN, which is why nullable integers and truths are float64.
+
+    Args:
+        column: What is expected.
+        learned: Texts that the model has learned, as far as they are known.
+    """
+    if column.type == "string":
+        known = learned if column.categories is None else column.categories
+        return _build_text_parser(column, frozenset(known))
+    return partial(_PARSERS[column.type], column)
+
+
+def _parse_integers(column: ColumnRule, values: list[Any]) -> Array:
+    if set(map(type, values)) == {int} and not column.nullable:
+        return _check_range(column, values, _to_int64(values))
+    _check_types(values, NUMBERS, "is not an integer")
+    numbers = _to_float64(values)
+    _raise_for_rows(
+        values, (numbers != np.floor(numbers)) & ~np.isnan(numbers), "is not an integer"
+    )
+    checked = _check_range(column, values, _require_no_missing(column, values, numbers))
+    return checked if column.nullable else _to_int64(values)
+
+
+def _parse_floats(column: ColumnRule, values: list[Any]) -> Array:
+    _check_types(values, NUMBERS, "is not a number")
+    return _check_range(column, values, _require_no_missing(column, values, _to_float64(values)))
+
+
+def _build_text_parser(column: ColumnRule, known: frozenset[str]) -> Parser:
+    categories = None if column.categories is None else frozenset(column.categories)
+
+    def read(values: list[Any]) -> Array:
+        texts = _decode_texts(values, "is not a text in UTF-8")
+        if known.issuperset(texts):
+            return np.array(texts, dtype=object)
+        if known:
+            texts = [_strip_unknown(text, known) for text in texts]
+        array = np.array(texts, dtype=object)
+        if None in texts:
+            gaps = np.array([text is None for text in texts])
+            _check_missing(column, values, gaps)
+            array[gaps] = np.nan
+        if categories is not None and not categories.issuperset(texts):
+            strange = np.array([text not in categories and text is not None for text in texts])
+            _raise_for_rows(
+                texts, strange, f"is not one of {format_names(column.categories or ())}"
+            )
+        return array
+
+    return read
+
+
+def _strip_unknown(text: str | None, known: frozenset[str]) -> str | None:
+    """Training reads texts without the blanks around them; callers may send them as in the file."""
+    if text is None or text in known:
+        return text
+    plain = text.strip()
+    return plain if plain in known else text
+
+
+def _parse_booleans(column: ColumnRule, values: list[Any]) -> Array:
+    _check_types(values, BOOLEANS, "is neither true nor false")
+    if set(map(type, values)) == {bool} and not column.nullable:
+        return np.array(values, dtype=np.bool_)
+    numbers = _require_no_missing(column, values, _to_float64(values))
+    _raise_for_rows(
+        values, ~(np.isnan(numbers) | np.isin(numbers, (0, 1))), "is neither true nor false"
+    )
+    return numbers if column.nullable else numbers.astype(np.bool_)
+
+
+def _parse_times(column: ColumnRule, values: list[Any]) -> Array:
+    texts = _decode_texts(values, "is not a time in ISO 8601")
+    distinct = {text: parse_time(text) for text in set(texts)}
+    times = np.array([distinct[text] for text in texts], dtype="datetime64[us]")
+    gaps = np.array([text is None for text in texts])
+    _raise_for_rows(texts, np.isnat(times) & ~gaps, "is not a time in ISO 8601")
+    _check_missing(column, values, gaps)
+    return times
+
+
+def _decode_texts(values: list[Any], what: str) -> list[Any]:
+    if TEXTS.issuperset(map(type, values)):
+        return values
+    texts = [_decode_text(value) for value in values]
+    _check_types(texts, TEXTS, what)
+    return texts
+
+
+def _decode_text(value: Any) -> Any:
+    """Texts come as bytes over gRPC; what is no text is left for the check of types."""
+    if not isinstance(value, bytes):
+        return value
+    try:
+        return value.decode()
+    except UnicodeDecodeError:
+        return value
+
+
+def _to_int64(values: list[Any]) -> Array:
+    try:
+        return np.array(values, dtype=np.int64)
+    except OverflowError:
+        bad = [row for row, value in enumerate(values) if not -(2**63) <= value < 2**63]
+        raise InvalidValueError(
+            format_row_error(bad, values, "does not fit into 64 bits")
+        ) from None
+
+
+def _to_float64(values: list[Any]) -> NDArray[np.float64]:
+    try:
+        numbers = np.fromiter(values, np.float64, len(values))
+    except OverflowError:
+        bad = [
+            row for row, value in enumerate(values) if value is not None and abs(value) > MAX_FLOAT
+        ]
+        raise InvalidValueError(
+            format_row_error(bad, values, "does not fit into 64 bits")
+        ) from None
+    _raise_for_rows(values, np.isinf(numbers), "is not finite")
+    return numbers
+
+
+def _require_no_missing(column: ColumnRule, values: list[Any], numbers: Array) -> Array:
+    _check_missing(column, values, np.isnan(numbers))
+    return numbers
+
+
+def _check_missing(column: ColumnRule, values: list[Any], gaps: Array) -> None:
+    if not column.nullable:
+        _raise_for_rows(values, gaps, "is missing, and the column allows no missing values")
+
+
+def _check_range(column: ColumnRule, values: list[Any], numbers: Array) -> Array:
+    # NaN compares as false, so missing values pass
+    if column.minimum is not None:
+        _raise_for_rows(
+            values, numbers < column.minimum, f"is below the minimum {column.minimum:.15g}"
+        )
+    if column.maximum is not None:
+        _raise_for_rows(
+            values, numbers > column.maximum, f"is above the maximum {column.maximum:.15g}"
+        )
+    return numbers
+
+
+def _check_types(values: list[Any], allowed: Types, what: str) -> None:
+    if not allowed.issuperset(map(type, values)):
+        bad = [row for row, value in enumerate(values) if type(value) not in allowed]
+        raise InvalidValueError(format_row_error(bad, values, what))
+
+
+def _raise_for_rows(values: list[Any], bad: Array, what: str) -> None:
+    if bad.any():
+        raise InvalidValueError(format_row_error(np.flatnonzero(bad).tolist(), values, what))
+
+
+_PARSERS: dict[str, Callable[[ColumnRule, list[Any]], Array]] = {
+    "integer": _parse_integers,
+    "float": _parse_floats,
+    "boolean": _parse_booleans,
+    "timestamp": _parse_times,
+}

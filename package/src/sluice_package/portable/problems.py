@@ -1,0 +1,63 @@
+"""What is wrong with an input, said in one line of bounded length."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+MAX_VALUE_LENGTH = 60
+MAX_NAME_LENGTH = 200
+MAX_PROBLEMS = 20
+MAX_NAMES = 20
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RequestProblem:
+    """One thing that is wrong with one field."""
+
+    field: str
+    text: str
+
+    def __str__(self) -> str:
+        return f"{format_name(self.field)}: {self.text}"
+
+
+class InvalidInputError(ValueError):
+    """The input does not fit the contract; the message names each field and its problem."""
+
+    def __init__(self, problems: list[RequestProblem]) -> None:
+        super().__init__(format_problems(problems))
+        self.problems = tuple(problems)
+
+
+def format_problems(problems: list[RequestProblem]) -> str:
+    """All problems in one line, up to a limit."""
+    told = "; ".join(str(problem) for problem in problems[:MAX_PROBLEMS])
+    more = len(problems) - MAX_PROBLEMS
+    return f"{told}; and {more} more problems" if more > 0 else told
+
+
+def format_names(names: Sequence[str]) -> str:
+    """Names in a row, up to a limit."""
+    more = len(names) - MAX_NAMES
+    told = ", ".join(names[:MAX_NAMES])
+    return f"{told} and {more} more" if more > 0 else told
+
+
+def format_row_error(bad: list[int], values: list[Any], what: str) -> str:
+    """What is wrong with the first of the bad rows, and how many more there are."""
+    first = bad[0]
+    more = f" (and {len(bad) - 1} more rows)" if len(bad) > 1 else ""
+    return f"row {first}: {format_value(values[first])} {what}{more}"
+
+
+def format_value(value: Any) -> str:
+    """A value as a caller would write it, cut if it is long; work does not grow with the value."""
+    if isinstance(value, str | bytes | list):
+        value = value[: MAX_VALUE_LENGTH + 1]
+    text = repr(value)
+    return text if len(text) <= MAX_VALUE_LENGTH else text[: MAX_VALUE_LENGTH - 1] + "…"
+
+
+def format_name(name: str) -> str:
+    """A name that a caller has given: plain where it is short and printable."""
+    return name if len(name) <= MAX_NAME_LENGTH and name.isprintable() else format_value(name)

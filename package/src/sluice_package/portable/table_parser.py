@@ -1,0 +1,152 @@
+"""From values by column to checked arrays, or to every problem that they have."""
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from difflib import get_close_matches
+from itertools import chain
+from typing import Any, TypeAlias
+
+import numpy as np
+
+from .column_parser import MAX_FLOAT, NUMBERS, Array, ColumnRule, InvalidValueError, parser_for
+from .problems import (
+    MAX_PROBLEMS,
+    MAX_VALUE_LENGTH,
+    InvalidInputError,
+    RequestProblem,
+    format_names,
+)
+
+MAX_BLOCK_ROWS = 256
+"""Up to here a call of numpy costs more than the values that it is given."""
+MAX_EXACT_INTEGER = 2**53 - 1
+NO_ROWS = "has no rows; send at least one"
+Values: TypeAlias = Mapping[str, list[Any]]
+
+
+class TableParser:
+    """Reads the inputs of one contract, in any order.
+
+    Inputs that the contract does not know are left out: one request goes to all revisions, and a
+    candidate may need inputs that stable does not. Where one is missing, they are named, because
+    one of them may be it, misspelt.
+    """
+
+    def __init__(
+        self,
+        columns: Iterable[Mapping[str, Any]],
+        learned: Mapping[str, Collection[str]] | None = None,
+    ) -> None:
+        """`columns` are as in `sluice/schema.json`; `learned` has the texts of training by name."""
+        rules = [ColumnRule.from_dict(column) for column in columns]
+        texts = learned or {}
+        self._parsers = {one.name: parser_for(one, texts.get(one.name, ())) for one in rules}
+        self._numbers = _NumberBlock([one for one in rules if one.type in {"float", "integer"}])
+
+    def parse(self, values: Values) -> dict[str, Array]:
+        """The columns in the order of the contract.
+
+        Raises:
+            InvalidInputError: With every problem that the values have.
+        """
+        known = {name: values[name] for name in self._parsers if name in values}
+        problems = self.find_name_problems(list(values)) if len(known) < len(self._parsers) else []
+        problems += [RequestProblem(field=name, text=NO_ROWS) for name in known if not known[name]]
+        return self.parse_known({name: rows for name, rows in known.items() if rows}, problems)
+
+    def parse_known(self, values: Values, found: Sequence[RequestProblem]) -> dict[str, Array]:
+        """As `parse`, of columns in the order of the contract; `found` says why others are absent.
+
+        Raises:
+            InvalidInputError: With the problems found before, and those of the values.
+        """
+        problems = [*found, *_find_length_problems(values)]
+        numbers = {} if problems else self._numbers.parse(values)
+        columns = {}
+        for name, column in values.items():
+            try:
+                columns[name] = numbers[name] if name in numbers else self._parsers[name](column)
+            except InvalidValueError as unfit:
+                problems.append(RequestProblem(field=name, text=str(unfit)))
+        if problems:
+            raise InvalidInputError(problems)
+        return columns
+
+    def find_name_problems(self, names: Sequence[str]) -> list[RequestProblem]:
+        """Takes time in step with the inputs; a guess costs more, and is made for few of them."""
+        given = Counter(names)
+        twice = [name for name, count in given.items() if count > 1]
+        missing = [name for name in self._parsers if name not in given]
+        unknown = [name for name in given if missing and name not in self._parsers]
+        room = max(0, MAX_PROBLEMS - len(twice) - len(missing))
+        return [
+            *(RequestProblem(field=name, text="is given more than once") for name in twice),
+            *(RequestProblem(field=name, text="is missing") for name in missing),
+            *(RequestProblem(field=name, text=self._suggest_name(name)) for name in unknown[:room]),
+            *(
+                RequestProblem(field=name, text="is not a field of this model")
+                for name in unknown[room:]
+            ),
+        ]
+
+    def _suggest_name(self, name: str) -> str:
+        known = list(self._parsers)
+        meant = get_close_matches(name[:MAX_VALUE_LENGTH], known, n=1)
+        way_out = f"did you mean {meant[0]}?" if meant else f"known are {format_names(known)}"
+        return f"is not a field of this model; {way_out}"
+
+
+class _NumberBlock:
+    """Checks all numbers of a few rows as one matrix; any doubt is left to the column parsers."""
+
+    def __init__(self, rules: Sequence[ColumnRule]) -> None:
+        self._names = [one.name for one in rules]
+        bounds = np.array([_find_bounds(one) for one in rules], dtype=np.float64).reshape(-1, 2)
+        self._lowest, self._highest = bounds[:, :1].copy(), bounds[:, 1:].copy()
+        self._nullable = np.array([[one.nullable] for one in rules])
+        self._whole = np.flatnonzero([one.type == "integer" for one in rules])
+        self._int64 = [one.name for one in rules if one.type == "integer" and not one.nullable]
+
+    def parse(self, values: Values) -> dict[str, Array]:
+        """All columns of numbers, or none."""
+        if not self._names or len(values[self._names[0]]) > MAX_BLOCK_ROWS:
+            return {}
+        flat = list(chain.from_iterable(map(values.__getitem__, self._names)))
+        if not NUMBERS.issuperset(map(type, flat)):
+            return {}
+        try:
+            matrix = np.array(flat, dtype=np.float64).reshape(len(self._names), -1)
+        except OverflowError:
+            return {}
+        if not self._fits(matrix):
+            return {}
+        columns = dict(zip(self._names, matrix, strict=False))
+        for name in self._int64:
+            columns[name] = columns[name].astype(np.int64)
+        return columns
+
+    def _fits(self, matrix: Array) -> bool:
+        within = (matrix >= self._lowest) & (matrix <= self._highest)
+        if not (within.all() or (within | (np.isnan(matrix) & self._nullable)).all()):
+            return False
+        return not (self._whole.size and (matrix[self._whole] % 1 > 0).any())
+
+
+def _find_bounds(rule: ColumnRule) -> tuple[float, float]:
+    limit = MAX_EXACT_INTEGER if rule.type == "integer" else MAX_FLOAT
+    return (
+        -limit if rule.minimum is None else max(rule.minimum, -limit),
+        limit if rule.maximum is None else min(rule.maximum, limit),
+    )
+
+
+def _find_length_problems(values: Values) -> list[RequestProblem]:
+    if len(set(map(len, values.values()))) <= 1:
+        return []
+    first = next(iter(values))
+    rows = len(values[first])
+    return [
+        RequestProblem(field=name, text=f"has {len(column)} rows, but {first} has {rows}")
+        for name, column in values.items()
+        if len(column) != rows
+    ]
