@@ -121,6 +121,9 @@ class SharedClients:
         return sources
 
     def _series(self, spec: Spec) -> MetricNames:
+        if spec.fallback is not None:
+            # Seldon's agents count fallback requests as a revision's own, and timeouts not at all
+            return RUNTIME
         backend = spec.backend.type
         return SERIES[backend, self.series if backend is BackendType.SELDON_V2 else ""]
 

@@ -44,7 +44,11 @@ from sluice_operator.errors import SpecError
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.registry.follow import remember_pinned
 from sluice_operator.registry.sync import RegistrySync
-from sluice_operator.rollout.conditions import build_correction_events, build_scaling_events
+from sluice_operator.rollout.conditions import (
+    Condition,
+    build_correction_events,
+    build_scaling_events,
+)
 from sluice_operator.rollout.decide import Decision
 from sluice_operator.rollout.interfaces import Clients
 from sluice_operator.rollout.reconcile import (
@@ -60,6 +64,7 @@ from sluice_operator.types import REGISTRY_PREFIX, Observation, ServingStatus
 UNSETTLED_SECONDS = 3.0
 """Between two passes while the engine still cleans up behind a rollout."""
 FIRST_BACKOFF_SECONDS = 0.05
+WAITING_FOR_GATEWAY = "Waiting until a gateway enforces spec.access; see the condition GatewayReady"
 
 _log = logging.getLogger(__name__)
 
@@ -80,6 +85,10 @@ class Dependencies:
     """Revisions whose failures stood out in what was counted since it was last asked."""
     registry: RegistrySync = field(default_factory=RegistrySync)
     monitors: MonitorStates = field(default_factory=MonitorStates)
+    gateway: Callable[[Object, Spec], tuple[Condition, ...]] = lambda _body, _spec: ()
+    """Called in each pass before any route is made; the conditions of access and fallback."""
+    is_unguarded: Callable[[Object], bool] = lambda _body: False
+    """Whether a model that started now would answer callers that its spec does not admit."""
 
 
 class Reconciler:
@@ -166,7 +175,11 @@ class Reconciler:
         )
         spec = self._read_external(key, state, body, state.wanted.spec, problems)
         if spec is None and not is_deleted(body):
-            return self._wait_for_model(key, state, body, state.wanted.spec)
+            wanted = state.wanted.spec
+            return self._wait(state, body, wanted, f"Waiting for a version of {wanted.model.uri}")
+        is_new_deployment = not state.status.routing.revisions and not is_deleted(body)
+        if is_new_deployment and self._deps.is_unguarded(body):
+            return self._wait(state, body, state.wanted.spec, WAITING_FOR_GATEWAY)
         return self._run_pass(key, state, body, spec or state.wanted.spec, problems)
 
     def _read_external(
@@ -181,19 +194,21 @@ class Reconciler:
         resolved = deps.registry.report(key, spec, state.saved, resolved)
         known = state.registry = resolved.known
         is_reported = deps.registry.writes_back and _uses_registry(spec, state.status)
+        conditions = resolved.conditions + deps.gateway(body, spec)
         state.external = ExternalStatus(
-            conditions=resolved.conditions + deps.monitors.build_conditions(key),
+            conditions=conditions + deps.monitors.build_conditions(key),
             registry=known if known.alias or known.pinned or is_reported else None,
             is_resolving=resolved.is_resolving,
             alias_error=resolved.error,
         )
-        problems += (one.message for one in resolved.conditions if one.status is False)
+        problems += (one.message for one in conditions if one.status is False)
         return resolved.spec
 
-    def _wait_for_model(self, key: Key, state: DeploymentState, body: Object, spec: Spec) -> float:
+    def _wait(self, state: DeploymentState, body: Object, spec: Spec, message: str) -> float:
         """Show why nothing starts. The engine is not told: it would remove what a backup holds."""
+        key = namespace_of(body), name_of(body)
         memory = self._create_memory(key, state, body, self._deps.clients(body, spec))
-        waiting = replace(state.status, message=f"Waiting for a version of {spec.model.uri}")
+        waiting = replace(state.status, message=message)
         seen = Observation(now=self._deps.clock(), serving=ServingStatus())
         memory.remember(
             Reconciliation(

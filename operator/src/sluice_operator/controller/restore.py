@@ -161,6 +161,7 @@ def _build_status(name: str, plain: Mapping[str, Any]) -> Status:
         stable=_parse_revision(plain.get("stable")),
         candidate=_parse_revision(plain.get("candidate")),
         previous=_parse_revision(plain.get("previous")),
+        standby=_parse_revision(plain.get("standby")),
         step=step.get("index", 0),
         step_since=parse_optional_time(step.get("since")),
         weight=traffic.get("desiredWeight", 0),

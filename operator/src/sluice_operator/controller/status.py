@@ -83,6 +83,7 @@ class StatusView:
             "stable": _revision(status.stable),
             "candidate": _revision(status.candidate),
             "previous": _revision(status.previous),
+            "standby": _revision(status.standby),
             "attempt": status.attempt,
             "step": _step(spec, status),
             "traffic": _traffic(status, seen),
