@@ -60,6 +60,10 @@ def _called(name: str, **backend: str) -> Document:
     return _backend(**backend) | {"metadata": {"name": name}}
 
 
+def _scaled(backend: str = "SeldonV2", **autoscaling: object) -> Document:
+    return deployment(backend={"type": backend}, autoscaling={"maxReplicas": 3, **autoscaling})
+
+
 def _monitor(**monitor: object) -> Document:
     return deployment(monitor=monitor)
 
@@ -72,6 +76,11 @@ def _retraining(alias: str = "challenger", **retraining: str) -> Document:
     return deployment(model={"uri": f"models:/churn@{alias}"}, retraining=retraining)
 
 
+def _access(**access: object) -> Document:
+    return deployment(access=access)
+
+
+_ISSUER = {"issuer": "https://login.example.com", "audiences": ["churn"]}
 _NEXT = {"uri": "models:/churn/4"}
 _GUARDED = (ERRORS | {"alpha": "0.02"}, SLO | {"alpha": "0.02"})
 _WATCHED = {"role": "Observe"}
@@ -100,6 +109,20 @@ CASES: tuple[Case, ...] = (
         before=_backend(type="SeldonV2"),
         accepted=_backend(type="SeldonV2", isolation="Server"),
         refused=_backend(type="SeldonV1"),
+    ),
+    _pair("replica-bounds-are-ordered", _scaled(minReplicas=3), _scaled(minReplicas=4)),
+    _pair(
+        "target-in-flight-is-positive", _scaled(targetInFlight="0.1"), _scaled(targetInFlight="0.0")
+    ),
+    _pair("target-latency-is-positive", _scaled(targetLatency="1ms"), _scaled(targetLatency="0s")),
+    _pair("scale-down-delay-is-short", _scaled(scaleDownDelay="1h"), _scaled(scaleDownDelay="61m")),
+    _pair(
+        "scale-down-delay-needs-v2", _scaled("SeldonV1"), _scaled("SeldonV1", scaleDownDelay="1m")
+    ),
+    _pair(
+        "replicas-or-autoscaling",
+        _scaled(),
+        deployment(model={"uri": "s3://models/a", "replicas": 1}, autoscaling={"maxReplicas": 3}),
     ),
     _pair(
         "isolation-needs-v2",
@@ -382,6 +405,46 @@ CASES: tuple[Case, ...] = (
         _monitor(falseAlarmsPerMonth="0.01"),
         _monitor(falseAlarmsPerMonth="0.0"),
     ),
+    _pair(
+        "answers-pass-the-gateway",
+        deployment(fallback={}, outputs={}),
+        deployment(fallback={}, backend={"type": "SeldonV1"}),
+    ),
+    _pair(
+        "output-range-is-in-order",
+        deployment(outputs={"minimum": "-2", "maximum": "-2"}),
+        deployment(outputs={"minimum": "10", "maximum": "9"}),
+    ),
+    _pair(
+        "outputs-are-numbers-or-classes",
+        deployment(outputs={"classes": ["a"], "minConfidence": "0.6"}),
+        deployment(outputs={"classes": ["a"], "minimum": "0"}),
+    ),
+    _pair(
+        "outputs-take-shares",
+        deployment(outputs={"maxRefusedShare": "1"}),
+        deployment(outputs={"maxRefusedShare": "5"}),
+    ),
+    _pair(
+        "replacement-is-used",
+        deployment(outputs={"replacement": "0", "action": "Replace"}),
+        deployment(outputs={"replacement": "0"}),
+    ),
+    _pair(
+        "fallback-has-an-answer",
+        deployment(fallback={"previous": False, "default": {"value": "a", "datatype": "BYTES"}}),
+        deployment(fallback={"previous": False}),
+    ),
+    _pair(
+        "fallback-timeout-is-in-range",
+        deployment(fallback={"timeout": "10ms"}),
+        deployment(fallback={"timeout": "0s"}),
+    ),
+    _pair(
+        "default-fits-its-datatype",
+        deployment(fallback={"default": {"value": "0.5", "datatype": "FP64"}}),
+        deployment(fallback={"default": {"value": "0.5", "datatype": "INT64"}}),
+    ),
     _pair("min-drift-is-a-share", _monitor(minDrift="0.99"), _monitor(minDrift="1")),
     _pair("checks-are-apart", _monitor(interval="1s"), _monitor(interval="999ms")),
     _pair(
@@ -401,6 +464,22 @@ CASES: tuple[Case, ...] = (
         before=incident("ann", "bob"),
         accepted=incident("ann", "bob", "admin"),
         refused=incident("ann", "admin", "admin"),
+    ),
+    _pair("access-says-who-may-ask", _access(tokens={}), _access(tokens={}, anonymous=True)),
+    _pair(
+        "allowed-clients-need-tokens",
+        _access(tokens={}, allowedClients=["shop"]),
+        _access(anonymous=True, allowedClients=["shop"]),
+    ),
+    _pair(
+        "oidc-has-one-source-of-keys",
+        _access(oidc=_ISSUER | {"jwksUri": "https://login.example.com/keys"}),
+        _access(oidc=_ISSUER),
+    ),
+    _pair(
+        "limit-periods-are-long-enough",
+        _access(anonymous=True, limits={"total": {"requests": 5}}),
+        _access(anonymous=True, limits={"clients": [{"name": "a", "requests": 5, "per": "0s"}]}),
     ),
     _pair(
         "retraining-needs-an-alias",

@@ -72,6 +72,13 @@ SELDON_DEPLOYMENT = Kind(
 VIRTUAL_SERVICE = Kind(
     group="networking.istio.io", version="v1beta1", kind="VirtualService", plural="virtualservices"
 )
+AUTOSCALER = Kind(
+    group="autoscaling",
+    version="v2",
+    kind="HorizontalPodAutoscaler",
+    plural="horizontalpodautoscalers",
+)
+STATEFUL_SET = Kind(group="apps", version="v1", kind="StatefulSet", plural="statefulsets")
 LEASE = Kind(group="coordination.k8s.io", version="v1", kind="Lease", plural="leases")
 POD = Kind(group="", version="v1", kind="Pod", plural="pods")
 EVENT = Kind(group="events.k8s.io", version="v1", kind="Event", plural="events")

@@ -183,7 +183,7 @@ class SeldonDouble:
 
     def _tell_status(self, name: str, body: Object) -> None:
         loaded = [v for v in self._versions() if v.home == name and v.live]
-        wanted = status.server_status(len(loaded), replicas_of(body), self.release)
+        wanted = status.server_status(name, len(loaded), replicas_of(body), self.release)
         if body.get("status") != wanted:
             self._cluster.replace_status(SELDON_SERVER, {**body, "status": wanted})
 

@@ -14,12 +14,11 @@ from seldon_double.floor import ServerAgent, replicas_of
 from seldon_double.pod_agent import ORDERS_PORT
 from seldon_double.pod_spec import merged_pod
 from sluice_kube.interface import KubernetesApi
-from sluice_kube.resources import SELDON_SERVER, Kind, Object, name_of
+from sluice_kube.resources import SELDON_SERVER, STATEFUL_SET, Kind, Object, name_of
 
 SERVER_CONFIG = Kind(
     group="mlops.seldon.io", version="v1alpha1", kind="ServerConfig", plural="serverconfigs"
 )
-STATEFUL_SET = Kind(group="apps", version="v1", kind="StatefulSet", plural="statefulsets")
 POD = Kind(group="", version="v1", kind="Pod", plural="pods")
 LABEL = "seldon-server-name"
 REQUESTS_PORT = 9001
@@ -129,6 +128,7 @@ def stateful_set(server: Object, config: Mapping[str, Any]) -> Json:
         "metadata": {
             "name": name,
             "namespace": metadata["namespace"],
+            "labels": metadata.get("labels", {}),
             "ownerReferences": [owner],
         },
         "spec": {

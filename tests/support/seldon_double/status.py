@@ -73,10 +73,15 @@ def merged(before: Mapping[str, Any], conditions: Iterable[Json], now: str) -> l
     return [(old | new)[kind] for kind in sorted(old | new)]
 
 
-def server_status(loaded: int, replicas: int, release: Release) -> Json:
+def server_status(name: str, loaded: int, replicas: int, release: Release) -> Json:
     """A server whose replicas run."""
     conditions = [condition(kind, true=True) for kind in ("Ready", release.server_condition)]
-    return {"loadedModels": loaded, "replicas": replicas, "selector": "", "conditions": conditions}
+    return {
+        "loadedModels": loaded,
+        "replicas": replicas,
+        "selector": f"seldon-server-name={name}",
+        "conditions": conditions,
+    }
 
 
 def _timed(said: Json, before: Mapping[str, Any] | None, now: str) -> Json:

@@ -5,7 +5,7 @@ in the steady state, writes nothing while nothing is to change, and computes not
 the objects are as they were.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -13,9 +13,17 @@ from typing import Protocol
 
 from sluice_kube.errors import ConflictError, SluiceError, UnavailableError
 from sluice_kube.interface import KubernetesApi
-from sluice_kube.resources import SELDON_SERVER, Object, name_of, namespace_of
+from sluice_kube.resources import (
+    AUTOSCALER,
+    SELDON_SERVER,
+    STATEFUL_SET,
+    Object,
+    name_of,
+    namespace_of,
+)
 
 from sluice_operator.kube.cache import ObjectCache
+from sluice_operator.seldon.autoscaler import find_limit, read_deployment
 from sluice_operator.seldon.errors import RouterError
 from sluice_operator.seldon.object_writer import ObjectWriter
 from sluice_operator.seldon.objects import (
@@ -25,8 +33,13 @@ from sluice_operator.seldon.objects import (
     patched_object,
     read_owner_uid,
 )
-from sluice_operator.seldon.observed import Objects, ObservedObjects, Readiness
-from sluice_operator.seldon.prune import Removal, removals_on_delete, unused_objects
+from sluice_operator.seldon.observed import Objects, ObservedObjects, Readiness, ScalingLimit
+from sluice_operator.seldon.prune import (
+    Removal,
+    removals_on_delete,
+    unused_autoscalers,
+    unused_objects,
+)
 from sluice_operator.seldon.target import DeploymentTarget
 from sluice_operator.seldon.version import SeldonVersion
 from sluice_operator.types import DesiredTraffic, Revision, Routes, ServingStatus
@@ -88,7 +101,8 @@ class SeldonEngine:
 
     def observe(self, name: str) -> ServingStatus:
         """See `ServingEngine.observe`; asks nothing but the router's report."""
-        objects, limit = self._objects(), self._version.replica_limit
+        objects = self._objects()
+        limit = self._find_limit(objects)
         routes, error = self._routes()
         found = self._readiness(objects, routes)
         self._failed = frozenset(found.failed)
@@ -98,7 +112,8 @@ class SeldonEngine:
             waiting={one: why for one, why in found.waiting.items() if one != name},
             routes=routes,
             error=error,
-            limit=limit(self._target, objects, self._servers()) if limit else "",
+            limit=limit.message,
+            limit_reason=limit.reason,
         )
 
     def route(self, name: str, routing: DesiredTraffic) -> None:
@@ -118,6 +133,8 @@ class SeldonEngine:
         trouble += self._write_all(wanted, objects)
         kept = {name, *(revision.name for revision in routing.revisions)}
         trouble += self._remove_all(unused_objects(kept, objects, seen, self._ports.clock()))
+        scaled = kept if self._target.autoscaling else ()
+        trouble += self._remove_all(unused_autoscalers(scaled, objects))
         _raise_worst(trouble)
 
     def pending_work(self, routing: DesiredTraffic) -> str:
@@ -183,7 +200,26 @@ class SeldonEngine:
             uris=version.uris(target, objects),
             failed_now=self._failed,
             servers=self._servers(),
+            stateful_sets=self._stateful_sets(),
         )
+
+    def _find_limit(self, objects: Objects) -> ScalingLimit:
+        target, replica_limit = self._target, self._version.replica_limit
+        seen = ObservedObjects(servers=self._servers(), stateful_sets=self._stateful_sets())
+        if replica_limit and (message := replica_limit(target, objects, seen)):
+            return ScalingLimit(message=message)
+        return find_limit(target, self._autoscalers()) or ScalingLimit()
+
+    def _autoscalers(self) -> Iterator[Object]:
+        """Ours, and those that Seldon Core 1 has made."""
+        key = self._target.namespace, self._target.deployment
+        for body in self._ports.store.all(AUTOSCALER):
+            if (namespace_of(body), read_deployment(body)) == key:
+                yield body
+
+    def _stateful_sets(self) -> tuple[Object, ...]:
+        target = self._target
+        return self._ports.store.owned(STATEFUL_SET, target.namespace, target.deployment)
 
     def _readiness(self, objects: Objects, routes: Routes | None) -> Readiness:
         if self._found is None or self._found[:2] != (objects, routes):

@@ -26,6 +26,14 @@ class Readiness:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ScalingLimit:
+    """Why fewer replicas run than are wanted, as a condition says it."""
+
+    reason: str = "TooFewServers"
+    message: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ObservedObjects:
     """Readiness and traffic, asked for and reported."""
 
@@ -40,6 +48,8 @@ class ObservedObjects:
     """Who was reported as failed in this pass, before it was decided what is wanted."""
     servers: tuple[Object, ...] = ()
     """Every Server of the namespace, whoever made it."""
+    stateful_sets: tuple[Object, ...] = ()
+    """What Seldon has made of the deployment's own Servers."""
 
     @property
     def ready(self) -> frozenset[str]:

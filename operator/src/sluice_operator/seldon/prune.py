@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from sluice_kube.resources import (
+    AUTOSCALER,
     SELDON_EXPERIMENT,
     SELDON_MODEL,
     SELDON_SERVER,
@@ -51,6 +52,15 @@ def unused_objects(
         _next_step(kind, body, now) for kind, body in unused if _can_delete(kind, body, objects)
     )
     return tuple(step for step in steps if step is not None)
+
+
+def unused_autoscalers(scaled: Collection[str], objects: Objects) -> tuple[Removal, ...]:
+    """Autoscalers of other revisions than these go at once: no request is on its way to them."""
+    return tuple(
+        Removal(kind=AUTOSCALER, body=body, marked=True)
+        for body in objects.get(AUTOSCALER, ())
+        if name_of(body) not in scaled and not is_terminating(body)
+    )
 
 
 def removals_on_delete(entry: str, objects: Objects, seen: ObservedObjects) -> tuple[Removal, ...]:

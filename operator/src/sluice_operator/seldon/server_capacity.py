@@ -12,7 +12,7 @@ nowhere to move. Source: scheduler/pkg/envoy/xdscache/seldoncache.go, AddCluster
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
-from sluice_kube.resources import Object, name_of, namespace_of
+from sluice_kube.resources import DEPLOYMENT_LABEL, Object, name_of, namespace_of
 
 from sluice_operator.seldon.target import DeploymentTarget
 
@@ -98,6 +98,13 @@ def lacks_pods(server: Object) -> bool:
     return any(c.get("type") == KEEPS_ROUTES and c.get("status") == "False" for c in conditions)
 
 
+def is_exclusive(server: Object) -> bool:
+    """Whether a Server offers nothing but its own name, which only one Model requires."""
+    return (server.get("spec") or {}).get("capabilities") == [name_of(server)] and (
+        DEPLOYMENT_LABEL in (server["metadata"].get("labels") or {})
+    )
+
+
 def count_pods(server: Object) -> int:
     """How many Pods a Server is to have."""
     replicas = (server.get("spec") or {}).get("replicas")
@@ -114,7 +121,8 @@ def _fitting_servers(
     """
     if named:
         return [body for body in servers if name_of(body) == named]
-    offers = [(body, (body.get("spec") or {}).get("capabilities")) for body in servers]
+    shared = (body for body in servers if not is_exclusive(body))
+    offers = [(body, (body.get("spec") or {}).get("capabilities")) for body in shared]
     sure = [body for body, offered in offers if offered and set(requirements) <= set(offered)]
     silent = [body for body, offered in offers if not offered]
     return sure or [b for b in silent if b["spec"].get("serverConfig") == SERVER_CONFIG]

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 
+from sluice_operator.api.autoscaling import Autoscaling
 from sluice_operator.api.v1alpha1 import Backend, Spec
 
 
@@ -25,6 +26,7 @@ class DeploymentTarget:
     memory: str = ""
     replicas: int | None = None
     """Copies of each revision; None leaves them to whoever scales the Models."""
+    autoscaling: Autoscaling | None = None
     secret_name: str = ""
     """Secret with the credentials for one model; another one keeps the Secret that it has."""
     secret_for: str = ""
@@ -47,6 +49,7 @@ def build_target(
         backend=spec.backend,
         memory=spec.model.memory,
         replicas=spec.model.replicas,
+        autoscaling=spec.autoscaling,
         secret_name=spec.model.secret_name or "",
         secret_for=spec.model.uri,
     )

@@ -27,6 +27,7 @@ from sluice_operator.seldon.retry import (
 from sluice_operator.seldon.secrets import choose_secret
 from sluice_operator.seldon.target import DeploymentTarget
 from sluice_operator.seldon.traffic import Fallback, require_supported, safe_routes
+from sluice_operator.seldon.v1_autoscaling import describe_ramp_up, render_hpa_spec
 from sluice_operator.seldon.v1_pods import ANNOTATIONS, render_pod_spec
 from sluice_operator.seldon.v1_workloads import (
     CONTAINER,
@@ -72,6 +73,8 @@ def render(
     present = _present(target, objects)
     wanted = safe_routes(routing, seen, Fallback(name=stable.name))
     gone = _evicted_candidate(routing, seen, wanted, present)
+    pinned = {one: _available_replicas(routing, one, seen, present) for one in routing.revisions}
+    unscaled = replace(target, autoscaling=None)  # beside an hpaSpec, Seldon ignores replicas
     predictors = [
         *(
             _predictor(
@@ -81,8 +84,8 @@ def render(
                 wanted,
                 partial(order_parameters, **_parameter_order(routing, one, seen, present)),
             )
-            | _components(target, routing, one, wanted, present)
-            | _available_replicas(routing, one, seen, present)
+            | _components(unscaled if pinned[one] else target, routing, one, wanted, present)
+            | pinned[one]
             for one in _served_revisions(routing, seen, gone)
         ),
         *_unwanted_predictors(routing, wanted, present),
@@ -119,6 +122,8 @@ def readiness(target: DeploymentTarget, objects: Objects) -> Readiness:
     for name, predictor in predictors.items():
         if not _is_rendered(body, name, predictor):
             waiting[name] = "its predictor was changed; Sluice writes it anew"
+        elif not gave_up and (lacking := describe_ramp_up(target, body, predictor)):
+            waiting[name] = lacking
         elif has_answering_pods(body, predictor):
             ready.append(name)
             waiting |= {name: _describe_missing_replicas(body, predictor)} if name in short else {}
@@ -322,7 +327,7 @@ def _components(
     known = _present_predictor(revision, present)
     components: Sequence[Mapping[str, Any]] = (known or {}).get("componentSpecs") or ({},)
     before, *others = components
-    first: Plain = {}
+    first = render_hpa_spec(target, known, _count_inherited(routing, revision, present))
     if known is None or _is_at_rest(routing):
         first["spec"] = render_pod_spec(target, before.get("spec") or {})
         first["metadata"] = {"annotations": ANNOTATIONS}
@@ -331,6 +336,14 @@ def _components(
     elif (before.get("metadata") or {}).get("name") == SHADOW:
         first.setdefault("metadata", {})["name"] = None
     return {"componentSpecs": [first, *others]} if first else {}
+
+
+def _count_inherited(routing: DesiredTraffic, revision: Revision, present: Object | None) -> int:
+    """Replicas that a revision needs to take stable's place; 0 for all but the candidate."""
+    stable = _present_predictor(routing.stable, present) if routing.stable else None
+    if revision != routing.candidate or present is None or stable is None:
+        return 0
+    return read_replicas(present, stable)[0].wanted
 
 
 def _is_at_rest(routing: DesiredTraffic) -> bool:

@@ -6,12 +6,19 @@ one that the weights divide, and what Seldon falls back to when it cannot follow
 package. A revision is listed only while it has traffic: sticky routes survive a weight of 0.
 """
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from types import MappingProxyType
 
 from sluice_kube.interface import Plain
-from sluice_kube.resources import SELDON_EXPERIMENT, SELDON_MODEL, SELDON_SERVER, Object, name_of
+from sluice_kube.resources import (
+    AUTOSCALER,
+    SELDON_EXPERIMENT,
+    SELDON_MODEL,
+    SELDON_SERVER,
+    Object,
+    name_of,
+)
 
 from sluice_operator.api.v1alpha1 import Isolation
 from sluice_operator.seldon.errors import NameTakenError
@@ -21,17 +28,30 @@ from sluice_operator.seldon.objects import (
     DesiredObject,
     Template,
     annotation,
+    epoch_of,
     is_terminating,
 )
 from sluice_operator.seldon.observed import Objects, ObservedObjects
 from sluice_operator.seldon.retry import TRIED_ANNOTATION, order_parameters, retry_annotation
 from sluice_operator.seldon.secrets import choose_secret
-from sluice_operator.seldon.server_capacity import find_capacity, keeps_routes, lacks_pods
+from sluice_operator.seldon.server_capacity import (
+    find_capacity,
+    is_exclusive,
+    keeps_routes,
+    lacks_pods,
+)
 from sluice_operator.seldon.target import DeploymentTarget
 from sluice_operator.seldon.traffic import Fallback, require_supported, safe_routes
+from sluice_operator.seldon.v2_autoscaling import (
+    ServerSize,
+    count_replicas,
+    count_spare,
+    measure_server,
+    render_autoscaler,
+)
 from sluice_operator.types import DesiredTraffic, Revision, Routes
 
-KINDS = (SELDON_SERVER, SELDON_MODEL, SELDON_EXPERIMENT)
+KINDS = (SELDON_SERVER, AUTOSCALER, SELDON_MODEL, SELDON_EXPERIMENT)
 TRAFFIC = SELDON_EXPERIMENT
 CHART_SERVER = "sluice"
 """The Server that our chart makes."""
@@ -50,6 +70,8 @@ class RenderContext:
     seen: ObservedObjects
     present: Mapping[str, Object]
     """Models by name."""
+    servers: Mapping[str, Object]
+    """Servers that revisions have to themselves, by name."""
 
     @property
     def entry(self) -> Object | None:
@@ -73,11 +95,12 @@ def render(
     require_supported(target.deployment, routing)
     if routing.stable is None:
         return ()
-    context = RenderContext(target, routing, seen, _models_by_name(objects))
+    servers = {name_of(body): body for body in objects.get(SELDON_SERVER, ())}
+    context = RenderContext(target, routing, seen, _models_by_name(objects), servers)
     routes = safe_traffic(context)
     models = [_model(context, revision) for revision in routing.revisions]
-    servers = [_server(context, model) for model in models if model is not None]
-    every = (*servers, *models, _entry_model(context, routes), _experiment(context, routes))
+    placed = [one for model in models if model is not None for one in _place(context, model)]
+    every = (*placed, _entry_model(context, routes), _experiment(context, routes))
     return tuple(desired for desired in every if desired is not None)
 
 
@@ -182,11 +205,17 @@ def _replicas(context: RenderContext, name: str, revision: Revision, server: str
     then begins with as many as stable has.
     """
     wanted, stable = context.target.replicas, context.routing.stable
+    if context.target.autoscaling and name == context.target.deployment:
+        wanted = context.target.autoscaling.min_replicas
     if wanted is not None:
         capacity = find_capacity(context.seen.servers, revision.requirements, server)
         return {"replicas": capacity.replicas_for(wanted) if capacity else wanted}
     like = context.present.get(stable.name) if stable and name not in context.present else None
     replicas = (like.get("spec") or {}).get("replicas") if like else None
+    if replicas and (
+        capacity := find_capacity(context.seen.servers, revision.requirements, server)
+    ):
+        replicas = min(replicas, capacity.pods)  # stable may be on a larger Server
     return {"replicas": replicas} if replicas else {}
 
 
@@ -206,23 +235,79 @@ def _server_name(context: RenderContext, revision: Revision) -> str:
     return revision.name if alone else backend.server or ""
 
 
+def _place(context: RenderContext, model: DesiredObject) -> tuple[DesiredObject | None, ...]:
+    """A revision's Model, after the Server and the autoscaler that it needs."""
+    scaling, server = context.target.autoscaling, context.servers.get(model.name)
+    if server is not None and (scaling or is_exclusive(server)):
+        return _follow_server(context, model, server)
+    if scaling is None:
+        return _server(context, model), model
+    stable = context.routing.stable
+    assert stable is not None
+    inherited = count_replicas(context.present.get(stable.name))
+    replicas = min(max(inherited, scaling.min_replicas), scaling.max_replicas)
+    spec = {"capabilities": [model.name], "replicas": replicas + count_spare(context.seen)}
+    if model.name not in context.present or model.spec["server"] == model.name:
+        model = _bind(model, [model.name], replicas)
+    return _build_server(context, model.name, spec), model
+
+
+def _follow_server(
+    context: RenderContext, model: DesiredObject, server: Object
+) -> tuple[DesiredObject | None, ...]:
+    """Pods come before the replicas that need them, and go after these."""
+    target, name, present = context.target, model.name, context.present.get(model.name)
+    scaling, size = target.autoscaling, measure_server(server, present, context.seen)
+    most = scaling.max_replicas if scaling else target.replicas or size.pods
+    capabilities = [name] if is_exclusive(server) else model.spec["requirements"]
+    spec: Plain = {"capabilities": capabilities}
+    autoscaler = None
+    if scaling:
+        bounds = render_autoscaler(target.deployment, name, scaling, size)
+        autoscaler = DesiredObject(kind=AUTOSCALER, name=name, spec=bounds, epoch=model.epoch)
+    elif target.replicas:
+        spec["replicas"] = max(target.replicas + size.spare, size.count_needed_pods(most))
+    if present is None:  # it has no route to lose, and gets traffic once all replicas are there
+        model = _bind(model, capabilities, replace(size, ready=size.pods).fit_replicas(most))
+    elif model.spec["server"] == name or _can_move(context, present, size):
+        model = _bind(model, capabilities, size.fit_replicas(most))
+    return _build_server(context, name, spec), autoscaler, model
+
+
+def _can_move(context: RenderContext, model: Object, size: ServerSize) -> bool:
+    """Whether a Model may leave a shared Server: it is loaded anew, which no gate should see."""
+    has_room = size.ready >= min(size.pods, count_replicas(model) + size.spare) > 0
+    return has_room and context.routing.candidate is None and context.routing.previous is None
+
+
+def _bind(model: DesiredObject, requirements: Sequence[str] | None, replicas: int) -> DesiredObject:
+    """The Model on the Server of its own name."""
+    placement = {"server": model.name, "requirements": requirements, "replicas": replicas}
+    annotations = {**model.annotations, SERVER_ANNOTATION: model.name}
+    return replace(model, spec=model.spec | placement, annotations=annotations)
+
+
 def _server(context: RenderContext, model: DesiredObject) -> DesiredObject | None:
     """The Server of a revision that has one to itself."""
     if model.spec["server"] != model.name:
         return None
     replicas = context.target.replicas or model.spec.get("replicas")
+    pods = {"replicas": _pods_for(replicas, context.seen.servers)} if replicas else {}
+    return _build_server(context, model.name, {"capabilities": model.spec["requirements"], **pods})
+
+
+def _build_server(context: RenderContext, name: str, spec: Plain) -> DesiredObject:
+    """It keeps its first epoch: Seldon copies annotations into the Pods, and so restarts them."""
+    present = context.servers.get(name)
     return DesiredObject(
         kind=SELDON_SERVER,
-        name=model.name,
-        spec={
-            "capabilities": model.spec["requirements"],
-            **({"replicas": _pods_for(replicas, context.seen.servers)} if replicas else {}),
-        },
+        name=name,
+        spec=spec,
         template=Template(
             name=context.target.backend.server or CHART_SERVER, otherwise=SERVER_DEFAULTS
         ),
-        annotations={REVISION_ANNOTATION: model.name},
-        epoch=context.routing.epoch,
+        annotations={REVISION_ANNOTATION: name},
+        epoch=epoch_of(present) if present else context.routing.epoch,
     )
 
 

@@ -4,7 +4,14 @@ from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime
 
-from sluice_kube.resources import SELDON_EXPERIMENT, SELDON_MODEL, SELDON_SERVER, Object, name_of
+from sluice_kube.resources import (
+    DEPLOYMENT_LABEL,
+    SELDON_EXPERIMENT,
+    SELDON_MODEL,
+    SELDON_SERVER,
+    Object,
+    name_of,
+)
 
 from sluice_operator.seldon.objects import (
     STORAGE_ANNOTATION,
@@ -12,11 +19,12 @@ from sluice_operator.seldon.objects import (
     annotation,
     is_terminating,
 )
-from sluice_operator.seldon.observed import Objects, Readiness
+from sluice_operator.seldon.observed import Objects, ObservedObjects, Readiness
 from sluice_operator.seldon.retry import TRIED_ANNOTATION, parse_time
 from sluice_operator.seldon.secrets import describe_misfit, describe_wait
 from sluice_operator.seldon.server_capacity import describe_limit, find_capacity
 from sluice_operator.seldon.target import DeploymentTarget
+from sluice_operator.seldon.v2_autoscaling import measure_server
 from sluice_operator.types import Routes
 
 READY_CONDITION = "ModelReady"
@@ -84,13 +92,28 @@ def add_answering(
     )
 
 
-def replica_limit(target: DeploymentTarget, objects: Objects, servers: tuple[Object, ...]) -> str:
+def replica_limit(target: DeploymentTarget, objects: Objects, seen: ObservedObjects) -> str:
     """Why fewer replicas run than are asked for; empty if all do."""
+    if target.autoscaling is not None:
+        return _describe_missing_pods(target.deployment, objects, seen)
     for body in objects.get(SELDON_MODEL, ()):
         spec = body.get("spec") or {}
-        capacity = find_capacity(servers, spec.get("requirements") or (), spec.get("server") or "")
+        capacity = find_capacity(
+            seen.servers, spec.get("requirements") or (), spec.get("server") or ""
+        )
         if said := describe_limit(target, capacity):
             return said
+    return ""
+
+
+def _describe_missing_pods(deployment: str, objects: Objects, seen: ObservedObjects) -> str:
+    for server in objects.get(SELDON_SERVER, ()):
+        name, size = name_of(server), measure_server(server, None, seen)
+        if size.ready < size.pods:
+            return (
+                f"Server {name} waits for some of its {size.pods} Pods; if that lasts, see"
+                f" `kubectl describe statefulset,pods -l {DEPLOYMENT_LABEL}={deployment}`"
+            )
     return ""
 
 

@@ -34,7 +34,7 @@ class SeldonVersion:
         Callable[[DeploymentTarget, Objects, Readiness, Routes | None], Readiness] | None
     ) = None
     """Adds who answers by what the router does; None where objects say all there is."""
-    replica_limit: Callable[[DeploymentTarget, Objects, tuple[Object, ...]], str] | None = None
+    replica_limit: Callable[[DeploymentTarget, Objects, ObservedObjects], str] | None = None
     """Why fewer replicas run than are asked for, given the Servers of the namespace."""
     requested_routes: Callable[[DeploymentTarget, Objects], Routes | None]
     uris: Callable[[DeploymentTarget, Objects], Mapping[str, str]]

@@ -104,12 +104,12 @@ _SERVICE = "^[a-z]"
 
 def _cel_has_service(where: str) -> str:
     """CEL: whether the engine names Services after the deployment."""
-    backend = f"{where}.spec.backend"
-    return f"({backend}.type == 'SeldonV1' || {backend}.isolation == 'Server')"
+    return f"({where}.spec.backend.type == 'SeldonV1' || {_cel_has_server(where)})"
 
 
 def _cel_has_server(where: str) -> str:
-    return f"{where}.spec.backend.isolation == 'Server'"
+    backend, scales = f"{where}.spec.backend", f"has({where}.spec.autoscaling)"
+    return f"({backend}.isolation == 'Server' || ({scales} && {backend}.type == 'SeldonV2'))"
 
 
 NAME = (
@@ -132,7 +132,8 @@ NAME = (
         cel=f"self.metadata.name.matches('{_SERVICE}') || !{_cel_has_service('self')}"
         f" || (oldSelf.hasValue() && {_cel_has_service('oldSelf.value()')})",
         message="metadata.name: SeldonV1 and isolation: Server make Services of that name, which"
-        " must begin with a letter; write for example sales-2024 in place of 2024-sales",
+        " must begin with a letter; write for example sales-2024 in place of 2024-sales"
+        " (the same holds for autoscaling)",
         allows_existing=True,
     ),
     Rule(
@@ -141,7 +142,7 @@ NAME = (
         cel=f"self.metadata.name.size() <= {SERVER_CHARACTERS} || !({_cel_has_server('self')})"
         f" || (oldSelf.hasValue() && {_cel_has_server('oldSelf.value()')})",
         message="metadata.name: isolation: Server makes a StatefulSet of that name and more; write"
-        f" at most {SERVER_CHARACTERS} characters, or isolation: Shared",
+        f" at most {SERVER_CHARACTERS} characters, or isolation: Shared without autoscaling",
         allows_existing=True,
     ),
 )
@@ -151,7 +152,8 @@ _FITS_SERVICE, _FITS_SERVER = (rule.message for rule in NAME if rule.allows_exis
 def check_name(wanted: ModelDeployment) -> Iterator[str]:
     """Why the engine could not use the name."""
     name, backend = wanted.metadata.name, wanted.spec.backend
-    has_server = backend.isolation is Isolation.SERVER
+    scales = wanted.spec.autoscaling is not None and backend.type is BackendType.SELDON_V2
+    has_server = scales or backend.isolation is Isolation.SERVER
     has_service = has_server or backend.type is BackendType.SELDON_V1
     if has_service and not re.match(_SERVICE, name):
         yield _FITS_SERVICE

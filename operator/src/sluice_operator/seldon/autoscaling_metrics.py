@@ -1,0 +1,35 @@
+"""Exports `spec.autoscaling`, so that recording rules can turn load into a number of Pods."""
+
+from collections.abc import Iterable, Iterator
+
+from prometheus_client import Metric
+from prometheus_client.core import GaugeMetricFamily
+
+from sluice_operator.api.v1alpha1 import Spec
+from sluice_operator.rollout.status import Status
+
+
+def collect_autoscaling(
+    deployments: Iterable[tuple[tuple[str, str], Spec, Status]],
+) -> Iterator[Metric]:
+    """The series of those that scale, given namespace and name, spec and status of each."""
+    settings = GaugeMetricFamily(
+        "sluice_autoscaling_setting",
+        "Fields of spec.autoscaling; a latency in seconds.",
+        labels=("namespace", "deployment", "field"),
+    )
+    shadows = GaugeMetricFamily(
+        "sluice_autoscaling_shadow",
+        "1 for a revision whose requests are copies, and no further load.",
+        labels=("namespace", "deployment", "revision"),
+    )
+    for key, spec, status in deployments:
+        if (scaling := spec.autoscaling) is None:
+            continue
+        settings.add_metric((*key, "maxReplicas"), scaling.max_replicas)
+        settings.add_metric((*key, "targetInFlight"), scaling.target_in_flight)
+        if scaling.target_latency:
+            settings.add_metric((*key, "targetLatency"), scaling.target_latency.total_seconds())
+        if status.candidate and status.mirror:
+            shadows.add_metric((*key, status.candidate.name), 1)
+    yield from (settings, shadows)

@@ -1,0 +1,48 @@
+"""Seldon Core 1: the `hpaSpec` of a predictor, from which Seldon makes an autoscaler. Pure."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from sluice_kube.interface import Plain
+from sluice_kube.resources import Object
+
+from sluice_operator.seldon.autoscaler import render_metric
+from sluice_operator.seldon.target import DeploymentTarget
+from sluice_operator.seldon.v1_workloads import Predictor, read_replicas
+
+
+def render_hpa_spec(target: DeploymentTarget, present: Predictor | None, inherited: int) -> Plain:
+    """Fields of the first componentSpec; without `spec.autoscaling`, one of others stays.
+
+    Seldon starts a predictor with one Pod, so the replicas that a candidate inherits from stable
+    are its minimum. That only falls afterwards: the load raises both alike.
+    """
+    scaling, held = target.autoscaling, _read_hpa_spec(present)
+    metrics = [render_metric(target.deployment)]
+    if scaling is None:
+        return {"hpaSpec": None} if held.get("metricsv2") == metrics else {}
+    inherited = min(inherited, held.get("minReplicas", inherited), scaling.max_replicas)
+    return {
+        "hpaSpec": {
+            "minReplicas": max(scaling.min_replicas, inherited),
+            "maxReplicas": scaling.max_replicas,
+            "metrics": None,  # the older form, which Seldon would prefer
+            "metricsv2": metrics,
+        }
+    }
+
+
+def describe_ramp_up(target: DeploymentTarget, body: Object, predictor: Predictor) -> str:
+    """What a candidate without traffic lacks of the replicas that it inherited; else empty."""
+    if target.autoscaling is None or predictor.get("traffic"):
+        return ""
+    inherited = _read_hpa_spec(predictor).get("minReplicas", 0)
+    available = read_replicas(body, predictor)[0].available
+    if inherited <= max(available, target.autoscaling.min_replicas):
+        return ""
+    return f"{available} of the {inherited} replicas that stable has are available"
+
+
+def _read_hpa_spec(predictor: Predictor | None) -> Mapping[str, Any]:
+    first, *_ = (predictor or {}).get("componentSpecs") or ({},)
+    return first.get("hpaSpec") or {}

@@ -1,0 +1,96 @@
+"""Seldon Core 2: an autoscaler sizes a revision's own Server, and its Model follows. Pure.
+
+Kubernetes scales nothing without a selector, and Models of 2.6.0 have none. That release also takes
+the route of a Model with more replicas than Pods. So a Model grows only into Pods that are ready,
+one Pod is spare, and the autoscaler's bounds never let it remove a Pod that the Model still needs.
+
+Source: validateAndParseSelector in Kubernetes' pkg/controller/podautoscaler/horizontal.go.
+"""
+
+from dataclasses import dataclass
+from math import ceil
+
+from sluice_kube.interface import Plain
+from sluice_kube.resources import SELDON_SERVER, Object, name_of
+
+from sluice_operator.api.autoscaling import Autoscaling
+from sluice_operator.seldon.autoscaler import render_metric
+from sluice_operator.seldon.observed import ObservedObjects
+from sluice_operator.seldon.server_capacity import count_pods, keeps_routes, lacks_pods
+
+SCALE_UP = {"type": "Percent", "value": 100, "periodSeconds": 60}
+"""At most twice the Pods each minute: a queue that has built up overstates how many are needed."""
+SCALE_DOWN = {"type": "Pods", "value": 1, "periodSeconds": 15}
+DEFAULT_DELAY_SECONDS = 300
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServerSize:
+    """Pods of a revision's own Server, and replicas of its Model there."""
+
+    pods: int
+    ready: int
+    spare: int
+    replicas: int
+    """What the Model asks for; 0 while it is elsewhere."""
+    scheduled: int
+    """What Seldon's scheduler last said that it asks for."""
+
+    def fit_replicas(self, most: int) -> int:
+        """What a Model that answers may ask for now."""
+        grown = max(self.replicas, self.ready - self.spare)
+        return max(min(grown, self.pods - self.spare, most), 1)
+
+    def count_needed_pods(self, most: int) -> int:
+        """The fewest Pods with which the Model keeps its route, whichever of them is down."""
+        if not self.spare:
+            return 1
+        used = max(self.replicas, self.scheduled, self.fit_replicas(most))
+        return min(used + self.pods - self.ready, self.pods)
+
+
+def count_spare(seen: ObservedObjects) -> int:
+    """Pods that a Server needs beyond the replicas of its Model."""
+    return 0 if any(keeps_routes(server) for server in seen.servers) else 1
+
+
+def count_replicas(model: Object | None) -> int:
+    """What a Model asks for; Seldon's default is one."""
+    return int(((model or {}).get("spec") or {}).get("replicas") or 1)
+
+
+def measure_server(server: Object, model: Object | None, seen: ObservedObjects) -> ServerSize:
+    """By its StatefulSet: a Server of 2.6.0 says `Ready` even if its Pods cannot be created."""
+    name, pods = name_of(server), count_pods(server)
+    workload = next((one for one in seen.stateful_sets if name_of(one) == name), None)
+    if workload is not None:
+        ready = int((workload.get("status") or {}).get("readyReplicas") or 0)
+    else:  # later releases can run a Server as a Deployment
+        ready = pods if keeps_routes(server) and not lacks_pods(server) else 0
+    here = model if model and model["spec"].get("server") == name else {}
+    return ServerSize(
+        pods=pods,
+        ready=min(ready, pods),
+        spare=count_spare(seen),
+        replicas=count_replicas(here) if here else 0,
+        scheduled=int((here.get("status") or {}).get("replicas") or 0),
+    )
+
+
+def render_autoscaler(
+    deployment: str, server: str, scaling: Autoscaling, size: ServerSize
+) -> Plain:
+    """The spec of a Server's HorizontalPodAutoscaler."""
+    needed, delay = size.count_needed_pods(scaling.max_replicas), scaling.scale_down_delay
+    window = DEFAULT_DELAY_SECONDS if delay is None else ceil(delay.total_seconds())
+    kind = {"apiVersion": SELDON_SERVER.api_version, "kind": SELDON_SERVER.kind}
+    return {
+        "scaleTargetRef": {**kind, "name": server},
+        "minReplicas": max(scaling.min_replicas + size.spare, needed),
+        "maxReplicas": max(scaling.max_replicas + size.spare, needed),
+        "metrics": [render_metric(deployment, size.spare)],
+        "behavior": {
+            "scaleUp": {"policies": [SCALE_UP]},
+            "scaleDown": {"policies": [SCALE_DOWN], "stabilizationWindowSeconds": window},
+        },
+    }
