@@ -24,7 +24,12 @@ _PHASE_STYLES = {
     "Stopped": "bold yellow",
     "Paused": "bold yellow",
 }
-_NOTES = {"FollowingAlias": "registry", "RegistryUpdated": "registry", "MonitorOk": "monitor"}
+_NOTES = {
+    "FollowingAlias": "registry",
+    "RegistryUpdated": "registry",
+    "MonitorOk": "monitor",
+    "AccessEnforced": "access",
+}
 """Conditions that get a line of their own, and its first word."""
 _VERDICT_STYLES = {"Harm": "bold red", "Safe": "bold green", "Inconclusive": "yellow"}
 
@@ -35,14 +40,15 @@ def build_view(body: Object) -> RolloutView:
     traffic = status["traffic"]
     serving = {one["name"]: one for one in status.get("serving", ())}
     conditions = [_condition_to_dict(one) for one in status["conditions"]]
+    roles = (*_ROLES, "standby") if status.get("standby") else _ROLES
     return {
         "name": name_of(body),
         "at": datetime.now(UTC).isoformat(),
         "phase": status["phase"],
         "message": status["message"],
         "attempt": status["attempt"],
-        **{role: (status.get(role) or {}).get("name") for role in _ROLES},
-        "models": {r["name"]: r["uri"] for r in (status.get(role) for role in _ROLES) if r},
+        **{role: (status.get(role) or {}).get("name") for role in roles},
+        "models": {r["name"]: r["uri"] for r in (status.get(role) for role in roles) if r},
         "step": _current_step(status),
         "weight": traffic["desiredWeight"],
         "mirror": traffic["mirrorPercent"],
@@ -152,8 +158,8 @@ def _traffic_table(view: RolloutView) -> Table:
     for column in ("revision", "model", "role", "wanted", "observed", "mirror", "ready"):
         table.add_column(column, style="bold" if column == "revision" else "")
     observed = view["observed"] or {"weights": {}, "mirror": {}}
-    for role in ("stable", "candidate", "previous"):
-        name = view[role]
+    for role in (*_ROLES, "standby"):
+        name = view.get(role)
         if name is None:
             continue
         weight = "?" if view["observed"] is None else f"{observed['weights'].get(name, 0)} %"

@@ -12,6 +12,7 @@ from pydantic import Field
 
 REGISTRY_PREFIX = "models:/"
 """Begins the URI of a version in the model registry."""
+_TOO_FEW = "TooFewServers"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,6 +49,8 @@ class DesiredTraffic:
     candidate: Revision | None = None
     previous: Revision | None = None
     """The stable of before the last promotion, kept warm without traffic."""
+    standby: Revision | None = None
+    """A former stable, kept warm to answer the requests that stable fails."""
     weight: int = 0
     """Percent of requests that the candidate answers; stable takes the rest."""
     mirror: int = 0
@@ -61,7 +64,7 @@ class DesiredTraffic:
     @cached_property
     def revisions(self) -> tuple[Revision, ...]:
         """Every revision that must run, each once."""
-        wanted = (self.stable, self.candidate, self.previous)
+        wanted = (self.stable, self.candidate, self.previous, self.standby)
         return tuple({r.name: r for r in wanted if r is not None}.values())
 
     @cached_property
@@ -106,6 +109,8 @@ class ServingStatus:
     """Why something could not be read; empty when all was."""
     limit: str = ""
     """Why fewer replicas run than are asked for; empty when all do."""
+    limit_reason: Annotated[str, Field(exclude_if=lambda word: word == _TOO_FEW)] = _TOO_FEW
+    """The same in one word, for the condition."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

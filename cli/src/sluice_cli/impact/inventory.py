@@ -77,6 +77,7 @@ class Deployment(StatusModel):
             "stable": status.stable,
             "candidate": status.candidate,
             "previous": status.previous,
+            "standby": status.standby,
         }
         running = {role: one for role, one in roles.items() if one}
         return running | {"desired": RevisionStatus(uri=model.uri, digest=model.digest)}

@@ -237,6 +237,8 @@ class ModelDeploymentStatus(StatusModel):
     """The revision on trial."""
     previous: RevisionStatus | None = None
     """Stable before the last promotion, kept warm until the bake ends."""
+    standby: RevisionStatus | None = None
+    """A former stable, kept warm to answer when stable fails (`spec.fallback`)."""
     attempt: Count = 0
     """Number of the present attempt; its RolloutRun has every decision."""
     step: StepStatus = StepStatus()

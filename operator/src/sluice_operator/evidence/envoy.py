@@ -4,8 +4,9 @@ A request counts when Envoy has an answer for its sender. For errors, `total` ar
 requests, `bad` are those that ended with 5xx; answers that Envoy made itself count too, because the
 user got them: 503 for a server that is dead, 504 for one that is too slow. For latency, `total` are
 answers of the server, `bad` are those that took longer than the threshold, which must be the edge
-of a bucket; an answer that never came is an error, and has no time. Mirrored requests count for the
-revision that got the copy. Envoy does not retry here, so each request counts once.
+of a bucket. A request that Envoy gave up waiting for is slow at every edge; any other answer that
+never came has no time. Mirrored requests count for the revision that got the copy. Envoy does not
+retry here, and fallbacks have clusters of their own, so each request counts once.
 
 Source: Envoy 1.40 documentation, `configuration/upstream/cluster_manager/cluster_stats` and
 `operations/admin`
@@ -33,7 +34,7 @@ TIMEOUT_SECONDS = 2.0
 LAUNCH = "cluster_manager.cds.version_text"
 """The version of Envoy's cluster list, which the engine sets to another value at each launch."""
 EXISTS, TOTAL, BAD = "upstream_rq_total", "upstream_rq_completed", "upstream_rq_5xx"
-TIME = "upstream_rq_time"
+TIME, TIMED_OUT = "upstream_rq_time", "upstream_rq_timeout"
 NOTHING = Arm(total=0, bad=0)
 
 
@@ -86,7 +87,7 @@ class EnvoyEvidence:
         shown: dict[str, str] = {
             Metric.ERROR_RATE: rf"({TOTAL}|{BAD})",
             Metric.SAMPLE_RATIO: TOTAL,
-            Metric.LATENCY_EXCEEDANCE: TIME,
+            Metric.LATENCY_EXCEEDANCE: f"({TIME}|{TIMED_OUT})",
         }
         counters = shown.get(question.metric)
         if counters is None:
@@ -99,7 +100,7 @@ class EnvoyEvidence:
         self._client.close()
 
     def _stats(self) -> EnvoyStats:
-        wanted = rf"^{LAUNCH}$|^cluster\.[^.]+\.({EXISTS}|{TOTAL}|{BAD}|{TIME})$"
+        wanted = rf"^{LAUNCH}$|^cluster\.[^.]+\.({EXISTS}|{TOTAL}|{BAD}|{TIME}|{TIMED_OUT})$"
         form = {"filter": wanted, "format": "json", "histogram_buckets": "cumulative"}
         answer = self._client.get("/stats", params=form)
         answer.raise_for_status()
@@ -180,7 +181,7 @@ def count_slow_requests(
 
     def slow(revision: str) -> tuple[int, tuple[int, ...]]:
         buckets = stats.buckets.get(f"cluster.{revision}.{TIME}", dict.fromkeys(edges, 0))
-        total = max(buckets.values())
+        total = max(buckets.values()) + stats.values.get(f"cluster.{revision}.{TIMED_OUT}", 0)
         return total, tuple(total - buckets[edge] for edge in edges)
 
     known = {name: slow(name) for name in revisions}

@@ -172,7 +172,7 @@ def _scaling_limited(serving: ServingStatus) -> Condition:
     return Condition(
         type="ScalingLimited",
         status=bool(serving.limit),
-        reason="TooFewServers" if serving.limit else "AsWanted",
+        reason=serving.limit_reason if serving.limit else "AsWanted",
         message=serving.limit,
     )
 

@@ -23,6 +23,7 @@ from sluice_operator.rollout.rules.rollback import (
     roll_back_on_harm,
 )
 from sluice_operator.rollout.rules.steps import run_step, wait_for_metrics, wait_for_router
+from sluice_operator.rollout.standby import set_standby
 from sluice_operator.rollout.status import IDLE_PHASES, Status
 from sluice_operator.rollout.status_update import update_status
 from sluice_operator.types import DesiredTraffic, Event, Observation
@@ -81,7 +82,7 @@ def apply_rules(spec: Spec, status: Status, seen: Observation) -> Decision:
     answers = (rule(spec, updated.status, seen) for rule in RULES)
     result = next(answer for answer in answers if answer is not None)
     return Decision(
-        status=_set_epoch(status, result.status),
+        status=_set_epoch(status, set_standby(spec, status, result.status)),
         events=(*updated.events, *result.events),
         requeue_after=_find_requeue_delay(status, result.status),
     )

@@ -130,6 +130,8 @@ class Status:
     candidate: Revision | None = None
     previous: Revision | None = None
     """Stable before the last promotion, warm until the bake ends."""
+    standby: Annotated[Revision | None, Field(exclude_if=lambda one: one is None)] = None
+    """A former stable, warm for `spec.fallback`; not written when absent, so that digests stay."""
     step: int = 0
     step_since: datetime | None = None
     """When the step began to count: its traffic was verified, less the time without evidence."""
@@ -176,6 +178,7 @@ class Status:
             stable=self.stable,
             candidate=self.candidate,
             previous=self.previous,
+            standby=self.standby,
             weight=ALL_TRAFFIC if self.has_failed_over else self.weight,
             mirror=self.mirror,
             epoch=self.epoch,

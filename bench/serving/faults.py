@@ -1,0 +1,273 @@
+"""A candidate that raises, hangs, eats memory or is killed under load, with and without fallback.
+
+`python bench/serving/faults.py [--quick] [--seed 1]`
+
+Real Envoy, MLServer and controller. Users ask 40 times a second, half of them the candidate, which
+answers well until its fault begins. What users saw is held against the counts of the gates' source
+and against the ledger. Writes build/bench/faults.json; exit 1 if a claim does not hold.
+"""
+
+import argparse
+import json
+import random
+import resource
+import sqlite3
+import sys
+import tempfile
+import time
+from collections import Counter
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+import cloudpickle  # type: ignore[import-untyped]
+import httpx
+from sklearn.pipeline import make_pipeline
+from sklearn.preprocessing import FunctionTransformer
+from sluice_operator.evidence.envoy import EnvoyEvidence
+from sluice_operator.types import GateQuery
+
+ROOT = Path(__file__).parents[2]
+sys.path.insert(0, str(ROOT / "tests" / "support"))
+
+from eventually import eventually  # type: ignore[import-not-found]  # noqa: E402
+from laptop_world import WATCHED_HALF, Laptop, laptop_in  # type: ignore[import-not-found]  # noqa: E402
+from loan_requests import one_loan  # type: ignore[import-not-found]  # noqa: E402
+from packages import loan_model, seal_loans, write_model  # type: ignore[import-not-found]  # noqa: E402
+
+FAULTS = ("raises", "hangs", "eats memory", "is killed")
+FALLBACK = {"timeout": "1s"}
+PER_SECOND = 40
+HEALTHY_REQUESTS = 40
+SPARE_BYTES = 256 * 2**20
+"""What a model that eats memory may take, beyond what its server has."""
+EATEN: list[bytearray] = []
+PATIENCE_SECONDS = 40.0
+LOAN = one_loan()
+Row = dict[str, Any]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Answer:
+    """What one user saw."""
+
+    request_id: str
+    status: int
+    """0 where no response came."""
+    revision: str
+    """Who was asked first."""
+    is_fallback: bool
+    seconds: float
+
+    @property
+    def is_own(self) -> bool:
+        """Whether the revision that was asked gave the answer."""
+        return self.status == httpx.codes.OK and not self.is_fallback
+
+
+class GateCounts:
+    """Adds up the windows of a gate on errors, also after the controller has its verdict."""
+
+    def __init__(self, laptop: Laptop, stable: str, candidate: str) -> None:
+        bootstrap = json.loads((laptop.home.root / "envoy" / "bootstrap.json").read_text())
+        port = bootstrap["admin"]["address"]["socket_address"]["port_value"]
+        self._source = EnvoyEvidence(f"http://127.0.0.1:{port}")
+        self._queries = [
+            GateQuery(
+                gate=one, metric="ErrorRate", comparison="Relative", stable=one, candidate=one
+            )
+            for one in (stable, candidate)
+        ]
+        self.total: Counter[str] = Counter()
+        self.bad: Counter[str] = Counter()
+        self.poll()
+
+    def poll(self) -> None:
+        """Often enough, for Envoy forgets a revision soon after its last request."""
+        for i, window in enumerate(self._source.windows("loans", tuple(self._queries))):
+            self._queries[i] = replace(self._queries[i], cursor=window.cursor)
+            if window.candidate is not None:
+                self.total[window.gate] += window.candidate.total
+                self.bad[window.gate] += window.candidate.bad
+
+    def close(self) -> None:
+        """Hang up."""
+        self._source.close()
+
+
+def main() -> int:
+    """One attempt for each fault and setting, against one stable."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--quick", action="store_true", help="one fault: shows that it works")
+    given = parser.parse_args()
+    chance, rows = random.Random(given.seed), []
+    with tempfile.TemporaryDirectory() as folder, laptop_in(Path(folder)) as laptop:
+        laptop.apply(build_package(laptop.folder / "stable"), **WATCHED_HALF)
+        laptop.until_phase("Healthy")
+        for fault in FAULTS[:1] if given.quick else FAULTS:
+            for has_fallback in (False, True):
+                rows.append(run_attempt(laptop, fault, chance, has_fallback=has_fallback))
+                print(json.dumps(rows[-1]), flush=True)
+    claims = check_claims(rows)
+    for claim, holds in claims.items():
+        print(f"{'holds' if holds else 'FAILS'}: {claim}")
+    if not given.quick:
+        said = [{"claim": claim, "holds": holds} for claim, holds in claims.items()]
+        record = {"name": "faults", "seed": given.seed, "rows": rows, "claims": said}
+        target = ROOT / "build" / "bench" / "faults.json"
+        target.parent.mkdir(parents=True, exist_ok=True)
+        target.write_text(json.dumps(record, indent=2) + "\n")
+    return 0 if all(claims.values()) else 1
+
+
+def build_package(folder: Path, fault: str = "") -> Path:
+    """A model whose fault begins once the file `FOLDER.fault` exists."""
+    switch = folder.with_suffix(".fault")
+
+    def misbehave(frame: Any) -> Any:
+        if not switch.exists():
+            return frame
+        if fault == "eats memory":
+            eat_memory()
+        if fault == "raises":
+            raise ValueError(fault)
+        time.sleep(3600)
+        return frame
+
+    write_model(folder, None)
+    model = make_pipeline(FunctionTransformer(misbehave), loan_model())
+    (folder / "model.pkl").write_bytes(cloudpickle.dumps(model))
+    seal_loans(folder)
+    return folder
+
+
+def eat_memory() -> None:
+    """Until there is no more. It sets the limit itself, so a server that starts anew has it too."""
+    if resource.getrlimit(resource.RLIMIT_AS)[0] == resource.RLIM_INFINITY:
+        pages = int(Path("/proc/self/statm").read_text().split()[0])
+        limit = pages * resource.getpagesize() + SPARE_BYTES
+        resource.setrlimit(resource.RLIMIT_AS, (limit, limit))
+    while True:
+        EATEN.append(bytearray(2**24))
+
+
+def begin_fault(laptop: Laptop, candidate: str, package: Path, fault: str) -> None:
+    """Kill the candidate's server, or tell its model to misbehave."""
+    if fault == "is killed":
+        laptop.kill(candidate)
+    else:
+        package.with_suffix(".fault").touch()
+
+
+def run_attempt(laptop: Laptop, fault: str, chance: random.Random, *, has_fallback: bool) -> Row:
+    """Users ask until the candidate is taken back."""
+    package = build_package(laptop.folder / f"{FAULTS.index(fault)}-{has_fallback}", fault)
+    spec = WATCHED_HALF | ({"fallback": FALLBACK} if has_fallback else {})
+    candidate = laptop.apply(package, **spec)
+    view = laptop.until(lambda one: candidate in (one["observed"] or {}).get("weights", ()))
+    asked: list[Future[Answer]] = []
+    with (
+        closing(GateCounts(laptop, view["stable"], candidate)) as counts,
+        httpx.Client(timeout=PATIENCE_SECONDS, limits=httpx.Limits(), trust_env=False) as client,
+        ThreadPoolExecutor(1000) as users,
+    ):
+
+        def send(requests: int) -> None:
+            for _ in range(requests):
+                time.sleep(chance.expovariate(PER_SECOND))
+                asked.append(users.submit(ask, client, laptop.url(), f"{candidate}-{len(asked)}"))
+                counts.poll()
+
+        send(HEALTHY_REQUESTS)
+        begin_fault(laptop, candidate, package, fault)
+        began = time.monotonic()
+        while laptop.view()["weight"] and time.monotonic() - began < PATIENCE_SECONDS:
+            send(8)
+        seconds = time.monotonic() - began
+        while not all(one.done() for one in asked):
+            counts.poll()
+        counts.poll()
+    answers = [one.result() for one in asked]
+    return {
+        "fault": fault,
+        "fallback": has_fallback,
+        **count_answers(answers, counts),
+        **compare_ledger(laptop, candidate, answers, may_lose=fault == "is killed"),
+        "seconds_to_rollback": round(seconds, 1),
+        "cause": laptop.until_phase("RolledBack")["history"][-1]["cause"],
+    }
+
+
+def ask(client: httpx.Client, url: str, request_id: str) -> Answer:
+    """One request."""
+    sent = time.monotonic()
+    try:
+        got = client.post(url, json=LOAN | {"id": request_id})
+    except httpx.HTTPError:
+        got = httpx.Response(0)
+    assert not got.is_success or got.json()["id"] == request_id
+    return Answer(
+        request_id=request_id,
+        status=got.status_code,
+        revision=got.headers.get("x-sluice-failed") or got.headers.get("x-sluice-route", ""),
+        is_fallback="x-sluice-fallback" in got.headers,
+        seconds=time.monotonic() - sent,
+    )
+
+
+def count_answers(answers: list[Answer], counts: GateCounts) -> Row:
+    """What users saw, beside what gates are told."""
+    total = Counter(one.revision for one in answers)
+    bad = Counter(one.revision for one in answers if not one.is_own)
+    return {
+        "requests": len(answers),
+        "own": sum(one.is_own for one in answers),
+        "fallbacks": sum(one.is_fallback for one in answers),
+        "errors": sum(httpx.codes.is_server_error(one.status) for one in answers),
+        "slowest_seconds": round(max(one.seconds for one in answers), 2),
+        "counted_failures": counts.bad.total(),
+        "counts_are_true": (counts.total, counts.bad) == (total, bad),
+    }
+
+
+def compare_ledger(laptop: Laptop, candidate: str, answers: list[Answer], *, may_lose: bool) -> Row:
+    """Rows too many and too few; a killed server takes its last answers with it."""
+    own = {(one.request_id, one.revision) for one in answers if one.is_own}
+    due = {one for one in own if not (may_lose and one[1] == candidate)}
+    query = "SELECT request_id, revision FROM prediction WHERE request_id LIKE ?"
+    with closing(sqlite3.connect(laptop.home.ledger_url.removeprefix("sqlite:///"))) as ledger:
+        with suppress(AssertionError):
+            eventually(lambda: due <= set(ledger.execute(query, (f"{candidate}-%",))), within=5)
+        recorded = set(ledger.execute(query, (f"{candidate}-%",)))
+    return {"ledger_extra": len(recorded - own), "ledger_missing": len(due - recorded)}
+
+
+def check_claims(rows: list[Row]) -> dict[str, bool]:
+    """Each claim in words, and whether it holds."""
+    guarded = [row for row in rows if row["fallback"]]
+    requests, saved = sum(r["requests"] for r in rows), sum(r["fallbacks"] for r in guarded)
+    slowest = max(row["seconds_to_rollback"] for row in rows)
+    return {
+        f"each of {requests} requests has an answer or a 5xx": all(
+            row["own"] + row["fallbacks"] + row["errors"] == row["requests"] for row in rows
+        ),
+        f"with fallback no user has an error: stable answers {saved} failed requests": all(
+            row["fallbacks"] and not row["errors"] for row in guarded
+        ),
+        "the gates' counts of requests and failures equal what users saw, for both revisions": all(
+            row["counts_are_true"] for row in rows
+        ),
+        "the ledger has the revisions' own answers and no others": not any(
+            row["ledger_extra"] or row["ledger_missing"] for row in rows
+        ),
+        f"the gate takes each of {len(rows)} candidates back, within {slowest} s": all(
+            row["cause"].startswith("Gate errors") for row in rows
+        ),
+    }
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,105 @@
+"""Rules about `spec.outputs` and `spec.fallback`."""
+
+import re
+from collections.abc import Callable, Iterator
+from datetime import timedelta
+from typing import Any
+
+from pydantic.alias_generators import to_snake
+
+from sluice_operator.api.fallback import Datatype
+from sluice_operator.api.outputs import OutputAction
+from sluice_operator.api.v1alpha1 import BackendType, Spec
+from sluice_operator.api.validation.rule import Rule
+
+LITERALS = {
+    Datatype.INT64: "-?(0|[1-9][0-9]{0,17})",
+    Datatype.FP64: "-?(0|[1-9][0-9]*)([.][0-9]+)?",
+    Datatype.BOOL: "true|false",
+}
+"""Texts that are JSON of a datatype as they stand."""
+
+
+def _build_rule(name: str, at: str, cel: str, message: str, holds: Callable[[Any], bool]) -> Rule:
+    """`holds` gets what CEL calls `self`, and is not asked where that is absent."""
+
+    def check(spec: Spec) -> Iterator[str]:
+        value: Any = spec
+        for field in at.split(".")[1:]:
+            value = None if value is None else getattr(value, to_snake(field))
+        if value is not None and not holds(value):
+            yield f"{at}: {message}"
+
+    return Rule(name=name, at=at, cel=cel, message=message, check=check)
+
+
+ANSWERS = (
+    _build_rule(
+        "answers-pass-the-gateway",
+        "spec",
+        "self.backend.type != 'SeldonV1' || !(has(self.outputs) || has(self.fallback))",
+        "outputs and fallback need the gateway, which SeldonV1 lacks; remove them, or use SeldonV2",
+        lambda spec: (
+            spec.backend.type is not BackendType.SELDON_V1 or not (spec.outputs or spec.fallback)
+        ),
+    ),
+    _build_rule(
+        "output-range-is-in-order",
+        "spec.outputs",
+        "!has(self.minimum) || !has(self.maximum) || double(self.minimum) <= double(self.maximum)",
+        "minimum is above maximum; exchange them",
+        lambda one: None in {one.minimum, one.maximum} or one.minimum <= one.maximum,
+    ),
+    _build_rule(
+        "outputs-are-numbers-or-classes",
+        "spec.outputs",
+        "!(has(self.minimum) || has(self.maximum))"
+        " || !(has(self.minConfidence) || (has(self.classes) && self.classes.size() > 0))",
+        "minimum and maximum are for numbers, classes and minConfidence for classes; keep one kind",
+        lambda one: (
+            (one.minimum is None and one.maximum is None)
+            or (one.min_confidence is None and not one.classes)
+        ),
+    ),
+    _build_rule(
+        "outputs-take-shares",
+        "spec.outputs",
+        "(!has(self.minConfidence) || double(self.minConfidence) <= 1.0)"
+        " && (!has(self.maxRefusedShare) || double(self.maxRefusedShare) <= 1.0)",
+        'minConfidence and maxRefusedShare are at most 1; write for example "0.05" for 5 %',
+        lambda one: max(one.min_confidence or 0, one.max_refused_share or 0) <= 1,
+    ),
+    _build_rule(
+        "replacement-is-used",
+        "spec.outputs",
+        "!has(self.replacement) || self.action == 'Replace'",
+        "the action Flag replaces nothing; write action: Replace, or remove replacement",
+        lambda one: one.replacement is None or one.action is OutputAction.REPLACE,
+    ),
+    _build_rule(
+        "fallback-has-an-answer",
+        "spec.fallback",
+        "self.previous || has(self.default)",
+        "there is nothing to fall back to; give a default, or write previous: true",
+        lambda one: one.previous or one.default is not None,
+    ),
+    _build_rule(
+        "fallback-timeout-is-in-range",
+        "spec.fallback.timeout",
+        "duration(self) >= duration('10ms') && duration(self) <= duration('15s')",
+        "it is between 10ms and 15s; write for example 250ms",
+        lambda timeout: timedelta(milliseconds=10) <= timeout <= timedelta(seconds=15),
+    ),
+    _build_rule(
+        "default-fits-its-datatype",
+        "spec.fallback.default",
+        " && ".join(
+            f"(self.datatype != '{datatype}' || self.value.matches('^({pattern})$'))"
+            for datatype, pattern in LITERALS.items()
+        ),
+        'value does not fit datatype; write for example "0" (INT64), "0.5" (FP64), "false" (BOOL)',
+        lambda one: (
+            one.datatype not in LITERALS or bool(re.fullmatch(LITERALS[one.datatype], one.value))
+        ),
+    ),
+)

@@ -1,0 +1,180 @@
+-- Answers in place of a revision that failed. fallback.py makes the settings of each route.
+
+local NAMESPACE = "sluice.fallback"
+local MAX_BODY_BYTES = 1048576 -- what Envoy buffers of a request
+local MAX_DEFAULT_BYTES = 1048576
+local TIMEOUT_MS = 15000 -- of a fallback revision, where the spec names none
+local REQUEST_HEADERS = {
+  ":method", ":path", ":authority", "content-type", "content-encoding",
+  "inference-header-content-length", "x-request-id", "x-sluice-outputs", "traceparent",
+}
+local RESPONSE_HEADERS = {
+  ":status", "content-type", "content-encoding", "inference-header-content-length",
+  "ce-id", "ce-requestid", "retry-after",
+}
+
+-- The default answer
+
+local function find_string_end(json, opening)
+  local at = json:find('["\\]', opening + 1)
+  while at and json:sub(at, at) == "\\" do
+    at = json:find('["\\]', at + 2)
+  end
+  return at
+end
+
+-- The id, as JSON, and the rows of the first input. Envoy's Lua has no JSON parser, so this follows
+-- only braces and strings: a key of the same name deeper down, or within a text, is not mistaken.
+local function read_request(json)
+  local id, rows, section
+  local depth, at = 0, json:match("^%s*(){")
+  while at do
+    local char = json:sub(at, at)
+    if char == '"' then
+      local closing = find_string_end(json, at)
+      if not closing then return nil end
+      local value = json:match("^%s*:%s*()", closing + 1)
+      local key = value and json:sub(at + 1, closing - 1)
+      if key and depth == 1 then
+        section = key
+        if key == "id" and json:sub(value, value) == '"' then
+          id = json:sub(value, find_string_end(json, value))
+        end
+      elseif key == "shape" and depth == 2 and section == "inputs" then
+        rows = rows or tonumber(json:match("^%[%s*(%d+)%s*[,%]]", value))
+      end
+      at = closing
+    else
+      depth = depth + (char == "{" and 1 or -1)
+      if depth == 0 then return rows, id ~= '""' and id or nil end
+    end
+    at = json:find('["{}]', at + 1)
+  end
+end
+
+local function quote(text)
+  local escaped = text:gsub('[%c"\\]', function(char) return ("\\u%04x"):format(char:byte()) end)
+  return '"' .. escaped .. '"'
+end
+
+local function build_default(deployment, default, request, reason)
+  local rows, id = read_request(request.body)
+  -- a row takes a byte at least, whatever the shape claims
+  if not rows or rows < 1 or rows > #request.body then return nil end
+  if rows * (#default.literal + 1) > MAX_DEFAULT_BYTES then return nil end
+  local header_id = request.headers["x-request-id"]
+  id = id or header_id and quote(header_id)
+  return table.concat({
+    '{"model_name":"', deployment, '",', id and '"id":' .. id .. "," or "",
+    '"parameters":{"fallback":"', reason, '"},',
+    '"outputs":[{"name":"prediction","shape":[', rows, '],"datatype":"', default.datatype,
+    '","data":[', default.literal:rep(rows, ","), "]}]}",
+  })
+end
+
+-- The request
+
+local function can_repeat(headers)
+  local length = tonumber(headers:get("content-length"))
+  local is_inference = headers:get(":method") == "POST"
+    and headers:get(":path"):match("^[^?]*"):sub(-6) == "/infer"
+  return is_inference and length and length > 0 and length <= MAX_BODY_BYTES
+end
+
+function envoy_on_request(handle)
+  local outputs = handle:filterContext():get("outputs")
+  local fallback = handle:filterContext():get("fallback")
+  if outputs then handle:headers():replace("x-sluice-outputs", outputs) end
+  if not (fallback and can_repeat(handle:headers())) then return end
+
+  local buffer = handle:body(true)
+  local body = buffer:getBytes(0, buffer:length())
+  local is_binary = body:find("\0", 1, true) ~= nil -- metadata would end there
+  local headers, kept = handle:headers(), {}
+  for _, name in ipairs(REQUEST_HEADERS) do kept[name] = headers:get(name) end
+  handle:streamInfo():dynamicMetadata():set(NAMESPACE, "request", {
+    headers = kept,
+    body = is_binary and handle:base64Escape(body) or body,
+    is_binary = is_binary,
+    is_sticky = headers:get("x-seldon-route") ~= nil,
+  })
+  if fallback.timeout_ms then
+    local deadline = tonumber(handle:timestampString()) + fallback.timeout_ms
+    headers:replace("x-envoy-upstream-rq-timeout-ms", fallback.timeout_ms)
+    headers:replace("x-sluice-deadline", ("%.0f"):format(deadline))
+  end
+end
+
+-- The response
+
+local function find_reason(headers)
+  local status = tonumber(headers:get(":status"))
+  if status == 504 then return "timeout" end
+  if status >= 500 then return "error" end
+  -- Seldon's way to say that no server has the model; the 404 of a model server is JSON
+  if status == 404 and not (headers:get("content-type") or ""):find("json") then
+    return "unavailable"
+  end
+end
+
+local function find_failed_revision(headers)
+  return (headers:get("x-seldon-route") or ""):match(":([%w-]+)_%d+:")
+    or (headers:get("x-sluice-route") or ""):match("^[%w-]+$")
+end
+
+-- Who answers, with which headers and body; nothing if there is no answer.
+local function find_answer(handle, request, reason, failed)
+  local deployment = handle:filterContext():get("deployment")
+  local fallback = handle:filterContext():get("fallback")
+  if request.is_binary then request.body = handle:base64Decode(request.body) end
+  request.headers["x-sluice-fallback"] = reason
+  for _, revision in ipairs(fallback.revisions) do
+    if revision.name ~= failed then
+      request.headers["seldon-model"] = revision.name
+      -- raises while Envoy does not know the cluster yet
+      local was_sent, headers, body = pcall(
+        handle.httpCall, handle, revision.cluster, request.headers, request.body,
+        fallback.timeout_ms or TIMEOUT_MS)
+      if was_sent and headers[":status"] == "200" and body then
+        return revision.name, headers, body
+      end
+    end
+  end
+  local body = fallback.default and build_default(deployment, fallback.default, request, reason)
+  if body then
+    return "default", {[":status"] = "200", ["content-type"] = "application/json"}, body
+  end
+end
+
+local function count(handle, reason, source)
+  local answer = not source and "none" or source == "default" and "default" or "previous"
+  local name = ("sluice_fallbacks.deployment=%s.reason=%s.answer=%s"):format(
+    handle:filterContext():get("deployment"), reason, answer)
+  handle:stats():counter(name):inc()
+end
+
+function envoy_on_response(handle)
+  local reason = find_reason(handle:headers())
+  local kept = reason and handle:streamInfo():dynamicMetadata():get(NAMESPACE)
+  -- a client that sticks to a revision that is gone must learn of it
+  if not kept or (reason == "unavailable" and kept.request.is_sticky) then return end
+
+  local failed = find_failed_revision(handle:headers())
+  handle:body(true) -- waits for all of it, so that it can be replaced
+  local source, answer_headers, body = find_answer(handle, kept.request, reason, failed)
+  count(handle, reason, source)
+  if not source then return end
+
+  handle:body(true):setBytes(body)
+  local headers = handle:headers()
+  for _, name in ipairs(RESPONSE_HEADERS) do
+    local value = answer_headers[name]
+    if value then headers:replace(name, value) else headers:remove(name) end
+  end
+  headers:replace("content-length", #body)
+  headers:remove("transfer-encoding")
+  headers:remove("x-sluice-route")
+  headers:remove("x-seldon-route")
+  headers:replace("x-sluice-fallback", source)
+  if failed then headers:replace("x-sluice-failed", failed) end
+end

@@ -1,0 +1,27 @@
+"""Which former stable revision stays loaded, to answer when stable fails."""
+
+from dataclasses import replace
+
+from sluice_operator.api.v1alpha1 import Spec
+from sluice_operator.rollout.status import Outcome, Status
+from sluice_operator.types import Revision
+
+
+def set_standby(spec: Spec, before: Status, after: Status) -> Status:
+    """The decided status with the standby that `spec.fallback` asks for, or without one."""
+    is_wanted = spec.fallback is not None and spec.fallback.previous
+    standby = _find_standby(before, after) if is_wanted else None
+    return after if standby == after.standby else replace(after, standby=standby)
+
+
+def _find_standby(before: Status, after: Status) -> Revision | None:
+    """The latest former stable that was not taken back; the history may have forgotten it."""
+    was_promoted = after.stable == before.candidate
+    newest_first = (
+        before.stable if was_promoted else None,
+        after.previous,
+        before.standby,
+        *(one.revision for one in reversed(after.history) if one.outcome is Outcome.PROMOTED),
+    )
+    former = (one for one in newest_first if one is not None and one != after.stable)
+    return next((one for one in former if one.name not in after.rejected), None)

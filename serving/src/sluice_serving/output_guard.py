@@ -1,0 +1,117 @@
+"""Flags or replaces the answers that `spec.outputs` refuses, and counts them.
+
+The gateway sends the spec with each request, so a change needs no model to be loaded again.
+"""
+
+import logging
+from dataclasses import dataclass, field
+from functools import cached_property, lru_cache
+
+from prometheus_client import Counter, Gauge
+from pydantic import ValidationError
+from sluice_package.package import ModelPackage
+from sluice_package.predictor import BasePredictor, Predictions
+
+from sluice_serving.metrics import LABELS
+from sluice_serving.output_limits import (
+    ClassLimits,
+    NumberLimits,
+    OutputSpec,
+    build_class_limits,
+    build_number_limits,
+    choose_max_share,
+)
+
+OUTPUTS_HEADER = "x-sluice-outputs"
+KEPT_SPECS = 4
+"""Gateways learn of a change one after the other."""
+ROWS = Counter(
+    "sluice_output_rows",
+    "Rows by spec.outputs: ok, flagged, replaced, unchecked (the spec does not fit the model)",
+    (*LABELS, "outcome"),
+)
+MAX_SHARE = Gauge("sluice_output_max_refused_share", "Share of rows that may be refused", LABELS)
+logger = logging.getLogger("mlserver.sluice")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CheckedAnswer:
+    """What the user gets."""
+
+    answer: Predictions
+    marks: dict[str, list[bool]] = field(default_factory=dict)
+    """Further outputs by name, with one truth value for each row."""
+    problem: str = ""
+    """Why nothing could be checked."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Policy:
+    limits: NumberLimits | ClassLimits | None = None
+    replaces: bool = False
+    max_share: float = 0.0
+    problem: str = ""
+
+
+class OutputGuard:
+    """Checks the answers of one revision."""
+
+    def __init__(
+        self, package: ModelPackage, predictor: BasePredictor, deployment: str, revision: str
+    ) -> None:
+        self._contract, self._profile = package.contract, package.profile
+        self._predictor = predictor
+        self._deployment, self._revision = deployment, revision
+        self._find_policy = lru_cache(KEPT_SPECS)(self._read_policy)
+
+    def check(self, answer: Predictions, header: str, *, counted: bool = True) -> CheckedAnswer:
+        """Hold an answer to the spec in the header; `answer` itself is not changed.
+
+        A spec that does not fit the model fails no request: every row is flagged, none replaced.
+        """
+        policy, rows = self._find_policy(header), len(answer.predictions)
+        if policy.limits is None:
+            flags, outcome = [True] * rows, "unchecked"
+        else:
+            flags, outcome = policy.limits.flag(answer), "flagged"
+        marks, refused = {"flagged": flags}, sum(flags)
+        if policy.limits is not None and policy.replaces:
+            marks["replaced"], outcome = flags, "replaced"
+            answer = policy.limits.replace_rows(answer, flags) if refused else answer
+        if counted:
+            self._max_share.set(policy.max_share)
+            self._rows["ok"].inc(rows - refused)
+            self._rows[outcome].inc(refused)
+        return CheckedAnswer(answer=answer, marks=marks, problem=policy.problem)
+
+    @cached_property
+    def _rows(self) -> dict[str, Counter]:
+        """Made at first use: a deployment without `spec.outputs` has no such series."""
+        outcomes = ("ok", "flagged", "replaced", "unchecked")
+        return {one: ROWS.labels(self._deployment, self._revision, one) for one in outcomes}
+
+    @cached_property
+    def _max_share(self) -> Gauge:
+        return MAX_SHARE.labels(self._deployment, self._revision)
+
+    def _read_policy(self, header: str) -> _Policy:
+        try:
+            spec = OutputSpec.model_validate_json(header)
+            limits = self._build_limits(spec)
+        except ValidationError:
+            problem = "this model server cannot read it; update it to the operator's version"
+        except ValueError as unfit:
+            problem = str(unfit)
+        else:
+            share = choose_max_share(spec, limits.estimate_share(self._profile))
+            return _Policy(limits=limits, replaces=spec.action == "Replace", max_share=share)
+        problem = f"spec.outputs does not fit {self._revision}: {problem}"
+        logger.warning("%s", problem)
+        return _Policy(problem=problem)
+
+    def _build_limits(self, spec: OutputSpec) -> NumberLimits | ClassLimits:
+        if not self._contract.classes:
+            return build_number_limits(spec, self._contract, self._profile)
+        if spec.min_confidence is not None and not self._predictor.has_confidence:
+            raise ValueError("the model gives no probabilities; remove minConfidence")
+        return build_class_limits(spec, self._contract, self._profile, self._predictor.datatype)

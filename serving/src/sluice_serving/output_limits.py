@@ -1,0 +1,184 @@
+"""Which answers of a model are sensible: `spec.outputs`, completed from the package. Pure."""
+
+import math
+from dataclasses import dataclass, replace
+from typing import Any, Literal
+
+from pydantic import BaseModel, ConfigDict
+from pydantic.alias_generators import to_camel
+from sluice_package.bins import format_category
+from sluice_package.buckets import bucket_middle
+from sluice_package.category_sketch import CategorySketch
+from sluice_package.contract import Contract
+from sluice_package.number_sketch import NumberSketch
+from sluice_package.predictor import Predictions
+from sluice_package.profile import Profile
+
+MIN_REFUSED_SHARE = 0.01
+HOLDOUT_FACTOR = 2
+"""Unless the spec states a share, this many times that of the hold-out may be refused."""
+_TRUTHS = {"true": True, "1": True, "false": False, "0": False}
+
+
+class OutputSpec(BaseModel):
+    """`spec.outputs` as the gateway sends it; the operator's type explains the fields."""
+
+    model_config = ConfigDict(
+        frozen=True, extra="forbid", alias_generator=to_camel, allow_inf_nan=False
+    )
+
+    minimum: float | None = None
+    maximum: float | None = None
+    classes: tuple[str, ...] = ()
+    min_confidence: float | None = None
+    max_refused_share: float | None = None
+    action: Literal["Flag", "Replace"] = "Flag"
+    replacement: str | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NumberLimits:
+    """The range of a regression."""
+
+    minimum: float
+    maximum: float
+    replacement: float | None
+    """None stands for the nearest number in the range."""
+
+    def flag(self, answer: Predictions) -> list[bool]:
+        """For each row, whether its answer is refused."""
+        return [not self.minimum <= value <= self.maximum for value in answer.predictions]
+
+    def replace_rows(self, answer: Predictions, flags: list[bool]) -> Predictions:
+        """Intervals stay the model's own."""
+        if self.replacement is not None:
+            return replace(answer, predictions=_fill(answer.predictions, flags, self.replacement))
+        clipped = [min(max(value, self.minimum), self.maximum) for value in answer.predictions]
+        return replace(answer, predictions=clipped)
+
+    def estimate_share(self, profile: Profile) -> float:
+        """About which share of the hold-out would have been refused."""
+        sketch = profile.answers.prediction if profile.answers else None
+        return _estimate_share_outside(sketch, self.minimum, self.maximum)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClassLimits:
+    """The classes that a classifier may answer, as the model names them."""
+
+    classes: frozenset[Any]
+    min_confidence: float
+    replacement: Any
+
+    def flag(self, answer: Predictions) -> list[bool]:
+        """For each row, whether its answer is refused."""
+        if answer.confidences is None:
+            return [value not in self.classes for value in answer.predictions]
+        rows = zip(answer.predictions, answer.confidences, strict=True)
+        return [not (value in self.classes and sure >= self.min_confidence) for value, sure in rows]
+
+    def replace_rows(self, answer: Predictions, flags: list[bool]) -> Predictions:
+        """The model's confidence is not about the replacement, which gets 0."""
+        return Predictions(
+            predictions=_fill(answer.predictions, flags, self.replacement),
+            confidences=answer.confidences and _fill(answer.confidences, flags, 0.0),
+        )
+
+    def estimate_share(self, profile: Profile) -> float:
+        """About which share of the hold-out would have been refused, at most."""
+        answers = profile.answers
+        if answers is None or not answers.rows:
+            return 0.0
+        counts = _read_counts(answers.prediction)
+        allowed = sum(counts.get(format_category(value), 0) for value in self.classes)
+        unsure = _estimate_share_outside(answers.confidence, self.min_confidence, math.inf)
+        return 1 - allowed / answers.rows + unsure
+
+
+def build_number_limits(spec: OutputSpec, contract: Contract, profile: Profile) -> NumberLimits:
+    """An end that the spec leaves out is that of the targets in training.
+
+    Raises:
+        ValueError: The spec does not fit this model.
+    """
+    if spec.classes or spec.min_confidence is not None:
+        raise ValueError("the model predicts numbers; remove classes and minConfidence")
+    lowest, highest = _read_range(profile.columns.get(contract.target))
+    minimum = lowest if spec.minimum is None else spec.minimum
+    maximum = highest if spec.maximum is None else spec.maximum
+    if minimum > maximum:
+        raise ValueError("the range lies outside of all targets; give both minimum and maximum")
+    replacement = None if spec.replacement is None else _parse_value(spec.replacement, "FP64")
+    return NumberLimits(minimum=minimum, maximum=maximum, replacement=replacement)
+
+
+def build_class_limits(
+    spec: OutputSpec, contract: Contract, profile: Profile, datatype: str
+) -> ClassLimits:
+    """The spec may name classes that only another revision knows.
+
+    Raises:
+        ValueError: The spec does not fit this model.
+    """
+    if spec.minimum is not None or spec.maximum is not None:
+        raise ValueError("the model predicts classes; remove minimum and maximum")
+    named = {_parse_value(text, datatype) for text in spec.classes or contract.classes}
+    allowed = [text for text in contract.classes if _parse_value(text, datatype) in named]
+    if not allowed:
+        raise ValueError("classes names no class of the model; see its model card for them")
+    counts = _read_counts(profile.columns.get(contract.target))
+    commonest = max(allowed, key=lambda text: counts.get(text, 0))
+    replacement = commonest if spec.replacement is None else spec.replacement
+    return ClassLimits(
+        classes=frozenset(named),
+        min_confidence=spec.min_confidence or 0.0,
+        replacement=_parse_value(replacement, datatype),
+    )
+
+
+def choose_max_share(spec: OutputSpec, holdout_share: float) -> float:
+    """The share of rows that may be refused."""
+    if spec.max_refused_share is not None:
+        return spec.max_refused_share
+    return min(max(HOLDOUT_FACTOR * holdout_share, MIN_REFUSED_SHARE), 1.0)
+
+
+def _parse_value(text: str, datatype: str) -> Any:
+    if datatype == "BYTES":
+        return text
+    try:
+        if datatype == "BOOL":
+            return _TRUTHS[text.lower()]
+        if datatype == "INT64" and abs(int(text)) < 2**63:
+            return int(text)
+        if datatype == "FP64" and math.isfinite(float(text)):
+            return float(text)
+    except (KeyError, ValueError):
+        pass
+    raise ValueError(f"the model answers {datatype}, which {text!r} is not; write such a value")
+
+
+def _fill(values: list[Any], flags: list[bool], filler: Any) -> list[Any]:
+    return [filler if flag else value for value, flag in zip(values, flags, strict=True)]
+
+
+def _read_counts(sketch: object) -> dict[str, int]:
+    return sketch.categories if isinstance(sketch, CategorySketch) else {}
+
+
+def _read_range(sketch: object) -> tuple[float, float]:
+    if not isinstance(sketch, NumberSketch) or sketch.minimum is None or sketch.maximum is None:
+        return -math.inf, math.inf
+    return sketch.minimum, sketch.maximum
+
+
+def _estimate_share_outside(sketch: object, minimum: float, maximum: float) -> float:
+    if not isinstance(sketch, NumberSketch) or not sketch.count:
+        return 0.0
+    lowest, highest = _read_range(sketch)
+    outside = (
+        count
+        for key, count in sketch.buckets.items()
+        if not minimum <= min(max(bucket_middle(key, sketch.precision), lowest), highest) <= maximum
+    )
+    return sum(outside) / sketch.count

@@ -1,0 +1,158 @@
+"""Answers are held to `spec.outputs`; only what the model itself said in time is its own."""
+
+import json
+import sqlite3
+from contextlib import closing
+
+import grpc
+import numpy as np
+import pytest
+from eventually import eventually
+from loan_requests import one_loan
+from mlserver.grpc.converters import ModelInferRequestConverter
+from mlserver.grpc.dataplane_pb2_grpc import GRPCInferenceServiceStub
+from mlserver.types import InferenceRequest
+from packages import LOAN_CONTRACT, amount_package, loan_package, loan_profile, loans
+from serving_process import Server, running
+from sluice_package.answer_profile import AnswerProfile
+from sluice_package.package import ModelPackage
+from sluice_package.predictor import Predictions, load_predictor
+from sluice_serving.output_guard import OutputGuard
+from sluice_serving.output_limits import OutputSpec, build_class_limits, choose_max_share
+
+LOWEST, HIGHEST = loans()["amount"].min(), loans()["amount"].max()
+ANSWERS = {
+    "numbers": Predictions(predictions=[-5.0, LOWEST, 1e9], confidences=None),
+    "classes": Predictions(predictions=[0, 1, 1], confidences=[0.9, 0.55, 0.6]),
+}
+
+
+@pytest.fixture(scope="module")
+def check(tmp_path_factory):
+    guards = {}
+    for kind, make in (("numbers", amount_package), ("classes", loan_package)):
+        folder = tmp_path_factory.mktemp(kind)
+        package = ModelPackage.open(folder, make(folder))
+        guards[kind] = OutputGuard(package, load_predictor(package), "loans", kind)
+    return lambda kind, **spec: guards[kind].check(ANSWERS[kind], json.dumps(spec))
+
+
+@pytest.mark.parametrize(
+    ("kind", "spec", "flagged", "replaced"),
+    [
+        ("numbers", {}, [1, 0, 1], [LOWEST, LOWEST, HIGHEST]),
+        ("numbers", {"minimum": "-5"}, [0, 0, 1], [-5, LOWEST, HIGHEST]),
+        ("numbers", {"minimum": "0", "replacement": "0"}, [1, 0, 1], [0, LOWEST, 0]),
+        ("classes", {}, [0, 0, 0], [0, 1, 1]),
+        ("classes", {"classes": ["1", "7"]}, [1, 0, 0], [1, 1, 1]),
+        ("classes", {"minConfidence": "0.6", "replacement": "-1"}, [0, 1, 0], [0, -1, 1]),
+    ],
+)
+def test_rows_outside_are_flagged_or_replaced(check, kind, spec, flagged, replaced):
+    kept = check(kind, **spec)
+    assert (kept.answer, kept.marks) == (ANSWERS[kind], {"flagged": flagged})
+    changed = check(kind, action="Replace", **spec)
+    assert changed.answer.predictions == replaced
+    assert changed.marks == {"flagged": flagged, "replaced": flagged}
+
+
+@pytest.mark.parametrize(
+    ("kind", "spec", "words"),
+    [
+        ("numbers", {"classes": ["1"]}, "predicts numbers"),
+        ("numbers", {"maximum": "-1"}, "give both"),
+        ("numbers", {"replacement": "nan"}, "FP64, which 'nan' is not"),
+        ("classes", {"minimum": "0"}, "predicts classes"),
+        ("classes", {"classes": ["7"]}, "no class of the model"),
+        ("classes", {"replacement": "unsure"}, "INT64, which 'unsure' is not"),
+        ("classes", {"later": "field"}, "cannot read it"),
+    ],
+)
+def test_a_spec_that_does_not_fit_flags_all_and_says_why(check, kind, spec, words):
+    checked = check(kind, action="Replace", **spec)
+    assert (checked.answer, checked.marks) == (ANSWERS[kind], {"flagged": [True] * 3})
+    assert words in checked.problem
+
+
+@pytest.mark.parametrize(
+    ("fields", "share"),
+    [
+        ({}, 0.01),
+        ({"classes": ["0"]}, 0.2),
+        ({"minConfidence": "0.7"}, 0.4),
+        ({"minConfidence": "0.7", "maxRefusedShare": "0"}, 0),
+    ],
+)
+def test_the_share_of_refusals_follows_the_holdout_unless_it_is_stated(fields, share):
+    answers = AnswerProfile.from_classes(["0"] * 9 + ["1"], np.array([0.6] * 2 + [0.9] * 8))
+    profile = loan_profile().model_copy(update={"answers": answers})
+    spec = OutputSpec.model_validate(fields)
+    limits = build_class_limits(spec, LOAN_CONTRACT, profile, "INT64")
+    assert choose_max_share(spec, limits.estimate_share(profile)) == pytest.approx(share)
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("outputs")
+    one = Server(
+        folder=folder / "server",
+        package=folder / "package",
+        digest=loan_package(folder / "package"),
+        ledger=f"sqlite:///{folder / 'ledger.db'}",
+        spool=str(folder / "spool"),
+    )
+    with running(one) as server:
+        yield server
+
+
+REPLACE_ALL = json.dumps({"minConfidence": "1", "action": "Replace", "replacement": "-1"})
+
+
+def read_outputs(answer):
+    return {one["name"]: one["data"] for one in answer.json()["outputs"]}
+
+
+def read_ledger(server, request_id):
+    """The predictions that are recorded under an id."""
+    with closing(sqlite3.connect(server.ledger.removeprefix("sqlite:///"))) as database:
+        made = database.execute("SELECT 1 FROM sqlite_master WHERE name = 'prediction'").fetchone()
+        query = "SELECT prediction FROM prediction WHERE request_id = ?"
+        return [one for (one,) in database.execute(query, (request_id,))] if made else []
+
+
+def test_users_get_the_replacement_and_the_ledger_the_answer_of_the_model(server):
+    own = read_outputs(server.infer(one_loan()))
+    assert own.keys() == {"prediction", "confidence"}
+    before = np.nan_to_num(server.metric("sluice_output_rows_total", outcome="replaced"))
+    got = read_outputs(server.infer(one_loan(id="replaced"), x_sluice_outputs=REPLACE_ALL))
+    assert got == {"prediction": [-1], "confidence": [0], "flagged": [True], "replaced": [True]}
+    recorded = eventually(lambda: read_ledger(server, "replaced"), within=30)
+    assert recorded == [str(own["prediction"][0])]
+    assert server.metric("sluice_output_rows_total", outcome="replaced") == before + 1
+    assert server.metric("sluice_output_max_refused_share") == 0.01
+
+
+def test_marks_come_over_grpc_and_though_only_predictions_are_asked_for(server):
+    body = one_loan(region=b"north") | {"outputs": [{"name": "prediction"}]}
+    message = ModelInferRequestConverter.from_types(InferenceRequest.model_validate(body), "loans")
+    with grpc.insecure_channel(f"127.0.0.1:{server.grpc}") as channel:
+        stub = GRPCInferenceServiceStub(channel)
+        answer = stub.ModelInfer(message, metadata=[("x-sluice-outputs", REPLACE_ALL)])
+    assert [one.name for one in answer.outputs] == ["prediction", "flagged", "replaced"]
+    assert list(answer.outputs[2].contents.bool_contents) == [True]
+
+
+def test_a_fallback_counts_for_nothing_and_a_late_answer_as_a_failure(server):
+    def count():
+        return np.array(
+            [server.metric("sluice_requests_total", outcome=o) for o in ("ok", "failed")]
+        )
+
+    before = count()
+    answer = server.infer(one_loan(id="fallback"), x_sluice_fallback="timeout")
+    assert answer.json()["parameters"]["fallback"] == "timeout"
+    assert server.infer(one_loan(id="late"), x_sluice_deadline="1000").status_code == 504
+    assert server.infer(one_loan(id="own"), x_sluice_deadline="9" * 14).status_code == 200
+    eventually(lambda: read_ledger(server, "own"), within=30)
+    assert read_ledger(server, "fallback") == read_ledger(server, "late") == []
+    assert (count() - before).tolist() == [1, 1]

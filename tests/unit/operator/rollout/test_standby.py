@@ -1,0 +1,52 @@
+"""With `spec.fallback`, the stable before the present one stays loaded."""
+
+import pytest
+from scenario import Block, Story
+from sluice_operator.rollout.replay import status_to_json
+
+PLAN = {"strategy": {"type": "Immediate"}, "rollback": {"bake": "20s"}}
+
+
+def tell(story, *commands):
+    """The version of the standby after the commands."""
+    story.tell(Block(commands="\n".join(commands), expected=""))
+    return story.status.standby and story.names[story.status.standby.name]
+
+
+def promote_twice(**plan):
+    story = Story(plan=PLAN | plan)
+    assert tell(story, "wants v1", "run 10s") is None
+    tell(story, "wants v2", "run 40s")
+    return story
+
+
+def test_it_outlives_the_bake_and_a_restart_without_traffic():
+    story = promote_twice(fallback={})
+    assert tell(story, "restart", "run 5s") == "v1"
+    serving = story.world.observe("churn")
+    assert {story.names[name] for name in serving.ready} == {"v1", "v2"}
+    assert serving.routes.weights == {story.status.stable.name: 100}
+
+
+def test_it_is_kept_when_the_history_forgets_it():
+    story = promote_twice(fallback={}, revisionHistoryLimit=1, rollback={"bake": "0s"})
+    assert tell(story, "wants v3 broken=damaged", "run 20s") == "v1"
+    assert tell(story, "wants v4", "run 20s") == "v2"
+
+
+@pytest.mark.parametrize(
+    ("after", "back"), [("10s", "ask Undo v3"), ("40s", "ask Undo v3"), ("10s", "wants v2")]
+)
+def test_a_revision_that_was_taken_back_is_no_standby(after, back):
+    story = promote_twice(fallback={})
+    assert tell(story, "wants v3", f"run {after}") == "v2"
+    assert tell(story, back, "run 40s") == "v1"
+
+
+def test_it_comes_and_goes_with_the_field():
+    story = promote_twice()
+    assert "standby" not in status_to_json(story.status)
+    story.plan["fallback"] = {}
+    assert tell(story, "wants v2", "run 5s") == "v1"
+    story.plan["fallback"] = {"previous": False, "default": {"value": "0", "datatype": "INT64"}}
+    assert tell(story, "wants v2", "run 5s") is None
