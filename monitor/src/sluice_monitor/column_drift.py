@@ -41,6 +41,10 @@ RECOVERY_ERRORS: Final = 4.0
 """An alarm ends when the deviation is so many standard errors below that share of what it was."""
 HOLD_ERRORS: Final = 2.0
 """It also ends when no stretch exceeds the usual swings by so many standard errors."""
+WIDE_SWING: Final = 1.0
+"""Angle by which a share swings within hours where rows share their values, as they do the weather:
+from a quarter of the rows to three quarters."""
+YEAR: Final = 365 * DAY
 
 
 class Alarm(BaseModel):
@@ -107,6 +111,8 @@ class DriftTest:
     """Of the training data."""
     row_weight: float = 1
     """What a row is worth at most, beside an independent one."""
+    allows_seasons: bool = False
+    """Whether the column may follow seasons of which the package knows nothing."""
 
     def start(self, before: ColumnState | None = None) -> ColumnState:
         """Before the first row; with what was learned of the column in other bins."""
@@ -167,12 +173,26 @@ class DriftTest:
             counts=seen.stretches.counts[stretch],
         )
 
+    def is_seasonal(self, state: ColumnState) -> bool:
+        """Whether it swings so widely that only the bounds of a year's mixture are tested."""
+        return self.allows_seasons and bool(state.cycles.usual[0, 2:].max() > WIDE_SWING)
+
+    def _bound_seasons(self, found: Deviations, seconds: Floats) -> Floats:
+        """What fills a tenth of a year may fill all of five weeks (Markov's inequality)."""
+        times, expected = YEAR / np.clip(seconds, 1, MONTH)[:, None], self._expected
+        bounds = np.where(found.angles > 0, times * expected, 1 - times * (1 - expected))
+        angles: Floats = np.abs(to_angle(bounds) - to_angle(expected))
+        angles[:, :2] = 0  # missing and unseen values are no season
+        return angles
+
     def _compare(self, state: ColumnState, passed: float) -> _Comparison:
         stretches, cycles = state.windows.stretches, state.cycles
         weights = np.minimum(state.dispersion.compute_weights(stretches.rows), self.row_weight)
         training = self._training / min(max(state.dispersion.factor, 1), MAX_TRAINING_FACTOR)
         found = self._shares.compare(stretches.counts * weights[:, None], training)
         tolerated = MARGIN * np.maximum(self._usual, cycles.usual)[find_scales(stretches.seconds)]
+        if self.is_seasonal(state):
+            tolerated = np.maximum(tolerated, self._bound_seasons(found, stretches.seconds))
         beyond = (np.abs(found.angles) - tolerated) / found.errors
         apart = np.abs(found.shares - self._expected)
         months = np.clip(stretches.seconds, min(max(passed, 1), MONTH), MONTH) / MONTH

@@ -87,6 +87,7 @@ class DriftChecker:
                     false_alarms=budget * share / len(columns),
                     min_size=spec.min_drift,
                     swings=swings.get(name, ()),
+                    allows_seasons=part is Part.INPUTS and not swings,
                 )
                 for name, bins in columns.items()
             }
@@ -133,6 +134,8 @@ class DriftChecker:
             }
             for part, counted in _get_counts(summary).items()
         }
+        if not self._reference.variation.inputs:
+            columns[Part.INPUTS] = _share_cycles(columns[Part.INPUTS])
         return DriftState(
             columns=columns,
             new_categories=state.new_categories | summary.new_categories,
@@ -207,8 +210,8 @@ class DriftChecker:
         unknown = ", ".join(sorted(ignored - names))
         note = unknown and f"; monitor.ignoreColumns names what the model does not take: {unknown}"
         if drifted:
-            is_cyclic = state.columns[Part.INPUTS][drifted[0].name].cycles.is_cyclic
-            if is_cyclic and not self._reference.variation.inputs:
+            swings = state.columns[Part.INPUTS][drifted[0].name].cycles.usual.any()
+            if swings and not self._reference.variation.inputs:
                 note += (
                     "; it swings, and the package does not say how far: name `time` in sluice.yaml"
                 )
@@ -224,8 +227,17 @@ class DriftChecker:
                 " model again, or name them in monitor.ignoreColumns"
             )
             return Finding(signal=signal, alarm=None, reason="NoProfile", message=message)
+        note += self._format_seasonal(state)
         message = f"None of {len(names - ignored)} inputs has drifted{note}"
         return Finding(signal=signal, alarm=False, reason="AsInTraining", message=message)
+
+    def _format_seasonal(self, state: DriftState) -> str:
+        tests, columns = self._tests[Part.INPUTS], state.columns[Part.INPUTS]
+        names = ", ".join(name for name, test in tests.items() if test.is_seasonal(columns[name]))
+        return names and (
+            "; until sluice.yaml names `time`, only missing, unseen and rare values raise an alarm"
+            f" in those that swing widely: {names}"
+        )
 
     def _judge_refusals(self, state: DriftState) -> Finding:
         signal, column = Signal.REFUSED_ROWS, state.columns[Part.REFUSED][""]
@@ -262,6 +274,17 @@ def judge_drifted_inputs(drifted: Sequence[ColumnStatus]) -> Finding:
 def _get_counts(summary: Summary) -> Mapping[Part, Mapping[str, Sequence[int]]]:
     refused = {"": (summary.refused, 0, summary.rows)}
     return {Part.INPUTS: summary.inputs, Part.ANSWERS: summary.answers, Part.REFUSED: refused}
+
+
+def _share_cycles(columns: dict[str, ColumnState]) -> dict[str, ColumnState]:
+    """Where one input has a cycle, other users ask at other times, and any input may swing."""
+    if not any(one.cycles.is_cyclic for one in columns.values()):
+        return columns
+    return columns | {
+        name: one.model_copy(update={"cycles": one.cycles.model_copy(update={"is_cyclic": True})})
+        for name, one in columns.items()
+        if not one.cycles.is_cyclic
+    }
 
 
 def _widen(swings: Swings) -> Swings:

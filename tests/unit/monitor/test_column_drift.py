@@ -70,6 +70,23 @@ def test_a_cycle_that_training_cannot_tell_of_is_learned_and_handed_to_the_next_
     assert not watch(rng, successor, daily(72), state=successor.start(kept))[0].any()
 
 
+def test_a_winter_is_no_alarm_in_a_column_that_swings_widely_but_an_unseen_range_is(rng):
+    year = np.concatenate([2 * daily(240) + season for season in (-4, 0, 4, 0)])
+    strict = train(rng, year, has_time=False)
+    test = replace(strict, allows_seasons=True)
+    means = [*2 * daily(384), *2 * daily(120) - 4, *[-20] * 3]
+    assert watch(rng, strict, means)[0][400:-3].any()
+    alarms, state = watch(rng, test, means)
+    assert test.is_seasonal(state)
+    assert not alarms[72:-3].any()
+    assert alarms[-3:].all()
+
+
+def test_a_column_that_does_not_swing_gets_no_allowance_for_seasons(rng):
+    test = replace(train(rng, np.zeros(500), has_time=False), allows_seasons=True)
+    assert watch(rng, test, [0] * 48 + [0.5] * 3)[0][-3:].all()
+
+
 def test_a_fault_that_comes_every_day_is_not_learned_as_a_cycle(rng):
     alarms, _ = watch(rng, train(rng, np.zeros(500)), ([0] * 20 + [1] * 4) * 5)
     assert alarms[23::24].all()

@@ -1,0 +1,30 @@
+"""Several columns of a package that does not know how they swing."""
+
+import numpy as np
+from monitored_model import build_reference, draw_customers
+from sluice_monitor.drift import DriftChecker
+from sluice_operator.api.monitor import Monitor
+from sluice_package.summary import summarize
+from sluice_package.variation import HOUR
+
+
+def watch_evening(age_swing):
+    """What is said of the inputs on the sixth evening; each evening, customers spend more."""
+    rng, reference = np.random.default_rng(1), build_reference()
+    checker = DriftChecker(reference, Monitor())
+    state = checker.start()
+    for hour in range(1, 6 * 24):
+        age, spend = age_swing * np.sin(hour * np.pi / 12), 0.5 * (hour % 24 == 23) - 0.02
+        frame, period = draw_customers(rng, 500, age, spend), (hour * HOUR, (hour + 1) * HOUR)
+        summary = summarize(reference, frame, rng.integers(0, 2, 500), period=period)
+        state = checker.update(state, summary)
+    return checker.report(state).findings[1]
+
+
+def test_swings_to_one_side_are_usual_only_where_another_input_shows_a_cycle():
+    assert set(watch_evening(age_swing=0).causes) == {"spend"}
+    assert watch_evening(age_swing=0.5).alarm is False
+
+
+def test_inputs_that_are_tested_loosely_are_named():
+    assert watch_evening(age_swing=1.5).message.endswith("swing widely: age")
