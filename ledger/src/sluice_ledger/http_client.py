@@ -453,7 +453,7 @@ def split_into_requests(lines: Sequence[str]) -> Iterator[RequestChunk]:
 
 def _to_dict(record: Record) -> dict[str, Any]:
     """What a service of before does not know is sent only where it says something."""
-    plain = asdict(record)
+    plain = {name: getattr(record, name) for name in record.__dataclass_fields__}
     for name in ("correction", "by"):
         if not plain.get(name, True):
             del plain[name]

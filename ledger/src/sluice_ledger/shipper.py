@@ -8,12 +8,14 @@ import logging
 import threading
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
+from sluice_ledger.blocks import BlockLedger, count_rows
 from sluice_ledger.errors import LedgerError, RefusedError, StoreError
 from sluice_ledger.interface import Ledger
-from sluice_ledger.records import Prediction, Target
-from sluice_ledger.spool import Spool
+from sluice_ledger.records import Target
+from sluice_ledger.spool import BLOCKS, BlockContent, SegmentContent, Spool
 
 POLL_SECONDS = 0.2
 FIRST_WAIT_SECONDS = 0.1
@@ -118,8 +120,16 @@ class Shipper:
             self._ship(segment)
 
     def _ship(self, segment: Path) -> None:
-        content = self._spool.read(segment)
-        refused = _append(self._connect(), content.predictions)
+        ledger = self._connect()
+        content: BlockContent | SegmentContent
+        if segment.suffix == BLOCKS and isinstance(ledger, BlockLedger):
+            content = self._spool.read_blocks(segment)
+            rows = count_rows(content.blocks)
+            refused = _count_refused(partial(ledger.append_blocks, content.blocks))
+        else:
+            content = self._spool.read(segment)
+            rows = len(content.predictions)
+            refused = _count_refused(partial(ledger.append_predictions, content.predictions))
         damaged = content.damaged + refused
         if damaged:
             self._spool.quarantine(segment)
@@ -127,7 +137,7 @@ class Shipper:
             self._spool.remove(segment)
         self._state = replace(
             self._state,
-            shipped=self._state.shipped + len(content.predictions) - refused,
+            shipped=self._state.shipped + rows - refused,
             torn=self._state.torn + content.torn,
             damaged=self._state.damaged + damaged,
         )
@@ -156,10 +166,10 @@ def _declare_targets(ledger: Ledger, targets: Sequence[Target]) -> None:
         logger.warning("The ledger does not know the classes of the model: %s", refused)
 
 
-def _append(ledger: Ledger, predictions: Sequence[Prediction]) -> int:
+def _count_refused(append: Callable[[], int]) -> int:
     """How many the ledger refused for good; it has all others."""
     try:
-        ledger.append_predictions(predictions)
+        append()
     except RefusedError as refused:
         logger.warning("Set predictions aside that no ledger can keep: %s", refused)
         return refused.count

@@ -15,17 +15,27 @@ import os
 import shutil
 import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TypeVar
 
+from pydantic import TypeAdapter
+from pydantic_core import to_json
+
+from sluice_ledger.blocks import PredictionBlock, count_rows, expand_blocks
 from sluice_ledger.errors import SpoolError
 from sluice_ledger.records import Prediction
 
 OPEN = ".jsonl.open"
 SEALED = ".jsonl"
+BLOCKS = ".blocks"
+"""In place of `SEALED`, where each line is a block: earlier versions leave such files alone."""
+_WRITING = ".open"
 DAMAGED = ".damaged"
 SEGMENT_BYTES = 1 << 20
+_BLOCK = TypeAdapter(PredictionBlock)
+Line = TypeVar("Line")
 
 
 class Segment:
@@ -58,10 +68,12 @@ class Segment:
             os.close(self._descriptor)
 
 
-def create_segment(folder: Path, clock: Callable[[], int] = time.time_ns) -> Segment:
+def create_segment(
+    folder: Path, clock: Callable[[], int] = time.time_ns, kind: str = SEALED
+) -> Segment:
     """A new locked file whose name sorts after those made before."""
     while True:
-        path = folder / f"{clock():020d}-{os.getpid()}{OPEN}"
+        path = folder / f"{clock():020d}-{os.getpid()}{kind}{_WRITING}"
         segment = _try_create(path)
         if segment is not None:
             _sync_folder(folder)
@@ -109,7 +121,7 @@ def _publish(path: Path, size_bytes: int) -> None:
     if size_bytes == 0:
         path.unlink()
         return
-    path.rename(path.with_name(path.name.removesuffix(OPEN) + SEALED))
+    path.rename(path.with_name(path.name.removesuffix(_WRITING)))
 
 
 def _write_all(descriptor: int, content: bytes) -> None:
@@ -169,6 +181,15 @@ class SegmentContent:
     """Whole lines that are no predictions: the disk or a person changed them."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BlockContent:
+    """What a segment of blocks holds; lines are counted as in `SegmentContent`."""
+
+    blocks: tuple[PredictionBlock, ...]
+    torn: int = 0
+    damaged: int = 0
+
+
 class Spool:
     """A folder of segments; safe to use from several threads and processes."""
 
@@ -185,14 +206,17 @@ class Spool:
             SpoolError: The disk did not take them; what was there before is intact.
         """
         lines = [to_json_line(prediction) for prediction in predictions]
-        if not lines:
-            return 0
-        with self._lock:
-            try:
-                self._append(b"".join(lines))
-            except OSError as broken:
-                raise self._spool_error("write", broken) from broken
+        self._write_lines(lines, SEALED)
         return len(lines)
+
+    def write_blocks(self, blocks: Sequence[PredictionBlock]) -> int:
+        """As `write` with their rows.
+
+        Raises:
+            SpoolError: The disk did not take them; what was there before is intact.
+        """
+        self._write_lines([to_json(block) + b"\n" for block in blocks], BLOCKS)
+        return count_rows(blocks)
 
     def seal(self) -> None:
         """End the segment that this spool is writing, so that `segments` hands it out.
@@ -213,9 +237,9 @@ class Spool:
             SpoolError: The folder cannot be read.
         """
         try:
-            for path in self._folder.glob(f"*{OPEN}"):
+            for path in self._list_files(OPEN, BLOCKS + _WRITING):
                 publish_abandoned(path)
-            return tuple(sorted(self._folder.glob(f"*{SEALED}")))
+            return self._list_files(SEALED, BLOCKS)
         except OSError as broken:
             raise self._spool_error("list segments", broken) from broken
 
@@ -227,12 +251,20 @@ class Spool:
         Raises:
             SpoolError: The file cannot be read.
         """
-        try:
-            return parse_segment(segment.read_bytes())
-        except FileNotFoundError:
-            return SegmentContent(predictions=())
-        except OSError as broken:
-            raise self._spool_error(f"read {segment.name}", broken) from broken
+        if segment.suffix != BLOCKS:
+            return parse_segment(self._read_bytes(segment))
+        content = self.read_blocks(segment)
+        predictions = tuple(expand_blocks(content.blocks))
+        return SegmentContent(predictions=predictions, torn=content.torn, damaged=content.damaged)
+
+    def read_blocks(self, segment: Path) -> BlockContent:
+        """As `read`, of a segment whose name ends in `BLOCKS`.
+
+        Raises:
+            SpoolError: The file cannot be read.
+        """
+        blocks, torn, damaged = _parse_lines(self._read_bytes(segment), _parse_block)
+        return BlockContent(blocks=blocks, torn=torn, damaged=damaged)
 
     def remove(self, segment: Path) -> None:
         """Forget a segment; one that is gone is no error.
@@ -258,10 +290,32 @@ class Spool:
         except OSError as broken:
             raise self._spool_error(f"set {segment.name} aside", broken) from broken
 
-    def _append(self, lines: bytes) -> None:
+    def _list_files(self, *endings: str) -> tuple[Path, ...]:
+        return tuple(sorted(one for one in self._folder.glob("*") if one.name.endswith(endings)))
+
+    def _read_bytes(self, segment: Path) -> bytes:
+        try:
+            return segment.read_bytes()
+        except FileNotFoundError:
+            return b""
+        except OSError as broken:
+            raise self._spool_error(f"read {segment.name}", broken) from broken
+
+    def _write_lines(self, lines: list[bytes], kind: str) -> None:
+        if not lines:
+            return
+        with self._lock:
+            try:
+                self._append(b"".join(lines), kind)
+            except OSError as broken:
+                raise self._spool_error("write", broken) from broken
+
+    def _append(self, lines: bytes, kind: str) -> None:
+        if self._open is not None and kind not in self._open.path.suffixes:
+            self._seal()
         if self._open is None:
             self._folder.mkdir(parents=True, exist_ok=True)
-            self._open = create_segment(self._folder)
+            self._open = create_segment(self._folder, kind=kind)
         try:
             self._open.append(lines)
         except OSError:
@@ -286,15 +340,25 @@ class Spool:
 
 def parse_segment(text: bytes) -> SegmentContent:
     """The records in the bytes of a segment."""
+    predictions, torn, damaged = _parse_lines(text, from_json_line)
+    return SegmentContent(predictions=predictions, torn=torn, damaged=damaged)
+
+
+def _parse_block(line: bytes) -> PredictionBlock:
+    return _BLOCK.validate_json(line, strict=True)
+
+
+def _parse_lines(text: bytes, parse: Callable[[bytes], Line]) -> tuple[tuple[Line, ...], int, int]:
+    """What the sound lines hold, and how many are torn and damaged."""
     *lines, tail = text.split(b"\n")
-    predictions = []
+    parsed = []
     damaged = 0
     for line in lines:
         try:
-            predictions.append(from_json_line(line))
+            parsed.append(parse(line))
         except ValueError:
             damaged += 1
-    return SegmentContent(predictions=tuple(predictions), torn=int(bool(tail)), damaged=damaged)
+    return tuple(parsed), int(bool(tail)), damaged
 
 
 def _free_bytes(folder: Path) -> int | str:

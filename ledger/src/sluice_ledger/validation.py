@@ -4,6 +4,7 @@ import json
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import chain
 from math import isfinite
 from typing import Annotated, Any, Literal, TypeVar
 
@@ -17,6 +18,7 @@ from pydantic import (
     ValidationError,
 )
 
+from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.errors import Refusal, RefusedError
 from sluice_ledger.monitoring import (
     MAX_BODY_BYTES,
@@ -183,6 +185,22 @@ _VALIDATORS: dict[type, TypeAdapter[BaseModel]] = {
     SummaryRecord: TypeAdapter(SummaryFields),
     ReviewRow: TypeAdapter(ReviewFields),
 }
+_BLOCK_VALUES = TypeAdapter(
+    tuple[set[Name], list[Row], set[Text], list[Number]], config=ConfigDict(strict=True)
+)
+
+
+def can_keep_blocks(blocks: Sequence[PredictionBlock]) -> bool:
+    """Whether every row is a valid `PredictionRecord`; equal texts are checked once."""
+    names = {name for one in blocks for name in (one.request_id, one.deployment, one.revision)}
+    rows = [row for one in blocks for row in (one.first_row, one.rows.stop)]
+    texts = set(chain.from_iterable(one.predictions for one in blocks))
+    numbers = list(chain((one.at for one in blocks), *(one.confidences or () for one in blocks)))
+    try:
+        _BLOCK_VALUES.validate_python((names, rows, texts, numbers))
+    except ValidationError:
+        return False
+    return True
 
 
 def validate_records(records: Iterable[Kept]) -> tuple[list[Kept], tuple[Refusal, ...]]:

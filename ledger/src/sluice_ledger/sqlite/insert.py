@@ -6,7 +6,7 @@ written in the same transaction.
 
 import sqlite3
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import cache, partial
 from typing import TypeVar
@@ -175,15 +175,15 @@ class BatchInsert:
             )
 
 
-def insert_records(
+def insert_batch(
     connection: sqlite3.Connection,
-    records: Sequence[Record],
+    add: Callable[[BatchInsert], None],
     tick: int,
     parsers: LabelParsers,
     *,
     answered_only: bool = False,
 ) -> BatchResult:
-    """Insert records of one kind, and the time of their arrival; what became of them."""
+    """Insert the records that `add` adds, and the time of their arrival; what became of them."""
     before, present = connection.execute("SELECT last, tick FROM present").fetchone()
     now = max(present, tick)  # a clock that goes back does not reopen a tick
     batch = BatchInsert(
@@ -195,14 +195,15 @@ def insert_records(
         last=before,
         answered_only=answered_only,
     )
-    _insert_each(batch, records)
+    add(batch)
     if batch.last > before:
         connection.execute(_MOMENT, (now, before + 1))
         connection.execute("UPDATE present SET last = ?, tick = ?", (batch.last, now))
     return batch.result
 
 
-def _insert_each(batch: BatchInsert, records: Iterable[Prediction | Label | KpiEvent]) -> None:
+def insert_each(batch: BatchInsert, records: Iterable[Prediction | Label | KpiEvent]) -> None:
+    """Add records of any kind, one by one."""
     for batch.index, one in enumerate(records):
         if isinstance(one, Prediction):
             batch.add_prediction(one)

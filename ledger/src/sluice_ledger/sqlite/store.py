@@ -8,8 +8,9 @@ import shutil
 import sqlite3
 import threading
 import time
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Generator, Iterable, Sequence
 from dataclasses import asdict
+from functools import partial
 from pathlib import Path
 
 from typing_extensions import override
@@ -17,6 +18,7 @@ from typing_extensions import override
 from sluice_ledger.absolute_error import compute_absolute_error, sum_errors, sum_paired_errors
 from sluice_ledger.base import DatabaseLedger
 from sluice_ledger.batch import BatchResult, add_refusals
+from sluice_ledger.blocks import PredictionBlock, expand_blocks
 from sluice_ledger.errors import RefusedError, StoreError
 from sluice_ledger.label_parser import LabelParser, is_right, parser_for
 from sluice_ledger.records import (
@@ -43,7 +45,8 @@ from sluice_ledger.records import (
     WorthOutcomes,
 )
 from sluice_ledger.score import MAX_SCORES, compute_deciles, count_by_bin, parse_score
-from sluice_ledger.sqlite.insert import Record, insert_records
+from sluice_ledger.sqlite.bulk_insert import insert_blocks
+from sluice_ledger.sqlite.insert import BatchInsert, Record, insert_batch, insert_each
 from sluice_ledger.sqlite.migration import create_tables, migrate
 from sluice_ledger.sqlite.monitoring import SqliteMonitoring
 from sluice_ledger.sqlite.queries import (
@@ -68,7 +71,7 @@ from sluice_ledger.sqlite.queries import (
 )
 from sluice_ledger.sqlite.schema import VERSION
 from sluice_ledger.ticks import SHOWN_CLASSES, maturity_values, to_tick
-from sluice_ledger.validation import validate_records
+from sluice_ledger.validation import can_keep_blocks, validate_records
 
 BUSY_SECONDS = 10.0
 _BUSY_PAUSE_SECONDS = 0.01
@@ -107,6 +110,12 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         except StoreError:
             self._connection.close()
             raise
+
+    def append_blocks(self, blocks: Sequence[PredictionBlock]) -> int:
+        """See `BlockLedger.append_blocks`."""
+        if not can_keep_blocks(blocks):
+            return self.append_predictions(expand_blocks(blocks))
+        return self._write_batch(partial(insert_blocks, blocks=blocks)).new
 
     @override
     def take_labels(self, labels: Iterable[Label], *, answered_only: bool = False) -> BatchResult:
@@ -316,13 +325,16 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
     def _insert(self, records: Iterable[Record], *, answered_only: bool = False) -> BatchResult:
         """Whatever takes time, such as a slow file, happens before anybody is kept waiting."""
         fit, refusals = validate_records(records)
+        result = self._write_batch(partial(insert_each, records=fit), answered_only=answered_only)
+        return add_refusals(result, refusals)
+
+    def _write_batch(
+        self, add: Callable[[BatchInsert], None], *, answered_only: bool = False
+    ) -> BatchResult:
         with self._transaction("write", "IMMEDIATE") as connection:
             self._load_targets(connection)
             tick = to_tick(self._clock())
-            result = insert_records(
-                connection, fit, tick, self._parsers, answered_only=answered_only
-            )
-        return add_refusals(result, refusals)
+            return insert_batch(connection, add, tick, self._parsers, answered_only=answered_only)
 
     @override
     def _load_targets(self, connection: sqlite3.Connection) -> None:

@@ -1,0 +1,60 @@
+"""The predictions of one request by column, which cost a fraction of a record for each row."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Protocol, runtime_checkable
+
+from sluice_ledger.records import Prediction
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PredictionBlock:
+    """Consecutive rows of one request; the fields mean what those of `Prediction` do."""
+
+    request_id: str
+    first_row: int
+    deployment: str
+    revision: str
+    predictions: list[str]
+    confidences: list[float] | None
+    mirrored: bool
+    at: float
+
+    def __post_init__(self) -> None:
+        if self.confidences is not None and len(self.confidences) != len(self.predictions):
+            raise ValueError("a block needs a confidence for each prediction, or none")
+
+    @property
+    def rows(self) -> range:
+        """Their positions in the request."""
+        return range(self.first_row, self.first_row + len(self.predictions))
+
+
+@runtime_checkable
+class BlockLedger(Protocol):
+    """A ledger that takes blocks faster than their rows."""
+
+    def append_blocks(self, blocks: Sequence[PredictionBlock]) -> int:
+        """Has the effect of `Ledger.append_predictions` with their rows."""
+        ...
+
+
+def count_rows(blocks: Iterable[PredictionBlock]) -> int:
+    """Of all blocks together."""
+    return sum(len(block.predictions) for block in blocks)
+
+
+def expand_blocks(blocks: Iterable[PredictionBlock]) -> Iterator[Prediction]:
+    """A record for each row."""
+    for block in blocks:
+        for place, prediction in enumerate(block.predictions):
+            yield Prediction(
+                request_id=block.request_id,
+                row=block.first_row + place,
+                deployment=block.deployment,
+                revision=block.revision,
+                prediction=prediction,
+                confidence=block.confidences[place] if block.confidences else None,
+                mirrored=block.mirrored,
+                at=block.at,
+            )
