@@ -35,6 +35,7 @@ COPY --from=build /opt/sluice/ /opt/sluice/
 ENV PATH=/opt/sluice/serving-v1/bin:$PATH \
     HOME=/tmp \
     LANG=C.UTF-8 \
+    ORT_DISABLE_TELEMETRY=1 \
     PYTHONDONTWRITEBYTECODE=1 \
     PYTHONUNBUFFERED=1 \
     SLUICE_SPOOL=/var/lib/sluice/spool \

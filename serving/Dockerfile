@@ -31,6 +31,7 @@ COPY --from=build /opt/sluice/ /opt/sluice/
 ENV PATH=/opt/sluice/bin:$PATH \
     HOME=/tmp \
     LANG=C.UTF-8 \
+    ORT_DISABLE_TELEMETRY=1 \
     PYTHONDONTWRITEBYTECODE=1 \
     PYTHONSAFEPATH=1 \
     PYTHONUNBUFFERED=1 \

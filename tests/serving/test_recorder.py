@@ -92,7 +92,7 @@ def test_recording_goes_on_while_the_disk_stands_still(revision):
     writing, moves = threading.Event(), threading.Event()
 
     class Still:
-        def write(self, predictions):
+        def write_blocks(self, predictions):
             writing.set()
             moves.wait()
             return len(list(predictions))
@@ -148,10 +148,10 @@ def test_what_cannot_be_spooled_at_the_end_is_counted(tmp_path, revision):
 
 def test_an_answer_that_no_spool_can_hold_does_not_stop_the_others(tmp_path, revision):
     class Picky(Spool):
-        def write(self, predictions):
+        def write_blocks(self, predictions):
             if any(p.request_id == "poison" for p in predictions):
                 raise ValueError("cannot be written")
-            return super().write(predictions)
+            return super().write_blocks(predictions)
 
     spool = Picky(tmp_path)
     running = recorder(spool, revision)

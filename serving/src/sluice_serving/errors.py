@@ -5,48 +5,35 @@ ServingError
 ├─ SettingsError          the server folder is wrong; a person must act
 ├─ RejectedRequestError   the caller must change the request: HTTP 422, gRPC INVALID_ARGUMENT
 └─ FailedModelError       the model did not answer: HTTP 500, gRPC INTERNAL
+   ├─ OverloadedModelError   it had no thread for the request: HTTP 503, gRPC UNAVAILABLE
+   ├─ ModelTimeoutError      it took too long: HTTP 504, gRPC DEADLINE_EXCEEDED
+   └─ MissedDeadlineError    the gateway waits no longer: the same
 """
 
-from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Any
+from http import HTTPStatus
 
-from sluice_serving.text import format_name, format_value
+from sluice_package.portable.problems import (
+    MAX_PROBLEMS,
+    InvalidInputError,
+    RequestProblem,
+    format_problems,
+)
 
-MAX_PROBLEMS = 20
-MAX_NAMES = 20
+__all__ = [
+    "MAX_PROBLEMS",
+    "FailedModelError",
+    "MissedDeadlineError",
+    "ModelTimeoutError",
+    "OverloadedModelError",
+    "RefusedPackageError",
+    "RejectedRequestError",
+    "RequestProblem",
+    "ServingError",
+    "SettingsError",
+    "format_problems",
+]
 
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RequestProblem:
-    """One thing that is wrong with one field."""
-
-    field: str
-    text: str
-
-    def __str__(self) -> str:
-        return f"{format_name(self.field)}: {self.text}"
-
-
-def format_problems(problems: list[RequestProblem]) -> str:
-    """All problems in one line, up to a limit."""
-    told = "; ".join(str(problem) for problem in problems[:MAX_PROBLEMS])
-    more = len(problems) - MAX_PROBLEMS
-    return f"{told}; and {more} more problems" if more > 0 else told
-
-
-def format_names(names: Sequence[str]) -> str:
-    """Names in a row, up to a limit."""
-    more = len(names) - MAX_NAMES
-    told = ", ".join(names[:MAX_NAMES])
-    return f"{told} and {more} more" if more > 0 else told
-
-
-def format_row_error(bad: list[int], values: list[Any], what: str) -> str:
-    """What is wrong with the first of the bad rows, and how many more there are."""
-    first = bad[0]
-    more = f" (and {len(bad) - 1} more rows)" if len(bad) > 1 else ""
-    return f"row {first}: {format_value(values[first])} {what}{more}"
+OUT_OF_MEMORY = "the server ran out of memory; send fewer rows at once, or give it more memory"
 
 
 class ServingError(Exception):
@@ -61,13 +48,37 @@ class SettingsError(ServingError):
     """`settings.json` or `model-settings.json` asks for something that cannot be."""
 
 
-class RejectedRequestError(ServingError):
+class RejectedRequestError(ServingError, InvalidInputError):
     """The request does not fit the contract; the message names each field and its problem."""
-
-    def __init__(self, problems: list[RequestProblem]) -> None:
-        super().__init__(format_problems(problems))
-        self.problems = tuple(problems)
 
 
 class FailedModelError(ServingError):
     """The model raised, or returned something that is no answer."""
+
+    status = HTTPStatus.INTERNAL_SERVER_ERROR
+    advice = "its log says more"
+
+
+class OverloadedModelError(FailedModelError):
+    """The model was not asked: other requests hold its threads, or fill its queue."""
+
+    status = HTTPStatus.SERVICE_UNAVAILABLE
+    advice = "try again later"
+
+
+class ModelTimeoutError(FailedModelError):
+    """A call of the model did not end in its time."""
+
+    status = HTTPStatus.GATEWAY_TIMEOUT
+    advice = "try again, or send fewer rows at once"
+
+
+class MissedDeadlineError(FailedModelError):
+    """The gateway has given up on the request, so no user would see the answer."""
+
+    status = HTTPStatus.GATEWAY_TIMEOUT
+    advice = "raise it, or add replicas"
+
+    def __init__(self, late_seconds: float = 0) -> None:
+        super().__init__("the answer came after spec.fallback.timeout")
+        self.late_seconds = late_seconds

@@ -5,9 +5,9 @@ together, once there are enough of them or somebody reads the counters.
 """
 
 import threading
+from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from itertools import chain
 from typing import Any, TypeAlias
 from zlib import crc32
 
@@ -33,8 +33,8 @@ MAX_LABEL_LENGTH = 64
 MISSING = "missing"
 OTHER = "other"
 Columns: TypeAlias = Mapping[str, NDArray[Any]]
-BinAssigner: TypeAlias = Callable[[list[NDArray[Any]]], NDArray[np.intp]]
-"""Values of several requests to the places of their bins."""
+BinCounter: TypeAlias = Callable[[list[NDArray[Any]]], NDArray[np.intp]]
+"""Values of several requests to how many fall into each bin."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,7 +44,7 @@ class FieldBins:
     names: tuple[str, ...]
     shares: tuple[float, ...]
     """Of the training data, in the order of the names."""
-    assign: BinAssigner
+    count: BinCounter
 
 
 class InputHistogram:
@@ -67,9 +67,9 @@ class InputHistogram:
         self._rows = 0
         self._lock = threading.Lock()
 
-    def add(self, columns: Columns) -> None:
-        """Take in the rows of one request; a model may change its input later, so it is copied."""
-        copies = {name: columns[name].copy() for name in self.fields}
+    def add(self, columns: Columns, *, copy: bool = True) -> None:
+        """Take in the rows of one request; without `copy`, they must not change any more."""
+        copies = {name: columns[name].copy() for name in self.fields} if copy else columns
         with self._lock:
             self._waiting.append(copies)
             self._rows += len(next(iter(copies.values()), ()))
@@ -94,11 +94,12 @@ class InputHistogram:
     def _flush(self) -> None:
         with self._lock:
             waiting, self._waiting, self._rows = self._waiting, [], 0
-            if not waiting:
-                return
-            for name, field in self.fields.items():
-                places = field.assign([columns[name] for columns in waiting])
-                self._counts[name] += np.bincount(places, minlength=len(field.names))
+        if not waiting:
+            return
+        for name, field in self.fields.items():
+            counts = field.count([columns[name] for columns in waiting])
+            with self._lock:  # not while counting: small requests would wait for a large one
+                self._counts[name] += counts
 
 
 def _build_bins(sketch: NumberSketch | CategorySketch | None, kind: ColumnType) -> FieldBins | None:
@@ -120,13 +121,13 @@ def _build_number_bins(sketch: NumberSketch) -> FieldBins:
     last = np.unique(np.searchsorted(below, wanted))
     starts = [bucket_range(int(keys[0]), sketch.precision)[0]]
     starts += [bucket_range(int(keys[place]), sketch.precision)[1] for place in last]
-    lowest = np.array(starts)
+    lowest = np.array([*starts, np.nan])  # missing values are sorted last
 
-    def assign(values: list[NDArray[Any]]) -> NDArray[np.intp]:
-        numbers = np.concatenate(values).astype(np.float64, copy=False)
-        places = np.searchsorted(lowest, numbers, side="right")
-        places[np.isnan(numbers)] = len(lowest) + 1
-        return places
+    def count_values(values: list[NDArray[Any]]) -> NDArray[np.intp]:
+        numbers = np.concatenate(values, dtype=np.float64)
+        numbers.sort()
+        ends = np.array([0, *numbers.searchsorted(lowest).tolist(), len(numbers)], dtype=np.intp)
+        return ends[1:] - ends[:-1]
 
     full = np.diff(below[last], prepend=0).tolist()
     total = sketch.count + sketch.missing + sketch.infinite
@@ -134,7 +135,7 @@ def _build_number_bins(sketch: NumberSketch) -> FieldBins:
     return FieldBins(
         names=(*_format_ranges(starts), MISSING),
         shares=tuple(count / total for count in counts),
-        assign=assign,
+        count=count_values,
     )
 
 
@@ -158,16 +159,17 @@ def _build_category_bins(sketch: CategorySketch, kind: ColumnType) -> FieldBins:
     if kind is ColumnType.BOOLEAN:
         known |= {value: places.get("true" if value else "false", other) for value in (True, False)}
 
-    def assign(values: list[NDArray[Any]]) -> NDArray[np.intp]:
-        flat = chain.from_iterable(array.tolist() for array in values)
-        found = [known.get(one, missing if one != one else other) for one in flat]  # noqa: PLR0124
-        return np.array(found, dtype=np.intp)
+    def count_values(values: list[NDArray[Any]]) -> NDArray[np.intp]:
+        found = np.zeros(missing + 1, dtype=np.intp)
+        for one, rows in Counter(np.concatenate(values).tolist()).items():
+            found[known.get(one, missing if one != one else other)] += rows  # noqa: PLR0124
+        return found
 
     shares = [*(count / total for count in counts), (sketch.count - sum(counts)) / total]
     return FieldBins(
         names=(*(label_value(name) for name in names), OTHER, MISSING),
         shares=(*shares, sketch.missing / total),
-        assign=assign,
+        count=count_values,
     )
 
 

@@ -29,8 +29,12 @@ REQUEST_SECONDS = Histogram(
     buckets=BUCKETS,
 )
 REQUESTS = Counter(
-    "sluice_requests", "Requests by outcome: ok, rejected (422), failed (500)", (*LABELS, "outcome")
+    "sluice_requests", "Requests by outcome: ok, rejected (422), failed (5xx)", (*LABELS, "outcome")
 )
+BUSY_SECONDS = Counter(
+    "sluice_busy_seconds", "Seconds of all requests from their arrival to their answer", LABELS
+)
+IN_FLIGHT = Gauge("sluice_requests_in_flight", "Requests in a thread, or waiting for one", LABELS)
 DROPPED = Counter("sluice_ledger_dropped", "Predictions that will never reach the ledger", LABELS)
 SPOOL_ERRORS = Counter("sluice_ledger_spool_errors", "Attempts to spool that failed", LABELS)
 WAITING = Gauge("sluice_ledger_waiting", "Predictions in memory, not yet spooled", LABELS)
@@ -55,6 +59,8 @@ class RequestMetrics:
     """The request metrics of one revision, all present from the start with the value zero."""
 
     def __init__(self, deployment: str, revision: str) -> None:
+        self.busy_seconds = BUSY_SECONDS.labels(deployment, revision)
+        self.in_flight = IN_FLIGHT.labels(deployment, revision)
         self._seconds = REQUEST_SECONDS.labels(deployment, revision)
         self._requests = {o: REQUESTS.labels(deployment, revision, o) for o in Outcome}
 

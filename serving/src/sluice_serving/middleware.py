@@ -4,21 +4,31 @@ Its law: nothing that a caller sends may look like a failure of the model. Gates
 5xx, so what a request is at fault for is answered with 4xx and one line, before MLServer sees it.
 """
 
+import asyncio
 import logging
 import re
+import time
 import zlib
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
+from contextlib import asynccontextmanager, suppress
+from contextvars import ContextVar
 from http import HTTPStatus
 from typing import Any, TypeAlias
+from weakref import WeakValueDictionary
 
 from sluice_serving.body_limit import BODY_BYTES, read_body_limit
-from sluice_serving.errors import RejectedRequestError
+from sluice_serving.errors import OUT_OF_MEMORY, RejectedRequestError
 from sluice_serving.http_response import JSON, Message, ResponseSender, Send, rewrite_headers
-from sluice_serving.request_body import parse_body
+from sluice_serving.request_body import RequestBody, parse_body
 from sluice_serving.text import format_value
 from sluice_serving.trace import TraceLog
 
-DOCUMENT = "sluice.document"
+ARRIVED_AT = ContextVar[float]("arrived_at")
+"""When the body of the present request had been read, by `time.perf_counter`."""
+MAX_SMALL_BYTES = 256 << 10
+TURN_SECONDS = 15.0
+"""A large request waits no longer for those before it, whose model may hang."""
+BODY = "sluice.body"
 """Key of the ASGI scope: the request as it was read here, so that it is not parsed again."""
 _METHODS = frozenset({"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"})
 _INFER_PATH = re.compile(r"/v2/models/[^/]+(/versions/[^/]+)?/(infer|generate)(?P<stream>_stream)?")
@@ -28,6 +38,7 @@ _ENCODINGS = {"gzip": 31, "deflate": 47}
 Scope: TypeAlias = dict[str, Any]
 Receive: TypeAlias = Callable[[], Awaitable[Message]]
 App: TypeAlias = Callable[[Scope, Receive, Send], Awaitable[None]]
+_turns = WeakValueDictionary[str, asyncio.Lock]()
 _log = TraceLog(logging.getLogger("mlserver.sluice"))
 
 
@@ -50,40 +61,66 @@ async def handle_request(app: App, scope: Scope, receive: Receive, send: Send) -
         return
     sender = ResponseSender(send)
     try:
-        scope, receive = await _check_request(scope, receive, sender)
-        await app(scope, receive, sender.send)
+        await _forward_request(app, scope, receive, sender)
     except DisconnectedError:
         return
     except HttpError as refused:
         await sender.send_error(refused.status, str(refused))
+    except RejectedRequestError as rejected:
+        await sender.send_error(HTTPStatus.UNPROCESSABLE_ENTITY, str(rejected))
+    except MemoryError as full:
+        _log.note(f"{scope['method']} {scope['path']} failed: {OUT_OF_MEMORY}", full)
+        await sender.send_error(HTTPStatus.INTERNAL_SERVER_ERROR, OUT_OF_MEMORY)
     except Exception as bug:  # noqa: BLE001 - its text may be the caller's: see TraceLog
         _log.note(f"{scope['method']} {scope['path']} failed", bug)
         await sender.send_error(HTTPStatus.INTERNAL_SERVER_ERROR, "the server failed; see its log")
 
 
-async def _check_request(
-    scope: Scope, receive: Receive, sender: ResponseSender
-) -> tuple[Scope, Receive]:
+async def _forward_request(
+    app: App, scope: Scope, receive: Receive, sender: ResponseSender
+) -> None:
     if scope["method"] not in _METHODS:
         raise HttpError(HTTPStatus.METHOD_NOT_ALLOWED, f"no method {format_value(scope['method'])}")
     if scope["method"] not in {"POST", "PUT", "PATCH"}:
-        return scope, receive
+        await app(scope, receive, sender.send)
+        return
     headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in scope["headers"]}
     body = await _read_body(receive, headers)
     asking = _INFER_PATH.fullmatch(scope["path"])
     if asking is None:
-        return scope | {"headers": rewrite_headers(scope["headers"], body, {})}, _replay_body(body)
+        unpacked = scope | {"headers": rewrite_headers(scope["headers"], body, {})}
+        await app(unpacked, _replay_body(body), sender.send)
+        return
     if asking["stream"]:
         raise HttpError(
             HTTPStatus.UNPROCESSABLE_ENTITY, "models here answer as a whole; ask …/infer instead"
         )
+    ARRIVED_AT.set(time.perf_counter())
+    asked = scope | {"headers": rewrite_headers(scope["headers"], body, {b"content-type": JSON})}
+    if len(body) <= MAX_SMALL_BYTES:
+        await _infer(app, asked, parse_body(body, headers), sender)
+        return
+    async with _take_turn(scope["path"]):
+        await _infer(app, asked, await asyncio.to_thread(parse_body, body, headers), sender)
+
+
+async def _infer(app: App, scope: Scope, body: RequestBody, sender: ResponseSender) -> None:
+    sender.set_request(body.document)
+    await app(scope | {BODY: body}, _replay_body(b"{"), sender.send)
+
+
+@asynccontextmanager
+async def _take_turn(path: str) -> AsyncGenerator[None]:
+    """Large requests to one model wait as bytes, a sixth of the memory of their values."""
+    turn, has_turn = _turns.setdefault(path, asyncio.Lock()), False
+    with suppress(TimeoutError):
+        async with asyncio.timeout(TURN_SECONDS):
+            has_turn = await turn.acquire()
     try:
-        document = parse_body(body, headers)
-    except RejectedRequestError as rejected:
-        raise HttpError(HTTPStatus.UNPROCESSABLE_ENTITY, str(rejected)) from rejected
-    sender.set_request(document)
-    headers_now = rewrite_headers(scope["headers"], body, {b"content-type": JSON})
-    return scope | {"headers": headers_now, DOCUMENT: document}, _replay_body(body[:1])
+        yield
+    finally:
+        if has_turn:
+            turn.release()
 
 
 def _replay_body(body: bytes) -> Receive:

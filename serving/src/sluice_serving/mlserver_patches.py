@@ -12,9 +12,15 @@ up again for every request.
   a model when it reads that; where nothing stands in between, callers are told to come again.
 - It keeps metrics for every name and version of a model that anybody asks for.
 - It fails over parameters and raw contents of a gRPC request that are not what they should be.
+- It validates each tensor and each answer, which takes longer than a compiled model does.
+- It cancels a gRPC request whose caller hangs up, which would count as a failure of the model.
+- It is live whatever has become of its models.
 """
 
+import asyncio
+import gc
 import logging
+import sys
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from http import HTTPStatus
@@ -35,11 +41,17 @@ from pydantic import ValidationError
 from sluice_serving import middleware
 from sluice_serving.binary_tensors import InvalidBytesError, unpack_tensor
 from sluice_serving.errors import RequestProblem, format_problems
+from sluice_serving.infer_route import answer_directly
+from sluice_serving.model_threads import has_too_many_abandoned_threads
 from sluice_serving.request_id import generate_request_id
 from sluice_serving.settings import OnRefusedPackage, read_on_refused_package
 from sluice_serving.text import encode_header
 from sluice_serving.trace import TraceLog
 
+SWITCH_SECONDS = 0.0002
+"""The event loop waits so long for a busy thread, several times in a request; Python's is 5 ms."""
+YOUNG_OBJECTS = 10_000
+"""Begin a garbage collection; Python's 700 are fewer than one request of 200 inputs has."""
 _PATCHED = "corrected_by_sluice"
 
 
@@ -51,14 +63,57 @@ def patch_mlserver() -> None:
     dataplane.generate_uuid = generate_request_id
     STATUS_CODE_MAPPING[HTTPStatus.UNPROCESSABLE_ENTITY] = StatusCode.INVALID_ARGUMENT
     STATUS_CODE_MAPPING[HTTPStatus.SERVICE_UNAVAILABLE] = StatusCode.UNAVAILABLE
+    STATUS_CODE_MAPPING[HTTPStatus.GATEWAY_TIMEOUT] = StatusCode.DEADLINE_EXCEEDED
     converters.inject_raw = fill_raw_contents
     _patch_grpc_conversion()
     rest.Request = _build_request_class(rest.Request)
     _patch_headers()
     _patch_inference()
     _patch_http()
+    _patch_route()
+    _patch_grpc_cancellation()
+    dataplane.DataPlane.live = _is_live
+    _tune_interpreter()
     grpc_logger.addFilter(_GrpcLogFilter())
     setattr(FastAPI, _PATCHED, True)
+
+
+def _tune_interpreter() -> None:
+    sys.setswitchinterval(SWITCH_SECONDS)
+    gc.set_threshold(YOUNG_OBJECTS)
+    gc.freeze()  # what has been imported stays, and no collection need walk through it
+
+
+async def _is_live(data_plane: Any) -> bool:
+    models = await data_plane._model_registry.get_models()  # noqa: SLF001
+    is_stuck = any(getattr(model, "is_stuck", False) for model in models)
+    return not (is_stuck or has_too_many_abandoned_threads())
+
+
+def _patch_grpc_cancellation() -> None:
+    original = dataplane.DataPlane.infer
+
+    def infer(self: Any, *arguments: Any, **named: Any) -> Any:
+        answering = original(self, *arguments, **named)
+        is_http = middleware.ARRIVED_AT.get(None) is not None
+        return answering if is_http else asyncio.shield(answering)
+
+    dataplane.DataPlane.infer = infer
+
+
+def _patch_route() -> None:
+    original = rest.APIRoute.handle
+
+    async def handle(self: Any, scope: Any, receive: Any, send: Any) -> None:
+        response = None
+        if middleware.BODY in scope and scope["method"] in self.methods:
+            response = await answer_directly(self.endpoint.__self__._data_plane, scope)  # noqa: SLF001
+        if response is None:
+            await original(self, scope, receive, send)
+        else:
+            await response(scope, receive, send)
+
+    rest.APIRoute.handle = handle
 
 
 def _patch_http() -> None:
@@ -78,8 +133,8 @@ def _build_request_class(original: Any) -> Any:
         """A request whose document has been read before."""
 
         async def json(self) -> Any:
-            document = self.scope.get(middleware.DOCUMENT)
-            return await super().json() if document is None else document
+            body = self.scope.get(middleware.BODY)
+            return await super().json() if body is None else body.document
 
     return Request
 

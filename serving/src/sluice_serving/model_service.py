@@ -4,29 +4,38 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, NamedTuple, Self
 from unicodedata import category
 
 from mlserver.types import InferenceRequest, InferenceResponse
 from sluice_package.contract import Contract
 from sluice_package.example_requests import MAX_EXAMPLES, build_example_inputs
 from sluice_package.package import ModelPackage
+from sluice_package.predictor import BasePredictor
 
 from sluice_serving.column_parser import Array
 from sluice_serving.errors import (
     FailedModelError,
+    MissedDeadlineError,
     RefusedPackageError,
     RejectedRequestError,
     RequestProblem,
 )
 from sluice_serving.input_histogram import InputHistogram
 from sluice_serving.metrics import RequestMetrics, register_histogram
-from sluice_serving.model_loader import format_exception, format_versions, load_model
-from sluice_serving.predictor import Predictions, Predictor
+from sluice_serving.model_loader import format_exception, format_versions
+from sluice_serving.output_guard import OUTPUTS_HEADER, CheckedAnswer, OutputGuard
+from sluice_serving.predictor import (
+    Predictions,
+    build_target,
+    explain_engine,
+    load_predictor,
+    predict_columns,
+)
 from sluice_serving.recorder import AnsweredRequest, PredictionRecorder
 from sluice_serving.request_id import REQUEST_ID_HEADER, RequestIdentity, identify_request
-from sluice_serving.request_parser import RequestParser, to_frame
-from sluice_serving.response import build_parameters, build_response
+from sluice_serving.request_parser import RequestParser
+from sluice_serving.response import build_output, build_parameters, build_response
 from sluice_serving.settings import RuntimeSettings
 from sluice_serving.text import format_value
 from sluice_serving.traffic_recorder import TrafficRecorder
@@ -35,6 +44,13 @@ MAX_ID_BYTES = 512
 """What each ledger can keep as a key."""
 _UNSAFE_CATEGORIES = frozenset({"Cc", "Cs", "Zl", "Zp"})
 """Control characters, half pairs, separators of lines and paragraphs."""
+
+
+class PredictedRows(NamedTuple):
+    """The checked inputs of a request, and what the model says of them."""
+
+    columns: dict[str, Array]
+    answer: Predictions
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,7 +62,9 @@ class ModelService:
     """Of the package that was verified."""
     contract: Contract
     parser: RequestParser
-    predictor: Predictor
+    predictor: BasePredictor
+    engine_reason: str
+    guard: OutputGuard
     metrics: RequestMetrics
     histogram: InputHistogram
     recorder: PredictionRecorder | None
@@ -54,7 +72,7 @@ class ModelService:
 
     @classmethod
     def from_package(cls, folder: Path, settings: RuntimeSettings) -> Self:
-        """Verify the package, then unpickle its model, then begin to record.
+        """Verify the package, then load its model, then begin to record.
 
         Raises:
             PackageError: The package is not what was sealed or asked for.
@@ -62,10 +80,10 @@ class ModelService:
         """
         package = ModelPackage.open(folder, expect_digest=settings.digest or None)
         contract = package.contract
-        predictor = Predictor(load_model(package), contract)
+        predictor = load_predictor(package, compiled=settings.compiled)
         parser = RequestParser(contract, package.profile)
         require_working_model(package, parser, predictor)
-        target = predictor.build_target(settings.deployment, settings.revision)
+        target = build_target(predictor, contract, settings.deployment, settings.revision)
         recorder, traffic = None, None
         if settings.records_predictions:
             recorder = PredictionRecorder(settings, target)
@@ -78,11 +96,18 @@ class ModelService:
             contract=contract,
             parser=parser,
             predictor=predictor,
+            engine_reason=explain_engine(package, predictor, compiled=settings.compiled),
+            guard=OutputGuard(package, predictor, settings.deployment, settings.revision),
             metrics=RequestMetrics(settings.deployment, settings.revision),
             histogram=register_histogram(settings, InputHistogram(package.profile, contract)),
             recorder=recorder,
             traffic=traffic,
         )
+
+    @property
+    def is_compiled(self) -> bool:
+        """Whether ONNX Runtime answers, and no code of the package runs."""
+        return self.predictor.engine == "onnx"
 
     def handle(self, request: InferenceRequest, model_name: str) -> InferenceResponse:
         """Answer a request and record the answer; sets the id of the request.
@@ -91,15 +116,45 @@ class ModelService:
             RejectedRequestError: The request does not fit the contract.
             FailedModelError: The model gave no answer.
         """
-        identity = identify_request(request.id, _read_headers(request))
-        check_request_id(
-            identity.request_id, REQUEST_ID_HEADER if identity.request_id != request.id else "id"
+        identity = read_identity(request)
+        return self.respond(request, identity, self.predict(request, identity), model_name)
+
+    def predict(self, request: InferenceRequest, identity: RequestIdentity) -> PredictedRows:
+        """The part that may take long or hang; no answer is recorded by it.
+
+        Raises:
+            RejectedRequestError: The request does not fit the contract.
+            FailedModelError: The model gave no answer.
+        """
+        columns = self._parse(request, self._select_traffic(identity))
+        _check_deadline(identity)
+        if not identity.fallback:
+            self.histogram.add(columns, copy=False)
+        return PredictedRows(columns, predict_columns(self.predictor, columns))
+
+    def respond(
+        self, request: InferenceRequest, identity: RequestIdentity, rows: PredictedRows, name: str
+    ) -> InferenceResponse:
+        """Record the model's own answer, and build what the caller of the model `name` gets.
+
+        Raises:
+            MissedDeadlineError: No user would see it.
+        """
+        _check_deadline(identity)
+        if not identity.fallback:
+            self._record(identity, rows)
+        checked = CheckedAnswer(answer=rows.answer)
+        if spec := read_headers(request).get(OUTPUTS_HEADER):
+            checked = self.guard.check(rows.answer, spec, counted=not identity.fallback)
+        response = build_response(checked.answer, name, self.predictor.datatype)
+        marks = [build_output(mark, "BOOL", values) for mark, values in checked.marks.items()]
+        response.outputs = _select_outputs(response.outputs, request.outputs) + marks
+        response.parameters = build_parameters(
+            revision=self.settings.revision,
+            digest=self.digest,
+            fallback=identity.fallback,
+            outputs_problem=checked.problem,
         )
-        request.id = identity.request_id
-        answer = self._predict(request, identity)
-        response = build_response(answer, model_name, self.predictor.datatype)
-        response.outputs = _select_outputs(response.outputs, request.outputs)
-        response.parameters = build_parameters(revision=self.settings.revision, digest=self.digest)
         return response
 
     def close(self) -> None:
@@ -108,20 +163,18 @@ class ModelService:
             if recorder is not None:
                 recorder.close()
 
-    def _predict(self, request: InferenceRequest, identity: RequestIdentity) -> Predictions:
+    def _record(self, identity: RequestIdentity, rows: PredictedRows) -> None:
         mirrored = identity.mirrored or self.settings.mirrored
-        traffic = None if mirrored else self.traffic
-        columns = self._parse(request, traffic)
-        self.histogram.add(columns)
-        # a model may change its input
-        asked = {name: values.copy() for name, values in columns.items()} if traffic else {}
-        answer = self.predictor.predict(to_frame(columns))
-        answered = AnsweredRequest(identity.request_id, mirrored, answer, at=time.time())
+        answered = AnsweredRequest(identity.request_id, mirrored, rows.answer, at=time.time())
         if self.recorder is not None:
             self.recorder.record(answered)
-        if traffic is not None:
-            traffic.record(answered, asked)
-        return answer
+        if (traffic := self._select_traffic(identity)) is not None:
+            traffic.record(answered, rows.columns)
+
+    def _select_traffic(self, identity: RequestIdentity) -> TrafficRecorder | None:
+        """The monitor sees only what users have asked of this revision."""
+        is_foreign = identity.mirrored or self.settings.mirrored or identity.fallback
+        return None if is_foreign else self.traffic
 
     def _parse(
         self, request: InferenceRequest, traffic: TrafficRecorder | None
@@ -136,7 +189,7 @@ class ModelService:
 
 
 def require_working_model(
-    package: ModelPackage, parser: RequestParser, predictor: Predictor
+    package: ModelPackage, parser: RequestParser, predictor: BasePredictor
 ) -> None:
     """Make sure that the model answers at least one of the package's examples.
 
@@ -148,7 +201,7 @@ def require_working_model(
         inputs = build_example_inputs(package.contract, package.profile, turn)
         try:
             request = InferenceRequest.model_validate({"inputs": inputs})
-            predictor.predict(to_frame(parser.parse_columns(request.inputs)))
+            predict_columns(predictor, parser.parse_columns(request.inputs))
         except FailedModelError as failed:
             failures.append(failed)
         except RejectedRequestError:
@@ -163,13 +216,33 @@ def require_working_model(
         ) from raised
 
 
+def read_identity(request: InferenceRequest) -> RequestIdentity:
+    """What a request says of itself; sets its id.
+
+    Raises:
+        RejectedRequestError: The id cannot be kept.
+    """
+    identity = identify_request(request.id, read_headers(request))
+    check_request_id(
+        identity.request_id, REQUEST_ID_HEADER if identity.request_id != request.id else "id"
+    )
+    request.id = identity.request_id
+    return identity
+
+
+def _check_deadline(identity: RequestIdentity) -> None:
+    if identity.deadline is not None and (late := time.time() - identity.deadline) > 0:
+        raise MissedDeadlineError(late)
+
+
 def check_request_id(request_id: str, field: str) -> None:
     """Make sure that an id can stand in a line of a log and in every ledger.
 
     Raises:
         RejectedRequestError: It cannot; the message names the field that it came in.
     """
-    bad = next((one for one in request_id if category(one) in _UNSAFE_CATEGORIES), None)
+    doubtful = "" if request_id.isprintable() else request_id
+    bad = next((one for one in doubtful if category(one) in _UNSAFE_CATEGORIES), None)
     if bad is not None:
         text = f"has the character {format_value(bad)}; send an id without control characters"
         raise RejectedRequestError([RequestProblem(field=field, text=text)])
@@ -188,7 +261,8 @@ def _select_outputs(outputs: list[Any], asked: Sequence[Any] | None) -> list[Any
     return [output for output in outputs if output.name in names] or outputs
 
 
-def _read_headers(request: InferenceRequest) -> Mapping[str, Any]:
+def read_headers(request: InferenceRequest) -> Mapping[str, Any]:
+    """The headers of HTTP, or the metadata of gRPC."""
     headers: Mapping[str, Any] = (request.parameters and request.parameters.headers) or {}
     sent = headers.get(REQUEST_ID_HEADER)
     return headers if sent is None else {**headers, REQUEST_ID_HEADER: _decode_utf_8(str(sent))}

@@ -1,18 +1,29 @@
-"""The package's predictor, with the errors of a server and what the ledger must know of it."""
+"""The package's predictor, with the errors of a server."""
 
 from typing import Any
 
 import pandas as pd
 from sluice_ledger.records import Target
 from sluice_package import predictor
+from sluice_package.compiled import read_compilation
 from sluice_package.contract import Contract
 from sluice_package.model_loader import UnusableModelError
-from sluice_package.predictor import NoAnswerError, Predictions, predict_is_argmax
+from sluice_package.package import ModelPackage
+from sluice_package.portable.session_inputs import Columns
+from sluice_package.predictor import BasePredictor, NoAnswerError, Predictions, predict_is_argmax
 from typing_extensions import override
 
 from sluice_serving.errors import FailedModelError, RefusedPackageError
 
-__all__ = ["Predictions", "Predictor", "predict_is_argmax"]
+__all__ = [
+    "Predictions",
+    "Predictor",
+    "build_target",
+    "explain_engine",
+    "load_predictor",
+    "predict_columns",
+    "predict_is_argmax",
+]
 
 
 class Predictor(predictor.Predictor):
@@ -28,16 +39,11 @@ class Predictor(predictor.Predictor):
             super().__init__(model, contract)
         except UnusableModelError as unusable:
             raise RefusedPackageError(str(unusable)) from unusable.__cause__
-        self._class_texts = contract.classes
+        self._contract = contract
 
     def build_target(self, deployment: str, revision: str) -> Target:
-        """What the ledger must know to read the labels of this revision."""
-        return Target(
-            deployment=deployment,
-            revision=revision,
-            classes=self._class_texts,
-            are_texts=self.has_text_classes,
-        )
+        """See `build_target`."""
+        return build_target(self, self._contract, deployment, revision)
 
     @override
     def predict(self, frame: pd.DataFrame) -> Predictions:
@@ -50,3 +56,53 @@ class Predictor(predictor.Predictor):
             return super().predict(frame)
         except NoAnswerError as failed:
             raise FailedModelError(str(failed)) from failed.__cause__
+
+
+def load_predictor(package: ModelPackage, *, compiled: bool) -> BasePredictor:
+    """The compiled model where there is one and it is wanted, else the original.
+
+    Raises:
+        RefusedPackageError: The original is needed, and cannot run here.
+    """
+    try:
+        return predictor.load_predictor(package, compiled=compiled)
+    except UnusableModelError as unusable:
+        raise RefusedPackageError(str(unusable)) from unusable.__cause__
+
+
+def build_target(
+    loaded: BasePredictor, contract: Contract, deployment: str, revision: str
+) -> Target:
+    """What the ledger must know to read the labels of a revision."""
+    return Target(
+        deployment=deployment,
+        revision=revision,
+        classes=contract.classes,
+        are_texts=loaded.has_text_classes,
+    )
+
+
+def explain_engine(package: ModelPackage, loaded: BasePredictor, *, compiled: bool) -> str:
+    """Why this engine serves, in a sentence."""
+    if not compiled:
+        return "The original model serves, because the setting compiled is false."
+    if loaded.warning:
+        return loaded.warning
+    compilation = read_compilation(package)
+    if compilation is None:
+        return "The package has no compiled model; package the model again to get one."
+    return compilation.describe()
+
+
+def predict_columns(loaded: BasePredictor, columns: Columns) -> Predictions:
+    """What the model says; the original gets a copy, for it may change its input.
+
+    Raises:
+        FailedModelError: It raised, or returned something that is no answer.
+    """
+    if loaded.engine == "original":
+        columns = {name: values.copy() for name, values in columns.items()}
+    try:
+        return loaded.predict_columns(columns)
+    except NoAnswerError as failed:
+        raise FailedModelError(str(failed)) from failed.__cause__

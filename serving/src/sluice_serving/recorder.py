@@ -9,15 +9,16 @@ import atexit
 import logging
 import threading
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from itertools import islice, repeat
+from itertools import islice
 from pathlib import Path
-from typing import Any, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
+from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.errors import SpoolError
 from sluice_ledger.interface import Ledger
-from sluice_ledger.records import Prediction, Target, canonical_text
+from sluice_ledger.records import Target, canonical_text
 from sluice_ledger.shipper import Shipper
 from sluice_ledger.spool import Spool
 from sluice_ledger.url import open_ledger
@@ -27,7 +28,12 @@ from sluice_serving.predictor import Predictions
 from sluice_serving.settings import RuntimeSettings
 from sluice_serving.trace import TraceLog
 
-QUEUE_ROWS = 50_000
+QUEUE_ROWS = 1_000_000
+"""A request with more is taken as well, unless that many wait already."""
+QUEUE_REQUESTS = 50_000
+BLOCK_ROWS = 5_000
+WRITE_ROWS = 50_000
+"""A write ends up in one transaction of the ledger, which other writers wait for."""
 FLUSH_SECONDS = 0.05
 RETRY_SECONDS = 0.5
 CLOSE_SECONDS = 3.0
@@ -38,7 +44,7 @@ logger = logging.getLogger("mlserver.sluice")
 class PredictionWriter(Protocol):
     """Where predictions go; `Spool` is one."""
 
-    def write(self, predictions: Iterable[Prediction]) -> int:
+    def write_blocks(self, blocks: Sequence[PredictionBlock]) -> int:
         """Keep all predictions or none; they are on disk on return."""
         ...
 
@@ -96,7 +102,8 @@ class SpoolWriter:
         """Keep an answer for the ledger, or count its rows as dropped if the queue is full."""
         rows = len(answered.answer.predictions)
         with self._lock:
-            fits = self._rows + rows <= self._queue_rows and not self._closing.is_set()
+            has_room = self._rows + rows <= self._queue_rows or self._rows < self._queue_rows < rows
+            fits = has_room and len(self._queue) < QUEUE_REQUESTS and not self._closing.is_set()
             if fits:
                 self._queue.append(answered)
                 self._rows += rows
@@ -132,7 +139,7 @@ class SpoolWriter:
         """Whether everything that was queued is on disk now."""
         while batch := self._next_batch():
             try:
-                self._spool.write(list(_to_predictions(batch, self._labels)))
+                self._write(batch)
             except SpoolError as refused:
                 self._metrics.spool_errors.inc()
                 logger.warning("Could not spool predictions, will try again: %s", refused)
@@ -143,6 +150,17 @@ class SpoolWriter:
                 self._metrics.dropped.inc(sum(len(a.answer.predictions) for a in batch))
             self._remove(batch)
         return True
+
+    def _write(self, batch: list[AnsweredRequest]) -> None:
+        """After a failure the first writes are repeated, which a ledger does not notice."""
+        blocks, rows = [], 0
+        for block in _to_blocks(batch, self._labels):
+            blocks.append(block)
+            rows += len(block.predictions)
+            if rows >= WRITE_ROWS:
+                self._spool.write_blocks(blocks)
+                blocks, rows = [], 0
+        self._spool.write_blocks(blocks)
 
     def _next_batch(self) -> list[AnsweredRequest]:
         with self._lock:
@@ -166,25 +184,22 @@ class SpoolWriter:
             )
 
 
-def _to_predictions(batch: list[AnsweredRequest], labels: RevisionLabels) -> Iterator[Prediction]:
+def _to_blocks(batch: list[AnsweredRequest], labels: RevisionLabels) -> Iterator[PredictionBlock]:
     for answered in batch:
-        for row, (value, confidence) in enumerate(_iterate_rows(answered.answer)):
-            yield Prediction(
+        values, confidences = answered.answer.predictions, answered.answer.confidences
+        for first in range(0, len(values), BLOCK_ROWS):
+            rows = slice(first, first + BLOCK_ROWS)
+            texts = {value: canonical_text(value) for value in set(values[rows])}
+            yield PredictionBlock(
                 request_id=answered.request_id,
-                row=row,
+                first_row=first,
                 deployment=labels.deployment,
                 revision=labels.revision,
-                prediction=canonical_text(value),
-                confidence=confidence,
+                predictions=list(map(texts.__getitem__, values[rows])),
+                confidences=None if confidences is None else confidences[rows],
                 mirrored=answered.mirrored,
                 at=answered.at,
             )
-
-
-def _iterate_rows(answer: Predictions) -> Iterator[tuple[Any, float | None]]:
-    if answer.confidences is None:
-        return zip(answer.predictions, repeat(None), strict=False)
-    return zip(answer.predictions, answer.confidences, strict=True)
 
 
 class PredictionRecorder:

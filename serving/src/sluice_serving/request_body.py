@@ -5,12 +5,14 @@ for a large one. So its form is looked at here first, in time that is in step wi
 """
 
 from collections.abc import Iterator, Mapping
-from typing import Any, TypeAlias
+from dataclasses import dataclass
+from typing import Any, NamedTuple, TypeAlias
 
 import orjson
 
 from sluice_serving.binary_tensors import DATATYPES, InvalidBytesError, unpack_tensor
 from sluice_serving.errors import RejectedRequestError, RequestProblem
+from sluice_serving.json_parts import load_request
 from sluice_serving.text import format_value
 
 JSON_LENGTH_HEADER = "inference-header-content-length"
@@ -21,11 +23,30 @@ MAX_INPUTS = 25_000
 MAX_DIMENSIONS = 8
 _JSON = "application/json"
 _ACCEPTED_TYPES = frozenset({"", _JSON, "application/octet-stream"})
+_DATATYPES = frozenset(DATATYPES)
 
 Document: TypeAlias = dict[str, Any]
 
 
-def parse_body(body: bytes, headers: Mapping[str, str]) -> Document:
+@dataclass(slots=True)
+class PlainTensor:
+    """An input at a tenth of the cost of MLServer's type; not frozen, which costs as well."""
+
+    name: str
+    shape: list[int]
+    datatype: str
+    data: Any
+
+
+class RequestBody(NamedTuple):
+    """A V2 request."""
+
+    document: Document
+    tensors: list[PlainTensor] | None
+    """Its inputs, where MLServer's validation would neither refuse nor change any."""
+
+
+def parse_body(body: bytes, headers: Mapping[str, str]) -> RequestBody:
     """The V2 request in a body; tensors that came as bytes have their values in `data`.
 
     Raises:
@@ -44,11 +65,43 @@ def parse_body(body: bytes, headers: Mapping[str, str]) -> Document:
                 "many of them are JSON",
             )
     document: Document = _parse_json(body[:head])
-    problem = next(_find_problems(document), None)
+    tensors = _read_plain_tensors(document, has_binary_data=False) if head == len(body) else None
+    problem = next(_find_problems(document if tensors is None else document | {"inputs": []}), None)
     if problem is not None:
         raise RejectedRequestError([problem])
-    _fill_binary_data(document["inputs"], body[head:])
-    return document
+    if tensors is None:
+        _fill_binary_data(document["inputs"], body[head:])
+        tensors = _read_plain_tensors(document, has_binary_data=True)
+    return RequestBody(document, tensors)
+
+
+def _read_plain_tensors(document: Any, *, has_binary_data: bool) -> list[PlainTensor] | None:
+    """None at any doubt; `has_binary_data` says that bytes have been put into their tensors."""
+    tensors = []
+    try:
+        inputs = document["inputs"]
+        if type(inputs) is not list or len(inputs) > MAX_INPUTS:
+            return None
+        for one in inputs:
+            name, shape, datatype = one["name"], one["shape"], one["datatype"]
+            has_shape = len(shape) in {1, 2} and type(shape[0]) is type(shape[-1]) is int
+            if not (has_shape and type(name) is str and datatype in _DATATYPES):
+                return None
+            if "parameters" in one and not _are_plain(one["parameters"], filled=has_binary_data):
+                return None
+            tensors.append(PlainTensor(name, shape, datatype, one["data"]))
+    except (TypeError, KeyError):
+        return None
+    return tensors
+
+
+def _are_plain(parameters: Any, *, filled: bool) -> bool:
+    return parameters is None or (
+        isinstance(parameters, dict)
+        and isinstance(parameters.get("content_type", ""), str)
+        and "headers" not in parameters
+        and (filled or BINARY_SIZE not in parameters)
+    )
 
 
 def _check_content_type(content_type: str) -> None:
@@ -59,7 +112,7 @@ def _check_content_type(content_type: str) -> None:
 
 def _parse_json(text: bytes) -> Any:
     try:
-        return orjson.loads(text)
+        return load_request(text)
     except orjson.JSONDecodeError as wrong:
         way_out = (
             f"send JSON, or name its length in {JSON_LENGTH_HEADER} if tensors follow it as bytes"

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from math import isfinite
 from typing import Any
 from uuid import uuid4
 
@@ -9,6 +10,8 @@ from sluice_serving.errors import RejectedRequestError, RequestProblem
 
 REQUEST_ID_HEADER = "x-request-id"
 MIRROR_HEADER = "x-sluice-mirror"
+FALLBACK_HEADER = "x-sluice-fallback"
+DEADLINE_HEADER = "x-sluice-deadline"
 MAX_ID_LENGTH = 256
 
 
@@ -29,6 +32,10 @@ class RequestIdentity:
 
     request_id: str
     mirrored: bool
+    fallback: str = ""
+    """Why the gateway asks this revision in place of another; empty for its own requests."""
+    deadline: float | None = None
+    """When the gateway gives up, in seconds since the epoch."""
 
 
 def identify_request(body_id: str | None, headers: Mapping[str, Any]) -> RequestIdentity:
@@ -44,7 +51,20 @@ def identify_request(body_id: str | None, headers: Mapping[str, Any]) -> Request
         raise RejectedRequestError(
             [RequestProblem(field="id" if sent else REQUEST_ID_HEADER, text=text)]
         )
-    return RequestIdentity(request_id=request_id, mirrored=is_mirrored(headers))
+    return RequestIdentity(
+        request_id=request_id,
+        mirrored=is_mirrored(headers),
+        fallback=str(headers.get(FALLBACK_HEADER, "")),
+        deadline=_read_deadline(headers),
+    )
+
+
+def _read_deadline(headers: Mapping[str, Any]) -> float | None:
+    try:
+        milliseconds = float(headers.get(DEADLINE_HEADER, "inf"))
+    except ValueError:
+        return None
+    return milliseconds / 1000 if isfinite(milliseconds) else None
 
 
 def is_mirrored(headers: Mapping[str, Any]) -> bool:

@@ -1,20 +1,19 @@
 """From the tensors of a request to one table, or to every problem that the request has."""
 
-from collections import Counter
-from collections.abc import Collection, Sequence
-from dataclasses import dataclass
-from difflib import get_close_matches
+from collections.abc import Sequence
 from typing import Any, Protocol
 
 import pandas as pd
-from sluice_package.category_sketch import CategorySketch
 from sluice_package.contract import Contract
+from sluice_package.learned_texts import find_learned_texts
+from sluice_package.portable.problems import InvalidInputError
+from sluice_package.portable.table_parser import NO_ROWS, TableParser
 from sluice_package.profile import Profile
-from sluice_package.schema import Column, ColumnType
+from sluice_package.schema import ColumnType
 
-from sluice_serving.column_parser import Array, InvalidValueError, Parser, parser_for
-from sluice_serving.errors import MAX_PROBLEMS, RejectedRequestError, RequestProblem, format_names
-from sluice_serving.text import MAX_VALUE_LENGTH, format_value
+from sluice_serving.column_parser import Array, InvalidValueError
+from sluice_serving.errors import RejectedRequestError, RequestProblem
+from sluice_serving.text import format_value
 
 _INTEGERS = ("INT8", "INT16", "INT32", "INT64", "UINT8", "UINT16", "UINT32", "UINT64")
 _FLOATS = ("FP16", "FP32", "FP64")
@@ -36,34 +35,16 @@ class Tensor(Protocol):
     data: Any
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _Field:
-    """What is expected of one input."""
-
-    column: Column
-    datatypes: frozenset[str]
-    parse: Parser
-
-
 class RequestParser:
-    """Reads requests of one contract; the order of the inputs does not matter.
-
-    Inputs that the contract does not know are left out: one request goes to all revisions, and a
-    candidate may need inputs that stable does not. Where one is missing, they are named, because
-    one of them may be it, misspelt.
-    """
+    """Reads requests of one contract: the form of tensors here, their values by `TableParser`."""
 
     def __init__(self, contract: Contract, profile: Profile | None = None) -> None:
         """`profile` says which texts the model has learned."""
-        self._names = [column.name for column in contract.input.columns]
-        self._fields = {
-            column.name: _Field(
-                column=column,
-                datatypes=frozenset(_DATATYPES[column.type]),
-                parse=parser_for(column, _find_learned_texts(column, profile)),
-            )
-            for column in contract.input.columns
-        }
+        columns = contract.input.columns
+        learned = {} if profile is None else find_learned_texts(contract, profile)
+        self._table = TableParser([column.model_dump() for column in columns], learned)
+        self._types = {column.name: column.type for column in columns}
+        self._datatypes = {column.name: _DATATYPES[column.type] for column in columns}
 
     def parse(self, tensors: Sequence[Tensor]) -> pd.DataFrame:
         """The columns in the order of the contract, as a table.
@@ -81,69 +62,41 @@ class RequestParser:
         """
         problems: list[RequestProblem] = []
         given = {tensor.name: tensor for tensor in tensors}
-        if len(given) != len(tensors) or given.keys() != self._fields.keys():
-            problems += self._find_name_problems(tensors)
+        if len(given) != len(tensors) or not given.keys() >= self._types.keys():
+            problems += self._table.find_name_problems([tensor.name for tensor in tensors])
         values = self._collect_values(given, problems)
-        problems += _find_length_problems(values)
-        columns = self._parse_values(values, problems)
-        if problems:
-            raise RejectedRequestError(problems)
-        return {name: columns[name] for name in self._names}
+        try:
+            return self._table.parse_known(values, problems)
+        except InvalidInputError as unfit:
+            raise RejectedRequestError(list(unfit.problems)) from None
 
     def count_rows(self, tensors: Sequence[Tensor]) -> int:
         """The rows of a request that may not fit: those of its longest column, at least one."""
-        given = (getattr(t.data, "root", t.data) for t in tensors if t.name in self._fields)
-        return max([1, *(len(values) for values in given if isinstance(values, list))])
-
-    def _find_name_problems(self, tensors: Sequence[Tensor]) -> list[RequestProblem]:
-        """Takes time in step with the inputs; a guess costs more, and is made for few of them."""
-        given = Counter(tensor.name for tensor in tensors)
-        twice = [name for name, count in given.items() if count > 1]
-        missing = [name for name in self._names if name not in given]
-        unknown = [name for name in given if missing and name not in self._fields]
-        room = max(0, MAX_PROBLEMS - len(twice) - len(missing))
-        return [
-            *(RequestProblem(field=name, text="is given more than once") for name in twice),
-            *(RequestProblem(field=name, text="is missing") for name in missing),
-            *(RequestProblem(field=name, text=self._suggest_name(name)) for name in unknown[:room]),
-            *(
-                RequestProblem(field=name, text="is not a field of this model")
-                for name in unknown[room:]
-            ),
-        ]
-
-    def _suggest_name(self, name: str) -> str:
-        meant = get_close_matches(name[:MAX_VALUE_LENGTH], self._names, n=1)
-        way_out = f"did you mean {meant[0]}?" if meant else f"known are {format_names(self._names)}"
-        return f"is not a field of this model; {way_out}"
+        rows = 1
+        for tensor in tensors:
+            values = getattr(tensor.data, "root", tensor.data)
+            if type(values) is list and len(values) > rows and tensor.name in self._types:
+                rows = len(values)
+        return rows
 
     def _collect_values(
         self, given: dict[str, Tensor], problems: list[RequestProblem]
     ) -> dict[str, list[Any]]:
         values = {}
-        for name, field in self._fields.items():
-            if name in given:
-                try:
-                    values[name] = _extract_values(given[name], field)
-                except InvalidValueError as unfit:
-                    problems.append(RequestProblem(field=name, text=str(unfit)))
-        return values
-
-    def _parse_values(
-        self, values: dict[str, list[Any]], problems: list[RequestProblem]
-    ) -> dict[str, Array]:
-        columns = {}
-        for name, column in values.items():
+        for name, datatypes in self._datatypes.items():
+            if (tensor := given.get(name)) is None:
+                continue
+            data = tensor.data
+            is_flat = type(data) is list and data and type(data[0]) is not list
+            fits = is_flat and (tensor.shape == [len(data)] or tensor.shape == [len(data), 1])
+            if fits and tensor.datatype in datatypes:
+                values[name] = data
+                continue
             try:
-                columns[name] = self._fields[name].parse(column)
+                values[name] = _extract_values(tensor, self._types[name])
             except InvalidValueError as unfit:
                 problems.append(RequestProblem(field=name, text=str(unfit)))
-        return columns
-
-
-def _find_learned_texts(column: Column, profile: Profile | None) -> Collection[str]:
-    sketch = None if profile is None else profile.columns.get(column.name)
-    return sketch.categories if isinstance(sketch, CategorySketch) else ()
+        return values
 
 
 def to_frame(columns: dict[str, Array]) -> pd.DataFrame:
@@ -151,14 +104,13 @@ def to_frame(columns: dict[str, Array]) -> pd.DataFrame:
     return pd.DataFrame(columns, copy=False)
 
 
-def _extract_values(tensor: Tensor, field: _Field) -> list[Any]:
+def _extract_values(tensor: Tensor, kind: ColumnType) -> list[Any]:
     """The values of a tensor, row by row."""
     datatype = str(getattr(tensor.datatype, "value", tensor.datatype))
-    if datatype not in field.datatypes:
-        wanted = _DATATYPES[field.column.type][0]
+    if datatype not in _DATATYPES[kind]:
+        wanted = _DATATYPES[kind][0]
         raise InvalidValueError(
-            f"datatype {format_value(datatype)} is not for a column of type {field.column.type}; "
-            f"send {wanted}"
+            f"datatype {format_value(datatype)} is not for a column of type {kind}; send {wanted}"
         )
     values = getattr(tensor.data, "root", tensor.data)
     if not isinstance(values, list):
@@ -183,17 +135,5 @@ def _check_shape(values: list[Any], shape: list[int]) -> list[Any]:
     if shape[0] != len(values):
         raise InvalidValueError(f"shape says {shape[0]} rows, data has {len(values)}")
     if not values:
-        raise InvalidValueError("has no rows; send at least one")
+        raise InvalidValueError(NO_ROWS)
     return values
-
-
-def _find_length_problems(values: dict[str, list[Any]]) -> list[RequestProblem]:
-    lengths = {name: len(listed) for name, listed in values.items()}
-    if not lengths:
-        return []
-    first, rows = next(iter(lengths.items()))
-    return [
-        RequestProblem(field=name, text=f"has {count} rows, but {first} has {rows}")
-        for name, count in lengths.items()
-        if count != rows
-    ]

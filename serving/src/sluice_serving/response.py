@@ -8,12 +8,10 @@ from mlserver.types import (
     MetadataTensor,
     Parameters,
     ResponseOutput,
-    TensorData,
 )
 from sluice_package.contract import Contract
+from sluice_package.predictor import BasePredictor, Predictions
 from sluice_package.schema import ColumnType
-
-from sluice_serving.predictor import Predictions, Predictor
 
 PREDICTION = "prediction"
 CONFIDENCE = "confidence"
@@ -33,18 +31,15 @@ def build_response(predicted: Predictions, model_name: str, datatype: str) -> In
     predictions = predicted.predictions
     if datatype == "BYTES":
         predictions = [str(value).encode() for value in predictions]
-    outputs = [_build_output(PREDICTION, datatype, predictions)]
+    outputs = [build_output(PREDICTION, datatype, predictions)]
     further = {CONFIDENCE: predicted.confidences, LOWER: predicted.lower, UPPER: predicted.upper}
-    outputs += [_build_output(n, "FP64", v) for n, v in further.items() if v is not None]
-    return InferenceResponse.model_construct(model_name=model_name, outputs=outputs)
+    outputs += [build_output(n, "FP64", v) for n, v in further.items() if v is not None]
+    return InferenceResponse(model_name=model_name, outputs=outputs)
 
 
-def _build_output(name: str, datatype: str, values: list[Any]) -> ResponseOutput:
-    # built without validation: every part of it was made here
-    data = TensorData.model_construct(root=values)
-    return ResponseOutput.model_construct(
-        name=name, shape=[len(values)], datatype=datatype, data=data
-    )
+def build_output(name: str, datatype: str, values: list[Any]) -> ResponseOutput:
+    """One value for each row."""
+    return ResponseOutput(name=name, shape=[len(values)], datatype=datatype, data=values)
 
 
 def describe_inputs(contract: Contract) -> list[MetadataTensor]:
@@ -55,7 +50,7 @@ def describe_inputs(contract: Contract) -> list[MetadataTensor]:
     ]
 
 
-def describe_outputs(predictor: Predictor) -> list[MetadataTensor]:
+def describe_outputs(predictor: BasePredictor) -> list[MetadataTensor]:
     """The outputs, as `GET /v2/models/<name>` tells them."""
     further = [CONFIDENCE] if predictor.has_confidence else []
     further += [LOWER, UPPER] if predictor.has_interval else []

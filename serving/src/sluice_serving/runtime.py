@@ -7,6 +7,7 @@ and corrections live in modules of their own.
 import asyncio
 import logging
 import os
+import signal
 import time
 from collections.abc import AsyncIterator
 from http import HTTPStatus
@@ -18,21 +19,30 @@ from mlserver.types import InferenceRequest, InferenceResponse, MetadataModelRes
 from mlserver.utils import get_model_uri
 from sluice_package.errors import PackageError
 
-from sluice_serving.errors import FailedModelError, RejectedRequestError, ServingError
+from sluice_serving.errors import (
+    OUT_OF_MEMORY,
+    FailedModelError,
+    MissedDeadlineError,
+    RejectedRequestError,
+    ServingError,
+)
 from sluice_serving.metrics import Outcome
-from sluice_serving.mlserver_patches import patch_mlserver
-from sluice_serving.model_service import ModelService
+from sluice_serving.middleware import ARRIVED_AT
+from sluice_serving.mlserver_patches import is_standalone, patch_mlserver
+from sluice_serving.model_service import ModelService, read_headers, read_identity
+from sluice_serving.request_id import FALLBACK_HEADER
 from sluice_serving.response import build_parameters, describe_inputs, describe_outputs
+from sluice_serving.scheduler import Scheduler
 from sluice_serving.settings import (
     OnRefusedPackage,
     check_mlserver_settings,
     load_settings,
     read_on_refused_package,
 )
+from sluice_serving.text import escape_line
 from sluice_serving.trace import TraceLog
 
-MAX_VALUES_IN_EVENT_LOOP = 5_000
-"""Values that are checked and predicted in a few milliseconds, between two other requests."""
+WATCH_SECONDS = 1.0
 patch_mlserver()
 logger = logging.getLogger("mlserver.sluice")
 
@@ -40,15 +50,25 @@ logger = logging.getLogger("mlserver.sluice")
 class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
     """One revision of one deployment."""
 
+    takes_plain_tensors = True
+    """See `infer_route`."""
+
     def __init__(self, settings: ModelSettings) -> None:
         super().__init__(settings)
         self._service: ModelService | None = None
+        self._scheduler: Scheduler | None = None
+        self._watch: asyncio.TimerHandle | None = None
         self.refused = ""
         """Why the package is refused for good, if it is."""
         self._trace = TraceLog(logger)
 
+    @property
+    def is_stuck(self) -> bool:
+        """Whether only a new process makes the model answer again."""
+        return self._scheduler is not None and self._scheduler.is_stuck
+
     async def load(self) -> bool:
-        """Verify, then unpickle.
+        """Verify the package, then load its model.
 
         Raises:
             MLServerError: The package is refused; or the model stays, not ready for good, where the
@@ -68,23 +88,31 @@ class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
         """Answer one request.
 
         Raises:
-            MLServerError: 422 with every problem of the request, or 500 if the model fails.
+            MLServerError: 422 with every problem of the request, or 5xx if the model fails.
         """
         assert self._service is not None, "MLServer asks no model that is not ready"
-        started = time.perf_counter()
-        outcome = Outcome.FAILED
+        service, started = self._service, time.perf_counter()
+        outcome, late = Outcome.FAILED, 0.0
         try:
-            response = await self._handle(self._service, payload)
+            response = await self._handle(service, payload)
             outcome = Outcome.OK
         except RejectedRequestError as rejected:
             outcome = Outcome.REJECTED
             raise MLServerError(str(rejected), HTTPStatus.UNPROCESSABLE_ENTITY) from rejected
         except FailedModelError as failed:
-            self._trace.note(f"Request {payload.id} failed: {failed}", failed.__cause__ or failed)
-            message = f"{self._service.settings.revision}: {failed}; its log says more"
-            raise MLServerError(message, HTTPStatus.INTERNAL_SERVER_ERROR) from failed
+            if isinstance(failed, MissedDeadlineError):
+                late = failed.late_seconds
+            else:
+                self._trace.note(
+                    f"Request {payload.id} failed: {failed}", failed.__cause__ or failed
+                )
+            message = f"{service.settings.revision}: {failed}; {failed.advice}"
+            raise MLServerError(message, failed.status) from failed
         finally:
-            self._service.metrics.count(outcome, time.perf_counter() - started)
+            ended = time.perf_counter()
+            service.metrics.busy_seconds.inc(ended - ARRIVED_AT.get(started))
+            if not read_headers(payload).get(FALLBACK_HEADER):
+                service.metrics.count(outcome, max(ended - started, late))
         return response
 
     async def predict_stream(
@@ -101,25 +129,44 @@ class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
 
     async def unload(self) -> bool:
         """Bring what was recorded to the spool."""
+        if self._watch is not None:
+            self._watch.cancel()
+        if self._scheduler is not None:
+            self._scheduler.close()
         if self._service is not None:
             await asyncio.to_thread(self._service.close)
         return True
 
     async def metadata(self) -> MetadataModelResponse:
-        """Inputs and outputs by the contract, and why the package was refused, if it was."""
+        """Inputs and outputs, which engine serves and why, or why the package was refused."""
         metadata = await super().metadata()
         revision, digest = self._revision_and_digest()
         metadata.parameters = build_parameters(
-            revision=revision, digest=digest, refused=self.refused
+            revision=revision,
+            digest=digest,
+            refused=self.refused,
+            engine=self._service.predictor.engine if self._service else "",
+            engine_reason=self._service.engine_reason if self._service else "",
         )
         return metadata
 
     async def _handle(self, service: ModelService, payload: InferenceRequest) -> InferenceResponse:
-        """Many values take long, so they are left to a thread and hold up no other request."""
-        values = sum(len(one.data) for one in payload.inputs if isinstance(one.data.root, list))
-        if len(payload.inputs) + values <= MAX_VALUES_IN_EVENT_LOOP:
-            return service.handle(payload, self.name)
-        return await asyncio.to_thread(service.handle, payload, self.name)
+        assert self._scheduler is not None
+        identity = read_identity(payload)
+        try:
+            rows = await self._scheduler.predict(payload, identity)
+            return service.respond(payload, identity, rows, self.name)
+        except MemoryError as full:
+            raise FailedModelError(OUT_OF_MEMORY) from full
+
+    def _end_process_if_stuck(self) -> None:
+        """Where no probe asks for liveness, a process that has ended is started again."""
+        if self.is_stuck:
+            logger.critical("Ending the server: the model %s hangs in all its threads", self.name)
+            os.kill(os.getpid(), signal.SIGTERM)
+        else:
+            loop = asyncio.get_running_loop()
+            self._watch = loop.call_later(WATCH_SECONDS, self._end_process_if_stuck)
 
     async def _load(self) -> None:
         check_mlserver_settings(self._settings.max_batch_size)
@@ -128,7 +175,11 @@ class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
         service = await asyncio.to_thread(ModelService.from_package, folder, settings)
         self.inputs = describe_inputs(service.contract)
         self.outputs = describe_outputs(service.predictor)
-        self._service = service
+        self._service, self._scheduler = service, Scheduler(service)
+        level = logging.WARNING if service.predictor.warning else logging.INFO
+        logger.log(level, "%s: %s", self.name, escape_line(service.engine_reason))
+        if is_standalone(self._settings):
+            self._end_process_if_stuck()
 
     def _revision_and_digest(self) -> tuple[str, str]:
         """Revision and digest; as they were asked for while there is no package."""

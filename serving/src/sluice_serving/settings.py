@@ -31,6 +31,8 @@ _VARIABLES = {
     "SLUICE_REVISION": "revision",
     "SLUICE_LEDGER": "ledger",
     "SLUICE_SPOOL": "spool",
+    "SLUICE_COMPILED": "compiled",
+    "SLUICE_TIMEOUT_SECONDS": "timeout_seconds",
 }
 """Later ones win."""
 _MODEL_URI = "model_uri"
@@ -96,6 +98,10 @@ class RuntimeSettings(BaseModel):
     mirrored: bool = False
     """Whether every request is a copy whose answer is dropped: where copies bear no mark."""
     refusal: OnRefusedPackage = OnRefusedPackage.FAIL
+    compiled: bool = True
+    """Whether a compiled model serves where the package has one; false forces the original."""
+    timeout_seconds: float = Field(default=10.0, gt=0, le=86_400)
+    """How long a call of the model may take, for each 10,000 rows."""
 
     @property
     def records_predictions(self) -> bool:
