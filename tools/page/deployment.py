@@ -6,7 +6,16 @@ from typing import Any
 
 from pydantic import BaseModel
 from sluice_operator import types
-from sluice_operator.api import incident, monitor, retraining, rolloutaction, trainingrun, v1alpha1
+from sluice_operator.api import (
+    fallback,
+    incident,
+    monitor,
+    outputs,
+    retraining,
+    rolloutaction,
+    trainingrun,
+    v1alpha1,
+)
 from sluice_operator.api.modelmonitor import ModelMonitor
 from sluice_operator.api.rolloutaction import RolloutAction
 from sluice_operator.api.rolloutrun import RolloutRun
@@ -110,7 +119,17 @@ def _references(node: Any) -> Iterator[str]:
 
 
 def _values(name: str) -> Iterator[str]:
-    homes = (v1alpha1, rolloutaction, monitor, retraining, incident, trainingrun, types)
+    homes = (
+        v1alpha1,
+        rolloutaction,
+        monitor,
+        retraining,
+        incident,
+        trainingrun,
+        types,
+        fallback,
+        outputs,
+    )
     members: type[StrEnum] = next(getattr(home, name) for home in homes if hasattr(home, name))
     for value, sentence in sentences_of(members).items():
         yield f"- `{value}`{': ' if sentence else ''}{sentence}"
