@@ -26,7 +26,14 @@ from sluice_package.schema import Column, ColumnType, Schema
 from sluice_cli.commands.options import Output
 from sluice_cli.draft import parse_source
 from sluice_cli.output import console, print_json
-from sluice_cli.served_model import Answer, RefusedRequestError, ServedModel, find_router
+from sluice_cli.served_model import (
+    TOKEN_VARIABLE,
+    Answer,
+    RefusedRequestError,
+    ServedModel,
+    find_router,
+    read_token,
+)
 from sluice_cli.v2_request import build_inputs
 
 PROJECT: Final = Path("sluice.yaml")
@@ -54,6 +61,7 @@ class Question:
     table: str | None
     """A file, a folder, a pattern or an address; None for an example."""
     rows: int
+    token_file: Path | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,13 +91,15 @@ def ask_model(question: Question, output: Output) -> None:
         ExternalError: Nothing answers.
     """
     project = _find_project(question)
-    with ServedModel(_find_address(question), question.name) as model:
+    token = read_token(question.token_file)
+    with ServedModel(_find_address(question), question.name, token) as model:
         known = model.read_inputs()
         columns = describe_columns(known.datatypes, project)
         if question.table is None:
             rows = [Row(line="example", inputs=_build_example(question, known.revision, columns))]
             if output is Output.TEXT:
-                console.print(_format_curl(model, rows[0]), markup=False, soft_wrap=True)
+                curl = _format_curl(model, rows[0], question.token_file)
+                console.print(curl, markup=False, soft_wrap=True)
         else:
             frame = _read_table(question, question.table, columns, project)
             rows = list(_build_rows(frame, question.rows, columns, known.datatypes))
@@ -201,10 +211,13 @@ def _join_problems(problems: Sequence[str]) -> str:
     return "\n".join([*problems[:_MAX_SHOWN], *([f"and {more} more"] if more > 0 else [])])
 
 
-def _format_curl(model: ServedModel, row: Row) -> str:
-    """The request as people send it without us."""
+def _format_curl(model: ServedModel, row: Row, token_file: Path | None) -> str:
+    """The request as people send it without us; the shell fills in the token."""
     body = json.dumps({"inputs": row.inputs}, ensure_ascii=False)
     header = "-H 'content-type: application/json'"
+    if model.has_token:
+        source = f"(cat {shlex.quote(str(token_file))})" if token_file else TOKEN_VARIABLE
+        header += f' -H "authorization: Bearer ${source}"'
     return f"curl {shlex.quote(f'{model.url}/infer')} {header} -d {shlex.quote(body)}"
 
 
@@ -213,7 +226,8 @@ def _to_dict(result: Result) -> dict[str, Any]:
     if result.answer is None:
         return asked | {"error": result.error}
     answer = result.answer
-    return asked | {"id": answer.id, "revision": answer.revision, **answer.outputs}
+    marked = {"fallback": answer.fallback} if answer.fallback else {}
+    return asked | {"id": answer.id, "revision": answer.revision, **marked, **answer.outputs}
 
 
 def _print_answers(results: Sequence[Result]) -> None:
@@ -225,7 +239,8 @@ def _print_answers(results: Sequence[Result]) -> None:
     rows = [("line", "prediction", certainty, "revision", "request_id")]
     for line, answer in answers:
         cells = (line, _format_value(answer.outputs.get("prediction")), _format_certainty(answer))
-        rows.append((*cells, answer.revision, answer.id))
+        source = f"fallback:{answer.fallback}" if answer.fallback else answer.revision
+        rows.append((*cells, source, answer.id))
     # not fitted to the terminal: a label needs the whole id
     widths = [max(map(cell_len, column)) for column in zip(*rows, strict=True)]
     lines = ("  ".join(map(set_cell_size, row, widths)).rstrip() for row in rows)

@@ -10,19 +10,25 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from ipaddress import ip_address
 from pathlib import Path
 
+from rich.markup import escape
 from sluice_kube.errors import ExternalError
+from sluice_kube.resources import MODEL_DEPLOYMENT, name_of
+from sluice_operator.api.access import Access
 from sluice_operator.api.load import Documents, load_documents
 from sluice_operator.api.v1alpha1 import ModelDeployment, TemplateKind
 from sluice_operator.api.validation.deployment import find_invalid_names
 from sluice_operator.errors import SpecError
+from sluice_operator.gateway.policy import ACCESS_ENFORCED, UNDECLARED, normalize_oidc
 from sluice_operator.laptop.home import Home, read_json
 from sluice_operator.laptop.lock import already_running_error, lock_owner_pid
+from sluice_operator.local.free_ports import LOOPBACK, format_url
 from sluice_operator.local.process import Process
 
 from sluice_cli.home import open_home
-from sluice_cli.output import print_line, warn_about_cluster
+from sluice_cli.output import print_line, print_warning, warn_about_cluster
 
 START_SECONDS = 120.0
 STOP_SECONDS = 30.0
@@ -33,7 +39,9 @@ _TEMPLATES = {kind.lower(): kind for kind in TemplateKind}
 """Kinds as commands print them, and take them."""
 
 
-def start(folder: Path, port: int, workspace: Path, metrics_port: int | None = None) -> None:
+def start(
+    folder: Path, port: int, workspace: Path, metrics_port: int | None = None, host: str = LOOPBACK
+) -> None:
     """Bring an installation up that outlives this command."""
     home = Home(root=folder)
     log = _prepare_log(home)
@@ -41,7 +49,7 @@ def start(folder: Path, port: int, workspace: Path, metrics_port: int | None = N
     with log.open("ab") as sink:
         begin = sink.tell()
         child = subprocess.Popen(
-            _server_command(home, port, workspace) + metrics,
+            [*_server_command(home, port, workspace), *metrics, "--host", host],
             stdin=subprocess.DEVNULL,
             stdout=sink,
             stderr=sink,
@@ -55,7 +63,20 @@ def start(folder: Path, port: int, workspace: Path, metrics_port: int | None = N
         child.terminate()
         child.wait(STOP_SECONDS)
         raise
-    print_line(f"up: http://127.0.0.1:{port}/v2/models/NAME/infer (pid {child.pid})")
+    print_line(escape(f"up: {format_url(host, port)}/v2/models/NAME/infer (pid {child.pid})"))
+    if _is_exposed(home):
+        print_warning(f"{host} speaks plain HTTP: put TLS before it, or tokens can be overheard")
+    for body in home.objects.list(MODEL_DEPLOYMENT):
+        for one in (body.get("status") or {}).get("conditions", ()):
+            if (one["type"], one["status"]) == (ACCESS_ENFORCED, "False"):
+                print_warning(f"{name_of(body)}: {one['message']}")
+
+
+def _is_exposed(home: Home) -> bool:
+    """Whether the installation is up, and listens beyond loopback."""
+    if lock_owner_pid(home) is None:
+        return False
+    return not ip_address((read_json(home.endpoint) or {}).get("host", LOOPBACK)).is_loopback
 
 
 def stop(folder: Path) -> None:
@@ -93,6 +114,12 @@ def apply_file(file: Path, folder: Path) -> None:
     resolved = tuple(_resolve_project(one, file) for one in wanted.deployments)
     for name in apply_all(home, replace(wanted, deployments=resolved)):
         print_line(f"{name} applied")
+    for one in wanted.deployments:
+        if one.spec.autoscaling is not None:
+            print_warning(
+                f"{one.metadata.name}: spec.autoscaling is ignored on a laptop, where each revision"
+                " runs once; it takes effect in a cluster"
+            )
     if wanted.deployments and lock_owner_pid(home) is None:
         print_line("[yellow]nothing is up yet: run `sluice up`[/]")
 
@@ -121,12 +148,14 @@ def apply_all(home: Home, wanted: Documents) -> Iterator[str]:
 
     Raises:
         SpecError: A template is missing, or breaks a rule together with a deployment that names it;
-            nothing has been kept then.
+            or the access of a deployment cannot be enforced. Nothing has been kept then.
     """
     warn_about_cluster(find_invalid_names(wanted.deployments, set(home.deployments())))
     for one in (*wanted.deployments, *_affected_deployments(home, wanted)):
         try:
             home.in_force(one.spec, wanted.gates)
+            if one in wanted.deployments:
+                _check_access(home, one.spec.access)
         except SpecError as broken:
             raise SpecError(f"{one.metadata.name}: {broken}") from broken
     for template in wanted.templates:
@@ -135,6 +164,13 @@ def apply_all(home: Home, wanted: Documents) -> Iterator[str]:
     for deployment in wanted.deployments:
         home.apply(deployment)
         yield f"{_DEPLOYMENT}/{deployment.metadata.name}"
+
+
+def _check_access(home: Home, access: Access | None) -> None:
+    if access is None and _is_exposed(home):
+        raise SpecError(*UNDECLARED.problems)
+    if access and access.oidc:
+        normalize_oidc(access.oidc)
 
 
 def _affected_deployments(home: Home, wanted: Documents) -> Iterator[ModelDeployment]:

@@ -24,10 +24,12 @@ from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.metric_names import RUNTIME
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from sluice_operator.laptop.controller import Controller
+from sluice_operator.laptop.gateway_sync import GatewaySync
 from sluice_operator.laptop.home import Home, write_text_atomically
 from sluice_operator.laptop.lock import hold_lock
 from sluice_operator.laptop.migration import migrate
 from sluice_operator.local.engine import LocalEngine, LocalEngineConfig
+from sluice_operator.local.free_ports import LOOPBACK
 from sluice_operator.local.mlserver import MlServerRuntime
 from sluice_operator.rollout.interfaces import Clients, EvidenceSource
 from sluice_operator.text import LineFormatter
@@ -41,7 +43,9 @@ SERVING_PYTHON = "SLUICE_SERVING_PYTHON"
 """Environment variable with the Python in which the serving runtime is installed."""
 
 
-def serve(folder: Path, port: int, workspace: Path, metrics_port: int | None = None) -> None:
+def serve(
+    folder: Path, port: int, workspace: Path, metrics_port: int | None = None, host: str = LOOPBACK
+) -> None:
     """Serve until told to stop; every process that was started is ended before it returns.
 
     Raises:
@@ -62,7 +66,7 @@ def serve(folder: Path, port: int, workspace: Path, metrics_port: int | None = N
         home.endpoint.unlink(missing_ok=True)
         migrate(home)
         SqliteLedger(home.root / "ledger.db").close()
-        place = LocalEngineConfig(folder=home.root, port=port, ledger=home.ledger_url)
+        place = LocalEngineConfig(folder=home.root, port=port, ledger=home.ledger_url, host=host)
         runtime = MlServerRuntime(python=find_serving_python())
         with (
             LocalEngine(place, runtime, build_resolver(uri)) as engine,
@@ -73,9 +77,12 @@ def serve(folder: Path, port: int, workspace: Path, metrics_port: int | None = N
                 evidence=_build_evidence(engine, home),
                 clock=SteadyClock(),
             )
-            controller = Controller(home, clients, registry=WorkspaceRegistry(uri))
+            gateway = GatewaySync(home, engine.configure, exposed=place.is_exposed)
+            controller = Controller(home, clients, registry=WorkspaceRegistry(uri), gateway=gateway)
             controller.reconcile_due()  # what people are shown from now on is of this process
-            write_text_atomically(home.endpoint, json.dumps({"port": port, "pid": os.getpid()}))
+            endpoint = {"port": port, "pid": os.getpid()}
+            named = {} if host == LOOPBACK else {"host": host}
+            write_text_atomically(home.endpoint, json.dumps(endpoint | named))
             controller.run(stop)
         home.endpoint.unlink(missing_ok=True)
 

@@ -1,6 +1,8 @@
 """A model that is served somewhere, asked over the V2 protocol."""
 
 import os
+import re
+import time
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -9,11 +11,19 @@ from typing import Any, Final, Self
 import httpx
 from sluice_kube.errors import ExternalError, SluiceError
 from sluice_ledger.network import find_proxy, format_proxy, load_authorities
+from sluice_operator.gateway.fallback import FALLBACK_HEADER
+from sluice_operator.gateway.token_file import decode_lines
 from sluice_operator.laptop.home import Home, read_json
 from sluice_operator.laptop.lock import lock_owner_pid
+from sluice_operator.local.free_ports import LOOPBACK, format_url
+
+from sluice_cli.output import print_warning
 
 TIMEOUT_SECONDS: Final = 30.0
 """Routers give up sooner, and say why."""
+TOKEN_VARIABLE: Final = "SLUICE_TOKEN"  # noqa: S105 - its name
+RETRIES, MAX_WAIT_SECONDS = 3, 10
+"""After a 429; a longer `Retry-After` is left to the user."""
 
 
 class RefusedRequestError(SluiceError):
@@ -38,19 +48,24 @@ class Answer:
     revision: str
     outputs: Mapping[str, Any]
     """`prediction`, and what else there is: `confidence`, or `lower` and `upper`."""
+    fallback: str = ""
+    """Who answered in place of a model that failed: a revision, or `default`."""
 
 
 class ServedModel:
     """One model behind a router."""
 
-    def __init__(self, router: str, name: str) -> None:
+    def __init__(self, router: str, name: str, token: str = "") -> None:
         """Connects at the first request."""
         self.name = name
+        self.has_token = bool(token)
+        self._has_waited = False
         self.url = f"{router.rstrip('/')}/v2/models/{name}"
         proxy = find_proxy(self.url, os.environ)
         self._shown = f"{self.url}{format_proxy(proxy)}"
         self._client = httpx.Client(
             timeout=TIMEOUT_SECONDS,
+            headers={"authorization": f"Bearer {token}"} if token else {},
             proxy=proxy,
             verify=load_authorities(os.environ),
             trust_env=False,
@@ -69,7 +84,7 @@ class ServedModel:
             RefusedRequestError: There is no such model, or it does not answer yet.
             ExternalError: Nothing answers there, or something else than a model.
         """
-        document = self._request("GET", self.url)
+        document, _ = self._request("GET", self.url)
         try:
             datatypes = {one["name"]: one["datatype"] for one in document["inputs"]}
             return ModelInputs(datatypes=datatypes, revision=_read_revision(document))
@@ -83,19 +98,22 @@ class ServedModel:
             RefusedRequestError: The row does not fit, or the model fails.
             ExternalError: Nothing answers there, or something else than a model.
         """
-        document = self._request("POST", f"{self.url}/infer", {"inputs": inputs})
+        document, headers = self._request("POST", f"{self.url}/infer", {"inputs": inputs})
         try:
             return Answer(
                 id=str(document.get("id", "")),
                 revision=_read_revision(document),
                 outputs={one["name"]: one["data"][0] for one in document["outputs"]},
+                fallback=headers.get(FALLBACK_HEADER, ""),
             )
         except (KeyError, TypeError, IndexError) as odd:
             raise self._odd_answer() from odd
 
-    def _request(self, method: str, url: str, body: Any = None) -> dict[str, Any]:
+    def _request(
+        self, method: str, url: str, body: Any = None
+    ) -> tuple[dict[str, Any], httpx.Headers]:
         try:
-            answer = self._client.request(method, url, json=body)
+            answer = self._send(method, url, body)
         except (httpx.HTTPError, httpx.InvalidURL) as away:
             raise ExternalError(
                 f"{self._shown} does not answer: {away or type(away).__name__}; correct the address"
@@ -107,12 +125,26 @@ class ServedModel:
             document = None
         if not answer.is_success:
             said = document.get("error") if isinstance(document, dict) else None
-            raise RefusedRequestError(
-                str(said or f"{self._shown} answers HTTP {answer.status_code}")
-            )
+            said = str(said or f"{self._shown} answers HTTP {answer.status_code}")
+            if answer.status_code == httpx.codes.UNAUTHORIZED:
+                said += f" (set {TOKEN_VARIABLE}, or pass --token-file)"
+            raise RefusedRequestError(said)
         if not isinstance(document, dict):
             raise self._odd_answer()
-        return document
+        return document, answer.headers
+
+    def _send(self, method: str, url: str, body: Any) -> httpx.Response:
+        for _ in range(RETRIES):
+            answer = self._client.request(method, url, json=body)
+            wait = answer.headers.get("retry-after", "")
+            is_limited = answer.status_code == httpx.codes.TOO_MANY_REQUESTS
+            if not (is_limited and wait.isdecimal() and int(wait) <= MAX_WAIT_SECONDS):
+                return answer
+            if not self._has_waited:
+                print_warning(f"{self.name} limits its requests; asking more slowly")
+            self._has_waited = True
+            time.sleep(int(wait))
+        return self._client.request(method, url, json=body)
 
     def _odd_answer(self) -> ExternalError:
         return ExternalError(f"{self._shown} answers, but not as a model does; correct the address")
@@ -130,7 +162,25 @@ def find_router(folder: Path) -> str:
         raise ExternalError(
             f"{folder}: nothing is up; run `sluice up`, or say with --url where the model answers"
         )
-    return f"http://127.0.0.1:{endpoint['port']}"
+    return format_url(endpoint.get("host", LOOPBACK), endpoint["port"])
+
+
+def read_token(file: Path | None) -> str:
+    """The token in a file, else that of the environment; empty if neither is given.
+
+    Raises:
+        SluiceError: It is not one token; the message does not quote it.
+    """
+    if file is None:
+        token = os.environ.get(TOKEN_VARIABLE, "").strip()
+    else:
+        token = "\n".join(decode_lines(file.read_bytes())).strip()
+    if (file or token) and not re.fullmatch(r"[!-~]+", token):
+        raise SluiceError(
+            f"{file or TOKEN_VARIABLE} does not hold one token; put there what"
+            " `sluice token create` printed, or a JWT, and nothing else"
+        )
+    return token
 
 
 def _read_revision(document: Mapping[str, Any]) -> str:

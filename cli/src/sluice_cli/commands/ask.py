@@ -39,6 +39,13 @@ def ask(  # noqa: PLR0913, PLR0917 - each is an option of the command
     ] = None,
     home: HomeOption = HOME,
     output: OutputOption = Output.TEXT,
+    token_file: Annotated[
+        Path | None,
+        typer.Option(
+            help="holds an API token or a JWT, for a deployment with spec.access",
+            show_default="the token in $SLUICE_TOKEN",
+        ),
+    ] = None,
 ) -> None:
     """Ask a model about rows of a table, each in a request of its own.
 
@@ -47,5 +54,13 @@ def ask(  # noqa: PLR0913, PLR0917 - each is an option of the command
     """
     from sluice_cli.ask import Question, ask_model
 
-    question = Question(name=name, url=url, home=home, project=project, table=table, rows=rows)
+    question = Question(
+        name=name,
+        url=url,
+        home=home,
+        project=project,
+        table=table,
+        rows=rows,
+        token_file=token_file,
+    )
     ask_model(question, output)

@@ -8,9 +8,19 @@ import typer
 from sluice_cli.commands.options import HOME, HomeOption, WorkspaceOption
 
 
-def up(
+def _parse_host(typed: str) -> str:
+    from ipaddress import ip_address
+
+    try:
+        return str(ip_address("127.0.0.1" if typed == "localhost" else typed))
+    except ValueError:
+        advice = "write one of this machine, or 0.0.0.0 for all"
+        raise typer.BadParameter(f"{typed!r} is not an IP address; {advice}") from None
+
+
+def up(  # noqa: PLR0913, PLR0917 - each is an option of the command
     home: HomeOption = HOME,
-    port: Annotated[int, typer.Option(help="where requests are answered, on 127.0.0.1")] = 9000,
+    port: Annotated[int, typer.Option(help="where requests are answered")] = 9000,
     workspace: WorkspaceOption = Path("build/sluice"),
     foreground: Annotated[bool, typer.Option("--foreground", help="stay until Ctrl-C")] = False,
     metrics_port: Annotated[
@@ -19,16 +29,24 @@ def up(
             min=1, max=65535, help="where a Prometheus may scrape the monitor, on 127.0.0.1"
         ),
     ] = None,
+    host: Annotated[
+        str,
+        typer.Option(
+            callback=_parse_host,
+            metavar="ADDRESS",
+            help="IP address of --port; beyond loopback, every deployment needs spec.access",
+        ),
+    ] = "127.0.0.1",
 ) -> None:
     """Start serving: Envoy, a model server per revision, the rollout controller, the monitor."""
     if foreground:
         from sluice_cli.local_server import serve
 
-        serve(home, port, workspace, metrics_port)
+        serve(home, port, workspace, metrics_port, host)
     else:
         from sluice_cli.local import start
 
-        start(home, port, workspace, metrics_port)
+        start(home, port, workspace, metrics_port, host)
 
 
 def down(home: HomeOption = HOME) -> None:

@@ -26,6 +26,7 @@ from sluice_operator.controller.recorder import RunRecorder
 from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.folder_watch import FolderWatch
+from sluice_operator.laptop.gateway_sync import GatewaySync
 from sluice_operator.laptop.home import Home
 from sluice_operator.registry.interface import ModelRegistry
 from sluice_operator.registry.sync import RegistrySync
@@ -61,16 +62,19 @@ _log = logging.getLogger(__name__)
 class Controller:
     """The only writer of statuses in a home; its caller holds the lock."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - all but two are optional
         self,
         home: Home,
         clients: Clients,
         tell: Listener | None = None,
         clock: Callable[[], float] = time.monotonic,
         registry: ModelRegistry | None = None,
+        *,
+        gateway: GatewaySync | None = None,
     ) -> None:
         """`tell` hears of every event, again if it raises; `clock` never goes back."""
         self.tell = tell
+        self._gateway = gateway
         self._bugs: dict[Key, str] = {}
         """As logged last, for each deployment."""
         self._now, self._heartbeat_file = clients.clock, home.root / "looked"
@@ -93,6 +97,7 @@ class Controller:
             last_heartbeat=self._last_heartbeat(),
             registry=self.registry,
             monitors=self._monitors,
+            gateway=gateway.apply if gateway else lambda *_: (),
         )
         self._reconciler = Reconciler(dependencies, POLL_INTERVALS)
         self._recorder = RunRecorder(
@@ -111,6 +116,8 @@ class Controller:
         for change in self._watch.poll():
             self._event_handler(*change)
         self._read_monitors()
+        for changed in self._gateway.poll() if self._gateway else ():
+            self._queue.add(changed)
         while (key := self._queue.take(0)) is not None:
             wait = self._reconcile(key)
             self._queue.done(key)

@@ -55,7 +55,7 @@ KINDS = (
 )
 KNOWN_FILES = (
     *("objects", "runs", "spool", "logs", "envoy", "servers", "lock", "looked", "endpoint.json"),
-    *("ledger.db*", "earlier", "deployments", "templates", "actions", "status", "view"),
+    *("ledger.db*", "earlier", "deployments", "templates", "actions", "status", "view", "tokens"),
 )
 """All that lies in a home, or did so in earlier versions."""
 MAX_FINISHED_ACTIONS = 100
@@ -77,6 +77,10 @@ class Home:
     def endpoint(self) -> Path:
         """File that says where a running installation listens."""
         return self.root / "endpoint.json"
+
+    def locate_tokens(self, secret: str, key: str) -> Path:
+        """The file that stands for a key of a Secret with digests of API tokens."""
+        return self.root / "tokens" / secret / key
 
     @cached_property
     def objects(self) -> FolderApiServer:

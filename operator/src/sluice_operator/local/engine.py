@@ -1,4 +1,4 @@
-"""The engine of a laptop: one model server per revision behind one Envoy, all on 127.0.0.1.
+"""The engine of a laptop: one model server per revision on 127.0.0.1, behind one Envoy.
 
 `route` notes what is wanted and does at once what may be done at once. A thread does the rest when
 it becomes possible: it sleeps until a server changes its state, and looks often only while some
@@ -9,13 +9,15 @@ import shutil
 import threading
 import time
 from dataclasses import dataclass
+from ipaddress import ip_address
 from pathlib import Path
 from typing import Self
 
 from sluice_operator.errors import ServingEngineError
+from sluice_operator.gateway.policy import UNDECLARED
 from sluice_operator.local.envoy import Envoy
-from sluice_operator.local.envoy_config import EnvoyLayout
-from sluice_operator.local.free_ports import PortPool, require_free_port
+from sluice_operator.local.envoy_config import EnvoyLayout, GatewaySettings
+from sluice_operator.local.free_ports import LOOPBACK, PortPool, require_free_port
 from sluice_operator.local.mlserver import Runtime
 from sluice_operator.local.model_servers import (
     ModelServerConfig,
@@ -42,6 +44,13 @@ class LocalEngineConfig:
     """URL of the ledger that the model servers write to; empty to record nothing."""
     admin_port: int | None = None
     """Where Envoy answers questions; a free one if not given."""
+    host: str = LOOPBACK
+    """The IP address of `port`."""
+
+    @property
+    def is_exposed(self) -> bool:
+        """Whether other machines may reach it."""
+        return not ip_address(self.host).is_loopback
 
 
 class LocalEngine:
@@ -58,7 +67,9 @@ class LocalEngine:
         self._envoy = Envoy(self._layout, server_config.folder / "logs" / "envoy.log")
         self._envoy_supervisor = self._envoy.supervisor()
         self._model_servers = ModelServers(server_config, self._wake_up)
-        self._traffic = TrafficShifter(self._envoy, self._model_servers)
+        self._traffic = TrafficShifter(
+            self._envoy, self._model_servers, UNDECLARED if config.is_exposed else None
+        )
         self._lock = threading.Lock()
         self._wake = threading.Event()
         self._closing = False
@@ -77,10 +88,11 @@ class LocalEngine:
             PortTakenError: Another program listens on the chosen port.
             ServingEngineError: Envoy does not start; the message says what it said.
         """
-        require_free_port(self._layout.port, "--port")
+        require_free_port(self._layout.port, "--port", self._layout.host)
         require_free_port(self._layout.admin_port, "--admin-port")
         shutil.rmtree(self._servers, ignore_errors=True)
         self._envoy.publish_clusters({})
+        self._envoy.publish_access({})
         self._envoy.publish_routes({})
         self._envoy_supervisor.start()
         self._await_envoy()
@@ -110,6 +122,16 @@ class LocalEngine:
             routes=routes,
             error=error,
         )
+
+    def configure(self, name: str, settings: GatewaySettings) -> None:
+        """Say who may ask a deployment and who stands in for it, before its first `route`.
+
+        Never raises: what cannot be written is tried again, and shown by `observe`.
+        """
+        with self._lock:
+            if self._traffic.configure(name, settings):
+                self._converge()
+                self._wake_up()
 
     def route(self, name: str, routing: DesiredTraffic) -> None:
         """See `ServingEngine.route`; a routing without revisions takes the deployment away."""
@@ -192,5 +214,8 @@ def _server_config(
 def _envoy_layout(config: LocalEngineConfig, pool: PortPool) -> EnvoyLayout:
     folder = config.folder.absolute() / "envoy"
     return EnvoyLayout(
-        port=config.port, admin_port=config.admin_port or pool.acquire(), folder=folder
+        port=config.port,
+        admin_port=config.admin_port or pool.acquire(),
+        folder=folder,
+        host=config.host,
     )

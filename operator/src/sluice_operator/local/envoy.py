@@ -1,15 +1,23 @@
 """The Envoy process in front of all revisions, and the files that it watches."""
 
+import ssl
 import threading
 import uuid
 from collections.abc import Mapping
+from contextlib import suppress
+from functools import cache
 from pathlib import Path
 
+import certifi
 from envoy import get_envoy_path  # type: ignore[import-untyped]
 
+from sluice_operator.gateway.access import build_filter_files
+from sluice_operator.gateway.envoy_api import Json
+from sluice_operator.gateway.oidc import build_jwks_clusters
+from sluice_operator.gateway.policy import AccessPolicy
 from sluice_operator.local import envoy_config
 from sluice_operator.local.envoy_admin import EnvoyAdmin
-from sluice_operator.local.envoy_config import EnvoyLayout
+from sluice_operator.local.envoy_config import EnvoyLayout, GatewaySettings
 from sluice_operator.local.process import Process, last_error_line
 from sluice_operator.local.supervisor import Health, Supervisor
 from sluice_operator.local.watched_file import write_watched_json
@@ -27,6 +35,8 @@ class Envoy:
         """Where in the log the running process began."""
         self._launch = ""
         self._ports: dict[str, int] = {}
+        self._jwks_clusters: list[Json] = []
+        self._filters: dict[str, Json] = {}
         self._lock = threading.Lock()
 
     def supervisor(self) -> Supervisor:
@@ -43,13 +53,31 @@ class Envoy:
             self._ports = dict(ports)
             self._write_clusters()
 
-    def publish_routes(self, deployments: Mapping[str, Routes]) -> None:
+    def publish_access(self, policies: Mapping[str, AccessPolicy]) -> None:
+        """Tell the tokens, identity providers and limits of each deployment.
+
+        Raises:
+            ServingEngineError: A file cannot be written.
+        """
+        with self._lock:
+            self._jwks_clusters = build_jwks_clusters(policies, _find_system_ca())
+            self._write_clusters()
+        for name, content in build_filter_files(policies).items():
+            if content != self._filters.get(name):
+                write_watched_json(self._layout.locate_filter(name), content)
+                self._filters[name] = content
+
+    def publish_routes(
+        self,
+        deployments: Mapping[str, Routes],
+        settings: Mapping[str, GatewaySettings] | None = None,
+    ) -> None:
         """Tell who gets the requests of each deployment.
 
         Raises:
             ServingEngineError: The file cannot be written; the routes are as they were.
         """
-        write_watched_json(self._layout.routes, envoy_config.build_routes(deployments))
+        write_watched_json(self._layout.routes, envoy_config.build_routes(deployments, settings))
 
     def launch(self) -> Process:
         """See `Program.launch`."""
@@ -71,8 +99,18 @@ class Envoy:
 
     def _write_clusters(self) -> None:
         """The version names the launch: who counts requests sees by it that counts began anew."""
-        content = envoy_config.build_clusters(self._ports)
+        content = envoy_config.build_clusters(self._ports, self._jwks_clusters)
         write_watched_json(self._layout.clusters, {"version_info": self._launch, **content})
+
+
+@cache
+def _find_system_ca() -> str:
+    """The file that `SSL_CERT_FILE` names, or the system's; else that of the public CAs."""
+    if file := ssl.get_default_verify_paths().cafile:
+        with suppress(OSError):
+            ssl.create_default_context(cafile=file)
+            return str(Path(file).absolute())
+    return certifi.where()
 
 
 def _command(bootstrap: Path) -> tuple[str, ...]:

@@ -6,6 +6,7 @@ from typing import Any
 import httpx
 
 from sluice_operator.errors import ServingEngineError
+from sluice_operator.gateway.fallback import format_cluster_name
 from sluice_operator.local.cpu_usage import scale_timeout
 from sluice_operator.local.free_ports import LOOPBACK
 from sluice_operator.types import Routes
@@ -110,9 +111,9 @@ class EnvoyAdmin:
         Raises:
             ServingEngineError: Envoy does not answer.
         """
-        name = f"cluster.{revision}.upstream_rq_active"
-        stats = parse_stats(self._json("/stats", filter=f"^{name}$", format="json"))
-        return int(stats.get(name, 0))
+        wanted = rf"^cluster\.({revision}|{format_cluster_name(revision)})\.upstream_rq_active$"
+        stats = parse_stats(self._json("/stats", filter=wanted, format="json"))
+        return sum(map(int, stats.values()))
 
     def close(self) -> None:
         """Hang up."""

@@ -1,19 +1,23 @@
 """What Envoy is told: the servers as the JSON of its own API. Pure; nothing here reads or writes.
 
 Envoy watches two files, one with clusters (a revision each) and one with routes (a deployment
-each). Everything that never changes stands in the bootstrap: the listener, the admin address and
-where the two files are.
+each), and those of the access filters. Everything that never changes stands in the bootstrap: the
+listener, the admin address and where the files are.
 
 Source: https://www.envoyproxy.io/docs/envoy/v1.40.0/api-v3/api for every field.
 """
 
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
-from typing import Any
 
+from sluice_operator.api.fallback import Fallback
+from sluice_operator.api.outputs import Outputs
+from sluice_operator.gateway import access, fallback
+from sluice_operator.gateway.envoy_api import Json, build_header
+from sluice_operator.gateway.policy import AccessPolicy
 from sluice_operator.types import Routes
 
 LOOPBACK = "127.0.0.1"
@@ -35,7 +39,16 @@ UNKNOWN_MODEL = (
     " a moment"
 )
 
-Json = dict[str, Any]
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GatewaySettings:
+    """What Envoy does with the requests of a deployment, besides routing them."""
+
+    access: AccessPolicy | None = None
+    fallback: Fallback | None = None
+    outputs: Outputs | None = None
+    fallback_revisions: tuple[str, ...] = ()
+    """Filled in by the engine, from the desired traffic."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,6 +58,8 @@ class EnvoyLayout:
     port: int
     admin_port: int
     folder: Path
+    host: str = LOOPBACK
+    """Of `port` alone."""
 
     @property
     def bootstrap(self) -> Path:
@@ -61,6 +76,10 @@ class EnvoyLayout:
         """In a folder of its own, as above."""
         return self.folder / "routes" / "routes.json"
 
+    def locate_filter(self, name: str) -> Path:
+        """In a folder of its own, as above."""
+        return self.folder / "filters" / name / "filter.json"
+
 
 def build_bootstrap(layout: EnvoyLayout) -> Json:
     """The configuration that Envoy starts with."""
@@ -70,25 +89,35 @@ def build_bootstrap(layout: EnvoyLayout) -> Json:
         "dynamic_resources": {"cds_config": _watch_file(layout.clusters)},
         "static_resources": {"listeners": [_listener(layout)]},
         "stats_flush_interval": STATS_FLUSH,
+        "stats_config": {"stats_tags": list(fallback.STATS_TAGS)},
         "overload_manager": {"resource_monitors": [_connection_limit()]},
     }
 
 
-def build_clusters(ports: Mapping[str, int]) -> Json:
-    """One cluster for each revision name, at its port."""
-    return _resources([_cluster(name, port) for name, port in sorted(ports.items())])
+def build_clusters(ports: Mapping[str, int], others: Sequence[Json] = ()) -> Json:
+    """For each revision name, a cluster at its port and a second one for fallbacks."""
+    clusters = (
+        _cluster(name, port)
+        for revision, port in sorted(ports.items())
+        for name in (revision, fallback.format_cluster_name(revision))
+    )
+    return _resources([*clusters, *others])
 
 
-def build_routes(deployments: Mapping[str, Routes]) -> Json:
+def build_routes(
+    deployments: Mapping[str, Routes], settings: Mapping[str, GatewaySettings] | None = None
+) -> Json:
     """The route table: for each deployment name, who gets its requests, and why none does."""
     rules = [
-        rule for name in sorted(deployments) for rule in _deployment_routes(name, deployments[name])
+        _add_filters(rule, name, settings[name]) if settings else rule
+        for name in sorted(deployments)
+        for rule in _deployment_routes(name, deployments[name])
     ]
     rules.append(_direct_response({"prefix": "/"}, HTTPStatus.NOT_FOUND, UNKNOWN_MODEL))
     host = {
         "name": ROUTE_TABLE,
         "domains": ["*"],
-        "request_headers_to_remove": [MIRROR_HEADER],
+        "request_headers_to_remove": [MIRROR_HEADER, "authorization"],
         "routes": rules,
     }
     table = {
@@ -102,6 +131,15 @@ def build_routes(deployments: Mapping[str, Routes]) -> Json:
 def match_deployment(deployment: str) -> Json:
     """What a deployment answers: the path of its metadata, and all below."""
     return {"path_separated_prefix": f"/v2/models/{deployment}"}
+
+
+def _add_filters(rule: Json, deployment: str, settings: GatewaySettings) -> Json:
+    configs = fallback.build_route_config(
+        deployment, settings.fallback, settings.outputs, settings.fallback_revisions
+    )
+    return access.protect_route(
+        {**rule, "typed_per_filter_config": configs}, deployment, settings.access
+    )
 
 
 def _deployment_routes(deployment: str, wanted: Routes) -> list[Json]:
@@ -145,15 +183,15 @@ def _mirror_policy(revision: str, percent: int) -> Json:
     return {
         "cluster": revision,
         "runtime_fraction": {"default_value": {"numerator": percent, "denominator": "HUNDRED"}},
-        "request_headers_mutations": [{"append": _header(MIRROR_HEADER, "1")}],
+        "request_headers_mutations": [{"append": build_header(MIRROR_HEADER, "1")}],
     }
 
 
 def _direct_response(match: Json, status: HTTPStatus, said: str) -> Json:
     """An answer by Envoy itself, in the form of the model servers' own."""
-    headers = [_header("content-type", "application/json")]
+    headers = [build_header("content-type", "application/json")]
     if status == HTTPStatus.SERVICE_UNAVAILABLE:
-        headers.append(_header("retry-after", "1"))
+        headers.append(build_header("retry-after", "1"))
     body = {"inline_string": json.dumps({"error": said})}
     return {
         "match": match,
@@ -163,14 +201,7 @@ def _direct_response(match: Json, status: HTTPStatus, said: str) -> Json:
 
 
 def _revision_header(revision: str) -> Json:
-    return _header(ROUTE_HEADER, revision)
-
-
-def _header(name: str, value: str) -> Json:
-    return {
-        "header": {"key": name, "value": value},
-        "append_action": "OVERWRITE_IF_EXISTS_OR_ADD",
-    }
+    return build_header(ROUTE_HEADER, revision)
 
 
 def _cluster(name: str, port: int) -> Json:
@@ -199,7 +230,7 @@ def _listener(layout: EnvoyLayout) -> Json:
     chain = {"filters": [{"name": "http", "typed_config": _http(layout)}]}
     return {
         "name": ROUTE_TABLE,
-        "address": _address(layout.port),
+        "address": _address(layout.port, layout.host),
         "enable_reuse_port": False,
         "filter_chains": [chain],
     }
@@ -223,6 +254,9 @@ def _http(layout: EnvoyLayout) -> Json:
         "pack_trace_reason": False,
     }
     router = {"@type": "type.googleapis.com/envoy.extensions.filters.http.router.v3.Router"}
+    checks = access.build_http_filters(
+        lambda name: _watch_file(layout.locate_filter(name)), disabled=True
+    )
     manager = "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager"
     return {
         "@type": f"type.googleapis.com/{manager}",
@@ -231,7 +265,13 @@ def _http(layout: EnvoyLayout) -> Json:
         "always_set_request_id_in_response": True,
         "request_id_extension": {"typed_config": ids},
         "rds": {"route_config_name": ROUTE_TABLE, "config_source": _watch_file(layout.routes)},
-        "http_filters": [{"name": "router", "typed_config": router}],
+        "http_filters": [
+            *checks,
+            *fallback.build_filters(),
+            {"name": "router", "typed_config": router},
+        ],
+        "local_reply_config": {"mappers": access.build_reply_mappers()},
+        **access.PATH_OPTIONS,
     }
 
 
@@ -240,8 +280,8 @@ def _watch_file(file: Path) -> Json:
     return {"resource_api_version": "V3", "path_config_source": path}
 
 
-def _address(port: int) -> Json:
-    return {"socket_address": {"address": LOOPBACK, "port_value": port}}
+def _address(port: int, host: str = LOOPBACK) -> Json:
+    return {"socket_address": {"address": host, "port_value": port}}
 
 
 def _resources(resources: list[Json]) -> Json:

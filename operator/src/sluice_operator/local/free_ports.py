@@ -1,8 +1,10 @@
 """Ports of the loopback address: who has them, and which are free."""
 
+import errno
 import random
 import socket
 import threading
+from ipaddress import ip_address
 
 from sluice_operator.errors import PortTakenError, ServingEngineError
 
@@ -12,28 +14,46 @@ PORTS = range(20_000, 30_000)
 the moment it was found free and the moment a server binds it."""
 
 
+def format_url(host: str, port: int) -> str:
+    """Where this machine reaches a server of its own that listens there."""
+    if ip_address(host).is_unspecified:
+        host = "::1" if ":" in host else LOOPBACK
+    return f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
+
+
 def is_free(port: int) -> bool:
     """Whether a server could listen there now."""
-    with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            probe.bind((LOOPBACK, port))
-        except OSError:
-            return False
-    return True
+    return _try_bind(LOOPBACK, port) is None
 
 
-def require_free_port(port: int, option: str) -> None:
+def require_free_port(port: int, option: str, host: str = LOOPBACK) -> None:
     """Make sure that a port which the user chose can be had.
 
     Raises:
         PortTakenError: It cannot; the message names the port and the option to pass.
+        ServingEngineError: The host is not an address of this machine.
     """
-    if not is_free(port):
-        raise PortTakenError(
-            f"{LOOPBACK}:{port} is taken by another program;"
-            f" end that program, or pass another port with {option}"
+    refused = _try_bind(host, port)
+    if refused is None:
+        return
+    if refused.errno in {errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT}:
+        raise ServingEngineError(
+            f"{host} is not an address of this machine; pass one with --host, or 0.0.0.0 for all"
         )
+    raise PortTakenError(
+        f"{host}:{port} is taken by another program;"
+        f" end that program, or pass another port with {option}"
+    )
+
+
+def _try_bind(host: str, port: int) -> OSError | None:
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            probe.bind((host, port))
+    except OSError as refused:
+        return refused
+    return None
 
 
 class PortPool:

@@ -9,11 +9,14 @@ import contextlib
 import re
 import time
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 
 from sluice_operator.errors import ServingEngineError, UnsupportedRoutingError
+from sluice_operator.gateway.fallback import list_revisions
+from sluice_operator.gateway.policy import AccessPolicy
 from sluice_operator.local.envoy import Envoy
+from sluice_operator.local.envoy_config import GatewaySettings
 from sluice_operator.local.model_servers import ModelServers, RunningServer, seconds_since
 from sluice_operator.types import DesiredTraffic, Revision, Routes
 
@@ -111,15 +114,28 @@ def _routed_revisions(routes: Routes) -> frozenset[str]:
 class TrafficShifter:
     """What is wanted and what was told to Envoy; not thread-safe, its engine holds a lock."""
 
-    def __init__(self, envoy: Envoy, servers: ModelServers) -> None:
+    def __init__(
+        self, envoy: Envoy, servers: ModelServers, default_access: AccessPolicy | None = None
+    ) -> None:
+        """`default_access` holds for deployments that were not configured."""
         self._envoy = envoy
         self._model_servers = servers
         self._desired: dict[str, DesiredTraffic] = {}
         self._written: dict[str, Routes] = {}
+        self._default_settings = GatewaySettings(access=default_access)
+        self._settings: dict[str, GatewaySettings] = {}
+        self._written_settings: dict[str, GatewaySettings] = {}
+        self._written_policies: dict[str, AccessPolicy] | None = {}
+        """None after a write that failed part-way."""
         self._ports: dict[str, int] = {}
         self._envoy_lags = False
         self._tried: dict[str, datetime] = {}
         """Revision to the moment of its newest try."""
+
+    def configure(self, name: str, settings: GatewaySettings) -> bool:
+        """Note the settings for the routes that are written from now on; whether they are new."""
+        before, self._settings[name] = self._settings.get(name), settings
+        return settings != before
 
     def set_desired(self, name: str, routing: DesiredTraffic) -> None:
         """Note a routing and do what can be done at once.
@@ -157,7 +173,11 @@ class TrafficShifter:
         wanted = desired_revisions(self._desired)
         self._model_servers.start_missing(wanted)
         self._publish_clusters()
-        self._publish_routes()
+        settings = self._build_settings()
+        try:
+            self._publish_access(settings)
+        finally:  # no rollback waits for it
+            self._publish_routes(settings)
         for name, member in self._unrouted_servers(wanted).items():
             self._drain(name, member)
         self._publish_clusters()
@@ -174,14 +194,31 @@ class TrafficShifter:
             self._envoy.publish_clusters(ports)
             self._ports = ports
 
-    def _publish_routes(self) -> None:
+    def _build_settings(self) -> dict[str, GatewaySettings]:
+        settings = {
+            name: self._settings.get(name, self._default_settings) for name in self._desired
+        }
+        return settings | {
+            name: replace(one, fallback_revisions=list_revisions(self._desired[name]))
+            for name, one in settings.items()
+            if one.fallback
+        }
+
+    def _publish_access(self, settings: Mapping[str, GatewaySettings]) -> None:
+        policies = {name: one.access for name, one in settings.items() if one.access}
+        if policies != self._written_policies:
+            self._written_policies = None
+            self._envoy.publish_access(policies)
+            self._written_policies = policies
+
+    def _publish_routes(self, settings: dict[str, GatewaySettings]) -> None:
         self._envoy_lags = False
         routes = {
             name: self._allowed_routes(name, routing) for name, routing in self._desired.items()
         }
-        if routes != self._written:
-            self._envoy.publish_routes(routes)
-            self._written = routes
+        if (routes, settings) != (self._written, self._written_settings):
+            self._envoy.publish_routes(routes, settings)
+            self._written, self._written_settings = routes, settings
 
     def _allowed_routes(self, name: str, routing: DesiredTraffic) -> Routes:
         """The wanted routes if all who gain by them can answer, else what may be meanwhile."""
@@ -208,7 +245,7 @@ class TrafficShifter:
         with contextlib.suppress(ServingEngineError):
             reported = self._envoy.admin.routes()
             if reported != {name: kept for name, kept in self._written.items() if kept.weights}:
-                self._envoy.publish_routes(self._written)
+                self._envoy.publish_routes(self._written, self._written_settings)
 
     def _unrouted_servers(
         self, wanted: Mapping[str, tuple[str, Revision]]

@@ -3,6 +3,9 @@
 from collections.abc import Callable, Iterator
 
 from sluice_operator.api.v1alpha1 import Gate, Spec
+from sluice_operator.api.validation.access import ACCESS, check_unique_clients
+from sluice_operator.api.validation.answers import ANSWERS
+from sluice_operator.api.validation.autoscaling import AUTOSCALING
 from sluice_operator.api.validation.cross_field import (
     CROSS_FIELD,
     check_family_alpha,
@@ -54,13 +57,21 @@ RULES: tuple[Rule, ...] = (
     *RECORDS,
     *INCIDENT,
     *RETRAINING,
+    *ACCESS,
+    *ANSWERS,
+    *AUTOSCALING,
 )
 
 
 def validate_spec(spec: Spec) -> tuple[str, ...]:
     """Every broken rule in words; empty for a spec that can be carried out."""
     broken = (problem for rule in RULES for problem in find_violations(rule, spec))
-    return (*check_unique_names(spec.gates), *check_unique_kpis(spec), *broken)
+    return (
+        *check_unique_names(spec.gates),
+        *check_unique_kpis(spec),
+        *check_unique_clients(spec.access),
+        *broken,
+    )
 
 
 def find_violations(rule: Rule, spec: Spec) -> Iterator[str]:

@@ -1,0 +1,84 @@
+"""Where a token file is kept: in a home, or in a Secret. No edit undoes one made meanwhile."""
+
+import base64
+import fcntl
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from sluice_kube.errors import AlreadyExistsError, ConflictError
+from sluice_kube.interface import KubernetesApi
+from sluice_kube.resources import Object
+from sluice_operator.kube.rbac import SECRET
+from sluice_operator.laptop.gateway_sync import read_token_file
+from sluice_operator.laptop.home import Home
+from sluice_package.atomic_write import write_atomically
+
+Edit = Callable[[bytes], bytes]
+RETRIES = 10
+
+
+@dataclass(frozen=True, slots=True)
+class FileStore:
+    """On a laptop."""
+
+    home: Home
+    path: Path
+
+    def describe(self) -> str:
+        """The place, for messages."""
+        return str(self.path)
+
+    def read(self) -> bytes:
+        """Empty if there is no file."""
+        return read_token_file(self.path) or b""
+
+    def update(self, edit: Edit) -> None:
+        """A symbolic link stays one."""
+        self.home.create()
+        self.path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        with self.path.with_name(".lock").open("a") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            content = edit(self.read())
+            write_atomically(self.path.resolve(), content)
+
+
+@dataclass(frozen=True, slots=True)
+class SecretStore:
+    """In a cluster."""
+
+    cluster: KubernetesApi
+    namespace: str
+    name: str
+    key: str
+
+    def describe(self) -> str:
+        """The place, for messages."""
+        return f"Secret {self.namespace}/{self.name}, key {self.key}"
+
+    def read(self) -> bytes:
+        """Empty if there is no such Secret or key."""
+        return self._decode(self.cluster.get(SECRET, self.namespace, self.name) or {})
+
+    def update(self, edit: Edit) -> None:
+        """The Secret is made if need be; its other keys stay."""
+        for _ in range(RETRIES):
+            with suppress(ConflictError, AlreadyExistsError):
+                self._write(edit)
+                return
+        self._write(edit)
+
+    def _write(self, edit: Edit) -> None:
+        found = self.cluster.get(SECRET, self.namespace, self.name)
+        data = {self.key: base64.b64encode(edit(self._decode(found or {}))).decode()}
+        if found is not None:
+            self.cluster.replace(SECRET, {**found, "data": (found.get("data") or {}) | data})
+            return
+        metadata = {"namespace": self.namespace, "name": self.name}
+        self.cluster.create(
+            SECRET, {"apiVersion": "v1", "kind": SECRET.kind, "metadata": metadata, "data": data}
+        )
+
+    def _decode(self, secret: Object) -> bytes:
+        return base64.b64decode((secret.get("data") or {}).get(self.key, ""))

@@ -1,0 +1,131 @@
+"""`sluice token`: adds lines to a deployment's token file, lists and removes them."""
+
+import secrets
+from collections.abc import Iterable
+from datetime import UTC, datetime
+
+from rich.table import Table
+from sluice_kube.errors import SluiceError
+from sluice_kube.resources import MODEL_DEPLOYMENT
+from sluice_operator.api.access import TokenSource
+from sluice_operator.errors import SpecError
+from sluice_operator.gateway import token_file
+from sluice_operator.gateway.token_file import TokenRecord
+from sluice_operator.laptop.home import Home
+
+from sluice_cli.commands.options import Output, Target
+from sluice_cli.output import console, err_console, print_json, print_line, print_warning
+from sluice_cli.rollouts import open_rollouts
+from sluice_cli.token_store import FileStore, SecretStore
+
+
+def create_token(target: Target, name: str, client: str, output: Output) -> None:
+    """Keep the digest of a new token, and print the token alone on standard output."""
+    _require_name("client", client)
+    store, warning = _open_store(target, name)
+    entropy = secrets.token_bytes(token_file.ID_BYTES + token_file.SECRET_BYTES)
+    token, record = token_file.build_token(client, entropy, f"{datetime.now(UTC):%FT%TZ}")
+
+    def append(content: bytes) -> bytes:
+        lines = token_file.decode_lines(content) or [token_file.HEADING]
+        return _join_lines([*lines, record.format_line()])
+
+    store.update(append)
+    if output is Output.JSON:
+        print_json(_to_dict(record) | {"token": token})
+    else:
+        print_line(token)
+        note = f"The token cannot be shown again; its digest is in {store.describe()}"
+        err_console.print(note, markup=False, soft_wrap=True)
+    _warn(warning)
+
+
+def show_tokens(target: Target, name: str, output: Output) -> None:
+    """One line for each token."""
+    store, warning = _open_store(target, name)
+    records, problem = token_file.parse_tokens(store.read())
+    if output is Output.JSON:
+        print_json([_to_dict(record) for record in records])
+    else:
+        table = Table("client", "id", "created", box=None, padding=(0, 2, 0, 0))
+        for record in records:
+            table.add_row(*_to_dict(record).values())
+        console.print(table if records else f"{name} has no API token")
+    _warn(warning, problem and f"{store.describe()}: {problem}")
+
+
+def revoke_tokens(
+    target: Target, name: str, client: str, token_id: str | None, output: Output
+) -> None:
+    """Remove the lines of a client, or one of them; all other lines stay.
+
+    Raises:
+        SpecError: There is no such token.
+    """
+    store, warning = _open_store(target, name)
+    revoked: list[TokenRecord] = []
+
+    def remove(content: bytes) -> bytes:
+        lines = token_file.decode_lines(content)
+        records = filter(None, map(token_file.parse_line, lines))
+        revoked[:] = [one for one in records if one.client == client and token_id in {None, one.id}]
+        if not revoked:
+            which = "token" if token_id is None else "token with that ID"
+            raise SpecError(
+                f"{name}: the client has no {which} in {store.describe()}; see"
+                f" `{target.format_command('token', 'list', name)}`"
+            )
+        return _join_lines(line for line in lines if token_file.parse_line(line) not in revoked)
+
+    store.update(remove)
+    if output is Output.JSON:
+        print_json([_to_dict(record) for record in revoked])
+    else:
+        print_line("\n".join(f"token {one.id} of {one.client} revoked" for one in revoked))
+    _warn(warning)
+
+
+def complete_clients(target: Target, name: str, incomplete: str) -> list[str]:
+    """Clients that begin so; none where they cannot be read."""
+    try:
+        records, _ = token_file.parse_tokens(_open_store(target, name)[0].read())
+    except (SluiceError, OSError):
+        return []
+    return sorted({one.client for one in records if one.client.startswith(incomplete)})
+
+
+def _open_store(target: Target, name: str) -> tuple[FileStore | SecretStore, str]:
+    """The token file that a deployment names; else the usual one, and a warning."""
+    _require_name("deployment", name)
+    rollouts = open_rollouts(target)
+    exists = rollouts.cluster.get(MODEL_DEPLOYMENT, rollouts.namespace, name) is not None
+    access = rollouts.wanted(name).spec.access if exists else None
+    source, warning = access.tokens if access else None, ""
+    if source is None:
+        state = "asks for no API token" if exists else "is not a deployment yet"
+        source, warning = TokenSource(), f"{name} {state}; apply it with `access: {{tokens: {{}}}}`"
+    if target.is_cluster:
+        return SecretStore(rollouts.cluster, rollouts.namespace, *source.locate(name)), warning
+    home = Home(root=target.home)
+    return FileStore(home, home.locate_tokens(*source.locate(name))), warning
+
+
+def _require_name(what: str, name: str) -> None:
+    if not token_file.CLIENT.fullmatch(name):
+        raise SpecError(
+            f"{name!r} is not a name for a {what}; use up to 63 lower-case letters and digits, with"
+            " hyphens between them"
+        )
+
+
+def _join_lines(lines: Iterable[str]) -> bytes:
+    return "".join(f"{line}\n" for line in lines).encode()
+
+
+def _to_dict(record: TokenRecord) -> dict[str, str]:
+    return {"client": record.client, "id": record.id, "created": record.created}
+
+
+def _warn(*warnings: str) -> None:
+    for warning in filter(None, warnings):
+        print_warning(warning)

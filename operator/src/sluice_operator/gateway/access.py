@@ -1,0 +1,178 @@
+"""Envoy's filters for `spec.access`, and what a route must say to be protected by them.
+
+A request passes: read the token, check it as API token or JWT, name the client, authorize it, draw
+on the client's allowance, draw on the deployment's. The list of filters never changes, so no change
+drains the listener. Those with state each have a file, and are made anew only when it changes.
+
+A route says that a client is needed, the files say who is one: whichever Envoy reads first, a
+protected route is closed. Policies are given by key, a deployment's name without `:`.
+"""
+
+import base64
+from collections.abc import Callable, Mapping
+from importlib.resources import files
+
+from sluice_operator.gateway.envoy_api import Json, build_header, build_typed
+from sluice_operator.gateway.oidc import JWT_API, build_jwt_filter
+from sluice_operator.gateway.policy import AccessPolicy
+from sluice_operator.gateway.rate_limits import (
+    LIMIT_HEADER,
+    METADATA,
+    build_client_limits,
+    build_total_limits,
+)
+
+READ_TOKEN, IDENTIFY_CLIENT, AUTHORIZE = "read_token", "identify_client", "authorize"
+API_TOKENS, JWT = "envoy.filters.http.basic_auth", "envoy.filters.http.jwt_authn"
+CLIENT_LIMITS, TOTAL_LIMITS = "client_limits", "total_limits"
+FILTER_FILES = (API_TOKENS, JWT, CLIENT_LIMITS, TOTAL_LIMITS)
+PATH_OPTIONS: Json = {
+    "normalize_path": True,
+    "merge_slashes": True,
+    "path_with_escaped_slashes_action": "REJECT_REQUEST",
+}
+"""For the connection manager: a server must not read another deployment in a path than Envoy."""
+_HTTP = "envoy.extensions.filters.http"
+_NO_REVISION = {
+    "header": {"key": "x-sluice-route", "value": ""},
+    "append_action": "OVERWRITE_IF_EXISTS",
+    "keep_empty_value": True,
+}
+"""A route adds its headers to a refusal too, and a mapper can remove none."""
+
+
+def build_inline_filters(policies: Mapping[str, AccessPolicy]) -> list[Json]:
+    """All filters in their order; they let the requests of unprotected routes pass."""
+    policies = dict(sorted(policies.items()))
+    configs = {
+        READ_TOKEN: _build_script(READ_TOKEN),
+        API_TOKENS: _build_token_filter(policies),
+        JWT: build_jwt_filter(policies),
+        IDENTIFY_CLIENT: _build_script(IDENTIFY_CLIENT),
+        AUTHORIZE: build_typed(f"{_HTTP}.rbac.v3.RBAC"),
+        CLIENT_LIMITS: build_client_limits(policies),
+        TOTAL_LIMITS: build_total_limits(policies),
+    }
+    return [{"name": name, "typed_config": config} for name, config in configs.items()]
+
+
+def build_http_filters(watch: Callable[[str], Json], *, disabled: bool = False) -> list[Json]:
+    """The same filters, with those of `FILTER_FILES` read from where `watch` says.
+
+    `disabled` spares unprotected routes the filters. It is safe only where no filter changes the
+    route: Envoy enables filters by the first route that matches.
+    """
+    filters = build_inline_filters({})
+    for one in filters:
+        one["disabled"] = disabled
+        if one["name"] in FILTER_FILES:
+            types = [one.pop("typed_config")["@type"]]
+            one["config_discovery"] = {"config_source": watch(one["name"]), "type_urls": types}
+    return filters
+
+
+def build_filter_files(policies: Mapping[str, AccessPolicy]) -> dict[str, Json]:
+    """The content of each of `FILTER_FILES`; it holds no secret."""
+    extension = "envoy.config.core.v3.TypedExtensionConfig"
+    return {
+        one["name"]: {"resources": [build_typed(extension, **one)]}
+        for one in build_inline_filters(policies)
+        if one["name"] in FILTER_FILES
+    }
+
+
+def protect_route(route: Json, key: str, policy: AccessPolicy | None) -> Json:
+    """A route or a virtual host, for those alone whom the policy admits."""
+    if policy is None:
+        return route
+    is_closed = policy.allowed_clients == ()
+    context = {"deployment": key, "anonymous": policy.anonymous, "closed": is_closed}
+    enabled = build_typed("envoy.config.route.v3.FilterConfig", config={})
+    configs = {API_TOKENS: enabled, AUTHORIZE: _build_authorization(policy)}
+    if policy.oidc:
+        context["client_claim"] = policy.oidc.client_claim
+        configs[JWT] = build_typed(f"{JWT_API}.PerRouteConfig", requirement_name=key)
+    if policy.limits:
+        configs |= dict.fromkeys((CLIENT_LIMITS, TOTAL_LIMITS), enabled)
+    for script in (READ_TOKEN, IDENTIFY_CLIENT):
+        configs[script] = build_typed(
+            f"{_HTTP}.lua.v3.LuaPerRoute", name=script, filter_context={"route": context}
+        )
+    return {**route, "typed_per_filter_config": route.get("typed_per_filter_config", {}) | configs}
+
+
+def build_reply_mappers() -> list[Json]:
+    """For `local_reply_config`: refusals in the form of the model servers' errors.
+
+    Source: RFC 6750, section 3, for `WWW-Authenticate`.
+    """
+    send = "send a valid token in the header `Authorization: Bearer TOKEN`"
+    see = "see spec.access and the status of the deployment"
+    limited = (
+        f"Too many requests: the %RESP({LIMIT_HEADER})% has reached its limit; try again in"
+        " %RESP(retry-after)% s"
+    )
+    has_api_token = {
+        "header_filter": {"header": {"name": "x-sluice-credentials", "present_match": True}}
+    }
+    unknown = "the API token is wrong, revoked or for another deployment"
+    realm = 'Bearer realm="sluice"'
+    return [
+        _build_mapper(401, f"Unauthorized: {unknown}; {send}", realm, has_api_token),
+        _build_mapper(401, f"Unauthorized: %LOCAL_REPLY_BODY%; {send}", realm),
+        _build_mapper(
+            403, f"Forbidden: %LOCAL_REPLY_BODY%; {see}", f'{realm}, error="insufficient_scope"'
+        ),
+        _build_mapper(429, limited),
+    ]
+
+
+def _build_mapper(status: int, error: str, challenge: str = "", also: Json | None = None) -> Json:
+    value = {"default_value": status, "runtime_key": f"sluice.status_{status}"}
+    challenges = [build_header("www-authenticate", challenge)] if challenge else []
+    has_status = {"status_code_filter": {"comparison": {"op": "EQ", "value": value}}}
+    return {
+        "filter": {"and_filter": {"filters": [has_status, also]}} if also else has_status,
+        "headers_to_add": [_NO_REVISION, *challenges],
+        "body_format_override": {"json_format": {"error": error}},
+    }
+
+
+def _build_script(name: str) -> Json:
+    source = files("sluice_operator.gateway").joinpath(f"{name}.lua").read_text()
+    return build_typed(
+        f"{_HTTP}.lua.v3.Lua",
+        source_codes={name: {"inline_string": source}},
+        clear_route_cache=False,
+    )
+
+
+def _build_token_filter(policies: Mapping[str, AccessPolicy]) -> Json:
+    """Envoy's `api_key_auth` would need the tokens themselves."""
+    users = (
+        f"{key}/{token.client}/{token.id}:{{SHA}}"
+        + base64.b64encode(bytes.fromhex(token.digest)).decode()
+        for key, policy in policies.items()
+        for token in policy.tokens
+    )
+    return build_typed(
+        f"{_HTTP}.basic_auth.v3.BasicAuth",
+        users={"inline_string": "\n".join(users) + "\n"},
+        authentication_header="x-sluice-credentials",
+        allow_missing=True,
+        emit_dynamic_metadata=True,
+    )
+
+
+def _build_authorization(policy: AccessPolicy) -> Json:
+    """Also without a list of clients: Envoy lets a request go on when a script fails."""
+    values: list[Json] = [{"present_match": True}]
+    if policy.allowed_clients is not None:
+        values = [{"string_match": {"exact": client}} for client in policy.allowed_clients]
+    client = {"filter": METADATA, "path": [{"key": "client"}]}
+    principals = [
+        {"sourced_metadata": {"metadata_matcher": {**client, "value": value}}} for value in values
+    ]
+    clients = {"permissions": [{"any": True}], "principals": principals}
+    rules = {"action": "ALLOW", "policies": {"clients": clients} if principals else {}}
+    return build_typed(f"{_HTTP}.rbac.v3.RBACPerRoute", rbac={"rules": rules})

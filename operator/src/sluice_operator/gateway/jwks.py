@@ -1,0 +1,110 @@
+"""Keys and certificates of `spec.access.oidc`, checked before Envoy sees them.
+
+Envoy refuses the providers of all deployments if it cannot read the keys of one.
+Source: source/common/jwt/jwks.cc of Envoy for what it reads; RFC 7518, section 6, for the members.
+"""
+
+import base64
+import json
+import re
+from functools import lru_cache
+from typing import Any
+
+from sluice_operator.errors import SpecError
+
+RSA_BITS = range(2048, 8192 + 1)
+RSA_EXPONENT = 65537
+ED25519_BYTES = 32
+_MEMBERS = ("kty", "kid", "alg", "crv", "n", "e", "x", "y")
+_ALGORITHMS = {
+    ("RSA", ""): "[RP]S(256|384|512)",
+    ("EC", "P-256"): "ES256",
+    ("EC", "P-384"): "ES384",
+    ("EC", "P-521"): "ES512",
+    ("OKP", "Ed25519"): "EdDSA",
+}
+
+
+@lru_cache(maxsize=1024)
+def normalize_jwks(text: str) -> str:
+    """The signing keys of a key set, with only the members that Envoy reads.
+
+    Raises:
+        SpecError: It is no key set, or a key is secret, weak or damaged.
+    """
+    try:
+        keys = json.loads(text)["keys"]
+        signing = {i: key for i, key in enumerate(keys) if key.get("use", "sig") == "sig"}
+    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+        signing = {}
+    if not signing:
+        raise SpecError(
+            'spec.access.oidc.jwks has no signing key; write JSON of the form {"keys": [...]}, as'
+            " the provider publishes it"
+        )
+    return json.dumps({"keys": [_normalize_key(i, key) for i, key in signing.items()]})
+
+
+@lru_cache(maxsize=1024)
+def normalize_ca_bundle(text: str) -> str:
+    """The certificates of a PEM text, and nothing else of it.
+
+    Raises:
+        SpecError: It has none, or a damaged one.
+    """
+    from cryptography import x509  # noqa: PLC0415 - slow to import
+    from cryptography.hazmat.primitives.serialization import Encoding  # noqa: PLC0415
+
+    try:
+        certificates = x509.load_pem_x509_certificates(text.encode())
+    except (ValueError, x509.InvalidVersion) as damaged:
+        raise SpecError(
+            "spec.access.oidc.caBundle cannot be read; write PEM certificates, each from"
+            " -----BEGIN CERTIFICATE----- on"
+        ) from damaged
+    return "".join(one.public_bytes(Encoding.PEM).decode() for one in certificates)
+
+
+def _normalize_key(index: int, key: dict[str, Any]) -> dict[str, str]:
+    where = f"spec.access.oidc.jwks: keys[{index}]"
+    if key.keys() & {"d", "k"}:
+        raise SpecError(
+            f"{where} is a secret key; replace it at the provider, and list public keys"
+        )
+    kept = {name: key[name] for name in _MEMBERS if name in key}
+    try:
+        is_usable = all(map(str.isprintable, kept.values())) and _is_usable(kept)
+    except (ValueError, TypeError, KeyError):
+        is_usable = False
+    if not is_usable:
+        raise SpecError(
+            f"{where} is damaged or not supported; list RSA keys of 2048 to 8192 bits, or keys on"
+            " the curves P-256, P-384, P-521 or Ed25519"
+        )
+    return kept
+
+
+def _is_usable(key: dict[str, str]) -> bool:
+    algorithms = _ALGORITHMS[key["kty"], key.get("crv", "")]
+    if "alg" in key and not re.fullmatch(algorithms, key["alg"]):
+        return False
+    if key["kty"] == "RSA":
+        n, e = (int.from_bytes(_decode(key[name])) for name in "ne")
+        return e == RSA_EXPONENT and n % 2 == 1 and n.bit_length() in RSA_BITS
+    if key["kty"] == "OKP":
+        return len(_decode(key["x"])) == ED25519_BYTES
+    from cryptography.hazmat.primitives.asymmetric import ec  # noqa: PLC0415 - slow to import
+
+    curve = {"P-256": ec.SECP256R1(), "P-384": ec.SECP384R1(), "P-521": ec.SECP521R1()}[key["crv"]]
+    size = (curve.key_size + 7) // 8
+    x, y = (_decode(key[name]).lstrip(b"\0").rjust(size, b"\0") for name in "xy")
+    return bool(ec.EllipticCurvePublicKey.from_encoded_point(curve, b"\4" + x + y))
+
+
+def _decode(text: str) -> bytes:
+    """Python skips characters that are not base64url; Envoy does not."""
+    decoded = base64.urlsafe_b64decode(text + "==")
+    padded = base64.urlsafe_b64encode(decoded).decode()
+    if text not in {padded, padded.rstrip("=")}:
+        raise ValueError("not base64url")
+    return decoded

@@ -1,0 +1,96 @@
+"""Envoy's JWT filter, and the clusters from which it fetches the keys of identity providers."""
+
+import hashlib
+import ipaddress
+from collections.abc import Mapping
+from urllib.parse import urlsplit
+
+from sluice_operator.api.access import Oidc
+from sluice_operator.gateway.envoy_api import Json, build_typed
+from sluice_operator.gateway.policy import AccessPolicy
+
+JWT_API = "envoy.extensions.filters.http.jwt_authn.v3"
+SYSTEM_CA = "/etc/ssl/certs/ca-certificates.crt"
+"""In Envoy's image."""
+CLOCK_SKEW_SECONDS = 10
+FETCH_TIMEOUT, REFRESH_INTERVAL, RETRY_INTERVAL = "5s", "300s", "10s"
+
+
+def build_jwt_filter(policies: Mapping[str, AccessPolicy]) -> Json:
+    """A provider and a requirement under each key; a missing token is left to later filters."""
+    providers = {key: _build_provider(one.oidc) for key, one in policies.items() if one.oidc}
+    requirements = {
+        key: {"requires_any": {"requirements": [{"provider_name": key}, {"allow_missing": {}}]}}
+        for key in providers
+    }
+    return build_typed(
+        f"{JWT_API}.JwtAuthentication", providers=providers, requirement_map=requirements
+    )
+
+
+def build_jwks_clusters(
+    policies: Mapping[str, AccessPolicy], system_ca: str = SYSTEM_CA
+) -> list[Json]:
+    """One for each `jwksUri`; `system_ca` is a file that Envoy can read."""
+    remote = (one.oidc for one in policies.values() if one.oidc and one.oidc.jwks_uri)
+    by_name = {_name_cluster(oidc): oidc for oidc in remote}
+    return [_build_cluster(name, by_name[name], system_ca) for name in sorted(by_name)]
+
+
+def _build_provider(oidc: Oidc) -> Json:
+    provider = {
+        "issuer": oidc.issuer,
+        "audiences": list(oidc.audiences),
+        "require_expiration": True,
+        "clock_skew_seconds": CLOCK_SKEW_SECONDS,
+        # by default it also reads the query, which ends up in logs
+        "from_headers": [{"name": "authorization", "value_prefix": "Bearer "}],
+        "payload_in_metadata": "claims",
+    }
+    if oidc.jwks:
+        return {**provider, "local_jwks": {"inline_string": oidc.jwks}}
+    uri = {"uri": oidc.jwks_uri, "cluster": _name_cluster(oidc), "timeout": FETCH_TIMEOUT}
+    fetch = {"fast_listener": True, "failed_refetch_duration": RETRY_INTERVAL}
+    remote = {"http_uri": uri, "cache_duration": REFRESH_INTERVAL, "async_fetch": fetch}
+    return {**provider, "remote_jwks": remote}
+
+
+def _name_cluster(oidc: Oidc) -> str:
+    """With an underscore, which no revision has."""
+    return "jwks_" + hashlib.sha256(f"{oidc.jwks_uri} {oidc.ca_bundle}".encode()).hexdigest()[:32]
+
+
+def _build_cluster(name: str, oidc: Oidc, system_ca: str) -> Json:
+    uri = urlsplit(oidc.jwks_uri or "")
+    host = uri.hostname or ""
+    address = {"socket_address": {"address": host, "port_value": uri.port or 443}}
+    endpoints = [{"lb_endpoints": [{"endpoint": {"address": address}}]}]
+    trusted = {"inline_string": oidc.ca_bundle} if oidc.ca_bundle else {"filename": system_ca}
+    return build_typed(
+        "envoy.config.cluster.v3.Cluster",
+        name=name,
+        type="STRICT_DNS",
+        dns_lookup_family="V4_PREFERRED",
+        wait_for_warm_on_init=False,  # or a slow name server would hold up Envoy's start
+        connect_timeout=FETCH_TIMEOUT,
+        load_assignment={"cluster_name": name, "endpoints": endpoints},
+        transport_socket={"name": "tls", "typed_config": _build_tls(host, trusted)},
+    )
+
+
+def _build_tls(host: str, trusted: Json) -> Json:
+    """Envoy verifies neither the chain nor the name unless it is told to."""
+    try:
+        ipaddress.ip_address(host)
+        san_type, sni = "IP_ADDRESS", ""
+    except ValueError:
+        san_type, sni = "DNS", host
+    names = [{"san_type": san_type, "matcher": {"exact": host}}]
+    return build_typed(
+        "envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext",
+        sni=sni,
+        common_tls_context={
+            "tls_params": {"tls_maximum_protocol_version": "TLSv1_3"},
+            "validation_context": {"trusted_ca": trusted, "match_typed_subject_alt_names": names},
+        },
+    )

@@ -1,0 +1,126 @@
+"""From `spec.access` and a token file to what is enforced: whatever is broken admits no client."""
+
+import json
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+
+from pydantic import ValidationError
+from sluice_kube.errors import SluiceError
+from sluice_kube.resources import Object, name_of
+
+from sluice_operator.api.access import Access, Oidc, RateLimits
+from sluice_operator.api.validation.access import validate_access
+from sluice_operator.errors import SpecError
+from sluice_operator.gateway.jwks import normalize_ca_bundle, normalize_jwks
+from sluice_operator.gateway.token_file import TokenRecord, parse_tokens
+from sluice_operator.rollout.conditions import Condition
+
+ACCESS_ENFORCED = "AccessEnforced"
+ReadTokens = Callable[[str, str], bytes]
+"""The token file under a Secret's name and key; raises a `SluiceError` that says why not."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AccessPolicy:
+    """Checked values, of which Envoy accepts any; the defaults admit no client."""
+
+    anonymous: bool = False
+    tokens: tuple[TokenRecord, ...] = ()
+    oidc: Oidc | None = None
+    allowed_clients: tuple[str, ...] | None = None
+    limits: RateLimits | None = None
+    problems: tuple[str, ...] = ()
+    """Why fewer clients are admitted than the spec means."""
+
+
+UNDECLARED = AccessPolicy(
+    allowed_clients=(),
+    problems=(
+        (
+            "Beyond loopback, a deployment without spec.access answers no request; write"
+            " `access: {tokens: {}}`, or `access: {anonymous: true}` to answer every caller"
+        ),
+    ),
+)
+
+
+def resolve_policy(
+    body: Object, spec_access: Access | None, read_tokens: ReadTokens, *, exposed: bool = False
+) -> AccessPolicy | None:
+    """What is enforced for a ModelDeployment; None if it is open. Never raises.
+
+    Args:
+        body: The object. Its access holds even while a missing template freezes the rest.
+        spec_access: Of the spec that is carried out; it holds where the object has none.
+        read_tokens: Where token files come from.
+        exposed: Whether a deployment must say that it is meant to be open.
+    """
+    try:
+        access = _parse_access(body) or spec_access
+    except SpecError as invalid:
+        return AccessPolicy(allowed_clients=(), problems=(f"All requests are refused: {invalid}",))
+    if access is None:
+        return UNDECLARED if exposed else None
+    policy = AccessPolicy(
+        anonymous=access.anonymous, allowed_clients=access.allowed_clients, limits=access.limits
+    )
+    if access.tokens:
+        tokens, problem = _load_tokens(read_tokens, *access.tokens.locate(name_of(body)))
+        policy = replace(policy, tokens=tokens, problems=(problem,) if problem else ())
+    try:
+        return replace(policy, oidc=normalize_oidc(access.oidc) if access.oidc else None)
+    except SpecError as invalid:
+        return replace(policy, problems=(*policy.problems, f"No JWT is accepted: {invalid}"))
+
+
+def normalize_oidc(oidc: Oidc) -> Oidc:
+    """With keys and certificates as Envoy is given them.
+
+    Raises:
+        SpecError: They cannot be used.
+    """
+    jwks = oidc.jwks and normalize_jwks(oidc.jwks)
+    ca_bundle = oidc.ca_bundle and normalize_ca_bundle(oidc.ca_bundle)
+    return oidc.model_copy(update={"jwks": jwks, "ca_bundle": ca_bundle})
+
+
+def build_access_conditions(policy: AccessPolicy | None) -> tuple[Condition, ...]:
+    """One, or none for a deployment without access control."""
+    if policy is None:
+        return ()
+    if policy.problems:
+        message = ". ".join(policy.problems)
+        return (Condition(type=ACCESS_ENFORCED, status=False, reason="Closed", message=message),)
+    count = len(policy.tokens)
+    accepted = (
+        "requests without a token" if policy.anonymous else "",
+        f"{count} API token{'s' * (count > 1)}" if count else "",
+        f"tokens of {policy.oidc.issuer}" if policy.oidc else "",
+    )
+    message = f"The gateway accepts {' and '.join(filter(None, accepted))}"
+    return (Condition(type=ACCESS_ENFORCED, status=True, reason="Enforced", message=message),)
+
+
+def _parse_access(body: Object) -> Access | None:
+    written = (body.get("spec") or {}).get("access")
+    if written is None:
+        return None
+    try:
+        access = Access.model_validate_json(json.dumps(written), strict=True)
+    except ValidationError as invalid:
+        error = invalid.errors()[0]
+        where = ".".join(map(str, ("spec.access", *error["loc"])))
+        raise SpecError(f"{where}: {error['msg']}; correct the ModelDeployment") from invalid
+    if problem := next(validate_access(access), ""):
+        raise SpecError(problem)
+    return access
+
+
+def _load_tokens(read: ReadTokens, secret: str, key: str) -> tuple[tuple[TokenRecord, ...], str]:
+    try:
+        tokens, problem = parse_tokens(read(secret, key))
+    except SluiceError as unreadable:
+        return (), f"No API token is accepted: {unreadable}"
+    if not tokens and not problem:
+        problem = "it lists no token; add one with `sluice token create`"
+    return tokens, problem and f"Token file {secret}/{key}: {problem}"

@@ -1,0 +1,78 @@
+"""API tokens, and the text that lists their digests: a file on a laptop, a Secret in a cluster.
+
+A token reads `sluice_CLIENT_ID_SECRET`; its line reads `CLIENT ID sha1:DIGEST [CREATED]`. SHA-1 is
+the one digest that Envoy compares. Its collisions do not help to find a random secret of 256 bits.
+"""
+
+import codecs
+import hashlib
+import re
+from dataclasses import dataclass
+
+CLIENT = re.compile(r"[a-z0-9](?:[-.a-z0-9]{0,61}[a-z0-9])?")
+ID_BYTES, SECRET_BYTES = 4, 32
+HEADING = "# client  id  digest  created"
+_LINE = re.compile(
+    rf"({CLIENT.pattern})\s+([0-9a-f]{{8}})\s+sha1:([0-9a-fA-F]{{40}})(?:\s+([-+:0-9TZ]+))?"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TokenRecord:
+    """All that is kept of a token."""
+
+    client: str
+    id: str
+    """Tells the tokens of one client apart; no secret."""
+    digest: str
+    created: str = ""
+
+    def format_line(self) -> str:
+        """Its line in the token file."""
+        return f"{self.client} {self.id} sha1:{self.digest} {self.created}".rstrip()
+
+
+def build_token(client: str, entropy: bytes, created: str = "") -> tuple[str, TokenRecord]:
+    """A token and its record, from `ID_BYTES + SECRET_BYTES` random bytes."""
+    token_id = entropy[:ID_BYTES].hex()
+    token = f"sluice_{client}_{token_id}_{entropy[ID_BYTES:].hex()}"
+    digest = hashlib.sha1(token.encode()).hexdigest()  # noqa: S324 - see above
+    return token, TokenRecord(client=client, id=token_id, digest=digest, created=created)
+
+
+def decode_lines(content: bytes) -> list[str]:
+    """The lines of a token file, also as Notepad and PowerShell write it."""
+    is_wide = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    return content.decode("utf-16" if is_wide else "utf-8-sig", errors="replace").splitlines()
+
+
+def parse_line(line: str) -> TokenRecord | None:
+    """None for a comment, a blank line or a damaged one."""
+    found = _LINE.fullmatch(_strip_comment(line))
+    if found is None:
+        return None
+    return TokenRecord(
+        client=found[1], id=found[2], digest=found[3].lower(), created=found[4] or ""
+    )
+
+
+def parse_tokens(content: bytes) -> tuple[tuple[TokenRecord, ...], str]:
+    """The valid records, and what is wrong with other lines, which are never quoted."""
+    records: dict[tuple[str, str], TokenRecord] = {}
+    damaged = []
+    for number, line in enumerate(decode_lines(content), start=1):
+        record = parse_line(line)
+        is_valid = record and records.setdefault((record.client, record.id), record) == record
+        if not is_valid and _strip_comment(line):
+            damaged.append(number)
+    if not damaged:
+        return tuple(records.values()), ""
+    more = f" (and {len(damaged) - 1} more)" if damaged[1:] else ""
+    return tuple(records.values()), (
+        f"line {damaged[0]}{more} is not `CLIENT ID sha1:DIGEST` with an ID of its own, and admits"
+        " no client; remove it, and add tokens with `sluice token create`"
+    )
+
+
+def _strip_comment(line: str) -> str:
+    return line.partition("#")[0].strip()

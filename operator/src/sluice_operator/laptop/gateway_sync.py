@@ -1,0 +1,97 @@
+"""Keeps the laptop's gateway in step with the specs and the token files of a home."""
+
+import stat
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from sluice_kube.resources import Object, name_of, namespace_of
+
+from sluice_operator.api.v1alpha1 import Spec
+from sluice_operator.controller.workqueue import Key
+from sluice_operator.errors import SpecError
+from sluice_operator.gateway.policy import build_access_conditions, resolve_policy
+from sluice_operator.laptop.home import Home
+from sluice_operator.local.envoy_config import GatewaySettings
+from sluice_operator.rollout.conditions import Condition
+
+MAX_TOKEN_FILE_BYTES = 1024 * 1024
+"""As much as a Secret holds."""
+SETTLE_POLLS = 3
+"""Until a change counts: an editor empties or moves a file for a moment when it saves."""
+
+
+def read_token_file(path: Path) -> bytes | None:
+    """Its content; None if there is no such file.
+
+    Raises:
+        SpecError: It cannot be read.
+    """
+    try:
+        found = path.stat()
+        if not stat.S_ISREG(found.st_mode) or found.st_size > MAX_TOKEN_FILE_BYTES:
+            raise SpecError(f"{path} is not a file of at most 1 MiB; move it away")
+        return path.read_bytes()
+    except FileNotFoundError:
+        return None
+    except OSError as refused:
+        raise SpecError(f"{path} cannot be read: {refused.strerror}; check its rights") from refused
+
+
+@dataclass(slots=True)
+class WatchedTokenFile:
+    """The content of a token file, or in words why there is none."""
+
+    in_force: bytes | str
+    polls_since_change: int = 0
+
+
+class GatewaySync:
+    """Used by the controller's one thread."""
+
+    def __init__(
+        self, home: Home, configure: Callable[[str, GatewaySettings], None], *, exposed: bool
+    ) -> None:
+        """`exposed` says that the gateway listens beyond loopback."""
+        self._home, self._configure, self._exposed = home, configure, exposed
+        self._deployments: dict[Key, tuple[Object, Spec]] = {}
+        self._files: dict[Path, WatchedTokenFile] = {}
+
+    def apply(self, body: Object, spec: Spec) -> tuple[Condition, ...]:
+        """Tell the gateway about a deployment; see `Dependencies.gateway`."""
+        self._deployments[namespace_of(body), name_of(body)] = body, spec
+        policy = resolve_policy(body, spec.access, self._read_tokens, exposed=self._exposed)
+        settings = GatewaySettings(access=policy, fallback=spec.fallback, outputs=spec.outputs)
+        self._configure(name_of(body), settings)
+        return build_access_conditions(policy)
+
+    def poll(self) -> tuple[Key, ...]:
+        """Put changed token files in force; the deployments whose status may be out of date."""
+        has_changed = False
+        for path, file in self._files.items():
+            found = _read_or_explain(path)
+            file.polls_since_change = 0 if found == file.in_force else file.polls_since_change + 1
+            if file.polls_since_change >= SETTLE_POLLS:
+                self._files[path], has_changed = WatchedTokenFile(found), True
+        if not has_changed:
+            return ()
+        for body, spec in self._deployments.values():  # a pass may fail before it gets there
+            self.apply(body, spec)
+        return tuple(self._deployments)
+
+    def _read_tokens(self, secret: str, key: str) -> bytes:
+        path = self._home.locate_tokens(secret, key)
+        if path not in self._files:
+            self._files[path] = WatchedTokenFile(_read_or_explain(path))
+        content = self._files[path].in_force
+        if isinstance(content, str):
+            raise SpecError(content)
+        return content
+
+
+def _read_or_explain(path: Path) -> bytes | str:
+    try:
+        content = read_token_file(path)
+    except SpecError as unreadable:
+        return str(unreadable)
+    return f"{path} is missing; run `sluice token create`" if content is None else content
