@@ -132,6 +132,16 @@ secretUrls:
 # Further variables of its Pods, as Kubernetes writes them, such as `HTTPS_PROXY` for a Prometheus
 # that only a proxy leads to.
 extraEnv: []
+# Gateways that enforce `access`, `fallback` and `outputs` of ModelDeployments.
+gateway:
+  # Configure them, with the rights to write one Secret and to list and annotate Pods.
+  enabled: true
+  # Where they are; if empty, in `settings.namespaces`, else in the release's namespace.
+  namespaces: []
+  # Secrets of API tokens that the operator may read there; `*` for any Secret.
+  tokenSecrets: [sluice-tokens]
+  # Refuse requests for every model whose deployment has no `spec.access`.
+  requireAccess: false
 # Definitions of our kinds.
 crds:
   # Install and upgrade them with this chart; off for a second release in one cluster.

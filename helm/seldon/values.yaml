@@ -93,6 +93,9 @@ gateway:
     digest: ''
     # When the image is fetched.
     pullPolicy: IfNotPresent
+  # Take `access`, `fallback` and `outputs` of deployments from the operator. That needs Envoy 1.40
+  # and a shell, so it is off with the tag of an older or a distroless image.
+  enforce: true
   # Type of the Service.
   serviceType: ClusterIP
   # Of each Envoy.
@@ -232,6 +235,14 @@ disruptionBudget:
   enabled: true
   # Replicas that may be away at once.
   maxUnavailable: 1
+# Leaves the gateway as the only way to the models.
+networkPolicy:
+  # Close Seldon's Envoy to all but the gateway, and model servers to all but that Envoy.
+  enabled: false
+  # Further peers that may ask `seldon-mesh` without a token, as in `ingress[].from`.
+  callers: []
+  # Peers that may read routes and counters: the operator and Prometheus must be among them.
+  observers: [{podSelector: {}}]
 # For clusters with the Prometheus operator: scrapes all model servers, which gates rely on.
 podMonitor:
   # Make a PodMonitor.

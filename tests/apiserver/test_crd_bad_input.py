@@ -122,13 +122,47 @@ WATCHED = deployment(
         "suspend": False,
     },
 )
-GOOD = {"canary": CANARY, "trial": TRIAL, "watched": WATCHED}
+ISSUER = {"issuer": "https://login.example.org", "audiences": ["models"], "clientClaim": "azp"}
+RATE = {"requests": 10, "per": "1m", "burst": 5}
+GUARDED = deployment(
+    access={
+        "tokens": {"secretName": "tokens", "key": "churn"},
+        "oidc": ISSUER | {"jwksUri": "https://login.example.org/keys", "caBundle": "PEM"},
+        "allowedClients": ["shop"],
+        "anonymous": False,
+        "limits": {"perClient": {**RATE}, "total": {**RATE}, "clients": [RATE | {"name": "shop"}]},
+    },
+    fallback={"previous": True, "timeout": "250ms", "default": {"value": "0", "datatype": "INT64"}},
+    outputs={
+        "minimum": "0",
+        "maximum": "9",
+        "maxRefusedShare": "0.05",
+        "action": "Replace",
+        "replacement": "1",
+    },
+)
+SCALED = deployment(
+    access={"oidc": ISSUER | {"jwks": "{}"}},
+    outputs={"classes": ["a"], "minConfidence": "0.6"},
+    autoscaling={
+        "minReplicas": 1,
+        "maxReplicas": 4,
+        "targetInFlight": "2",
+        "targetLatency": "50ms",
+        "scaleDownDelay": "5m",
+    },
+)
+GOOD = {"canary": CANARY, "trial": TRIAL, "watched": WATCHED, "guarded": GUARDED, "scaled": SCALED}
+AT_GATEWAY = {"access", "fallback", "outputs"}
+ONLY_SCALED = {"jwks", "classes", "minConfidence", "autoscaling"}
 AFTER_LAUNCH = {"monitor", "retraining", "setChampion"}
 EXPERIMENT = ("strategy", "experiment")
 WRONG = [
     *mutations(SCHEMA, CANARY, ("spec",)),
     *(m for m in mutations(SCHEMA, TRIAL, ("spec",)) if m.path[:2] == EXPERIMENT),
     *(m for m in mutations(SCHEMA, WATCHED, ("spec",)) if AFTER_LAUNCH.intersection(m.path)),
+    *(m for m in mutations(SCHEMA, GUARDED, ("spec",)) if AT_GATEWAY.intersection(m.path)),
+    *(m for m in mutations(SCHEMA, SCALED, ("spec",)) if ONLY_SCALED.intersection(m.path)),
 ]
 
 

@@ -1,7 +1,10 @@
 """The Envoy before Seldon's asks again what no model server had, and passes on what one said."""
 
 import contextlib
+import io
+import json
 import subprocess
+import tarfile
 import threading
 import time
 from collections import Counter
@@ -21,6 +24,9 @@ from helm_charts import Object, named, profile, rendered
 from house import ROOT
 from seldon_envoy import MANAGER, ROUTER
 from seldon_gateway import address, cluster, gateway_config, running_envoy
+from sluice_operator.gateway.cluster_config import build_config
+from sluice_operator.gateway.cluster_routes import HostSettings
+from sluice_operator.gateway.policy import AccessPolicy
 from sluice_operator.local.free_ports import PortPool
 
 MANY = 30
@@ -107,8 +113,22 @@ def seldon_listener(port: int) -> Object:
     return {"name": "seldon", "address": address(port), "filter_chains": [{"filters": filters}]}
 
 
-@pytest.fixture(scope="module")
-def urls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, str]]:
+def unpack_listener(folder: Path) -> Object:
+    """The operator's, with `churn` behind the filters of access."""
+    hosts = {"churn": HostSettings(policy=AccessPolicy(anonymous=True))}
+    with tarfile.open(fileobj=io.BytesIO(build_config(hosts, require_access=False).archive)) as tar:
+        for member in tar:
+            (folder / member.name).write_bytes(tar.extractfile(member).read())
+    text = (folder / "listeners.json").read_text().replace('"live/', f'"{folder}/')
+    (listener,) = json.loads(text)["resources"]
+    del listener["@type"]
+    return listener
+
+
+@pytest.fixture(scope="module", params=["chart", "operator"])
+def urls(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[tuple[str, str]]:
     """Addresses of the gateway and of the Envoy behind it; one of two model servers is gone."""
     pool = PortPool()
     users, seldon, gone = (pool.acquire() for _ in range(3))
@@ -116,6 +136,10 @@ def urls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, str]]:
     threading.Thread(target=server.serve_forever, daemon=True).start()
     config = gateway_config(users, seldon)
     static = config["static_resources"]
+    ModelServer.asked.clear()
+    if request.param == "operator":
+        listener = unpack_listener(tmp_path_factory.mktemp("live"))
+        static["listeners"] = [listener | {"address": address(users)}]
     (manager,) = static["listeners"][0]["filter_chains"][0]["filters"]
     lasts = manager["typed_config"]["common_http_protocol_options"]
     lasts["max_connection_duration"] = "0.3s"

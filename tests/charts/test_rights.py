@@ -14,6 +14,7 @@ from sluice_operator.kube.rbac import PERMISSIONS, cluster_role, lease_role, mis
 from sluice_pipelines.settings import ClusterSettings
 
 PLACES = ("shop", "bank")
+GATEWAY_ROLE = "sluice-operator-gateway"
 Right = tuple[str, str, str]
 
 
@@ -36,6 +37,7 @@ def roles(objects: Iterable[Object], kind: str, *, namespace: str = "") -> list[
         if one["kind"] == kind
         and one["metadata"].get("namespace", "") == namespace
         and one["metadata"].get("labels", {}).get("app.kubernetes.io/name") == "operator"
+        and one["metadata"]["name"] != GATEWAY_ROLE
     ]
 
 
@@ -53,6 +55,19 @@ def test_in_namespaces_it_has_the_same_there_and_only_sees_kinds_elsewhere() -> 
     for place in PLACES:
         there = rights(roles(objects, "Role", namespace=place))
         assert there | elsewhere == rights([cluster_role()])
+
+
+def test_for_a_gateway_it_gets_named_secrets_alone_and_only_where_one_is() -> None:
+    objects = rendered(alone("operator", 'gateway.namespaces=["shop"]'))
+    role = named(objects, "Role", GATEWAY_ROLE)
+    assert role["metadata"]["namespace"] == "shop"
+    assert [(r["resources"], r.get("resourceNames"), r["verbs"]) for r in role["rules"]] == [
+        (["secrets"], ["sluice-gateway-config"], ["create", "get", "patch", "update"]),
+        (["pods"], None, ["list", "patch"]),
+        (["secrets"], ["sluice-tokens"], ["get"]),
+    ]
+    without = rendered(alone("operator", "gateway.enabled=false"))
+    assert not [one for one in without if "gateway" in one["metadata"]["name"]]
 
 
 @pytest.mark.parametrize("places", [(), PLACES], ids=["everywhere", "in-namespaces"])

@@ -24,7 +24,7 @@ def test_the_operator_reads_its_defaults_out_of_the_chart() -> None:
     read = operator_settings(environment(rendered(alone("operator")), "sluice-operator"))
     assert read.lease_namespace == "sluice"
     ours = read.model_dump(exclude=SET_ELSEWHERE)
-    assert ours == Settings().model_dump(exclude=SET_ELSEWHERE)
+    assert ours == Settings(gateway_namespaces=("sluice",)).model_dump(exclude=SET_ELSEWHERE)
 
 
 def test_the_operator_reads_what_people_set() -> None:

@@ -7,8 +7,11 @@ import json
 import os
 import subprocess
 from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 
+import httpx
 import pytest
 from control_plane import programs
 from eventually import eventually
@@ -113,6 +116,27 @@ def runner_may(verb: str) -> bool:
     except KubectlError:
         return False  # kubectl ends with 1 on a no
     return said.strip() == "yes"
+
+
+@contextmanager
+def connect_gateway(stack: Stack) -> Iterator[httpx.Client]:
+    """A client of the gateway, through `kubectl port-forward`."""
+    where = ("--kubeconfig", stack.kubeconfig, "-n", NAMESPACE, "service/sluice-gateway", ":80")
+    command = [programs() / "kubectl", "port-forward", *where]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as way:
+        try:
+            address = way.stdout.readline().split()[2]  # Forwarding from ADDRESS -> 9000
+            with httpx.Client(base_url=f"http://{address}", trust_env=False, timeout=30) as client:
+                yield client
+        finally:
+            way.terminate()
+
+
+def is_scraped(query: str) -> bool:
+    """Whether Prometheus has such a series."""
+    proxy = f"/api/v1/namespaces/{NAMESPACE}/services/sluice-prometheus:9090/proxy"
+    found = kubectl("get", "--raw", f"{proxy}/api/v1/query?{httpx.QueryParams(query=query)}")
+    return bool(json.loads(found)["data"]["result"])
 
 
 def test_the_doctor_finds_nothing_wrong(stack) -> None:
@@ -248,6 +272,45 @@ def test_the_model_is_asked_from_outside_as_the_page_says(stack, users, tmp_path
         way.wait()
     assert "200 OK" in said
     assert f"x-seldon-route: :{MODEL}" in said
+
+
+def test_the_gateway_demands_tokens_limits_clients_and_falls_back(stack, better) -> None:
+    limits = {"clients": [{"name": "batch", "requests": 1, "per": "1h"}]}
+    spec = {
+        "model": {"uri": better, "requirements": ["sluice"]},
+        "strategy": {"type": "Immediate"},
+        "access": {"tokens": {}, "limits": limits},
+        "fallback": {"timeout": "5s", "default": {"value": "0", "datatype": "INT64"}},
+    }
+    request, where = request_of(Plan(model="guarded")), ("-n", NAMESPACE)
+
+    def ask(token: str, name: str = "guarded") -> httpx.Response:
+        headers = {"authorization": f"Bearer {token}"}
+        return gateway.post(f"/v2/models/{name}/infer", json=request, headers=headers)
+
+    with stack.timed("a guarded model"), connect_gateway(stack) as gateway:
+        stack.apply(NIGHTLY | {"metadata": {"name": "guarded"}, "spec": spec})
+        batch, shop = (
+            stack.sluice("token", "create", "guarded", client, *where).stdout.strip()
+            for client in ("batch", "shop")
+        )
+        stable = Deployment(stack=stack, name="guarded").await_phase("Healthy", better)["stable"]
+        eventually(lambda: "x-seldon-route" in ask(shop).headers, within=60, every=0.5)
+        stack.install("--set", "operator.settings.logLevel=DEBUG")  # the values that it has
+        assert {ask("wrong", name).status_code for name in ("guarded", stable["name"])} == {401}
+        assert [ask(token).status_code for token in (batch, batch, shop)] == [200, 429, 200]
+        stack.sluice("token", "revoke", "guarded", "batch", *where)
+        with stack.timed("a revoked token ends"):
+            eventually(lambda: ask(batch).status_code == 401, within=50, every=0.2)
+        stack.kill("sluice-0")
+        eventually(lambda: ask(shop).headers.get("x-sluice-fallback") == "default", within=60)
+        for query in (
+            'envoy_sluice_responses{deployment="guarded",code="401"}',
+            'envoy_sluice_responses{deployment="guarded",code="429"}',
+            'envoy_http_lua_sluice_fallbacks{deployment="guarded",answer="default"}',
+        ):
+            eventually(partial(is_scraped, query), every=1.0)
+        kubectl("delete", "modeldeployment", "guarded", *where)
 
 
 def test_a_release_whose_models_have_users_is_not_uninstalled(stack, deployment) -> None:

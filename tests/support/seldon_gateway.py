@@ -24,11 +24,14 @@ def cluster(name: str, *ports: int) -> Object:
 
 def gateway_config(users: int, seldon: int) -> Object:
     """What the chart says, between the port that users ask and that of Seldon's Envoy."""
-    deployment = named(rendered(alone("seldon")), "Deployment", "sluice-gateway")
+    deployment = named(
+        rendered(alone("seldon", "gateway.enforce=false")), "Deployment", "sluice-gateway"
+    )
     (container,) = deployment["spec"]["template"]["spec"]["containers"]
     config: Object = json.loads(container["args"][-1])
     static = config["static_resources"]
-    static["listeners"][0]["address"] = address(users)
+    del config["admin"]
+    static["listeners"] = [static["listeners"][0] | {"address": address(users)}]
     static["clusters"][0]["load_assignment"] = cluster("seldon", seldon)["load_assignment"]
     return config
 

@@ -32,6 +32,8 @@ OperatorSettings: Any = settings_part(
         "identity",
         "kubeconfig",
         "bind",
+        "gateway_namespaces",
+        "require_access",
         "ledger_token_file",
         "prometheus_token_file",
         "prometheus_password_file",
@@ -111,6 +113,19 @@ class SecretUrls(Part):
     """Which of its keys holds the URL of the ledger; `settings.ledger` if empty."""
 
 
+class Gateways(Part):
+    """Gateways that enforce `access`, `fallback` and `outputs` of ModelDeployments."""
+
+    enabled: bool = True
+    """Configure them, with the rights to write one Secret and to list and annotate Pods."""
+    namespaces: tuple[str, ...] = ()
+    """Where they are; if empty, in `settings.namespaces`, else in the release's namespace."""
+    token_secrets: tuple[str, ...] = ("sluice-tokens",)
+    """Secrets of API tokens that the operator may read there; `*` for any Secret."""
+    require_access: bool = False
+    """Refuse requests for every model whose deployment has no `spec.access`."""
+
+
 class OperatorNetwork(NetworkPolicy):
     """Who may speak to the operator, and whom it may speak to."""
 
@@ -138,6 +153,8 @@ class Values(Chart):
     extra_env: tuple[dict[str, Any], ...] = ()
     """Further variables of its Pods, as Kubernetes writes them, such as `HTTPS_PROXY` for a
     Prometheus that only a proxy leads to."""
+    gateway: Gateways = Gateways()
+    """Gateways that enforce `access`, `fallback` and `outputs` of ModelDeployments."""
     crds: Kinds = Kinds()
     """Definitions of our kinds."""
     policy: Policy = Policy()

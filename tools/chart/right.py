@@ -6,7 +6,13 @@ from typing import Any
 import yaml
 from sluice_components.rbac import pipeline_runner_objects
 from sluice_monitor.server import rbac as monitor
-from sluice_operator.kube.rbac import PERMISSIONS, build_rules, cluster_role, lease_role
+from sluice_operator.kube.rbac import (
+    PERMISSIONS,
+    build_gateway_rules,
+    build_rules,
+    cluster_role,
+    lease_role,
+)
 
 from tools.page.mark import SENTENCE
 
@@ -14,12 +20,13 @@ SOURCE = "operator/src/sluice_operator/kube/rbac.py"
 
 
 def rules() -> str:
-    """Three lists: for what has no namespace, for what has one, and for the Lease."""
+    """Four lists: for what has no namespace, for what has one, for the Lease, and for gateways."""
     everywhere = cluster_role()["rules"]
     lists = {
         "clusterRules": [rule for rule in everywhere if not _namespaced(rule)],
         "namespaceRules": [rule for rule in everywhere if _namespaced(rule)],
         "leaseRules": lease_role()["rules"],
+        "gatewayRules": build_gateway_rules(),
     }
     texts = "\n".join(_definition(f"operator.{name}", rules) for name, rules in lists.items())
     return f"{_mark(SOURCE)}\n{texts}"

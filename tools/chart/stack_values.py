@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from types import MappingProxyType
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
@@ -72,10 +72,24 @@ class Gateway(Part):
     """Envoys."""
     image: Image = Image(repository="envoyproxy/envoy", tag="v1.40.0")
     """Image of Envoy, 1.34 or later."""
+    enforce: bool = True
+    """Take `access`, `fallback` and `outputs` of deployments from the operator. That needs Envoy
+    1.40 and a shell, so it is off with the tag of an older or a distroless image."""
     service_type: Literal["ClusterIP", "NodePort", "LoadBalancer"] = "ClusterIP"
     """Type of the Service."""
     resources: Resources = sized("50m", "64Mi", "2", "512Mi")
     """Of each Envoy."""
+
+
+class SeldonNetwork(Part):
+    """Leaves the gateway as the only way to the models."""
+
+    enabled: bool = False
+    """Close Seldon's Envoy to all but the gateway, and model servers to all but that Envoy."""
+    callers: tuple[dict[str, Any], ...] = ()
+    """Further peers that may ask `seldon-mesh` without a token, as in `ingress[].from`."""
+    observers: tuple[dict[str, Any], ...] = Field(default=({"podSelector": {}},), min_length=1)
+    """Peers that may read routes and counters: the operator and Prometheus must be among them."""
 
 
 class ModelServer(Part):
@@ -144,6 +158,8 @@ class SeldonValues(Chart):
     disruption_budget: Disruption = Disruption()
     """What a drain of nodes must leave of the model servers of the Server `sluice`, and of the
     gateway."""
+    network_policy: SeldonNetwork = SeldonNetwork()
+    """Leaves the gateway as the only way to the models."""
     pod_monitor: PodMonitor = PodMonitor()
     """For clusters with the Prometheus operator: scrapes all model servers, which gates rely on."""
 

@@ -6,7 +6,7 @@ from types import MappingProxyType
 
 from sluice_operator.api.crd import RESOURCES
 
-from tools.chart import dashboard, definition, right
+from tools.chart import dashboard, definition, gateway, right
 from tools.chart.readme import readme, umbrella_readme
 from tools.chart.stack_values import PARTS
 from tools.chart.text import schema_text, umbrella_schema, umbrella_text, values_text
@@ -56,6 +56,7 @@ TARGETS: Mapping[str, Callable[[], str]] = MappingProxyType(
     dict(_umbrella())
     | dict(_operator())
     | dict(_kfp())
+    | {"helm/seldon/files/gateway.json": gateway.format_defaults}
     | dict(_dashboards())
     | {path: make for name in PARTS for path, make in _chart(name)}
 )

@@ -7,6 +7,14 @@
   value: {{ .Release.Namespace }}
 - name: SLUICE_LEASE_NAME
   value: {{ include "sluice.fullname" . }}
+{{- with include "operator.gatewayNamespaces" . | fromJsonArray }}
+- name: SLUICE_GATEWAY_NAMESPACES
+  value: {{ join "," . | quote }}
+{{- end }}
+{{- if .Values.gateway.requireAccess }}
+- name: SLUICE_REQUIRE_ACCESS
+  value: "true"
+{{- end }}
 {{- $secret := include "operator.secretUrls" . | fromYaml }}
 {{- range $name, $value := .Values.settings }}
 {{- $text := kindIs "slice" $value | ternary (join "," (kindIs "slice" $value | ternary $value list)) (toString $value) }}
@@ -79,4 +87,15 @@ prometheus:
 {{- with include "operator.authority" . }}
 prometheus-ca: {{- . | nindent 2 }}
 {{- end }}
+{{- end }}
+
+{{- /* operator.gatewayNamespaces: where the operator configures the gateway, as a list. */ -}}
+{{- define "operator.gatewayNamespaces" -}}
+{{- $watched := .Values.settings.namespaces }}
+{{- range .Values.gateway.namespaces }}
+{{- if and $watched (not (has . $watched)) }}
+{{- fail (printf "gateway.namespaces: the operator does not watch %s; add it to settings.namespaces" .) }}
+{{- end }}
+{{- end }}
+{{- .Values.gateway.enabled | ternary (coalesce .Values.gateway.namespaces $watched (list .Release.Namespace)) list | uniq | toJson }}
 {{- end }}

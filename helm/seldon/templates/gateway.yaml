@@ -26,6 +26,10 @@ spec:
   ingress:
     - ports:
         - {port: http}
+    # the operator and Prometheus may be in any namespace
+    - from: [{namespaceSelector: {}}]
+      ports:
+        - {port: status}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -44,9 +48,7 @@ spec:
       labels:
         {{- include "sluice.podLabels" . | nindent 8 }}
         app.kubernetes.io/component: gateway
-      {{- with .Values.pod.annotations }}
-      annotations: {{- toYaml . | nindent 8 }}
-      {{- end }}
+      annotations: {{- include "sluice.annotations" (list . "status") | nindent 8 }}
     spec:
       {{- include "sluice.pod" (list . "default" 0) | nindent 6 }}
       {{- include "sluice.apart" (list . .Values.gateway.replicas (include "seldon.gatewayLabels" .)) | indent 6 }}
@@ -54,12 +56,22 @@ spec:
         - name: envoy
           image: {{ include "sluice.image" (list . .Values.gateway.image) }}
           imagePullPolicy: {{ .Values.gateway.image.pullPolicy }}
+          workingDir: /tmp
+          {{- if include "seldon.gatewayEnforces" . }}
+          {{- $listener := set (.Files.Get "files/gateway.json" | fromJson).listener "@type" "type.googleapis.com/envoy.config.listener.v3.Listener" }}
+          command: [sh, -c, {{ .Files.Get "files/gateway.sh" | quote }}, gateway]
+          env:
+            - {name: OPERATOR_FILES, value: /etc/sluice/gateway}
+            - {name: PLAIN_LISTENERS, value: {{ dict "resources" (list $listener) | toJson | quote }}}
+          {{- else }}
           command: [envoy]
-          args: [--disable-hot-restart, --concurrency, "2", --config-yaml, {{ include "seldon.gatewayConfig" . | fromYaml | toJson | quote }}]
+          {{- end }}
+          args: [--disable-hot-restart, --concurrency, "2", --drain-time-s, "25", --drain-strategy, immediate, --config-yaml, {{ include "seldon.gatewayConfig" . | fromYaml | toJson | quote }}]
           ports:
             - {name: http, containerPort: 9000}
+            - {name: status, containerPort: 9003}
           livenessProbe:
-            tcpSocket: {port: http}
+            tcpSocket: {port: status}
             periodSeconds: 10
             timeoutSeconds: 5
           readinessProbe:
@@ -71,7 +83,33 @@ spec:
           securityContext: {{- include "sluice.containerSecurity" . | nindent 12 }}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
+            - {name: operator, mountPath: /etc/sluice/gateway, readOnly: true}
       volumes:
         - name: tmp
           emptyDir: {}
+        - name: operator
+          projected:
+            sources:
+              - configMap: {name: sluice-gateway-config, optional: true}
+              - secret: {name: sluice-gateway-config, optional: true}
+{{- if .Values.podMonitor.enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "sluice.labels" . | nindent 4 }}
+    {{- with .Values.podMonitor.labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  selector:
+    matchLabels: {{- include "seldon.gatewayLabels" . | nindent 6 }}
+  podMetricsEndpoints:
+    - port: status
+      interval: {{ .Values.podMonitor.interval }}
+      relabelings: {{- include "seldon.scraped" . | nindent 8 }}
+{{- end }}
 {{- end }}

@@ -26,6 +26,10 @@ spec:
         # where it keeps its remotes; the image's folder is another user's, and each remote would take 5 s
         volumeMounts: [{name: rclone, mountPath: /rclone}]
       - name: agent
+        {{- if semverCompare "<2.9.0" .Values.runtime.release }}
+        # it listens once it has found the model server: only then can the Pod take a replica
+        readinessProbe: {tcpSocket: {port: 9001}, periodSeconds: 2, timeoutSeconds: 5}
+        {{- end }}
         securityContext: *least
     volumes:
       {{- include "seldon.volumes" . | nindent 6 }}

@@ -10,6 +10,7 @@ from sluice_kube.login import login
 from sluice_cli.doctor import (
     api_server,
     crds,
+    gateway,
     kubeflow,
     monitor,
     operator,
@@ -41,6 +42,7 @@ CHECKS: Mapping[Group, Callable[[Installation], Iterable[CheckResult]]] = Mappin
         Group.MLFLOW: service.check_mlflow,
         Group.KFP: kubeflow.check,
         Group.OPERATOR: operator.check,
+        Group.GATEWAY: gateway.check,
         Group.MONITOR: monitor.check,
     }
 )

@@ -18,4 +18,5 @@ class Group(StrEnum):
     MLFLOW = "mlflow"
     KFP = "kfp"
     OPERATOR = "operator"
+    GATEWAY = "gateway"
     MONITOR = "monitor"

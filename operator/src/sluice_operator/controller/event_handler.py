@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from sluice_kube.errors import KindNotInstalledError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import (
+    AUTOSCALER,
     CLUSTER_GATE_TEMPLATE,
     DEPLOYMENT_LABEL,
     GATE_TEMPLATE,
@@ -23,6 +24,7 @@ from sluice_operator.controller.desired_spec import uses_template
 from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.kube.cache import ObjectCache
+from sluice_operator.seldon.autoscaler import read_deployment
 from sluice_operator.seldon.server_capacity import read_size
 
 
@@ -112,4 +114,6 @@ def owner_key(kind: Kind, body: Object) -> Key | None:
     if kind == VIRTUAL_SERVICE:  # Seldon gives it the name of its SeldonDeployment, and no label
         return namespace_of(body), name_of(body)
     owner = body["metadata"].get("labels", {}).get(DEPLOYMENT_LABEL)
+    if kind == AUTOSCALER:
+        owner = read_deployment(body)
     return (namespace_of(body), owner) if owner else None

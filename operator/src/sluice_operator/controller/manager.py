@@ -5,7 +5,7 @@ import logging
 import threading
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import Protocol
 
@@ -14,6 +14,7 @@ from sluice_kube.errors import ClusterError
 from sluice_kube.interface import KubernetesApi
 
 from sluice_operator.controller.event_handler import EventHandler
+from sluice_operator.controller.gateway.gateways import Gateways
 from sluice_operator.controller.health import HealthServer, MetricsServer
 from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.leader_only_client import LeaderOnlyClient
@@ -83,6 +84,7 @@ class Operator:
     metrics: Metrics = field(init=False)
     recorder: RunRecorder = field(init=False)
     relister: Relister = field(init=False)
+    gateways: Gateways = field(init=False)
     _dependencies: Dependencies = field(init=False)
     _acting: bool = False
     _prepared: bool = False
@@ -106,11 +108,22 @@ class Operator:
         intervals = PollIntervals(
             judging=timedelta(seconds=self.settings.poll_seconds), checkpoint=self._checkpoint
         )
-        dependencies = self.build_dependencies(fenced, self.store, self.pending_actions)
+        fenced_record = LeaderOnlyClient(self.recorder_cluster, self.may_write)
+        self.gateways = Gateways(
+            cluster=fenced_record,
+            store=self.store,
+            namespaces=self.settings.gateway_namespaces,
+            require_access=self.settings.require_access,
+            notify=self.queue.add,
+        )
+        dependencies = replace(
+            self.build_dependencies(fenced, self.store, self.pending_actions),
+            gateway=lambda body, _: self.gateways.build_conditions(body),
+            is_unguarded=self.gateways.is_unguarded,
+        )
         dependencies.registry.notify = dependencies.monitors.notify = self.queue.add
         self._dependencies = dependencies
         self.reconciler = Reconciler(dependencies, intervals)
-        fenced_record = LeaderOnlyClient(self.recorder_cluster, self.may_write)
         identity = self.settings.identity
         self.recorder = RunRecorder(fenced_record, self.store, self.reconciler.state, identity)
 
@@ -137,6 +150,7 @@ class Operator:
         if self.monitor_cluster is not None:
             monitors = MonitorWatch(self.monitor_cluster, self._dependencies.monitors)
             monitors.start(self.settings.namespaces, self._stop)
+        self.gateways.start(self.may_write, self._stop)
         threads = workers.start(self.settings.workers)
         loops = {
             "lease": self._renew_lease_loop,

@@ -15,6 +15,7 @@ from sluice_operator.controller.state import DeploymentState
 from sluice_operator.controller.status import DEGRADED
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.rollout.status import Phase
+from sluice_operator.seldon.autoscaling_metrics import collect_autoscaling
 
 PASS_BUCKETS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0)
 MOST_DEPLOYMENTS = 5_000
@@ -57,6 +58,11 @@ class Deployments(Collector):
                 last = status.history[-1]
                 ended.add_metric((*key, last.outcome.value), last.ended_at.timestamp())
         yield from (phase, wanted, observed, ended)
+        yield from collect_autoscaling(
+            (key, state.wanted.spec, state.status)
+            for key, state in sorted(self.known().items())
+            if state.wanted
+        )
 
 
 class Metrics:

@@ -12,11 +12,13 @@ from datetime import datetime
 from sluice_kube.errors import ClusterError, ConflictError, NotFoundError
 from sluice_kube.interface import KubernetesApi, Plain
 from sluice_kube.resources import (
+    AUTOSCALER,
     MODEL_DEPLOYMENT,
     SELDON_DEPLOYMENT,
     SELDON_EXPERIMENT,
     SELDON_MODEL,
     SELDON_SERVER,
+    STATEFUL_SET,
     Kind,
     Object,
     name_of,
@@ -36,7 +38,7 @@ from sluice_operator.rollout.status import Phase
 from sluice_operator.seldon.server_capacity import read_sizes
 from sluice_operator.types import DesiredTraffic, GateQuery, ServingStatus
 
-TRAFFIC_KINDS = (SELDON_EXPERIMENT, SELDON_MODEL, SELDON_SERVER, SELDON_DEPLOYMENT)
+TRAFFIC_KINDS = (SELDON_EXPERIMENT, SELDON_MODEL, SELDON_SERVER, SELDON_DEPLOYMENT, AUTOSCALER)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -147,13 +149,14 @@ class ObjectMemory(Memory):
         """What the engine acts on, as it is now."""
         namespace, name = namespace_of(self.body), name_of(self.body)
         objects = {kind: self.store.owned(kind, namespace, name) for kind in TRAFFIC_KINDS}
+        watched = (*objects.values(), self.store.owned(STATEFUL_SET, namespace, name))
         routing = self.result.decision.routing
         return EngineInputs(
             routing=routing,
             preparing_since=routing.preparing_since,
             serving=self.result.seen.serving,
             versions=tuple(
-                body["metadata"]["resourceVersion"] for owned in objects.values() for body in owned
+                body["metadata"]["resourceVersion"] for owned in watched for body in owned
             ),
             basis=self.state.wanted.basis if self.state.wanted else None,
             sizes=read_sizes(self.store.all(SELDON_SERVER), namespace),

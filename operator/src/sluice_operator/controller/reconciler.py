@@ -64,7 +64,7 @@ from sluice_operator.types import REGISTRY_PREFIX, Observation, ServingStatus
 UNSETTLED_SECONDS = 3.0
 """Between two passes while the engine still cleans up behind a rollout."""
 FIRST_BACKOFF_SECONDS = 0.05
-WAITING_FOR_GATEWAY = "Waiting until a gateway enforces spec.access; see the condition GatewayReady"
+WAITING_FOR_GATEWAY = "Waiting until a gateway enforces spec.access"
 
 _log = logging.getLogger(__name__)
 
@@ -177,9 +177,10 @@ class Reconciler:
         if spec is None and not is_deleted(body):
             wanted = state.wanted.spec
             return self._wait(state, body, wanted, f"Waiting for a version of {wanted.model.uri}")
-        is_new_deployment = not state.status.routing.revisions and not is_deleted(body)
-        if is_new_deployment and self._deps.is_unguarded(body):
+        if not is_deleted(body) and self._deps.is_unguarded(body):
             return self._wait(state, body, state.wanted.spec, WAITING_FOR_GATEWAY)
+        if state.status.message == WAITING_FOR_GATEWAY:
+            state.status = replace(state.status, message="")
         return self._run_pass(key, state, body, spec or state.wanted.spec, problems)
 
     def _read_external(

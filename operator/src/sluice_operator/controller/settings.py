@@ -5,9 +5,9 @@ import socket
 from collections.abc import Mapping
 from difflib import get_close_matches
 from pathlib import Path
-from typing import Annotated, Any, Final, Literal, TypeVar
+from typing import Annotated, Any, Final, Literal, Self, TypeVar
 
-from pydantic import BaseModel, Field, ValidationError
+from pydantic import BaseModel, Field, ValidationError, model_validator
 
 from sluice_operator.errors import SpecError
 from sluice_operator.evidence.prometheus.settings import PrometheusSettings, StringList, Url
@@ -59,6 +59,10 @@ class Settings(PrometheusSettings):
     envoy_admin_urls: StringList = ("http://seldon-mesh:9003",)
     """Admin addresses of Seldon's Envoy replicas, separated by commas; what they report is the
     truth about traffic."""
+    gateway_namespaces: StringList = ()
+    """Watched namespaces whose gateway the operator configures, separated by commas."""
+    require_access: bool = False
+    """Have gateways refuse requests for every model whose deployment has no `spec.access`."""
     workers: Annotated[int, Field(ge=1, le=64)] = 8
     """Deployments reconciled in parallel."""
     poll_seconds: Annotated[float, Field(ge=0.2, le=300)] = 5.0
@@ -78,6 +82,16 @@ class Settings(PrometheusSettings):
     """Least level that is logged."""
     kubeconfig: Path | None = None
     """Instead of the Pod's own ServiceAccount."""
+
+    @model_validator(mode="after")
+    def _check_gateways(self) -> Self:
+        """A namespace that is not watched would seem to have nothing to protect."""
+        if self.namespaces and (unwatched := set(self.gateway_namespaces) - set(self.namespaces)):
+            raise ValueError(
+                f"{PREFIX}GATEWAY_NAMESPACES: {min(unwatched)} is not watched; add it to"
+                f" {PREFIX}NAMESPACES"
+            )
+        return self
 
 
 def settings_of(environment: Mapping[str, str]) -> Settings:

@@ -12,6 +12,7 @@ from sluice_kube.resources import Kind, Object
 from sluice_operator.api.status import RegistryStatus
 from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.controller.desired_spec import DesiredSpec
+from sluice_operator.controller.gateway.conditions import NOT_ENFORCED
 from sluice_operator.controller.journal import JournalEncoder, JournalEntry
 from sluice_operator.rollout.conditions import Condition
 from sluice_operator.rollout.engine_failure import NO_FAILURE, EngineFailure
@@ -55,7 +56,7 @@ class StallReason:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExternalStatus:
-    """What a deployment shows of the registry and of its monitor; no rule reads it."""
+    """What a deployment shows of the registry, its gateway and its monitor; no rule reads it."""
 
     conditions: tuple[Condition, ...] = ()
     registry: RegistryStatus | None = None
@@ -226,6 +227,9 @@ class DeploymentState:
             return StallReason(reason="TemplateUnmet", message=self.wanted.template_error)
         if self.external.alias_error and not self.failure.text:
             return StallReason(reason="AliasUnresolved", message=self.external.alias_error)
+        for one in () if self.failure.text else self.external.conditions:
+            if one.reason == NOT_ENFORCED:
+                return StallReason(reason=NOT_ENFORCED, message=one.message)
         return StallReason(
             reason="EngineRefused" if self.failure.needs_user else "", message=self.failure.text
         )

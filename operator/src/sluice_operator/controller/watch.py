@@ -18,6 +18,7 @@ from sluice_kube.client import build_path
 from sluice_kube.error_response import RequestInfo
 from sluice_kube.login import Login, login
 from sluice_kube.resources import (
+    AUTOSCALER,
     CLUSTER_GATE_TEMPLATE,
     GATE_TEMPLATE,
     MANAGED_BY,
@@ -27,6 +28,7 @@ from sluice_kube.resources import (
     SELDON_EXPERIMENT,
     SELDON_MODEL,
     SELDON_SERVER,
+    STATEFUL_SET,
     VIRTUAL_SERVICE,
     Kind,
     Object,
@@ -36,7 +38,7 @@ from typing_extensions import override
 OWN_KINDS = (MODEL_DEPLOYMENT, ROLLOUT_ACTION, GATE_TEMPLATE, CLUSTER_GATE_TEMPLATE)
 MADE_KINDS = (SELDON_MODEL, SELDON_EXPERIMENT, SELDON_SERVER, SELDON_DEPLOYMENT)
 """Written by us: of these, only those with our label are watched, Servers apart."""
-WATCHED_KINDS = (*OWN_KINDS, *MADE_KINDS, VIRTUAL_SERVICE)
+WATCHED_KINDS = (*OWN_KINDS, *MADE_KINDS, AUTOSCALER, STATEFUL_SET, VIRTUAL_SERVICE)
 SELECTOR = ",".join(f"{label}={value}" for label, value in MANAGED_BY.items())
 
 WATCHER = "watcher for "
@@ -115,7 +117,7 @@ def kopf_settings() -> kopf.OperatorSettings:
     settings.networking.request_timeout = 30
     settings.queueing.idle_timeout = 0.5
     settings.queueing.exit_timeout = 0.5
-    for kind in MADE_KINDS:
+    for kind in (*MADE_KINDS, STATEFUL_SET):  # Seldon gives it the labels of its Server
         if kind == SELDON_SERVER:  # how many Pods they have says how many replicas a Model may want
             continue
         settings.watching.label_selectors[kind.group, kind.plural] = SELECTOR

@@ -3,6 +3,7 @@
 PERMISSIONS is the whole table: the roles in `manifests/` are made from it, and the operator asks
 for each of them when it starts. A creation is a server-side apply, hence `create` and `patch`.
 `tests/apiserver/test_operator_rights.py` compares it with what an operator asks for in its life.
+Namespaces with a gateway add `build_gateway_rules`.
 """
 
 from collections.abc import Iterable, Iterator
@@ -11,6 +12,7 @@ from itertools import groupby
 
 from sluice_kube.interface import KubernetesApi, Plain
 from sluice_kube.resources import (
+    AUTOSCALER,
     CLUSTER_GATE_TEMPLATE,
     CRD,
     EVENT,
@@ -19,18 +21,22 @@ from sluice_kube.resources import (
     MANAGED_BY,
     MODEL_DEPLOYMENT,
     MODEL_MONITOR,
+    POD,
     ROLLOUT_ACTION,
     ROLLOUT_RUN,
+    SECRET,
     SELDON_DEPLOYMENT,
     SELDON_EXPERIMENT,
     SELDON_MODEL,
     SELDON_SERVER,
+    STATEFUL_SET,
     VIRTUAL_SERVICE,
     Kind,
 )
 
 NAMESPACE = Kind(group="", version="v1", kind="Namespace", plural="namespaces", namespaced=False)
 ROLE_NAME = "sluice-operator"
+GATEWAY_SECRET = "sluice-gateway-config"  # noqa: S105 - a name
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,6 +74,8 @@ PERMISSIONS: tuple[Permission, ...] = (
     Permission(kind=SELDON_SERVER, verbs=MANAGE),
     Permission(kind=SELDON_DEPLOYMENT, verbs=MANAGE),
     Permission(kind=VIRTUAL_SERVICE, verbs=WATCH),
+    Permission(kind=AUTOSCALER, verbs=MANAGE),
+    Permission(kind=STATEFUL_SET, verbs=WATCH),
     Permission(kind=EVENT, verbs=("create", "patch")),
     Permission(kind=LEASE, verbs=("get", "create", "patch", "update"), lease_only=True),
     Permission(kind=CLUSTER_GATE_TEMPLATE, verbs=WATCH),
@@ -105,6 +113,17 @@ def lease_role(namespace: str = "sluice") -> Plain:
     role = _role("Role", (p for p in PERMISSIONS if p.lease_only))
     role["metadata"]["namespace"] = namespace
     return role
+
+
+def build_gateway_rules() -> list[Plain]:
+    """What it may do where it configures a gateway, besides reading the Secrets with tokens."""
+    secrets, pods = build_rules(
+        (
+            Permission(kind=SECRET, verbs=("get", "create", "patch", "update")),
+            Permission(kind=POD, verbs=("list", "patch")),
+        )
+    )
+    return [secrets | {"resourceNames": [GATEWAY_SECRET]}, pods]
 
 
 def _namespaces(permission: Permission, watched: tuple[str, ...], own: str) -> tuple[str, ...]:

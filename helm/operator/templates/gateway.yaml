@@ -1,0 +1,42 @@
+{{- $name := printf "%s-gateway" (include "sluice.fullname" .) }}
+{{- $labels := include "sluice.labels" . }}
+{{- range include "operator.gatewayNamespaces" . | fromJsonArray }}
+---
+# A gateway Pod that finds this stays closed until it has the operator's Secret. That Secret is part of
+# no release, so that neither helm nor a GitOps tool resets it.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: sluice-gateway-config
+  namespace: {{ . }}
+  labels: {{- $labels | nindent 4 }}
+data:
+  expected: {{ $.Release.Namespace }}/{{ include "sluice.fullname" $ }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $name }}
+  namespace: {{ . }}
+  labels: {{- $labels | nindent 4 }}
+rules:
+  {{- include "operator.gatewayRules" $ | nindent 2 }}
+  {{- with $.Values.gateway.tokenSecrets }}
+  - apiGroups: [""]
+    resources: [secrets]
+    {{- if not (has "*" .) }}
+    resourceNames: {{ toJson . }}
+    {{- end }}
+    verbs: [get]
+  {{- end }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $name }}
+  namespace: {{ . }}
+  labels: {{- $labels | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
+subjects:
+  - {kind: ServiceAccount, name: {{ include "sluice.account" $ }}, namespace: {{ $.Release.Namespace }}}
+{{- end }}

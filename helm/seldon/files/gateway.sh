@@ -1,0 +1,29 @@
+#!/bin/sh
+# Runs Envoy with the given arguments, and keeps the files in live/ as the operator's archive has them.
+# OPERATOR_FILES is the volume with that archive, and with `expected` where an operator will write one.
+set -u
+
+# Envoy reads a file when it is moved into place. The listener comes last, as it names the others.
+unpack() {
+  [ -e "$OPERATOR_FILES/config.tgz" ] || return 0
+  ! cmp -s "$OPERATOR_FILES/config.tgz" live.tgz || return 0
+  cat "$OPERATOR_FILES/config.tgz" >next.tgz && tar -xmzf next.tgz -C next || return
+  for file in next/clusters.json next/filter-*.json next/routes.json next/listeners.json; do
+    cmp -s "$file" "live/${file#next/}" || mv "$file" live/ || return
+  done
+  mv next.tgz live.tgz
+}
+
+mkdir -p live next
+if [ ! -e live.tgz ]; then
+  echo '{}' >live/clusters.json
+  if [ -e "$OPERATOR_FILES/expected" ] || [ -e "$OPERATOR_FILES/config.tgz" ]; then
+    echo "The gateway takes no requests until it has read the operator's Secret sluice-gateway-config."
+    echo '{}' >live/listeners.json
+  else
+    printf '%s' "$PLAIN_LISTENERS" >live/listeners.json
+  fi
+fi
+unpack
+while sleep 0.5; do unpack; done &
+exec envoy "$@"

@@ -1,0 +1,47 @@
+{{- if .Values.networkPolicy.enabled }}
+{{- if not .Values.gateway.install }}
+{{- fail "networkPolicy.enabled leaves the gateway as the only way to the models: set gateway.install, too" }}
+{{- end }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "sluice.fullname" . }}-mesh
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "sluice.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels: {app.kubernetes.io/name: seldon-envoy}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {{- include "seldon.gatewayLabels" . | nindent 14 }}
+        {{- with .Values.networkPolicy.callers }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      ports: [{port: 9000}]
+    # routes and counters
+    - from: {{- toYaml .Values.networkPolicy.observers | nindent 8 }}
+      ports: [{port: 9003}, {port: 9903}]
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "sluice.fullname" . }}-servers
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "sluice.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchExpressions:
+      - {key: seldon-server-name, operator: Exists}
+  policyTypes: [Ingress]
+  ingress:
+    # the agent, over HTTP and gRPC
+    - from:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: seldon-envoy}
+      ports: [{port: 9001}, {port: 9501}]
+    # counters of the agent and of our runtime
+    - from: {{- toYaml .Values.networkPolicy.observers | nindent 8 }}
+      ports: [{port: 9006}, {port: 8082}]
+{{- end }}

@@ -1,0 +1,1 @@
+"""Brings access, fallback and outputs of deployments to the gateway of their namespace."""

@@ -1,0 +1,101 @@
+"""Writes a gateway's Secret, and asks its Pods what they have loaded."""
+
+import base64
+import time
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+import httpx
+from sluice_kube.errors import ConflictError, ExternalError, NotFoundError
+from sluice_kube.interface import KubernetesApi
+from sluice_kube.resources import MANAGED_BY, POD, SECRET, Object, name_of
+
+from sluice_operator.gateway.cluster_config import GatewayConfig
+from sluice_operator.kube.rbac import GATEWAY_SECRET
+
+SELECTOR = "app.kubernetes.io/part-of=sluice,app.kubernetes.io/component=gateway"
+ARCHIVE_KEY, PROTECTED_KEY = "config.tgz", "protected"
+REFRESH_ANNOTATION = "sluice.dev/refreshed-at"
+TIMEOUT_SECONDS = 2.0
+_DRAINING = "listener_manager.total_filter_chains_draining"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GatewayPod:
+    """What one Pod reports."""
+
+    name: str
+    uid: str
+    is_ready: bool
+    versions: frozenset[str] = frozenset()
+    error: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Delivery:
+    """The gateway of one namespace; each method may raise a `ClusterError`."""
+
+    cluster: KubernetesApi
+    namespace: str
+    http: httpx.Client = field(
+        default_factory=lambda: httpx.Client(timeout=TIMEOUT_SECONDS, trust_env=False)
+    )
+
+    def read_protected(self) -> list[str]:
+        """Deployments that were protected when the Secret was last written."""
+        found = self.cluster.get(SECRET, self.namespace, GATEWAY_SECRET) or {}
+        names = base64.b64decode(found.get("data", {}).get(PROTECTED_KEY, ""))
+        return names.decode(errors="replace").split()
+
+    def write(self, config: GatewayConfig, protected: Iterable[str]) -> None:
+        """Make the Secret say this, if it does not."""
+        contents = {ARCHIVE_KEY: config.archive, PROTECTED_KEY: " ".join(protected).encode()}
+        data = {key: base64.b64encode(content).decode() for key, content in contents.items()}
+        found = self.cluster.get(SECRET, self.namespace, GATEWAY_SECRET)
+        if found is None:
+            labels = {**MANAGED_BY, "app.kubernetes.io/part-of": "sluice"}
+            metadata = {"name": GATEWAY_SECRET, "namespace": self.namespace, "labels": labels}
+            self.cluster.create(SECRET, {"metadata": metadata, "data": data})
+        elif found.get("data") != data:
+            self.cluster.replace(SECRET, {**found, "data": data})
+
+    def list_pods(self) -> list[GatewayPod]:
+        """Those that run."""
+        pods = self.cluster.list(POD, self.namespace, selector=SELECTOR)
+        return [self._ask(pod) for pod in pods if pod["status"].get("phase") == "Running"]
+
+    def refresh(self, pod: GatewayPod) -> None:
+        """The kubelet renews a volume when its Pod changes, and otherwise after 60 to 90 s."""
+        metadata = {"name": pod.name, "namespace": self.namespace, "uid": pod.uid}
+        annotations = {REFRESH_ANNOTATION: f"{time.time():.1f}"}
+        try:
+            self.cluster.apply(POD, {"metadata": {**metadata, "annotations": annotations}})
+        except (ConflictError, NotFoundError):
+            return  # the Pod is gone
+
+    def _ask(self, pod: Object) -> GatewayPod:
+        conditions = pod["status"].get("conditions", ())
+        is_ready = any(one["type"] == "Ready" and one["status"] == "True" for one in conditions)
+        try:
+            versions, error = self._fetch_versions(pod), ""
+        except ExternalError as unknown:
+            versions, error = frozenset(), str(unknown)
+        name, uid = name_of(pod), pod["metadata"]["uid"]
+        return GatewayPod(name=name, uid=uid, is_ready=is_ready, versions=versions, error=error)
+
+    def _fetch_versions(self, pod: Object) -> frozenset[str]:
+        ports = (port for one in pod["spec"]["containers"] for port in one.get("ports", ()))
+        port = next((one["containerPort"] for one in ports if one.get("name") == "status"), None)
+        if port is None:
+            raise ExternalError("is of an older chart; upgrade its release")
+        host = pod["status"].get("podIP", "")
+        try:
+            answer = self.http.get(httpx.URL(scheme="http", host=host, port=port, path="/versions"))
+            listed = answer.raise_for_status().json()["stats"]
+        except (httpx.HTTPError, ValueError, KeyError) as silent:
+            message = f"does not answer at port {port} ({silent}); check the NetworkPolicies"
+            raise ExternalError(message) from silent
+        stats = {one.get("name"): one.get("value") for one in listed}
+        if stats.pop(_DRAINING, 0):
+            raise ExternalError("still serves connections by an older listener; wait a minute")
+        return frozenset(map(str, stats.values()))

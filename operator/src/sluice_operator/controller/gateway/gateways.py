@@ -1,0 +1,119 @@
+"""The gateways of all namespaces, as the operator's process and its workers use them."""
+
+import logging
+import threading
+import time
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+
+from sluice_kube.errors import ClusterError
+from sluice_kube.interface import KubernetesApi, Plain
+from sluice_kube.resources import (
+    MODEL_DEPLOYMENT,
+    SELDON_DEPLOYMENT,
+    SELDON_MODEL,
+    Object,
+    name_of,
+    namespace_of,
+)
+
+from sluice_operator.api.v1alpha1 import BackendType
+from sluice_operator.controller.gateway.conditions import LOADED, build_unconfirmed
+from sluice_operator.controller.gateway.delivery import Delivery
+from sluice_operator.controller.gateway.hosts import HostReader, select_fields
+from sluice_operator.controller.gateway.sync import GRACE_SECONDS, GatewaySync
+from sluice_operator.controller.workqueue import Key
+from sluice_operator.kube.cache import ObjectCache
+from sluice_operator.rollout.conditions import Condition
+
+PASS_SECONDS = 1.0
+Report = tuple[Plain, tuple[Condition, ...]]
+"""Fields of a spec, and the conditions that hold for exactly these."""
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(slots=True, kw_only=True)
+class Gateways:
+    """One thread for each namespace writes reports; all workers read them."""
+
+    cluster: KubernetesApi
+    store: ObjectCache
+    namespaces: tuple[str, ...]
+    require_access: bool
+    notify: Callable[[Key], None]
+    _reports: dict[str, Mapping[str, Report]] = field(default_factory=dict)
+
+    def build_conditions(self, body: Object) -> tuple[Condition, ...]:
+        """None for a deployment that asks nothing of a gateway."""
+        fields = select_fields(body)
+        if not fields and not self.require_access:
+            return ()
+        if obstacle := self._find_obstacle(body):
+            is_open = fields == {"access": {"anonymous": True}}
+            return () if is_open else self._build_unconfirmed(body, obstacle)
+        report = self._reports.get(namespace_of(body), {}).get(name_of(body))
+        return report[1] if report and report[0] == fields else self._build_unconfirmed(body, "")
+
+    def is_unguarded(self, body: Object) -> bool:
+        """Whether its first model must wait; one that serves is left alone, rollbacks included."""
+        access = select_fields(body).get("access")
+        if not (self.require_access if access is None else not access.get("anonymous")):
+            return False
+        key = namespace_of(body), name_of(body)
+        serves = any(self.store.owned(kind, *key) for kind in (SELDON_MODEL, SELDON_DEPLOYMENT))
+        return not serves and LOADED not in self.build_conditions(body)
+
+    def start(self, is_leading: Callable[[], bool], stop: threading.Event) -> None:
+        """Until `stop` is set."""
+        for namespace in set(self.namespaces):
+            arguments = namespace, is_leading, stop
+            threading.Thread(target=self._run, args=arguments, name="gateway", daemon=True).start()
+
+    def _run(self, namespace: str, is_leading: Callable[[], bool], stop: threading.Event) -> None:
+        delivery, required = Delivery(self.cluster, namespace), self.require_access
+        while not stop.is_set():
+            reader = HostReader(self.cluster, self.store, namespace, require_access=required)
+            sync, synced_at = (
+                GatewaySync(reader, delivery, require_access=required),
+                time.monotonic(),
+            )
+            self._reports.pop(namespace, None)
+            while not stop.wait(PASS_SECONDS) and is_leading():
+                synced_at = self._step(sync, namespace, synced_at)
+
+    def _step(self, sync: GatewaySync, namespace: str, synced_at: float) -> float:
+        """When the last pass succeeded, or its failure was reported."""
+        listed, now = self.store.all(MODEL_DEPLOYMENT), time.monotonic()
+        bodies = {name_of(one): one for one in listed if namespace_of(one) == namespace}
+        try:
+            conditions = sync.step(bodies, now)
+        except Exception as failed:  # noqa: BLE001 - if this thread ended, no token could be revoked
+            if now - synced_at < GRACE_SECONDS:
+                return synced_at
+            error = f"the gateway cannot be updated: {failed}"
+            _log.warning("%s: %s", namespace, error, exc_info=not isinstance(failed, ClusterError))
+            conditions = {name: self._build_unconfirmed(one, error) for name, one in bodies.items()}
+        reports = {name: (select_fields(bodies[name]), one) for name, one in conditions.items()}
+        before, self._reports[namespace] = self._reports.get(namespace, {}), reports
+        for name, report in reports.items():
+            if before.get(name) != report:
+                self.notify((namespace, name))
+        return now
+
+    def _find_obstacle(self, body: Object) -> str:
+        if body["spec"].get("backend", {}).get("type") == BackendType.SELDON_V1:
+            return (
+                "requests for Seldon Core 1 pass no gateway of Sluice; protect them at the ingress,"
+                " and write `access: {anonymous: true}`"
+            )
+        if namespace_of(body) not in self.namespaces:
+            return (
+                f"the operator configures no gateway in {namespace_of(body)}; add that namespace to"
+                " `gateway.namespaces` of its chart"
+            )
+        return ""
+
+    def _build_unconfirmed(self, body: Object, error: str) -> tuple[Condition, ...]:
+        has_access = self.require_access or "access" in select_fields(body)
+        return build_unconfirmed(error, has_access=has_access)

@@ -1,0 +1,139 @@
+"""What a gateway is to enforce, from the ModelDeployments and token Secrets of its namespace."""
+
+import base64
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+
+from pydantic import ValidationError
+from sluice_kube.errors import ForbiddenError
+from sluice_kube.interface import KubernetesApi, Plain
+from sluice_kube.resources import DEPLOYMENT_LABEL, SECRET, SELDON_MODEL, Object, name_of
+
+from sluice_operator.api.access import TokenSource
+from sluice_operator.api.fallback import Fallback
+from sluice_operator.api.outputs import Outputs
+from sluice_operator.errors import SpecError
+from sluice_operator.gateway.cluster_names import resembles_revision
+from sluice_operator.gateway.cluster_routes import SELDON_CLUSTER, HostSettings
+from sluice_operator.gateway.fallback import build_route_config, read_revisions
+from sluice_operator.gateway.policy import AccessPolicy, resolve_policy
+from sluice_operator.kube.cache import ObjectCache
+
+REFRESH_SECONDS = 5.0
+"""Between two reads of one Secret. A watch would need the right to list Secrets."""
+MAX_REFRESHES = 20
+"""Secrets that are read again in one pass."""
+CLOSED = HostSettings(policy=AccessPolicy(allowed_clients=()))
+_DEFAULT_SECRET = TokenSource().secret_name
+_UNDECLARED = AccessPolicy(
+    allowed_clients=(),
+    problems=(
+        (
+            "spec.access is missing, and this installation requires it: all requests are refused;"
+            " write `access: {tokens: {}}`, or `access: {anonymous: true}` to answer all"
+        ),
+    ),
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _TokenSecret:
+    version: str = ""
+    error: str = ""
+    data: Mapping[str, str] = field(default_factory=dict, compare=False)
+
+
+class HostReader:
+    """For one namespace; a deployment is worked out again only when it has changed."""
+
+    def __init__(
+        self, cluster: KubernetesApi, store: ObjectCache, namespace: str, *, require_access: bool
+    ) -> None:
+        self._cluster, self._store, self._namespace = cluster, store, namespace
+        self._require_access = require_access
+        self._secrets: dict[str, _TokenSecret] = {}
+        self._read_at: dict[str, float] = {}
+        self._built: dict[str, tuple[object, HostSettings]] = {}
+
+    def read(
+        self, bodies: Mapping[str, Object], protected: Iterable[str], now: float
+    ) -> dict[str, HostSettings]:
+        """The hosts by name; Models that outlive one of the `protected` deployments stay closed.
+
+        Raises:
+            ClusterError: The API server is away, which must not revoke any token.
+        """
+        self._refresh_secrets({_find_secret(body) for body in bodies.values()} - {""}, now)
+        self._built = {
+            name: self._build_host(body)
+            for name, body in bodies.items()
+            if self._require_access or select_fields(body) or resembles_revision(name)
+        }
+        gone = (name for name in protected if name not in bodies)
+        left = (name for name in gone if self._store.owned(SELDON_MODEL, self._namespace, name))
+        return dict.fromkeys(left, CLOSED) | {name: one for name, (_, one) in self._built.items()}
+
+    def _build_host(self, body: Object) -> tuple[object, HostSettings]:
+        """With what it was made from."""
+        name, fields = name_of(body), select_fields(body)
+        revisions = read_revisions(body.get("status") or {})
+        entry = self._store.get(SELDON_MODEL, self._namespace, name)
+        owner = entry["metadata"].get("labels", {}).get(DEPLOYMENT_LABEL, name) if entry else name
+        basis = fields, revisions, owner, self._secrets.get(_find_secret(body))
+        if (known := self._built.get(name)) and known[0] == basis:
+            return known
+        policy = resolve_policy(body, None, self._read_tokens)
+        if policy is None and self._require_access:
+            policy = _UNDECLARED
+        answers, error = _build_answers(name, fields, revisions)
+        host = HostSettings(policy=policy, answers=answers, error=error, has_entry=owner == name)
+        return basis, host
+
+    def _refresh_secrets(self, names: set[str], now: float) -> None:
+        for unused in self._secrets.keys() - names:
+            del self._secrets[unused], self._read_at[unused]
+        due = sorted(
+            (at, name) for name, at in self._read_at.items() if now - at >= REFRESH_SECONDS
+        )
+        for name in (*(names - self._secrets.keys()), *(name for _, name in due[:MAX_REFRESHES])):
+            self._secrets[name], self._read_at[name] = self._fetch_secret(name), now
+
+    def _fetch_secret(self, name: str) -> _TokenSecret:
+        try:
+            found = self._cluster.get(SECRET, self._namespace, name)
+        except ForbiddenError:
+            advice = "add it to `gateway.tokenSecrets` of the operator's chart"
+            return _TokenSecret(error=f"the operator may not read the Secret {name}; {advice}")
+        if found is None:
+            return _TokenSecret(error=f"there is no Secret {name}; run `sluice token create`")
+        version = found["metadata"]["resourceVersion"]
+        return _TokenSecret(version=version, data=found.get("data") or {})
+
+    def _read_tokens(self, name: str, key: str) -> bytes:
+        secret = self._secrets[name]
+        if key not in secret.data:
+            missing = f"the Secret {name} has no key {key}; run `sluice token create`"
+            raise SpecError(secret.error or missing)
+        return base64.b64decode(secret.data[key])
+
+
+def select_fields(body: Object) -> Plain:
+    """The fields of a spec that the gateway carries out."""
+    spec = body.get("spec") or {}
+    return {key: spec[key] for key in ("access", "fallback", "outputs") if key in spec}
+
+
+def _find_secret(body: Object) -> str:
+    tokens = select_fields(body).get("access", {}).get("tokens")
+    return "" if tokens is None else str(tokens.get("secretName", _DEFAULT_SECRET))
+
+
+def _build_answers(name: str, fields: Plain, revisions: tuple[str, ...]) -> tuple[Plain, str]:
+    """Or why there are none: one unreadable spec must not stop the changes of all others."""
+    try:
+        fallback = Fallback.model_validate(fields["fallback"]) if "fallback" in fields else None
+        outputs = Outputs.model_validate(fields["outputs"]) if "outputs" in fields else None
+    except ValidationError as invalid:
+        reason = invalid.errors()[0]["msg"]
+        return {}, f"spec.{invalid.title.lower()}: {reason}; correct the ModelDeployment"
+    return build_route_config(name, fallback, outputs, revisions, seldon_cluster=SELDON_CLUSTER), ""

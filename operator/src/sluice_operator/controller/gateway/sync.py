@@ -1,0 +1,105 @@
+"""Keeps one gateway up to date, and knows whose settings all of its Pods have loaded."""
+
+import logging
+import math
+from collections import deque
+from collections.abc import Mapping, Sequence
+
+from sluice_kube.errors import ClusterError
+from sluice_kube.resources import Object
+
+from sluice_operator.controller.gateway.conditions import LOADED, build_unconfirmed
+from sluice_operator.controller.gateway.delivery import Delivery, GatewayPod
+from sluice_operator.controller.gateway.hosts import REFRESH_SECONDS, HostReader
+from sluice_operator.gateway.cluster_config import GatewayConfig, build_config
+from sluice_operator.gateway.cluster_routes import HostSettings
+from sluice_operator.gateway.policy import build_access_conditions
+from sluice_operator.rollout.conditions import Condition
+
+GRACE_SECONDS = 30.0
+"""How long a gateway may be behind or silent before deployments report it as a failure."""
+MAX_HISTORY = 30
+Hosts = Mapping[str, HostSettings]
+
+_log = logging.getLogger(__name__)
+
+
+class GatewaySync:
+    """For one namespace, while one replica leads; used by one thread."""
+
+    def __init__(self, reader: HostReader, delivery: Delivery, *, require_access: bool) -> None:
+        self._reader, self._delivery, self._require_access = reader, delivery, require_access
+        self._hosts: Hosts = {}
+        self._config: GatewayConfig | None = None
+        self._history: deque[tuple[frozenset[str], Hosts]] = deque(maxlen=MAX_HISTORY)
+        """Under steady change Pods never have the newest, yet have what most deployments want."""
+        self._loaded: set[str] = set()
+        self._behind_since: float | None = None
+        self._check_at = -math.inf
+        self._error = ""
+
+    def step(self, bodies: Mapping[str, Object], now: float) -> dict[str, tuple[Condition, ...]]:
+        """One pass; the conditions of each deployment.
+
+        Raises:
+            ClusterError: The Secrets could not be read; the gateway keeps what it has.
+        """
+        protected = self._protected if self._config else self._delivery.read_protected()
+        hosts = self._reader.read(bodies, protected, now)
+        if self._config is None or hosts != self._hosts:
+            self._config = build_config(hosts, require_access=self._require_access)
+            self._loaded = {name for name in self._loaded if hosts.get(name) == self._hosts[name]}
+            self._hosts, self._check_at = hosts, now
+            self._history.appendleft((self._config.versions, hosts))
+        if now >= self._check_at:
+            self._note(self._deliver(self._config), now)
+        return {name: self._build_conditions(name) for name in hosts.keys() & bodies.keys()}
+
+    @property
+    def _protected(self) -> list[str]:
+        return sorted(name for name, one in self._hosts.items() if one.policy)
+
+    def _deliver(self, config: GatewayConfig) -> str:
+        """Why not every request meets this configuration yet."""
+        try:
+            pods = self._delivery.list_pods()
+            self._confirm([pod for pod in pods if pod.is_ready])
+            self._delivery.write(config, self._protected)
+            behind = [pod for pod in pods if not config.versions <= pod.versions]
+            for pod in behind if self._hosts or not self._error else ():
+                self._delivery.refresh(pod)
+        except ClusterError as refused:
+            return f"the gateway cannot be updated: {refused}"
+        if not any(pod.is_ready for pod in pods):
+            return "no Pod of the gateway is ready; check `gateway.install` of the chart seldon"
+        unloaded = "has not loaded the settings; see its log, and `gateway.enforce` of its chart"
+        return next((f"Pod {p.name} {p.error or unloaded}" for p in behind if p.is_ready), "")
+
+    def _confirm(self, pods: Sequence[GatewayPod]) -> None:
+        """A Pod that is silent, or between two states, changes nothing until the grace is over."""
+        found = (next((h for v, h in self._history if v <= pod.versions), None) for pod in pods)
+        states = [state for state in found if state is not None]
+        if not pods or len(states) < len(pods):
+            self._loaded = set() if self._error else self._loaded
+            return
+        wanted = self._hosts.items()
+        loaded = {name for name, host in wanted if all(one.get(name) == host for one in states)}
+        if loaded - self._loaded:
+            self._behind_since = None
+        self._loaded = loaded
+
+    def _note(self, problem: str, now: float) -> None:
+        since = now if self._behind_since is None else self._behind_since
+        self._behind_since = since if problem else None
+        error = problem if now - since >= GRACE_SECONDS else ""
+        if error and error != self._error:
+            _log.warning("Gateway in %s: %s", self._delivery.namespace, error)
+        self._error = error
+        self._check_at = now if problem and not error else now + REFRESH_SECONDS
+
+    def _build_conditions(self, name: str) -> tuple[Condition, ...]:
+        host = self._hosts[name]
+        if name not in self._loaded:
+            return build_unconfirmed(self._error, has_access=host.policy is not None)
+        ready = build_unconfirmed(host.error, has_access=False) if host.error else (LOADED,)
+        return *build_access_conditions(host.policy), *ready

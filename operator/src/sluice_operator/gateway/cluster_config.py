@@ -1,0 +1,136 @@
+"""The files that the gateway in a cluster watches, and the archive in which they travel."""
+
+import gzip
+import hashlib
+import io
+import json
+import tarfile
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from sluice_operator.gateway import access, fallback
+from sluice_operator.gateway.cluster_names import build_header_mutation
+from sluice_operator.gateway.cluster_routes import (
+    BUFFER,
+    BUFFER_API,
+    MAX_RETRY_BYTES,
+    ROUTE_TABLE,
+    HostSettings,
+    build_plain_routes,
+    build_routes,
+)
+from sluice_operator.gateway.envoy_api import Json, build_typed
+from sluice_operator.gateway.oidc import build_jwks_clusters
+
+USERS_PORT = 9000
+LISTENER = "envoy.config.listener.v3.Listener"
+_FILTERS = "envoy.extensions.filters"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GatewayConfig:
+    """One state of all files."""
+
+    archive: bytes
+    """As tar with gzip: a Secret holds 1 MiB, which the routes of 400 deployments exceed."""
+    versions: frozenset[str]
+    """One digest for each file; an Envoy reports those that it has accepted."""
+
+
+def build_config(hosts: Mapping[str, HostSettings], *, require_access: bool) -> GatewayConfig:
+    """Equal settings give equal bytes."""
+    archive, versions = io.BytesIO(), set()
+    with tarfile.open(fileobj=archive, mode="w") as tar:
+        for name, resources in _build_resources(hosts, require_access=require_access).items():
+            text = json.dumps(resources, separators=(",", ":"))
+            version = hashlib.sha256(text.encode()).hexdigest()[:16]
+            versions.add(version)
+            content = f'{{"version_info":"{version}","resources":{text}}}'.encode()
+            member = tarfile.TarInfo(f"{name}.json")
+            member.size = len(content)
+            tar.addfile(member, io.BytesIO(content))
+    packed = gzip.compress(archive.getvalue(), compresslevel=6, mtime=0)
+    return GatewayConfig(archive=packed, versions=frozenset(versions))
+
+
+def build_plain_listener() -> Json:
+    """For a gateway that no operator configures; Envoy 1.34 understands it."""
+    return _build_listener((), (), {"route_config": build_plain_routes()})
+
+
+def _build_resources(
+    hosts: Mapping[str, HostSettings], *, require_access: bool
+) -> dict[str, list[Json]]:
+    policies = {name: one.policy for name, one in hosts.items() if one.policy}
+    routes = build_routes(hosts, require_access=require_access)
+    filters = access.build_filter_files(policies)
+    return {
+        **{f"filter-{name}": file["resources"] for name, file in filters.items()},
+        "clusters": build_jwks_clusters(policies),
+        "routes": [build_typed("envoy.config.route.v3.RouteConfiguration", **routes)],
+        "listeners": [build_typed(LISTENER, **_build_enforcing_listener())],
+    }
+
+
+def _build_enforcing_listener() -> Json:
+    """The same for any deployments, so that no change of them drains a connection."""
+    options = access.PATH_OPTIONS | {
+        "early_header_mutation_extensions": [build_header_mutation()],
+        "rds": {"route_config_name": ROUTE_TABLE, "config_source": _watch("routes")},
+        "local_reply_config": {"mappers": access.build_reply_mappers()},
+        "access_log": [_build_response_counter()],
+    }
+    guards = access.build_http_filters(lambda name: _watch(f"filter-{name}"), disabled=True)
+    return _build_listener(guards, fallback.build_filters(), options)
+
+
+def _watch(name: str) -> Json:
+    """Where helm/seldon/files/gateway.sh puts a file, from Envoy's working directory."""
+    return {"path_config_source": {"path": f"live/{name}.json"}}
+
+
+def _build_response_counter() -> Json:
+    """By the name of the route: a name that callers choose would make series without end."""
+    labels = {
+        "deployment": "%ROUTE_NAME%",
+        "code": "%RESPONSE_CODE%",
+        "grpc_status": "%GRPC_STATUS_NUMBER%",
+    }
+    tags = [{"name": name, "value_format": value} for name, value in labels.items()]
+    config = build_typed(
+        "envoy.extensions.access_loggers.stats.v3.Config",
+        stats_scope={"prefix": "sluice"},
+        counters=[{"stat": {"name": "responses", "tags": tags}, "value_fixed": 1}],
+    )
+    return {"name": "responses", "typed_config": config}
+
+
+def _build_listener(first: Sequence[Json], last: Sequence[Json], options: Json) -> Json:
+    buffer = build_typed(f"{BUFFER_API}.Buffer", max_request_bytes=MAX_RETRY_BYTES)
+    router = build_typed(f"{_FILTERS}.http.router.v3.Router", suppress_envoy_headers=True)
+    manager = build_typed(
+        f"{_FILTERS}.network.http_connection_manager.v3.HttpConnectionManager",
+        stat_prefix="users",
+        generate_request_id=False,
+        server_header_transformation="PASS_THROUGH",
+        # callers come anew to a Pod that stays, before one that is drained ends
+        common_http_protocol_options={"max_connection_duration": "15s"},
+        http1_safe_max_connection_duration=True,
+        http_filters=[
+            *first,
+            {"name": BUFFER, "disabled": True, "typed_config": buffer},
+            *last,
+            {"name": "envoy.filters.http.router", "typed_config": router},
+        ],
+        **options,
+    )
+    inspector = build_typed(f"{_FILTERS}.listener.http_inspector.v3.HttpInspector")
+    address = {"address": "0.0.0.0", "port_value": USERS_PORT}  # noqa: S104 - within its Pod
+    return {
+        "name": "users",
+        "address": {"socket_address": address},
+        # a connection lasts from its first byte on, or one opened ahead would be cut before its use
+        "listener_filters": [{"name": "http_inspector", "typed_config": inspector}],
+        "listener_filters_timeout": "3600s",
+        "filter_chains": [{"filters": [{"name": "http", "typed_config": manager}]}],
+    }

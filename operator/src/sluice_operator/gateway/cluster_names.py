@@ -1,0 +1,58 @@
+"""Which deployment a request for Seldon Core 2 belongs to, decided before a route is chosen.
+
+Seldon's Envoy routes by `seldon-model` alone, and fills it from the path where it is missing. The
+gateway always sets it, so both mean the same Model. `x-seldon-route` only chooses among the
+revisions of that name; but on such a route Seldon keeps a caller's `seldon-internal-model`, by
+which its agent picks any model of the server.
+
+Source: scheduler/pkg/envoy and scheduler/pkg/agent/rproxy*.go of Seldon Core 2.6.0 and 2.10.2.
+"""
+
+import re
+
+from sluice_operator.gateway.envoy_api import Json, build_header, build_typed
+
+DOMAIN_HEADER = "x-sluice-domain"
+"""Chooses the virtual host in one lookup: the Model's name, with `~` before a revision's digits."""
+SERVER_API = "~server"
+"""The domain of paths such as `/v2/repository`, which act on every model of a server."""
+_REVISION = "^(.+)-([0-9a-f]{8})$"
+_MODEL = "request.headers['seldon-model']"
+_FIND_MODEL = (
+    f"'seldon-model' in request.headers && {_MODEL} != '' ? {_MODEL}"
+    " : request.url_path.matches('^/v2/models/[^/]')"
+    r" ? re.extract(request.url_path, '^/v2/models/([^/]+)', r'\1')"
+    " : request.url_path.matches('^/v2/pipelines/[^/]')"
+    r" ? re.extract(request.url_path, '^/v2/pipelines/([^/]+)', r'\1.pipeline')"
+    " : '~none'"
+)
+_FIND_DOMAIN = (
+    "request.url_path.startsWith('/v2/')"
+    " && !request.url_path.matches('^/v2/(models|pipelines|health|docs)(/|$)')"
+    f" ? '{SERVER_API}'"
+    rf" : {_MODEL}.matches('{_REVISION}') ? re.extract({_MODEL}, '{_REVISION}', r'\1~\2')"
+    f" : {_MODEL}"
+)
+
+
+def build_header_mutation() -> Json:
+    """For `early_header_mutation_extensions`; where an expression fails, no route is found."""
+    mutations = [
+        {"remove": "seldon-internal-model"},
+        {"remove": DOMAIN_HEADER},
+        {"append": build_header("seldon-model", f"%CEL({_FIND_MODEL})%")},
+        {"append": build_header(DOMAIN_HEADER, f"%CEL({_FIND_DOMAIN})%")},
+    ]
+    kind = "envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation"
+    return {"name": "names", "typed_config": build_typed(kind, mutations=mutations)}
+
+
+def list_domains(deployment: str, *, has_entry: bool = True) -> list[str]:
+    """Its Experiment, all revisions that it will ever have, and its entry Model."""
+    entry = [re.sub(_REVISION, r"\1~\2", deployment)] if has_entry else []
+    return [f"{deployment}.experiment", f"{deployment}~*", *entry]
+
+
+def resembles_revision(deployment: str) -> bool:
+    """Whether it needs a virtual host even if open: `churn-20240131` is no revision of `churn`."""
+    return re.match(_REVISION, deployment) is not None

@@ -1,0 +1,108 @@
+"""The routes of the gateway in a cluster: one virtual host for each deployment that needs one."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from http import HTTPStatus
+
+from sluice_operator.gateway.access import protect_route
+from sluice_operator.gateway.cluster_names import DOMAIN_HEADER, SERVER_API, list_domains
+from sluice_operator.gateway.envoy_api import Json, build_typed
+from sluice_operator.gateway.policy import AccessPolicy
+
+SELDON_CLUSTER = "seldon"
+ROUTE_TABLE = "models"
+BUFFER, BUFFER_API = "envoy.filters.http.buffer", "envoy.extensions.filters.http.buffer.v3"
+MAX_RETRY_BYTES = 1 << 20
+# The cluster in helm/seldon/templates/_gateway.tpl puts these headers together.
+_NO_SERVER_ANSWERED = {
+    "x-sluice-answer": (
+        # Seldon's Envoy: 503 or UNAVAILABLE, without the time that a server took
+        r"-*\|(503\|.*|200\|14\|(-?|(upstream connect error|no healthy upstream).*))",
+        # Seldon's agent, in a Pod without the model
+        r".*\|5\|Model .* not found \(err: .*",
+    ),
+    # The same over HTTP; or 502 as its server is gone. A late 502 may be the request's own doing,
+    # so that request is repeated twice at most.
+    "x-sluice-attempt": (r"-?\|502\|([12]\|.*|.*\|[0-2])|text/plain; charset=utf-8\|404\|.*",),
+    # Seldon's Envoy has no route, which may come back unless the caller keeps an old one
+    "x-sluice-route": (r"/(v2/models|inference).*\|-?\|-?\|(404\|-?|200\|12)",),
+}
+_RETRY_POLICY = {
+    "retry_on": "reset,retriable-headers",
+    "retriable_headers": [
+        {"name": name, "string_match": {"safe_regex": {"regex": pattern}}}
+        for name, patterns in _NO_SERVER_ANSWERED.items()
+        for pattern in patterns
+    ],
+    "num_retries": 30,  # together some 3 s, at most 7 s
+    "retry_back_off": {"base_interval": "0.025s", "max_interval": "0.25s"},
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HostSettings:
+    """All that the gateway knows of one deployment."""
+
+    policy: AccessPolicy | None = None
+    answers: Json = field(default_factory=dict)
+    """Settings of the filter for `spec.fallback` and `spec.outputs`."""
+    error: str = ""
+    """Why those two are not carried out."""
+    has_entry: bool = True
+    """False where its name is taken by a revision of another deployment."""
+
+
+def build_plain_routes() -> Json:
+    """Passes everything on, with retries."""
+    return {
+        "name": ROUTE_TABLE,
+        "response_headers_to_remove": list(_NO_SERVER_ANSWERED),
+        "virtual_hosts": [_build_host("", ["*"])],
+    }
+
+
+def build_routes(hosts: Mapping[str, HostSettings], *, require_access: bool) -> Json:
+    """By deployment; any other name is passed on, or refused with `require_access`."""
+    built = []
+    for name, one in sorted(hosts.items()):
+        host = _build_host(name, list_domains(name, has_entry=one.has_entry))
+        host["typed_per_filter_config"] = one.answers
+        built.append(protect_route(host, name, one.policy))
+    if any(one.policy for one in hosts.values()):
+        built.append(_build_refusal(SERVER_API, "this path acts on all models of a server"))
+    unknown = _build_refusal("*", "no deployment of this name has spec.access")
+    return build_plain_routes() | {
+        "vhost_header": DOMAIN_HEADER,
+        "request_headers_to_remove": [DOMAIN_HEADER],
+        "virtual_hosts": [*built, unknown if require_access else _build_host("", ["*"])],
+    }
+
+
+def _build_host(deployment: str, domains: list[str]) -> Json:
+    """Envoy repeats only what has arrived as a whole; how long it may take is Seldon's to say."""
+    once = {"cluster": SELDON_CLUSTER, "timeout": "0s"}
+    is_small = {"name": "content-length", "range_match": {"start": 0, "end": MAX_RETRY_BYTES + 1}}
+    has_length = {"name": "content-length", "present_match": True}
+    limit = {"max_request_bytes": MAX_RETRY_BYTES}
+    buffer = {BUFFER: build_typed(f"{BUFFER_API}.BufferPerRoute", buffer=limit)}
+    routes: list[Json] = [
+        {
+            "match": {"prefix": "/", "headers": [is_small]},
+            "route": once,
+            "typed_per_filter_config": buffer,
+        },
+        {"match": {"prefix": "/", "headers": [has_length]}, "route": {**once, "retry_policy": {}}},
+        {"match": {"prefix": "/"}, "route": once},  # gRPC, and what has no body
+    ]
+    return {
+        "name": deployment or "~others",
+        "domains": domains,
+        "retry_policy": _RETRY_POLICY,
+        "routes": [{"name": deployment, **route} for route in routes],
+    }
+
+
+def _build_refusal(domain: str, reason: str) -> Json:
+    response = {"status": HTTPStatus.FORBIDDEN, "body": {"inline_string": reason}}
+    route = {"match": {"prefix": "/"}, "direct_response": response}
+    return {"name": domain, "domains": [domain], "routes": [route]}

@@ -1,0 +1,314 @@
+"""The operator with the chart's rights, the chart's gateway, and the double of Seldon behind it.
+
+The stories build on each other, in this order.
+"""
+
+import json
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, closing
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import httpx
+import pytest
+import yaml
+from control_plane import ControlPlane
+from envoy import get_envoy_path
+from eventually import eventually
+from gateway_pod import GatewayProcess, Kubelet, read_archive
+from helm_charts import alone, rendered
+from house import ROOT
+from prometheus_client.parser import text_string_to_metric_families
+from seldon_double.double import Ground, SeldonDouble
+from seldon_double.floor import Workshop
+from seldon_double.mesh import Site
+from seldon_double.release import RELEASES
+from seldon_double_world import INPUT
+from sluice_cli.doctor.checks import run_checks_with_login
+from sluice_cli.doctor.result import Group
+from sluice_cli.doctor.suggested_commands import SuggestedCommands
+from sluice_kube.client import KubernetesClient
+from sluice_kube.login import login
+from sluice_kube.resources import MODEL_DEPLOYMENT, SECRET, SELDON_MODEL, SELDON_SERVER, name_of
+from sluice_operator.controller.gateway.delivery import Delivery
+from sluice_operator.controller.gateway.hosts import HostReader
+from sluice_operator.controller.gateway.sync import GRACE_SECONDS, GatewaySync
+from sluice_operator.gateway.token_file import build_token
+from sluice_operator.kube.cache import ObjectCache
+from sluice_operator.kube.rbac import GATEWAY_SECRET
+from sluice_operator.local.free_ports import PortPool
+from sluice_operator.local.process import Process
+
+HOME = "sluice"
+SHOP, SHOP_RECORD = build_token("shop", bytes(range(36)))
+BATCH, BATCH_RECORD = build_token("batch", bytes(range(1, 37)))
+ACCESS = {"tokens": {}, "limits": {"clients": [{"name": "batch", "requests": 1, "per": "1h"}]}}
+FALLBACK = {"default": {"value": "7", "datatype": "INT64"}}
+OPEN = "churn-20240131"
+"""Named like a revision of the protected `churn`."""
+GRPC_PATH = "/inference.GRPCInferenceService/ModelInfer"
+WAIT = {"within": 120, "every": 0.2}
+
+
+@dataclass(kw_only=True)
+class World:
+    plane: ControlPlane
+    api: KubernetesClient
+    folder: Path
+    seldon: httpx.URL
+    gateway: GatewayProcess
+    kubelet: Kubelet
+    operator: Process
+    http: httpx.Client
+
+    def deploy(self, name: str, namespace: str = HOME, **fields: Any) -> None:
+        self.behave(name)
+        model = {"uri": (self.folder / name).as_uri(), "requirements": ["sklearn"]}
+        spec = {"model": model, "strategy": {"type": "Immediate"}, **fields}
+        metadata = {"name": name, "namespace": namespace}
+        self.api.apply(MODEL_DEPLOYMENT, {"metadata": metadata, "spec": spec})
+
+    def behave(self, name: str, **behaviour: Any) -> None:
+        (self.folder / name).mkdir(exist_ok=True)
+        (self.folder / name / "behaviour.json").write_text(json.dumps(behaviour))
+
+    def store_tokens(self, *records: Any, secret: str = "sluice-tokens") -> None:
+        data = {"churn": "\n".join(one.format_line() for one in records)}
+        self.api.apply(
+            SECRET, {"metadata": {"name": secret, "namespace": HOME}, "stringData": data}
+        )
+
+    def status(self, name: str, namespace: str = HOME) -> dict[str, Any]:
+        return self.api.get(MODEL_DEPLOYMENT, namespace, name).get("status", {})
+
+    def await_reason(self, name: str, kind: str, reason: str, namespace: str = HOME) -> str:
+        """The message of the condition."""
+
+        def read() -> str:
+            found = self.status(name, namespace).get("conditions", ())
+            messages = {(one["type"], one["reason"]): one["message"] for one in found}
+            assert (kind, reason) in messages, messages
+            return messages[kind, reason] or reason
+
+        return eventually(read, **WAIT)
+
+    def ask(self, name: str, token: str = "", url: str = "", **headers: str) -> httpx.Response:
+        path = name if name.startswith("/") else f"/v2/models/{name}/infer"
+        sent = {key.replace("_", "-"): value for key, value in headers.items()}
+        sent |= {"authorization": f"Bearer {token}"} if token else {}
+        try:
+            return self.http.post(f"{url or self.gateway.url}{path}", json=INPUT, headers=sent)
+        except httpx.ConnectError:
+            return httpx.Response(0)
+
+    def await_code(self, code: int, name: str, token: str = "", url: str = "") -> None:
+        eventually(lambda: self.ask(name, token, url).status_code == code, **WAIT)
+
+    def count(self, metric: str, **labels: str) -> float:
+        text = self.http.get(f"{self.gateway.status_url}/metrics").text
+        families = (one for one in text_string_to_metric_families(text) if one.name == metric)
+        return sum(
+            s.value for f in families for s in f.samples if labels.items() <= s.labels.items()
+        )
+
+
+def install(plane: ControlPlane) -> None:
+    kinds = ("-f", str(ROOT / "manifests" / "crd"), "-f", str(ROOT / "tests" / "support" / "crds"))
+    rights = yaml.safe_dump_all(one for one in rendered(alone("operator")) if "Role" in one["kind"])
+    plane.kubectl("create", "namespace", HOME)
+    done = plane.kubectl("apply", "--server-side", *kinds, "-f", "-", stdin=rights)
+    assert done.returncode == 0, done.stderr
+    plane.kubectl("wait", "--for=condition=established", "crd", "--all")
+
+
+def start_operator(plane: ControlPlane, admin_url: str, folder: Path) -> Process:
+    settings = {
+        "KUBECONFIG": plane.kubeconfig_for_service_account(HOME, "sluice-operator"),
+        "ENVOY_ADMIN_URLS": admin_url,
+        "GATEWAY_NAMESPACES": HOME,
+        "BIND": "127.0.0.1",
+        "HEALTH_PORT": 0,
+        "METRICS_PORT": 0,
+    }
+    words = (f"SLUICE_{name}={value}" for name, value in settings.items())
+    command = ["/usr/bin/env", *words, sys.executable, "-m", "sluice_operator.controller"]
+    return Process(command, folder / "operator.log")
+
+
+@pytest.fixture(scope="module")
+def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+    folder, pool, release = tmp_path_factory.mktemp("gateway"), PortPool(), RELEASES["2.6.0"]
+    with ExitStack() as stack:
+        plane = ControlPlane.start(tmp_path_factory.mktemp("plane"))
+        stack.callback(plane.stop)
+        install(plane)
+        api = KubernetesClient(login(plane.kubeconfig))
+        metadata = {"name": "mlserver", "namespace": HOME}
+        api.create(SELDON_SERVER, {"metadata": metadata, "spec": {"serverConfig": "mlserver"}})
+        site = Site.here(str(get_envoy_path()), pool)
+        ground = Ground(release=release, folder=folder / "double", site=site, turn_seconds=0.2)
+        floor = Workshop(ground.folder, release, pool, real="real")
+        double = stack.enter_context(SeldonDouble(api, floor, ground, namespace=HOME))
+        operator = stack.enter_context(closing(start_operator(plane, double.admin_url, folder)))
+        gateway = GatewayProcess(folder / "pod", httpx.URL(double.url).port)
+        (gateway.volume / "expected").touch()
+        stack.enter_context(closing(gateway.start()))
+        kubelet = Kubelet(api, HOME, gateway)
+        kubelet.start()
+        stack.callback(kubelet.join)
+        stack.callback(kubelet.over.set)
+        no_reuse = httpx.Limits(max_keepalive_connections=0)
+        yield World(
+            plane=plane,
+            api=api,
+            folder=folder,
+            seldon=httpx.URL(double.url),
+            gateway=gateway,
+            kubelet=kubelet,
+            operator=operator,
+            http=stack.enter_context(httpx.Client(trust_env=False, timeout=60, limits=no_reuse)),
+        )
+
+
+def test_a_protected_model_starts_only_once_the_gateway_protects_it(world: World) -> None:
+    world.store_tokens(SHOP_RECORD, BATCH_RECORD)
+    world.store_tokens(SHOP_RECORD, secret="private")
+    with world.kubelet.paused:
+        world.deploy("churn", access=ACCESS, fallback=FALLBACK)
+        world.deploy("keyless", access={"tokens": {}})
+        world.deploy("private", access={"tokens": {"secretName": "private", "key": "churn"}})
+        world.deploy("elsewhere", "default", access=ACCESS)
+        world.deploy(OPEN)
+        world.await_reason("churn", "AccessEnforced", "Pending")
+        world.await_code(200, OPEN, url=str(world.seldon))
+        assert all(name_of(one).startswith(OPEN) for one in world.api.list(SELDON_MODEL))
+    assert "2 API tokens" in world.await_reason("churn", "AccessEnforced", "Enforced")
+    eventually(lambda: world.status("churn")["phase"] == "Healthy", **WAIT)
+    assert world.ask("churn", SHOP).headers["x-seldon-route"].startswith(":churn")
+    assert world.ask(OPEN).status_code == 200
+
+
+def test_every_name_that_seldon_answers_to_needs_the_token(world: World) -> None:
+    revision = world.status("churn")["stable"]["name"]
+    names = ("churn", "churn.experiment", revision)
+    ways = [
+        *((name, {}) for name in names),
+        *((OPEN, {"seldon_model": name}) for name in names),
+        ("churn", {"seldon_model": "churn", "x_seldon_route": f":{revision}_1:"}),
+        ("churn", {"seldon_model": ""}),
+        ("churn", {"x_sluice_domain": "other", "host": "other"}),
+        ("/v2/models/churn/versions/1/infer?a=b", {}),
+        ("//v2//models/%63hurn/infer", {}),
+    ]
+    for name, headers in ways:
+        codes = [world.ask(name, token, **headers).status_code for token in ("", f"{SHOP}0")]
+        answer = world.ask(name, SHOP, **headers)
+        assert (codes, answer.status_code) == ([401, 401], 200), (name, headers)
+        assert "x-sluice-fallback" not in answer.headers, (name, headers)
+    for name in names:
+        answer = world.ask(GRPC_PATH, content_type="application/grpc", seldon_model=name)
+        assert answer.headers["grpc-status"] == "16"
+
+
+def test_an_open_deployment_is_no_way_to_the_other_models_of_its_server(world: World) -> None:
+    eventually(lambda: world.status(OPEN)["phase"] == "Healthy", **WAIT)
+    world.behave(OPEN, notes_headers=True)
+    route = world.ask(OPEN).headers["x-seldon-route"]
+    world.ask("churn", seldon_model=OPEN, x_seldon_route=route, seldon_internal_model="churn_1")
+    lines = (world.folder / OPEN / "headers.jsonl").read_text().splitlines()
+    assert [json.loads(one)["seldon-internal-model"] for one in lines] == [route.strip(":")] * 2
+    assert world.ask("/v2/repository/models/churn_1/unload", seldon_model=OPEN).status_code == 403
+
+
+def test_refusals_and_fallbacks_are_counted_by_deployment(world: World) -> None:
+    first, second = world.ask("churn", BATCH), world.ask("churn", BATCH)
+    assert (first.status_code, second.status_code) == (200, 429)
+    assert int(second.headers["retry-after"]) > 0
+    world.behave("churn", status=500)
+    answer = world.ask("churn", SHOP)
+    assert answer.headers["x-sluice-fallback"] == "default"
+    assert answer.json()["outputs"][0]["data"] == [7]
+    assert world.ask("churn").status_code == 401
+    world.behave("churn")
+    for labels in ({"code": "401"}, {"code": "429"}, {"grpc_status": "16"}):
+        assert world.count("envoy_sluice_responses", deployment="churn", **labels) > 0
+    assert world.count("envoy_http_lua_sluice_fallbacks", deployment="churn", reason="error") == 1
+    assert world.http.get(f"{world.gateway.status_url}/config_dump").status_code == 404
+
+
+@pytest.mark.parametrize(
+    ("name", "words"), [("keyless", "has no key keyless"), ("private", "`gateway.tokenSecrets`")]
+)
+def test_tokens_that_cannot_be_read_close_the_deployment(world: World, name, words) -> None:
+    assert words in world.await_reason(name, "AccessEnforced", "Closed")
+    assert world.ask(name, SHOP).status_code == 401
+
+
+def test_without_a_gateway_nothing_starts_and_the_doctor_says_what_is_open(world: World) -> None:
+    message = world.await_reason("elsewhere", "Stalled", "NotEnforced", "default")
+    assert "`gateway.namespaces`" in message
+    assert not world.api.list(SELDON_MODEL, "default")
+    commands = SuggestedCommands(namespace=HOME, release=HOME, kubeconfig=world.plane.kubeconfig)
+    found = {one.object: one for one in run_checks_with_login(commands, [Group.GATEWAY])}
+    assert found["access of default/elsewhere"].status == "failure"
+    assert f"answer every caller ({OPEN})" in found["access"].message
+    assert found["seldon-mesh in sluice"].status == "warning"
+    assert "access of churn" not in found
+    objects = rendered(alone("seldon", "networkPolicy.enabled=true"))
+    policies = yaml.safe_dump_all(one for one in objects if one["kind"] == "NetworkPolicy")
+    world.plane.kubectl("apply", "-f", "-", stdin=policies)
+    assert run_checks_with_login(commands, [Group.GATEWAY])[-1].status == "ok"
+
+
+def test_a_revoked_token_ends_even_if_the_secret_of_the_gateway_was_deleted(world: World) -> None:
+    world.api.delete(SECRET, HOME, GATEWAY_SECRET)
+    world.store_tokens(SHOP_RECORD)
+    world.await_code(401, "churn", BATCH)
+    assert world.ask("churn", SHOP).status_code == 200
+
+
+def test_a_new_pod_is_closed_until_it_has_the_secret_and_needs_no_operator(world, tmp_path) -> None:
+    world.operator.kill()
+    gateway = GatewayProcess(tmp_path, world.seldon.port)
+    (gateway.volume / "expected").touch()
+    with closing(gateway.start()):
+        world.await_code(404, "churn", url=gateway.status_url)
+        assert world.ask("churn", url=gateway.url).status_code == 0
+        gateway.mount(read_archive(world.api, HOME))
+        world.await_code(200, "churn", SHOP, gateway.url)
+        assert world.ask("churn", url=gateway.url).status_code == 401
+
+
+def test_a_gateway_that_no_operator_configures_passes_everything_on(world, tmp_path) -> None:
+    gateway = GatewayProcess(tmp_path, world.seldon.port)
+    with closing(gateway.start()):
+        world.await_code(200, OPEN, url=gateway.url)
+
+
+def create_sync(world: World, *, require_access: bool) -> GatewaySync:
+    """That of a new leader, with the time in the test's hand."""
+    store = ObjectCache()
+    store.resync(SELDON_MODEL, HOME, world.api.list(SELDON_MODEL, HOME))
+    reader = HostReader(world.api, store, HOME, require_access=require_access)
+    return GatewaySync(reader, Delivery(world.api, HOME), require_access=require_access)
+
+
+def test_models_that_outlive_their_protected_deployment_stay_closed(world: World) -> None:
+    create_sync(world, require_access=False).step({}, now=0)
+    world.await_code(403, "churn", SHOP)
+
+
+def test_required_access_is_reported_as_not_in_force_until_the_pod_has_it(world: World) -> None:
+    sync = create_sync(world, require_access=True)
+    bodies = {OPEN: world.api.get(MODEL_DEPLOYMENT, HOME, OPEN)}
+    with world.kubelet.paused:
+        assert sync.step(bodies, now=0)[OPEN][0].reason == "Pending"
+        late, _ = sync.step(bodies, now=GRACE_SECONDS)[OPEN]
+    assert (late.status, late.reason) == (False, "NotEnforced")
+    assert "Pod gateway" in late.message
+    times = iter(range(100, 100_000, 10))
+    eventually(lambda: sync.step(bodies, next(times))[OPEN][0].reason == "Closed", **WAIT)
+    for name in (OPEN, "unknown"):
+        world.await_code(403, name)
