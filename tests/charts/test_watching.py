@@ -17,12 +17,21 @@ from sluice_ledger.server.metrics import Metrics
 from sluice_monitor.server.metrics import MonitorCollector, build_registry
 from sluice_operator.controller.metrics import Metrics as OperatorMetrics
 from sluice_operator.controller.settings import Settings
+from sluice_operator.seldon.autoscaler import METRIC
 
 FILES = CHARTS / "prometheus" / "files"
 RULES = ("recording.yaml", "alerting.yaml", "monitor.yaml")
-SERIES = re.compile(r"\b((?:sluice|seldon)[_:][a-z0-9_:]+|up)\b")
-OF_OTHERS = {"up", "seldon_model_infer_total"}
-"""Of Prometheus itself, and of Seldon's agent: docs/evidence.md."""
+SERIES = re.compile(r"\b((?:sluice|seldon|envoy)[_:][a-z0-9_:]+|up)\b")
+OF_OTHERS = {
+    "up",
+    "seldon_model_infer_total",
+    "seldon_model_infer_seconds_total",
+    "seldon_api_executor_server_requests_seconds_sum",
+    "seldon_api_executor_server_requests_seconds_count",
+    "envoy_sluice_responses",
+    "envoy_http_lua_sluice_fallbacks",
+}
+"""Of Prometheus itself, of Seldon's agent and executor (docs/evidence.md), and of the gateway."""
 
 
 def promtool(*arguments: str, folder: Path) -> str:
@@ -38,7 +47,7 @@ def promtool(*arguments: str, folder: Path) -> str:
     return done.stdout
 
 
-@pytest.mark.parametrize("stories", ["tests.yaml", "monitor-tests.yaml"])
+@pytest.mark.parametrize("stories", ["tests.yaml", "monitor-tests.yaml", "serving-tests.yaml"])
 def test_every_alert_and_recording_does_what_its_story_says(stories: str) -> None:
     assert "SUCCESS" in promtool("test", "rules", stories, folder=FILES)
 
@@ -204,10 +213,11 @@ def sampled(registry: CollectorRegistry) -> set[str]:
 
 def serving_series() -> set[str]:
     """Those of the runtime, which lives in an environment of its own; read from its source."""
-    module = ROOT / "serving" / "src" / "sluice_serving" / "metrics.py"
+    modules = (ROOT / "serving" / "src" / "sluice_serving").glob("*.py")
     ends = {"Counter": ("_total",), "Histogram": ("_bucket", "_sum", "_count"), "Gauge": ("",)}
     return {
         call.args[0].value + end
+        for module in modules
         for call in ast.walk(ast.parse(module.read_text()))
         if isinstance(call, ast.Call)
         and isinstance(call.func, ast.Name)
@@ -243,6 +253,14 @@ def test_every_series_that_is_asked_for_is_exported(where: str) -> None:
     asked = set(SERIES.findall(re.sub(r'"[^"]*"', '""', expressions()[where])))
     assert asked
     assert asked <= exported() | OF_OTHERS
+
+
+def test_the_adapter_serves_a_recorded_series_under_the_name_that_autoscalers_read() -> None:
+    (rule,) = yaml.safe_load((FILES.parent / "adapter.values.yaml").read_text())["rules"][
+        "external"
+    ]
+    assert rule["seriesQuery"].partition("{")[0] in recorded()
+    assert rule["name"]["as"] == METRIC
 
 
 def test_every_expression_can_be_read_by_prometheus(tmp_path: Path) -> None:

@@ -106,6 +106,63 @@ BOARDS = (
         ),
     ),
     Board(
+        name="serving",
+        title="Sluice: serving",
+        by_deployment=True,
+        panels=(
+            Panel(
+                title="Requests in flight at the busiest replica",
+                about="Running or waiting; well above the target, replicas are missing.",
+                expression=f"max by (revision) (sluice:pod_in_flight:mean1m{{{_OF}}})",
+                legend="{{revision}}",
+            ),
+            Panel(
+                title="Mean latency",
+                about="Time in the model server's queue included.",
+                expression=f"sluice:latency_seconds:mean1m{{{_OF}}}",
+                legend="{{deployment}}",
+                unit="s",
+            ),
+            Panel(
+                title="Replicas that the load needs",
+                about="By each target of spec.autoscaling; the larger number wins.",
+                expression=f"sluice:replicas:desired{{{_OF}}}",
+                legend="{{deployment}} {{target}}",
+            ),
+            Panel(
+                title="Replicas that answer",
+                about="Of the largest revision, in the last minute.",
+                expression=f"sluice:replicas:answering{{{_OF}}}",
+                legend="{{deployment}}",
+            ),
+            Panel(
+                title="Fallbacks",
+                about="Why the model gave no answer, and what users got in its place.",
+                expression="sum by (deployment, reason, answer) "
+                f"(rate(envoy_http_lua_sluice_fallbacks{{{_OF}}}[5m]))",
+                legend="{{deployment}} {{reason}} {{answer}}",
+                unit="reqps",
+            ),
+            Panel(
+                title="Implausible answers",
+                about="Rows outside of spec.outputs, and those that could not be checked.",
+                expression="sum by (revision, outcome) "
+                f'(rate(sluice_output_rows_total{{{_OF},outcome!="ok"}}[5m]))',
+                legend="{{revision}} {{outcome}}",
+                unit="rowsps",
+            ),
+            Panel(
+                title="Requests that the gateway refused",
+                about="401 (gRPC 16): no valid token. 429 (gRPC 8): above a limit.",
+                expression="sum by (deployment, code, grpc_status) "
+                f'(rate(envoy_sluice_responses{{{_OF},code=~"401|403|429"}}[5m])'
+                f' or rate(envoy_sluice_responses{{{_OF},grpc_status=~"7|8|16"}}[5m]))',
+                legend="{{deployment}} {{code}} {{grpc_status}}",
+                unit="reqps",
+            ),
+        ),
+    ),
+    Board(
         name="monitor",
         title="Sluice: drift and decay",
         by_deployment=True,

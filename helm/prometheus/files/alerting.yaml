@@ -74,6 +74,57 @@ groups:
         annotations:
           summary: "{{ $labels.pod }} is not scraped"
           description: Gates have no counts of it; a rollout whose revisions are not seen waits.
+      - alert: SluiceReplicasExhausted
+        expr: max by (namespace, deployment) (sluice:replicas:desired) > ignoring (field) sluice:autoscaling:setting{field="maxReplicas"}
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The load of {{ $labels.deployment }} needs more than maxReplicas
+          description: Raise spec.autoscaling.maxReplicas, or its targets.
+      - alert: SluiceModelSaturated
+        expr: |-
+          max by (namespace, deployment) (sluice:pod_in_flight:mean1m) > 8
+            unless max by (namespace, deployment) (sluice:pod_in_flight:mean1m) < ignoring (field) 2 * sluice:autoscaling:setting{field="targetInFlight"}
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Requests to {{ $labels.deployment }} queue up
+          description: Add replicas or spec.autoscaling; the condition ScalingLimited says what holds them back.
+      - alert: SluiceFallbackAnswers
+        expr: sum by (namespace, deployment) (rate(envoy_http_lua_sluice_fallbacks[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Requests to {{ $labels.deployment }} keep going to its fallback
+          description: The model fails, is too slow or is unavailable. Read its server's log.
+      - alert: SluiceOutputsRefused
+        expr: |-
+          sum by (namespace, deployment, revision) (rate(sluice_output_rows_total{outcome!="ok"}[10m]))
+            / sum by (namespace, deployment, revision) (rate(sluice_output_rows_total[10m]))
+            > max by (namespace, deployment, revision) (sluice_output_max_refused_share)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Too many answers of {{ $labels.revision }} are implausible or unchecked
+          description: Check its inputs. If spec.outputs does not fit the model, its server's log says why.
+      - alert: SluiceClientsUnauthorized
+        expr: |-
+          sum by (namespace, deployment) (rate(envoy_sluice_responses{code="401"}[5m]) or rate(envoy_sluice_responses{grpc_status="16"}[5m]))
+            / sum by (namespace, deployment) (rate(envoy_sluice_responses[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Over a tenth of the requests to {{ $labels.deployment }} get 401
+          description: Has a client's token expired or been revoked? Check spec.access.
+      - alert: SluiceClientsRateLimited
+        expr: |-
+          sum by (namespace, deployment) (rate(envoy_sluice_responses{code="429"}[5m]) or rate(envoy_sluice_responses{grpc_status="8"}[5m]))
+            / sum by (namespace, deployment) (rate(envoy_sluice_responses[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Over a tenth of the requests to {{ $labels.deployment }} get 429
+          description: Slow the client down, or raise the limits in spec.access.
   - name: sluice-ledger
     rules:
       - alert: SluiceLedgerStoreFails

@@ -13,3 +13,56 @@ groups:
         expr: |-
           histogram_quantile(0.99,
             sum by (namespace, deployment, revision, le) (rate(sluice_request_seconds_bucket[5m])))
+  # Measured before the model server, by Seldon's agent or executor, so that time in its queue counts.
+  - name: sluice-load
+    interval: 15s
+    rules:
+      # seconds spent per second are the mean number of requests in flight (Little's law)
+      - record: sluice:pod_in_flight:mean1m
+        expr: |-
+          sum by (namespace, deployment, revision, pod) (label_replace(
+              label_replace(rate(seldon_model_infer_seconds_total{model_internal=~".+-[0-9a-f]{8}_[0-9]+"}[1m]),
+                "revision", "$1", "model_internal", "(.+)_[0-9]+")
+              or label_replace(rate(seldon_api_executor_server_requests_seconds_sum{predictor_name=~".+-[0-9a-f]{8}",service=~"predictions|.*/ModelInfer"}[1m]),
+                "revision", "$1", "predictor_name", "(.+)"),
+            "deployment", "$1", "revision", "(.+)-[0-9a-f]{8}"))
+          unless on (namespace, revision) last_over_time(sluice_autoscaling_shadow[30s])
+      - record: sluice:pod_attempts:rate1m
+        expr: |-
+          sum by (namespace, deployment, revision, pod) (label_replace(
+              label_replace(rate(seldon_model_infer_total[1m]), "revision", "$1", "model_internal", "(.+)_[0-9]+")
+              or label_replace(rate(seldon_api_executor_server_requests_seconds_count{service=~"predictions|.*/ModelInfer"}[1m]),
+                "revision", "$1", "predictor_name", "(.+)"),
+            "deployment", "$1", "revision", "(.+)-[0-9a-f]{8}"))
+          and sluice:pod_in_flight:mean1m
+      # Seldon has no series before the first request; zero only if the runtime confirms it
+      - record: sluice:in_flight:mean1m
+        expr: |-
+          sum by (namespace, deployment) (sluice:pod_in_flight:mean1m)
+            or sum by (namespace, deployment) (rate(sluice_requests_total[1m])) == 0
+      - record: sluice:latency_seconds:mean1m
+        expr: sluice:in_flight:mean1m / (sum by (namespace, deployment) (sluice:pod_attempts:rate1m) > 0)
+      - record: sluice:replicas:answering
+        expr: max by (namespace, deployment) (count by (namespace, deployment, revision) (sluice:pod_attempts:rate1m > 0))
+      # kept while another replica of the operator takes over
+      - record: sluice:autoscaling:setting
+        expr: |-
+          max by (namespace, deployment, field) (sluice_autoscaling_setting)
+            or max by (namespace, deployment, field) (last_over_time(sluice_autoscaling_setting[2m]))
+      - record: sluice:replicas:desired
+        labels: {target: inFlight}
+        expr: sluice:in_flight:mean1m / ignoring (field) sluice:autoscaling:setting{field="targetInFlight"}
+      # at most two replicas per request in flight: idle ones make no model faster
+      - record: sluice:replicas:desired
+        labels: {target: latency}
+        expr: |-
+          (sluice:replicas:answering * sluice:latency_seconds:mean1m / ignoring (field) sluice:autoscaling:setting{field="targetLatency"}
+            < 2 * sluice:in_flight:mean1m)
+          or (2 * sluice:in_flight:mean1m and ignoring (field) sluice:autoscaling:setting{field="targetLatency"})
+      # what autoscalers read; a Server of Seldon Core 2 before 2.10 needs a spare Pod
+      - record: sluice:pods:desired
+        labels: {spare: "0"}
+        expr: max by (namespace, deployment) (sluice:replicas:desired)
+      - record: sluice:pods:desired
+        labels: {spare: "1"}
+        expr: max by (namespace, deployment) (sluice:replicas:desired) + 1

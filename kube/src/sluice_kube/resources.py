@@ -81,6 +81,7 @@ AUTOSCALER = Kind(
 STATEFUL_SET = Kind(group="apps", version="v1", kind="StatefulSet", plural="statefulsets")
 LEASE = Kind(group="coordination.k8s.io", version="v1", kind="Lease", plural="leases")
 POD = Kind(group="", version="v1", kind="Pod", plural="pods")
+SECRET = Kind(group="", version="v1", kind="Secret", plural="secrets")
 EVENT = Kind(group="events.k8s.io", version="v1", kind="Event", plural="events")
 CRD = Kind(
     group="apiextensions.k8s.io",

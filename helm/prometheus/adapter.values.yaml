@@ -1,0 +1,14 @@
+# Values for the chart prometheus-adapter, which serves the metric that spec.autoscaling needs: docs/autoscaling.md.
+prometheus:
+  url: http://sluice-prometheus.sluice.svc
+  port: 9090
+rules:
+  default: false
+  external:
+    - seriesQuery: 'sluice:pods:desired{namespace!=""}'
+      resources:
+        overrides:
+          namespace: {resource: namespace}
+      name: {matches: "^.*$", as: sluice_desired_pods}
+      # max: the autoscaler would add up the copies of a replicated Prometheus
+      metricsQuery: max by (deployment, spare) (<<.Series>>{<<.LabelMatchers>>})

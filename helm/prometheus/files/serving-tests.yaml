@@ -1,0 +1,204 @@
+# Stories about load, fallbacks and refused clients, which promtool plays.
+rule_files: [recording.yaml, alerting.yaml]
+evaluation_interval: 15s
+tests:
+  - name: a canary's load counts, a shadow's does not
+    interval: 15s
+    input_series:
+      - series: 'seldon_model_infer_seconds_total{namespace="shop",model_internal="churn-aaaaaaaa_1",pod="a"}'
+        values: 0+60x60
+      - series: 'seldon_model_infer_seconds_total{namespace="shop",model_internal="churn-bbbbbbbb_1",pod="a"}'
+        values: 0+30x60
+      - series: 'seldon_model_infer_seconds_total{namespace="shop",model_internal="loans-aaaaaaaa_1",pod="a"}'
+        values: 0+60x60
+      - series: 'seldon_model_infer_seconds_total{namespace="shop",model_internal="loans-bbbbbbbb_1",pod="a"}'
+        values: 0+60x60
+      - series: 'sluice_autoscaling_shadow{namespace="shop",deployment="loans",revision="loans-bbbbbbbb"}'
+        values: 1+0x60
+      - series: 'sluice_autoscaling_setting{namespace="shop",deployment="churn",field="targetInFlight"}'
+        values: 2+0x60
+      - series: 'sluice_autoscaling_setting{namespace="shop",deployment="loans",field="targetInFlight"}'
+        values: 2+0x60
+    promql_expr_test:
+      - expr: max by (deployment) (sluice:pods:desired{spare="0"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{deployment="churn"}', value: 3}
+          - {labels: '{deployment="loans"}', value: 2}
+      - expr: max(sluice:pods:desired{spare="1"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{}', value: 4}
+  - name: latency adds replicas to a busy model, and none to one that is slow and idle
+    interval: 15s
+    input_series:
+      - series: 'seldon_model_infer_seconds_total{namespace="shop",model_internal="churn-aaaaaaaa_1",pod="a"}'
+        values: 0+30x60
+      - series: 'seldon_model_infer_total{namespace="shop",model_internal="churn-aaaaaaaa_1",pod="a"}'
+        values: 0+60x60
+      - series: 'seldon_model_infer_seconds_total{namespace="shop",model_internal="churn-aaaaaaaa_1",pod="b"}'
+        values: 0+30x60
+      - series: 'seldon_model_infer_total{namespace="shop",model_internal="churn-aaaaaaaa_1",pod="b"}'
+        values: 0+60x60
+      - series: 'seldon_model_infer_seconds_total{namespace="shop",model_internal="loans-aaaaaaaa_1",pod="a"}'
+        values: 0+3.75x60
+      - series: 'seldon_model_infer_total{namespace="shop",model_internal="loans-aaaaaaaa_1",pod="a"}'
+        values: 0+1.875x60
+      - series: 'sluice_autoscaling_setting{namespace="shop",deployment="churn",field="targetInFlight"}'
+        values: 2+0x60
+      - series: 'sluice_autoscaling_setting{namespace="shop",deployment="churn",field="targetLatency"}'
+        values: 0.25+0x60
+      - series: 'sluice_autoscaling_setting{namespace="shop",deployment="loans",field="targetInFlight"}'
+        values: 2+0x60
+      - series: 'sluice_autoscaling_setting{namespace="shop",deployment="loans",field="targetLatency"}'
+        values: 0.25+0x60
+    promql_expr_test:
+      - expr: max by (deployment) (sluice:pods:desired{spare="0"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{deployment="churn"}', value: 4}
+          - {labels: '{deployment="loans"}', value: 0.5}
+  - name: Seldon Core 1 counts predictions alone, also while the operator's replicas change
+    interval: 15s
+    input_series:
+      - series: 'seldon_api_executor_server_requests_seconds_sum{namespace="shop",predictor_name="churn-aaaaaaaa",service="predictions"}'
+        values: 0+90x60
+      - series: 'seldon_api_executor_server_requests_seconds_count{namespace="shop",predictor_name="churn-aaaaaaaa",service="predictions"}'
+        values: 0+180x60
+      - series: 'seldon_api_executor_server_requests_seconds_sum{namespace="shop",predictor_name="churn-aaaaaaaa",service="status"}'
+        values: 0+90x60
+      - series: 'sluice_autoscaling_setting{namespace="shop",deployment="churn",field="targetInFlight"}'
+        values: 2+0x8 stale
+    promql_expr_test:
+      - expr: max by (deployment) (sluice:pods:desired{spare="0"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{deployment="churn"}', value: 3}
+      - expr: max(sluice:latency_seconds:mean1m)
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{}', value: 0.5}
+  - name: a model without requests needs no replica, and one whose agents are not scraped has no figure
+    interval: 15s
+    input_series:
+      - series: 'sluice_requests_total{namespace="shop",deployment="churn"}'
+        values: 0+0x60
+      - series: 'sluice_requests_total{namespace="shop",deployment="loans"}'
+        values: 0+135x60
+      - series: 'sluice_autoscaling_setting{namespace="shop",deployment="churn",field="targetInFlight"}'
+        values: 2+0x60
+      - series: 'sluice_autoscaling_setting{namespace="shop",deployment="loans",field="targetInFlight"}'
+        values: 2+0x60
+    promql_expr_test:
+      - expr: max by (deployment) (sluice:pods:desired{spare="0"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{deployment="churn"}', value: 0}
+  - name: a queue is reported unless the target asks for it
+    interval: 15s
+    input_series:
+      - series: 'seldon_model_infer_seconds_total{namespace="shop",model_internal="churn-aaaaaaaa_1",pod="a"}'
+        values: 0+150x60
+      - series: 'seldon_model_infer_seconds_total{namespace="shop",model_internal="loans-aaaaaaaa_1",pod="a"}'
+        values: 0+150x60
+      - series: 'sluice_autoscaling_setting{namespace="shop",deployment="churn",field="targetInFlight"}'
+        values: 2+0x60
+      - series: 'sluice_autoscaling_setting{namespace="shop",deployment="loans",field="targetInFlight"}'
+        values: 10+0x60
+      - series: 'sluice_autoscaling_setting{namespace="shop",deployment="churn",field="maxReplicas"}'
+        values: 4+0x60
+      - series: 'sluice_autoscaling_setting{namespace="shop",deployment="loans",field="maxReplicas"}'
+        values: 4+0x60
+    alert_rule_test:
+      - {alertname: SluiceReplicasExhausted, eval_time: 4m}
+      - alertname: SluiceReplicasExhausted
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, deployment: churn}
+            exp_annotations:
+              summary: The load of churn needs more than maxReplicas
+              description: Raise spec.autoscaling.maxReplicas, or its targets.
+      - {alertname: SluiceModelSaturated, eval_time: 4m}
+      - alertname: SluiceModelSaturated
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, deployment: churn}
+            exp_annotations:
+              summary: Requests to churn queue up
+              description: Add replicas or spec.autoscaling; the condition ScalingLimited says what holds them back.
+  - name: lasting fallbacks are reported, a single one is not
+    interval: 15s
+    input_series:
+      - series: 'envoy_http_lua_sluice_fallbacks{namespace="shop",deployment="churn"}'
+        values: 0+15x60
+      - series: 'envoy_http_lua_sluice_fallbacks{namespace="shop",deployment="loans"}'
+        values: 0+0x45 1+0x15
+    alert_rule_test:
+      - {alertname: SluiceFallbackAnswers, eval_time: 4m}
+      - alertname: SluiceFallbackAnswers
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, deployment: churn}
+            exp_annotations:
+              summary: Requests to churn keep going to its fallback
+              description: The model fails, is too slow or is unavailable. Read its server's log.
+  - name: implausible answers are reported above the allowed share
+    interval: 15s
+    input_series:
+      - series: 'sluice_output_rows_total{namespace="shop",deployment="churn",revision="churn-1",outcome="ok"}'
+        values: 0+135x60
+      - series: 'sluice_output_rows_total{namespace="shop",deployment="churn",revision="churn-1",outcome="flagged"}'
+        values: 0+15x60
+      - series: 'sluice_output_max_refused_share{namespace="shop",deployment="churn",revision="churn-1"}'
+        values: 0.05+0x60
+      - series: 'sluice_output_rows_total{namespace="shop",deployment="loans",revision="loans-1",outcome="ok"}'
+        values: 0+135x60
+      - series: 'sluice_output_rows_total{namespace="shop",deployment="loans",revision="loans-1",outcome="flagged"}'
+        values: 0+15x60
+      - series: 'sluice_output_max_refused_share{namespace="shop",deployment="loans",revision="loans-1"}'
+        values: 0.2+0x60
+    alert_rule_test:
+      - {alertname: SluiceOutputsRefused, eval_time: 4m}
+      - alertname: SluiceOutputsRefused
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, deployment: churn, revision: churn-1}
+            exp_annotations:
+              summary: Too many answers of churn-1 are implausible or unchecked
+              description: Check its inputs. If spec.outputs does not fit the model, its server's log says why.
+  - name: refusals over HTTP and gRPC count together
+    interval: 15s
+    input_series:
+      - series: 'envoy_sluice_responses{namespace="shop",deployment="churn",code="200"}'
+        values: 0+150x60
+      - series: 'envoy_sluice_responses{namespace="shop",deployment="churn",code="401"}'
+        values: 0+15x60
+      - series: 'envoy_sluice_responses{namespace="shop",deployment="churn",code="200",grpc_status="16"}'
+        values: 0+15x60
+      - series: 'envoy_sluice_responses{namespace="shop",deployment="churn",code="429"}'
+        values: 0+15x60
+      - series: 'envoy_sluice_responses{namespace="shop",deployment="churn",code="200",grpc_status="8"}'
+        values: 0+15x60
+      - series: 'envoy_sluice_responses{namespace="shop",deployment="loans",code="200"}'
+        values: 0+300x60
+      - series: 'envoy_sluice_responses{namespace="shop",deployment="loans",code="401"}'
+        values: 0+15x60
+      - series: 'envoy_sluice_responses{namespace="shop",deployment="loans",code="429"}'
+        values: 0+15x60
+    alert_rule_test:
+      - {alertname: SluiceClientsUnauthorized, eval_time: 4m}
+      - alertname: SluiceClientsUnauthorized
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, deployment: churn}
+            exp_annotations:
+              summary: Over a tenth of the requests to churn get 401
+              description: Has a client's token expired or been revoked? Check spec.access.
+      - {alertname: SluiceClientsRateLimited, eval_time: 4m}
+      - alertname: SluiceClientsRateLimited
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, deployment: churn}
+            exp_annotations:
+              summary: Over a tenth of the requests to churn get 429
+              description: Slow the client down, or raise the limits in spec.access.
