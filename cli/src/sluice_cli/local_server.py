@@ -4,15 +4,12 @@ import json
 import logging
 import os
 import signal
-import sys
 from collections.abc import Mapping
-from importlib.util import find_spec
 from pathlib import Path
 from threading import Event
 
-import sluice_operator
+from sluice_components.serving_test.runtime import find_serving_python
 from sluice_components.workspace import make_workspace
-from sluice_kube.errors import ExternalError
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.url import open_ledger
 from sluice_operator.controller.clock import SteadyClock
@@ -39,8 +36,6 @@ from sluice_cli.model_registry import WorkspaceRegistry, build_resolver, trackin
 
 PROMETHEUS_SECONDS = 2.0
 """For one answer; the laptop's one controller waits for it."""
-SERVING_PYTHON = "SLUICE_SERVING_PYTHON"
-"""Environment variable with the Python in which the serving runtime is installed."""
 
 
 def serve(
@@ -50,7 +45,8 @@ def serve(
 
     Raises:
         AlreadyRunningError: The home is in use.
-        ExternalError: A port is taken, or the serving runtime is not installed.
+        ExternalError: A port is taken.
+        ModelServerError: The serving runtime is not installed.
     """
     home = Home(root=folder)
     logging.basicConfig(level=logging.INFO)
@@ -104,22 +100,3 @@ def build_prometheus_sources(environment: Mapping[str, str]) -> dict[str, Eviden
     api = PrometheusClient(settings.access(PROMETHEUS_SECONDS))
     source = PrometheusEvidence(PrometheusCache(api, labels=settings.matchers), RUNTIME)
     return dict.fromkeys(PrometheusEvidence.METRICS, source)
-
-
-def find_serving_python() -> Path:
-    """The interpreter with the serving runtime: the one named, that of this checkout, or our own.
-
-    Raises:
-        ExternalError: There is none.
-    """
-    checkout = Path(sluice_operator.__file__).resolve().parents[3]
-    named = os.environ.get(SERVING_PYTHON)
-    python = Path(named) if named else checkout / "serving" / ".venv" / "bin" / "python"
-    if python.exists():
-        return python
-    if not named and find_spec("sluice_serving") is not None:
-        return Path(sys.executable)
-    raise ExternalError(
-        f"{python}: the serving runtime is not installed there; run `make init`, or set "
-        f"{SERVING_PYTHON} to the Python that has sluice-serving"
-    )

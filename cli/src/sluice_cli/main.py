@@ -23,6 +23,7 @@ from sluice_cli.commands import (
     review,
     rollout,
     runs,
+    token,
     verify,
 )
 from sluice_cli.commands.group import Group
@@ -71,6 +72,7 @@ app.add_typer(review.app, name="review", cls=Group)
 app.add_typer(pipeline.app, name="pipeline", cls=Group)
 app.add_typer(package.app, name="package", cls=Group)
 app.add_typer(ledger.app, name="ledger", cls=Group)
+app.add_typer(token.app, name="token", cls=Group)
 
 
 def main() -> None:

@@ -1,0 +1,49 @@
+"""A protected deployment as its users meet it: `sluice up`, `token` and `ask`."""
+
+import json
+from contextlib import suppress
+from functools import partial
+
+import httpx
+from command_line import sluice
+from eventually import eventually
+from laptop_world import START_SECONDS, Laptop
+
+HOST = "127.0.0.2"
+
+
+def test_a_token_works_until_it_is_revoked_and_no_start_leaves_the_model_open(tmp_path):
+    laptop = Laptop(folder=tmp_path)
+    run = partial(sluice, tmp_path, SLUICE_HOME=str(laptop.home.root))
+    access = {"tokens": {}, "limits": {"perClient": {"requests": 1}}}
+    run("apply", "-f", laptop.write(laptop.document(laptop.package(), access=access)))
+
+    def ask_as_stranger():
+        with suppress(httpx.TransportError):
+            url = f"http://{HOST}:{laptop.port}/v2/models/loans"
+            return httpx.get(url, trust_env=False, timeout=30).status_code
+
+    up = laptop.run(*laptop.up_words(), "--host", HOST)
+    try:
+        assert f"http://{HOST}:" in up.out, up.err
+        assert "loans is missing; run `sluice token create`" in up.err
+        laptop.until_phase("Healthy")
+        assert "No API token is accepted" in laptop.log()
+        assert "set SLUICE_TOKEN" in run("ask", "loans").stderr
+
+        token = run("token", "create", "loans", "shop").stdout.strip()
+        eventually(lambda: "accepts 1 API token" in json.dumps(laptop.view()))
+        told = eventually(lambda: run("ask", "loans", SLUICE_TOKEN=token).stdout)
+        assert "Bearer $SLUICE_TOKEN" in told
+        assert told.splitlines()[-1].startswith("example")
+        assert token not in told + laptop.log() + json.dumps(laptop.view())
+
+        laptop.kill("envoy")
+        assert eventually(ask_as_stranger, START_SECONDS) == 401
+        (tmp_path / "token.txt").write_text(f"{token}\r\n", encoding="utf-16")
+        ask = partial(run, "ask", "loans", "--token-file", "token.txt")
+        eventually(lambda: ask().returncode == 0)
+        run("token", "revoke", "loans", "shop")
+        eventually(lambda: "revoked" in ask().stderr)
+    finally:
+        run("down")

@@ -1,0 +1,109 @@
+"""`sluice token` in a home, and what `apply`, `up` and `ask` say about access before they act."""
+
+import hashlib
+import json
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+import pytest
+from command_line import sluice
+from laptop_simulated import wanted
+from sluice_cli.commands.options import Output, Target
+from sluice_cli.served_model import find_router
+from sluice_cli.tokens import complete_clients, create_token
+from sluice_operator.laptop.home import Home
+from sluice_operator.laptop.lock import hold_lock
+
+
+@pytest.fixture
+def run(tmp_path):
+    return partial(sluice, tmp_path)
+
+
+@pytest.fixture
+def home(tmp_path):
+    return Home(root=tmp_path / ".sluice")
+
+
+@pytest.fixture
+def apply(run, tmp_path):
+    def apply(**spec):
+        (tmp_path / "churn.yaml").write_text(json.dumps(wanted("1", **spec).to_dict()))
+        return run("apply", "-f", "churn.yaml")
+
+    return apply
+
+
+def list_tokens(run):
+    return json.loads(run("token", "list", "churn", "-o", "json").stdout)
+
+
+def test_a_token_is_printed_alone_and_its_digest_kept_where_the_spec_says(run, home, apply):
+    apply(access={"tokens": {"secretName": "team", "key": "all"}})
+    (token,) = run("token", "create", "churn", "shop").stdout.splitlines()
+    kept = home.locate_tokens("team", "all").read_text()
+    assert hashlib.sha1(token.encode(), usedforsecurity=False).hexdigest() in kept
+    assert token[-20:] not in kept
+    assert "shop" in run("token", "list", "churn").stdout
+    assert complete_clients(Target(home=home.root), "churn", "s") == ["shop"]
+
+
+def test_a_token_that_protects_nothing_yet_comes_with_a_warning(run, apply):
+    assert "not a deployment yet" in run("token", "create", "churn", "shop").stderr
+    apply()
+    assert "asks for no API token" in run("token", "create", "churn", "shop").stderr
+
+
+def test_one_token_of_a_client_is_revoked_or_all_and_other_lines_stay(run, home):
+    for client in ("shop", "shop", "shop", "crm"):
+        run("token", "create", "churn", client)
+    file = home.locate_tokens("sluice-tokens", "churn")
+    file.write_text(f"{file.read_text()}# für Jo\noops", encoding="utf-16", newline="\r\n")
+    first, *rest = list_tokens(run)
+    assert run("token", "revoke", "churn", "shop", "--id", "").returncode == 1
+    run("token", "revoke", "churn", "shop", "--id", first["id"])
+    assert list_tokens(run) == rest
+    run("token", "revoke", "churn", "shop")
+    assert list_tokens(run) == rest[-1:]
+    assert file.read_text().endswith("# für Jo\noops\n")
+    assert "line 4 is not" in run("token", "list", "churn").stderr
+    assert "has no token" in run("token", "revoke", "churn", "shop").stderr
+
+
+def test_tokens_that_are_made_at_once_are_all_kept(run, home):
+    create = partial(create_token, Target(home=home.root), "churn", output=Output.JSON)
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(create, "abcdefgh"))
+    assert len(list_tokens(run)) == 8
+
+
+@pytest.mark.parametrize("names", [("../churn", "shop"), ("churn", "My Shop"), ("churn", "a\n")])
+def test_a_bad_name_makes_no_token(run, names):
+    told = run("token", "create", *names)
+    assert (told.returncode, told.stdout) == (1, "")
+    assert "is not a name" in told.stderr
+
+
+def test_beyond_loopback_a_deployment_without_access_is_not_applied(home, apply):
+    with hold_lock(home):
+        home.endpoint.write_text(json.dumps({"port": 9000, "host": "::"}))
+        assert find_router(home.root) == "http://[::1]:9000"
+        assert "anonymous: true" in apply().stderr
+        assert not home.deployments()
+        assert apply(access={"anonymous": True}).returncode == 0
+
+
+def test_keys_that_cannot_be_used_are_not_applied(home, apply):
+    told = apply(access={"oidc": {"issuer": "a", "audiences": ["b"], "jwks": "{}"}})
+    assert "churn: spec.access.oidc.jwks has no signing key" in told.stderr
+    assert not home.deployments()
+
+
+def test_a_host_must_be_an_address(run):
+    assert "is not an IP address" in run("up", "--host", "my laptop").stderr
+
+
+def test_what_is_not_one_token_is_neither_sent_nor_shown(run):
+    told = run("ask", "churn", SLUICE_TOKEN="Bearer hush")
+    assert "SLUICE_TOKEN does not hold one token" in told.stderr
+    assert "hush" not in told.stderr
