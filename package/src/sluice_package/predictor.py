@@ -1,5 +1,6 @@
 """One call of the model, and what its answer means: for model servers and batches alike."""
 
+from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -9,9 +10,14 @@ import pandas as pd
 from numpy.typing import NDArray
 
 from sluice_package.bins import format_category
+from sluice_package.compiled import Compilation, Engine, read_compilation
 from sluice_package.contract import Contract
-from sluice_package.errors import PackageError
-from sluice_package.model_loader import UnusableModelError
+from sluice_package.errors import PackageError, UnsupportedFormatError
+from sluice_package.layout import ONNX_MODEL
+from sluice_package.model_loader import UnusableModelError, load_model
+from sluice_package.package import ModelPackage
+from sluice_package.portable.session import CompiledModel, SessionError
+from sluice_package.portable.session_inputs import Columns
 
 # Their predict() is not the class of the largest probability.
 _OTHER_DECISION_RULES = frozenset({"SVC", "NuSVC", "SGDClassifier", "BaseThresholdClassifier"})
@@ -35,20 +41,21 @@ class Predictions:
     upper: list[float] | None = None
 
 
-class Predictor:
-    """A model with its contract."""
+class BasePredictor(ABC):
+    """A model with its contract, whichever engine runs it."""
 
-    def __init__(self, model: Any, contract: Contract) -> None:
-        """Find out what the model can say.
+    engine: Engine
+    engine_reason = "The package has no compiled model, so the original model serves."
+    warning: str | None = None
+    """Why the original serves although the package has a compiled model."""
 
-        Raises:
-            UnusableModelError: It has other classes than the contract, or none, or cannot predict.
-        """
-        self._model = model
+    def __init__(
+        self, contract: Contract, classes: NDArray[Any] | None, *, has_probability: bool
+    ) -> None:
+        """`classes` are as the model names them; None for a regression."""
         self._interval = contract.interval
-        self._classes = _check_classes(model, contract)
-        self._has_probability = self._classes is not None and hasattr(model, "predict_proba")
-        self._needs_predict = self._has_probability and not predict_is_argmax(model)
+        self._classes = classes
+        self._has_probability = has_probability
 
     @property
     def datatype(self) -> str:
@@ -71,6 +78,74 @@ class Predictor:
     def has_text_classes(self) -> bool:
         """Whether the model was trained on texts, and not on numbers or truth values."""
         return self._classes is not None and any(isinstance(one, str) for one in self._classes)
+
+    @abstractmethod
+    def predict_columns(self, columns: Columns) -> Predictions:
+        """What the model says of checked columns, given in the order of the contract.
+
+        Raises:
+            NoAnswerError: It raised, or returned something that is no answer.
+        """
+
+    def _add_interval(self, numbers: NDArray[np.float64]) -> Predictions:
+        if self._interval is None:
+            return Predictions(predictions=numbers.tolist(), confidences=None)
+        return Predictions(
+            predictions=numbers.tolist(),
+            confidences=None,
+            lower=(numbers - self._interval.margin).tolist(),
+            upper=(numbers + self._interval.margin).tolist(),
+        )
+
+
+class CompiledPredictor(BasePredictor):
+    """The compiled model, in ONNX Runtime."""
+
+    engine: Engine = "onnx"
+
+    def __init__(self, package: ModelPackage, compilation: Compilation) -> None:
+        """Load the model and answer its check rows.
+
+        Raises:
+            SessionError: It does not load, or answers differently here.
+        """
+        model = CompiledModel(package.read(ONNX_MODEL), compilation.model_dump())
+        model.check()
+        self.engine_reason = compilation.describe()
+        super().__init__(package.contract, model.classes, has_probability=model.has_probabilities)
+        self._model = model
+
+    def predict_columns(self, columns: Columns) -> Predictions:
+        """What the model says, without a data frame."""
+        try:
+            predictions, confidences = self._model.predict(columns)
+        except SessionError as failed:
+            raise NoAnswerError(str(failed)) from failed
+        if self._interval is not None:
+            return self._add_interval(np.array(predictions))
+        return Predictions(predictions=predictions, confidences=confidences)
+
+
+class Predictor(BasePredictor):
+    """The original model, in its own library."""
+
+    engine: Engine = "original"
+
+    def __init__(self, model: Any, contract: Contract) -> None:
+        """Find out what the model can say.
+
+        Raises:
+            UnusableModelError: It has other classes than the contract, or none, or cannot predict.
+        """
+        classes = _check_classes(model, contract)
+        has_probability = classes is not None and hasattr(model, "predict_proba")
+        super().__init__(contract, classes, has_probability=has_probability)
+        self._model = model
+        self._needs_predict = has_probability and not predict_is_argmax(model)
+
+    def predict_columns(self, columns: Columns) -> Predictions:
+        """What the model says of the columns as a table; nothing is copied."""
+        return self.predict(pd.DataFrame(dict(columns), copy=False))
 
     def predict(self, frame: pd.DataFrame) -> Predictions:
         """What the model says.
@@ -105,14 +180,7 @@ class Predictor:
 
     def _predict_numbers(self, frame: pd.DataFrame) -> Predictions:
         numbers = np.asarray(self._model.predict(frame), dtype=np.float64).reshape(len(frame))
-        if self._interval is None:
-            return Predictions(predictions=numbers.tolist(), confidences=None)
-        return Predictions(
-            predictions=numbers.tolist(),
-            confidences=None,
-            lower=(numbers - self._interval.margin).tolist(),
-            upper=(numbers + self._interval.margin).tolist(),
-        )
+        return self._add_interval(numbers)
 
     def _find_predicted_classes(
         self, frame: pd.DataFrame, probabilities: NDArray[np.float64]
@@ -127,12 +195,46 @@ class Predictor:
         return places
 
 
+def load_predictor(package: ModelPackage, *, compiled: bool = True) -> BasePredictor:
+    """The compiled model if there is one that answers here as it was sealed, else the original.
+
+    Raises:
+        UnusableModelError: The original is needed, and cannot run here.
+        DifferentContentError: A file changed since the package was opened.
+    """
+    if not compiled:
+        return _load_original(package, "The original model was asked for.")
+    try:
+        compilation = read_compilation(package)
+        if compilation is None:
+            return _load_original(package, BasePredictor.engine_reason)
+        if not compilation.is_compiled:
+            return _load_original(package, compilation.describe())
+        return CompiledPredictor(package, compilation)
+    except (SessionError, UnsupportedFormatError) as unusable:
+        warning = (
+            f"{ONNX_MODEL} is not used, and the slower original model serves: {unusable}. Package "
+            "the model with the versions that this server has."
+        )
+    original = _load_original(package, warning)
+    original.warning = warning
+    return original
+
+
+def _load_original(package: ModelPackage, reason: str) -> Predictor:
+    original = Predictor(load_model(package), package.contract)
+    original.engine_reason = reason
+    return original
+
+
 def predict_is_argmax(model: Any) -> bool:
     """Whether `predict` is known to be the first class of the largest `predict_proba`.
 
     True for the classifiers of scikit-learn but for those that decide by a margin or a threshold;
     False for all that is not scikit-learn's own, since nobody knows.
     """
+    if hasattr(model, "is_argmax"):  # an imported model says it itself
+        return bool(model.is_argmax)
     final = _find_final_estimator(model)
     names = {kind.__name__ for kind in type(final).__mro__}
     return type(final).__module__.startswith("sklearn.") and not names & _OTHER_DECISION_RULES

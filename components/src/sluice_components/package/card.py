@@ -6,6 +6,8 @@ What users typed goes through `escape_markdown`, `format_code` or `format_table`
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from sluice_package.compiled import Compilation
+
 from sluice_components.evaluation_report import (
     Evaluation,
     Slice,
@@ -15,18 +17,28 @@ from sluice_components.evaluation_report import (
 )
 from sluice_components.markdown import escape_markdown, format_code
 from sluice_components.markdown import format_table as _table
-from sluice_components.project.config import GroupedSplit, Project, RandomSplit, TemporalSplit
+from sluice_components.project.config import (
+    GroupedSplit,
+    Project,
+    RandomSplit,
+    ServingMetric,
+    TemporalSplit,
+)
 from sluice_components.quarantine import format_reasons
 from sluice_components.reviewed_rows import REPORT_KEY, ReviewReport
 from sluice_components.row_use import describe_row_use
 
 
 def build_card(
-    project: Project, found: Evaluation, lineage: Mapping[str, Any], warnings: Sequence[str]
+    project: Project,
+    found: Evaluation,
+    lineage: Mapping[str, Any],
+    warnings: Sequence[str],
+    compilation: Compilation | None = None,
 ) -> str:
     """The card in Markdown; equal facts give an equal card."""
     sections = (
-        ("Model", _model(project, found)),
+        ("Model", _model(project, found, compilation)),
         ("Use", _use(project)),
         ("Inputs", _inputs(project) + _dropped(found)),
         ("Training data", _training(project, lineage["data"])),
@@ -39,7 +51,7 @@ def build_card(
     return f"# {project.registered_name}\n\n{body}\n"
 
 
-def _model(project: Project, found: Evaluation) -> str:
+def _model(project: Project, found: Evaluation, compilation: Compilation | None) -> str:
     parameters = project.estimator.parameters
     stated = ", ".join(format_code(f"{name}={value!r}") for name, value in parameters.items())
     classes = ", ".join(map(escape_markdown, found.classes))
@@ -49,6 +61,7 @@ def _model(project: Project, found: Evaluation) -> str:
         f"Predicts: {format_code(project.target.name)}, {answer}",
         *_interval(found),
         f"Seed: {project.seed}",
+        *([] if compilation is None else [escape_markdown(compilation.describe())]),
     )
 
 
@@ -163,6 +176,11 @@ def _evaluation(project: Project, found: Evaluation) -> str:
     metrics = _table(*tabulate_metrics(found))
     rules = [
         f"`{o.rule}`: {'met' if o.passed else f'not met, {o.reason}'}" for o in found.acceptance
+    ]
+    rules += [
+        f"`{rule.metric} <= {rule.maximum:g}`: measured by the serving test, see the MLflow run"
+        for rule in project.acceptance
+        if isinstance(rule.metric, ServingMetric)
     ]
     verdict = "accepted" if found.accepted else "not accepted"
     return "\n\n".join(

@@ -18,6 +18,7 @@ def package(
     project: dict[str, Any],
     commit: str,
     package: Output[Model],
+    holdout: Input[Dataset] = None,
 ) -> str:
     """Seal model, contract, profile, lineage, findings and card in one folder; its digest."""
     from sluice_components.package.stage import package_plain
@@ -28,6 +29,8 @@ def package(
         "evaluation": evaluation.path,
         "package": package.path,
     }
+    if holdout is not None:
+        paths["holdout"] = holdout.path
     origin = {
         "raw_digest": raw.metadata["digest"],
         "commit": commit,

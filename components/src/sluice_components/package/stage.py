@@ -17,13 +17,15 @@ from typing import Any, Final
 import pandas as pd
 from pydantic import TypeAdapter
 from sluice_package.atomic_write import write_atomically
+from sluice_package.compiled import Compilation
 from sluice_package.contract import Contract, PredictionInterval
-from sluice_package.layout import VARIATION
+from sluice_package.layout import COMPILED, VARIATION
 from sluice_package.profile import profile_frame
 from sluice_package.reference import Reference
 from sluice_package.schema import Schema
 from sluice_package.seal import seal
 
+from sluice_components.compile import compile_model
 from sluice_components.dataset import read_frame
 from sluice_components.environment import pinned_requirements
 from sluice_components.errors import ModelError
@@ -33,7 +35,7 @@ from sluice_components.model_inputs import class_text
 from sluice_components.package.card import build_card
 from sluice_components.package.lineage import Origin, build_lineage
 from sluice_components.package.variation import measure_variation
-from sluice_components.parameter import unpack
+from sluice_components.parameter import shorten_names, unpack
 from sluice_components.project.config import Project
 from sluice_components.reviewed_rows import REPORT_KEY, drop_reviewed, read_review_report
 
@@ -52,6 +54,8 @@ class PackageInputs:
     found: Evaluation
     origin: Origin
     warnings: tuple[str, ...] = ()
+    holdout: pd.DataFrame | None = None
+    """What the compiled model is compared on; without it, the training rows."""
 
 
 def package(inputs: PackageInputs, project: Project, to: Path) -> str:
@@ -75,6 +79,8 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
         reference = Reference.from_profile(contract, profile)
         variation = measure_variation(reference, inputs.model, train, project.time)
         write_atomically(to / VARIATION, variation.model_dump_json().encode())
+    compared = train if inputs.holdout is None else inputs.holdout
+    compilation = compile_model(inputs.model, contract, compared, to)
     found = inputs.found.model_dump(mode="json", exclude={"answers"})
     return seal(
         to,
@@ -82,7 +88,7 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
         profile=profile,
         lineage=lineage,
         metrics={**found, "accepted": inputs.found.accepted},
-        card=build_card(seen, inputs.found, lineage, inputs.warnings),
+        card=build_card(seen, inputs.found, lineage, inputs.warnings, compilation),
     )
 
 
@@ -171,14 +177,15 @@ def package_plain(
     """`package` with its arguments as a pipeline hands them over.
 
     Args:
-        paths: Of `model`, `train` and `evaluation`, and of the `package` folder to write.
+        paths: Of `model`, `train`, `evaluation` and perhaps `holdout`, and of the `package` folder
+            to write.
         project: The whole project file.
         origin: Fields of `Origin` but for the number of training rows.
         warnings: What scikit-learn said while fitting.
         estimator: What a search has put in the place of the project's own.
 
     Returns:
-        The package's digest, its name and whether it was accepted.
+        The package's digest, its name, whether it was accepted, and what came of compiling it.
     """
     chosen = {"estimator": estimator} if estimator else {}
     wanted = Project.model_validate({**unpack(project), **chosen})
@@ -189,9 +196,17 @@ def package_plain(
         found=Evaluation.model_validate_json(Path(paths["evaluation"]).read_bytes()),
         origin=TypeAdapter(Origin).validate_python({**origin, "training_rows": len(train)}),
         warnings=tuple(warnings),
+        holdout=read_frame(paths["holdout"]) if "holdout" in paths else None,
     )
     digest = package(inputs, wanted, Path(paths["package"]))
-    return {"digest": digest, "name": wanted.registered_name, "accepted": inputs.found.accepted}
+    compilation = Compilation.model_validate_json(Path(paths["package"], COMPILED).read_bytes())
+    return {
+        "digest": digest,
+        "name": wanted.registered_name,
+        "accepted": inputs.found.accepted,
+        "engine": compilation.engine,
+        "compilation": shorten_names([compilation.describe()])[0],
+    }
 
 
 def _require_empty_folder(folder: Path) -> None:

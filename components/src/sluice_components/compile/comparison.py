@@ -1,0 +1,90 @@
+"""The compiled model beside the original, row by row."""
+
+import math
+from typing import Any, Final
+
+import numpy as np
+import pandas as pd
+from sluice_package.compiled import Comparison
+from sluice_package.portable.session import TOLERANCE, Outputs, measure_differences
+from sluice_package.portable.session_inputs import Array, Columns
+from sluice_package.predictor import predict_is_argmax
+
+from sluice_components.compile.graph import NotCompiledError
+
+_ASKED_ALONE: Final = 12
+"""Refused rows that are compared: the original raises for a whole table, so each takes a call."""
+_NOISE: Final = 1e-9
+"""Smaller differences depend on threads and processors, and must not reach a digest."""
+
+
+def find_differences(model: Any, columns: Columns, found: Outputs, scale: float | None) -> Array:
+    """How far the original is from the compiled model's outputs, for each row that is compared.
+
+    Raises:
+        NotCompiledError: The original raises where the compiled model answers.
+    """
+    frame = pd.DataFrame(dict(columns))
+    refused, answered = np.flatnonzero(found.refused), np.flatnonzero(~found.refused)
+    asked = refused[:: len(refused) // _ASKED_ALONE + 1]
+    alone = np.array(
+        [0.0 if _refuses(model, frame.iloc[[row]], scale) else np.inf for row in asked]
+    )
+    if not len(answered):
+        return alone
+    try:
+        expected = _ask(model, frame.iloc[answered], scale)
+    except Exception as raised:  # its text may quote a personal value
+        raise NotCompiledError(
+            f"the original raises {type(raised).__name__} on rows that the schema allows and the "
+            "ONNX model answers; state the ranges and categories that it takes"
+        ) from raised
+    kept = Outputs(
+        prediction=found.prediction[answered],
+        refused=found.refused[answered],
+        probabilities=None if found.probabilities is None else found.probabilities[answered],
+    )
+    return np.append(measure_differences(expected, kept, scale), alone)
+
+
+def summarize_differences(differences: Array) -> Comparison:
+    """What a package keeps of them."""
+    greatest = differences[np.isfinite(differences)].max(initial=_NOISE)
+    return Comparison(
+        rows=len(differences),
+        different_rows=int((differences > TOLERANCE).sum()),
+        difference_bound=float(f"1e{math.ceil(math.log10(greatest))}"),
+    )
+
+
+def measure_scale(found: Outputs) -> float:
+    """The median size of the predicted numbers that are not 0, to two digits."""
+    sizes = np.abs(found.prediction[~found.refused & (found.prediction != 0)])
+    return float(f"{np.median(sizes):.2g}") if len(sizes) else 1.0
+
+
+def _refuses(model: Any, row: pd.DataFrame, scale: float | None) -> bool:
+    try:
+        return bool(_ask(model, row, scale).refused[0])
+    except Exception:  # noqa: BLE001 - each library has its own
+        return True
+
+
+def _ask(model: Any, frame: pd.DataFrame, scale: float | None) -> Outputs:
+    """As a server asks the original, but with the probabilities of all classes."""
+    if scale is not None:
+        numbers = np.asarray(model.predict(frame), dtype=np.float64).reshape(len(frame))
+        return Outputs(prediction=numbers, refused=~np.isfinite(numbers))
+    if not hasattr(model, "predict_proba"):
+        return Outputs(prediction=_find_classes(model, frame), refused=np.zeros(len(frame), bool))
+    probabilities = np.asarray(model.predict_proba(frame), dtype=np.float64)
+    is_argmax = predict_is_argmax(model)
+    return Outputs(
+        prediction=probabilities.argmax(axis=1) if is_argmax else _find_classes(model, frame),
+        refused=~np.isfinite(probabilities).all(axis=1),
+        probabilities=probabilities,
+    )
+
+
+def _find_classes(model: Any, frame: pd.DataFrame) -> Array:
+    return pd.Index(model.classes_).get_indexer(pd.Index(np.ravel(model.predict(frame))))

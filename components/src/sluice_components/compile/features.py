@@ -1,0 +1,172 @@
+"""The columns between two steps of a pipeline, and the tensors that hold them.
+
+One-hot columns and words stay sparse until a step needs them dense; a linear model never does.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from itertools import groupby
+from typing import Final, TypeAlias
+
+import numpy as np
+from sluice_package.portable.session_inputs import Array
+
+from sluice_components.compile.graph import Graph, NotCompiledError
+
+MAX_DENSE_COLUMNS: Final = 10_000
+"""A part of a request then takes 80 MB between two steps."""
+
+
+@dataclass(frozen=True, eq=False)
+class Block:
+    """Columns that one tensor holds."""
+
+    tensor: str
+    width: int
+
+    def select(self, graph: Graph, places: list[int]) -> str:
+        """Some of the columns, as a matrix."""
+        if places == list(range(self.width)):
+            return self.tensor
+        return graph.add("Gather", self.tensor, places, axis=1)
+
+
+class Texts(Block):
+    """The input `texts`."""
+
+
+class Times(Block):
+    """The input `times`."""
+
+
+class Numbers(Block):
+    """Doubles."""
+
+    def multiply(self, graph: Graph, places: list[int], weights: Array) -> str:
+        """The matrix product of some columns, which must be finite, and their weights."""
+        matrix = self.select(graph, places)
+        graph.require_finite(matrix, len(places))
+        return graph.add("MatMul", matrix, weights)
+
+    def _spread(self, places: list[int], weights: Array) -> Array:
+        """A row of weights for each column, and a last one of zeros."""
+        table = np.zeros((self.width + 1, weights.shape[1]))
+        np.add.at(table, places, weights)
+        return table
+
+
+@dataclass(frozen=True, eq=False)
+class OneHot(Numbers):
+    """The tensor says for each encoded column where its 1 stands; at `width` if nowhere."""
+
+    owners: Array
+    """The encoded column that each column belongs to."""
+
+    def select(self, graph: Graph, places: list[int]) -> str:
+        """Some of the columns, dense."""
+        found = graph.add("Gather", self.tensor, self.owners[places], axis=1)
+        return graph.cast(graph.add("Equal", found, places), np.float64)
+
+    def multiply(self, graph: Graph, places: list[int], weights: Array) -> str:
+        """The sum of the weights of each row's categories."""
+        found = graph.add(
+            "Gather", self._spread(places, weights), graph.add("Transpose", self.tensor)
+        )
+        return graph.add("ReduceSum", found, [0], keepdims=0)
+
+
+@dataclass(frozen=True, eq=False)
+class Words(Numbers):
+    """The tensor lists the cells that are not zero, by row and then by column, as SciPy does."""
+
+    rows: str
+    """The row of each cell, in the shape [cells, 1]."""
+    columns: str
+
+    def select(self, graph: Graph, places: list[int]) -> str:
+        """Some of the columns, dense."""
+        targets = np.full((self.width, 1), len(places))
+        targets[places, 0] = np.arange(len(places))
+        cells = graph.join([self.rows, graph.add("Gather", targets, self.columns)])
+        zeros = build_zeros(graph, len(places) + 1)
+        matrix = graph.add("ScatterND", zeros, cells, self.tensor, reduction="add")
+        return graph.add("Slice", matrix, [0], [len(places)], [1])
+
+    def multiply(self, graph: Graph, places: list[int], weights: Array) -> str:
+        """The product, added up in SciPy's order: trees behind it see the same last bit."""
+        found = graph.add("Gather", self._spread(places, weights), self.columns)
+        terms = graph.add("Mul", found, graph.add("Unsqueeze", self.tensor, [1]))
+        zeros = build_zeros(graph, weights.shape[1])
+        return graph.add("ScatterND", zeros, self.rows, terms, reduction="add")
+
+
+@dataclass(frozen=True, slots=True)
+class Feature:
+    """One column of a block."""
+
+    block: Block
+    place: int
+    column: str | None = None
+    """The input that it stands for, if any: that is this feature times `factor`, plus `shift`."""
+    factor: float = 1.0
+    shift: float = 0.0
+    fill: str | None = None
+    """What a missing text has become."""
+    is_sparse: bool = False
+    """Whether the original hands it on in a sparse matrix."""
+
+
+Features: TypeAlias = Sequence[Feature]
+
+
+def list_features(block: Block, *, is_sparse: bool = False) -> Features:
+    """All columns of a block."""
+    return [Feature(block, place, is_sparse=is_sparse) for place in range(block.width)]
+
+
+def move_features(features: Features, matrix: str) -> Features:
+    """The features, now as the columns of this matrix."""
+    block = Numbers(matrix, len(features))
+    return [replace(one, block=block, place=place) for place, one in enumerate(features)]
+
+
+def build_matrix(graph: Graph, features: Features) -> str:
+    """The features as one dense matrix of doubles."""
+    if len(features) > MAX_DENSE_COLUMNS:
+        raise NotCompiledError(
+            f"a step needs {len(features):,} dense columns, and the limit is {MAX_DENSE_COLUMNS:,}"
+        )
+    return graph.join([block.select(graph, places) for block, places in _group(features)])
+
+
+def multiply(graph: Graph, features: Features, weights: Array) -> str:
+    """The matrix product of the features and their rows of weights."""
+    products, rest = [], np.asarray(weights, dtype=np.float64)
+    for block, places in _group(features):
+        products.append(block.multiply(graph, places, rest[: len(places)]))
+        rest = rest[len(places) :]
+    return graph.add("Sum", *products)
+
+
+def build_zeros(graph: Graph, *shape: int) -> str:
+    """Zeros of this shape for each row of a model that has texts."""
+    rows = graph.add("Shape", "missing_texts", end=1)
+    whole = graph.add("Concat", rows, shape, axis=0) if shape else rows
+    return graph.add("ConstantOfShape", whole, value=np.zeros(1))
+
+
+def note_values(graph: Graph, feature: Feature, values: Array) -> None:
+    """Ask for probes at the inputs that give a numeric feature these values."""
+    if feature.column is not None:
+        inputs = values[np.isfinite(values)].astype(np.float64) * feature.factor + feature.shift
+        graph.learned[feature.column] += inputs.tolist()
+
+
+def _group(features: Features) -> Iterator[tuple[Numbers, list[int]]]:
+    for block, group in groupby(features, key=lambda one: one.block):
+        found = list(group)
+        if not isinstance(block, Numbers):
+            raise NotCompiledError(
+                f"column {found[0].column!r} is not numeric, and no scikit-learn encoder reads it"
+            )
+        yield block, [one.place for one in found]

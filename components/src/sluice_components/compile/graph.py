@@ -1,0 +1,110 @@
+"""An ONNX graph under construction; equal calls give equal bytes."""
+
+from collections import defaultdict
+from collections.abc import Mapping
+from itertools import count
+from typing import Any, Final
+
+import numpy as np
+from onnx import AttributeProto, GraphProto, compose, helper, numpy_helper
+from sluice_package.compiled import WordRule
+
+OPSETS: Final = {"": 21, "ai.onnx.ml": 5}
+"""`ai.onnx.ml` 5 is the first whose trees compare and add doubles."""
+_IR_VERSION: Final = 10
+_ML_OPERATORS: Final = frozenset({"LabelEncoder", "TreeEnsemble"})
+
+
+class NotCompiledError(Exception):
+    """The model gets no compiled form; the message is the reason that its package states."""
+
+
+class Graph:
+    """Tensors are known by their names; other arguments of a node become constants."""
+
+    def __init__(self) -> None:
+        """Begin without inputs or nodes."""
+        self._model = helper.make_model(
+            GraphProto(name="model"),
+            producer_name="sluice",
+            ir_version=_IR_VERSION,
+            opset_imports=[helper.make_opsetid(*opset) for opset in OPSETS.items()],
+        )
+        self._graph = self._model.graph
+        self._names = (f"t{number}" for number in count())
+        self._faults: list[str] = []
+        self.word_rules: list[WordRule] = []
+        self.learned: dict[str, list[Any]] = defaultdict(list)
+        """By input column: the categories, words and splits that deserve a probe."""
+
+    def add_input(self, name: str, dtype: Any, *shape: int | str) -> str:
+        """Declare an input."""
+        self._graph.input.append(helper.make_tensor_value_info(name, _to_type(dtype), shape))
+        return name
+
+    def add_output(self, name: str, tensor: str, dtype: Any, *shape: int | str) -> None:
+        """Declare an output."""
+        self._graph.node.append(helper.make_node("Cast", [tensor], [name], to=_to_type(dtype)))
+        self._graph.output.append(helper.make_tensor_value_info(name, _to_type(dtype), shape))
+
+    def add(self, operator: str, *inputs: Any, **attributes: Any) -> str:
+        """Add a node with one output."""
+        return self.add_many(1, operator, *inputs, **attributes)[0]
+
+    def add_many(self, outputs: int, operator: str, *inputs: Any, **attributes: Any) -> list[str]:
+        """Add a node; an attribute that is a list holds integers, and an array is a tensor."""
+        node = self._graph.node.add(
+            op_type=operator,
+            domain="ai.onnx.ml" if operator in _ML_OPERATORS else "",
+            input=[one if isinstance(one, str) else self._add_constant(one) for one in inputs],
+            output=[next(self._names) for _ in range(outputs)],
+        )
+        for name, value in attributes.items():
+            if isinstance(value, list):  # the helper would ask each of a million for its type
+                node.attribute.add(name=name, type=AttributeProto.INTS).ints.extend(value)
+            else:
+                given = numpy_helper.from_array(value) if isinstance(value, np.ndarray) else value
+                node.attribute.append(helper.make_attribute(name, given))
+        return list(node.output)
+
+    def cast(self, tensor: str, dtype: Any) -> str:
+        """The tensor in another type."""
+        return self.add("Cast", tensor, to=_to_type(dtype))
+
+    def join(self, matrices: list[str]) -> str:
+        """The matrices side by side."""
+        return matrices[0] if len(matrices) == 1 else self.add("Concat", *matrices, axis=1)
+
+    def embed(self, other: GraphProto, inputs: Mapping[str, str]) -> list[str]:
+        """Add the nodes of another graph, with tensors for its inputs; its outputs."""
+        prefix = f"{next(self._names)}_"
+        renamed = compose.add_prefix_graph(other, prefix)
+        for name, tensor in inputs.items():
+            self._graph.node.append(helper.make_node("Identity", [tensor], [prefix + name]))
+        self._graph.node.extend(renamed.node)
+        self._graph.initializer.extend(renamed.initializer)
+        return [output.name for output in renamed.output]
+
+    def require_finite(self, matrix: str, width: int) -> None:
+        """Refuse the rows with NaN or infinity: these alone, times zero, are not zero."""
+        self._faults.append(self.add("MatMul", matrix, np.zeros(width)))
+
+    def forbid_infinite(self, matrix: str, width: int) -> None:
+        """Refuse the rows with infinity; NaN may stay."""
+        infinite = self.cast(self.add("IsInf", matrix), np.float64)
+        self._faults.append(self.add("Sqrt", self.add("MatMul", infinite, -np.ones(width))))
+
+    def finish(self) -> bytes:
+        """Add the output `refused`; the file."""
+        refused = self.add("IsNaN", self.add("Sum", *self._faults))
+        self.add_output("refused", refused, np.bool_, "rows")
+        return bytes(self._model.SerializeToString(deterministic=True))
+
+    def _add_constant(self, value: Any) -> str:
+        name = next(self._names)
+        self._graph.initializer.append(numpy_helper.from_array(np.asarray(value), name))
+        return name
+
+
+def _to_type(dtype: Any) -> int:
+    return helper.np_dtype_to_tensor_dtype(np.dtype(dtype))

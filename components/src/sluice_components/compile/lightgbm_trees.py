@@ -1,0 +1,81 @@
+"""LightGBM, read from the text that it saves: that has every digit of its doubles."""
+
+from typing import Any, Final
+
+import numpy as np
+from sluice_package.portable.session_inputs import Array
+
+from sluice_components.compile.answers import Answer, Link, invert_link
+from sluice_components.compile.features import Features
+from sluice_components.compile.graph import Graph, NotCompiledError
+from sluice_components.compile.trees import Tree, add_trees, check_size, select_columns
+
+_LINKS: Final[dict[str, Link]] = {
+    "binary": "binary",
+    "multiclass": "softmax",
+    "multiclassova": "logit",
+    "cross_entropy": "logit",
+    "poisson": "log",
+    "gamma": "log",
+    "tweedie": "log",
+}
+"""Other objectives are tried as plain sums; the comparison decides."""
+# bits of `decision_type`
+_CATEGORICAL: Final = 1
+_MISSING_LEFT: Final = 2
+_ZERO_IS_MISSING: Final = 4
+_NAN_IS_MISSING: Final = 8
+_ZERO: Final = float(np.float32(1e-35))
+"""LightGBM reads a value up to this size as 0."""
+
+
+def convert_lightgbm(graph: Graph, model: Any, features: Features) -> Answer:
+    """An estimator or a Booster, up to its best iteration."""
+    booster = getattr(model, "booster_", model)
+    text = booster.model_to_string().partition("\nend of trees")[0]
+    header, *members = (_parse_fields(part) for part in text.split("\nTree="))
+    check_size(sum(2 * int(one["num_leaves"]) - 1 for one in members))
+    if booster.pandas_categorical:
+        raise NotCompiledError("categorical splits of LightGBM have no converter")
+    targets = int(header["num_tree_per_iteration"])
+    trees = [_read_tree(one, place % targets) for place, one in enumerate(members)]
+    trees, matrix = select_columns(graph, trees, features)
+    scores = add_trees(graph, trees, matrix.tensor)
+    if "average_output" in header:
+        scores = graph.add("Div", scores, len(trees) / targets)
+    objective = header.get("objective", "")
+    if slope := objective.partition("sigmoid:")[2]:
+        scores = graph.add("Mul", scores, float(slope))
+    return invert_link(graph, scores, _LINKS.get(objective.partition(" ")[0], "identity"))
+
+
+def _parse_fields(text: str) -> dict[str, str]:
+    return dict(line.partition("=")[::2] for line in text.splitlines())
+
+
+def _read_tree(fields: dict[str, str], target: int) -> Tree:
+    """The splits, and behind them the leaves, which LightGBM numbers -1, -2 and so on."""
+    leaves = int(fields["num_leaves"])
+
+    def read(name: str, dtype: Any = np.int64) -> Array:
+        return np.array(fields[name].split() + ["0"] * leaves, dtype=dtype)
+
+    def read_children(name: str) -> Array:
+        children = read(name)
+        return np.select([children > 0, children < 0], [children, leaves - 1 + ~children], -1)
+
+    kinds, thresholds = read("decision_type"), read("threshold", np.float64)
+    if (kinds & _CATEGORICAL).any():
+        raise NotCompiledError("categorical splits of LightGBM have no converter")
+    if (kinds & _ZERO_IS_MISSING).any() or fields.get("is_linear") == "1":
+        raise NotCompiledError("`zero_as_missing` and `linear_tree` of LightGBM have no converter")
+    return Tree(
+        left=read_children("left_child"),
+        right=read_children("right_child"),
+        feature=read("split_feature"),
+        threshold=np.where(thresholds == -_ZERO, np.nextafter(-_ZERO, -1), thresholds),
+        # where training had no NaN, it counts as 0
+        missing_left=np.where(kinds & _NAN_IS_MISSING, kinds & _MISSING_LEFT > 0, thresholds >= 0),
+        value=np.array(["0"] * (leaves - 1) + fields["leaf_value"].split(), dtype=np.float64),
+        target=target,
+    )

@@ -1,0 +1,72 @@
+"""Steps that skl2onnx converts; it is imported only when a pipeline has one."""
+
+from copy import copy
+from typing import Any, Final
+
+import numpy as np
+from sklearn.utils import get_tags
+from sluice_package.portable.session import import_runtime
+
+from sluice_components.compile.answers import Answer
+from sluice_components.compile.features import (
+    Features,
+    Numbers,
+    build_matrix,
+    list_features,
+    note_values,
+)
+from sluice_components.compile.graph import OPSETS, Graph, NotCompiledError
+
+_MODULES: Final = (
+    "sklearn.cross_decomposition",
+    "sklearn.decomposition",
+    "sklearn.discriminant_analysis",
+    "sklearn.linear_model",
+    "sklearn.naive_bayes",
+    "sklearn.neural_network",
+    "sklearn.preprocessing",
+)
+"""Without support vector machines, which ONNX computes in 32 bits, and without steps that hold
+trees: skl2onnx 1.20 loops forever on the infinite threshold that splits off missing values."""
+
+
+def convert_other_transformer(graph: Graph, step: Any, features: Features) -> Features:
+    """A transformer of numbers."""
+    (matrix,) = _embed(graph, step, features)
+    for feature, edges in zip(features, getattr(step, "bin_edges_", ()), strict=False):
+        note_values(graph, feature, edges)
+    return list_features(Numbers(graph.cast(matrix, np.float64), len(step.get_feature_names_out())))
+
+
+def convert_other_estimator(graph: Graph, estimator: Any, features: Features) -> Answer:
+    """A classifier or a regressor."""
+    *classes, values = _embed(graph, estimator, features)
+    matrix = graph.cast(graph.add("Flatten", values), np.float64)
+    return Answer(matrix, graph.add("Reshape", classes[0], [-1]) if classes else None)
+
+
+def _embed(graph: Graph, step: Any, features: Features) -> list[str]:
+    name = type(step).__name__
+    if not type(step).__module__.startswith(_MODULES) or hasattr(step, "estimator_"):
+        raise NotCompiledError(f"{name} has no converter")
+    matrix = build_matrix(graph, features)
+    if not get_tags(step).input_tags.allow_nan:
+        graph.require_finite(matrix, len(features))
+    try:
+        converted = _convert(step, len(features))
+    except Exception as raised:  # its text may quote learned values
+        raise NotCompiledError(
+            f"skl2onnx cannot convert {name} ({type(raised).__name__})"
+        ) from raised
+    return graph.embed(converted.graph, {"X": matrix})
+
+
+def _convert(step: Any, width: int) -> Any:
+    import_runtime()  # before skl2onnx might, with telemetry
+    from skl2onnx import to_onnx  # noqa: PLC0415
+
+    options = None
+    if hasattr(step, "classes_"):
+        step, options = copy(step), {"zipmap": False}
+        step.classes_ = np.arange(len(step.classes_))
+    return to_onnx(step, np.zeros((1, width)), target_opset=OPSETS[""], options=options)

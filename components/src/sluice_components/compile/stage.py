@@ -1,0 +1,132 @@
+"""Compiles a model, compares it with the original, and writes what came of it into a package.
+
+Law: a package has a `model.onnx` only if no compared row differs.
+"""
+
+import logging
+import warnings
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any, Final
+
+import numpy as np
+import pandas as pd
+from onnx import ModelProto
+from sluice_package.atomic_write import write_atomically
+from sluice_package.compiled import CheckRows, Comparison, Compilation
+from sluice_package.contract import Contract
+from sluice_package.digest import canonical_json
+from sluice_package.layout import COMPILED, ONNX_MODEL
+from sluice_package.portable.session import TOLERANCE, CompiledModel, SessionError, import_runtime
+from sluice_package.portable.session_inputs import Array, Columns
+
+from sluice_components.compile.comparison import (
+    find_differences,
+    measure_scale,
+    summarize_differences,
+)
+from sluice_components.compile.conversion import Conversion, convert_model, plan_inputs
+from sluice_components.compile.graph import NotCompiledError
+from sluice_components.compile.probes import build_check_rows, build_probes, read_columns
+
+_LOG: Final = logging.getLogger(__name__)
+
+
+def compile_model(
+    model: Any,
+    contract: Contract,
+    rows: pd.DataFrame,
+    folder: Path,
+    graph: ModelProto | None = None,
+) -> Compilation:
+    """Write `compiled.json` and, if it answers alike, `model.onnx`; a failure is a stated reason.
+
+    Args:
+        model: The original.
+        contract: Its contract.
+        rows: Data with the input columns, usually the hold-out; none of them is written.
+        folder: Of a package that is not sealed yet.
+        graph: An ONNX form made elsewhere, with the tensors of docs/compiled-models.md.
+    """
+    try:
+        with warnings.catch_warnings(action="ignore"):  # probes overflow on purpose
+            conversion = _convert(model, contract, graph)
+            compilation = _compare(model, contract, read_columns(rows, contract), conversion)
+    except Exception as raised:  # noqa: BLE001 - no converter may fail a training
+        _LOG.debug("The model is not compiled", exc_info=True)
+        compilation = Compilation(reason=_explain_error(raised))
+    else:
+        if compilation.is_compiled:
+            write_atomically(folder / ONNX_MODEL, conversion.content)
+    write_atomically(folder / COMPILED, canonical_json(compilation.model_dump(mode="json")) + b"\n")
+    return compilation
+
+
+def _convert(model: Any, contract: Contract, graph: ModelProto | None) -> Conversion:
+    if graph is None:
+        return convert_model(model, contract)
+    content = graph.SerializeToString(deterministic=True)
+    return Conversion(content=content, inputs=plan_inputs(contract))
+
+
+def _compare(model: Any, contract: Contract, data: Columns, conversion: Conversion) -> Compilation:
+    if not len(next(iter(data.values()))):
+        raise NotCompiledError("there are no rows to compare the ONNX model on")
+    classes = tuple(np.asarray(model.classes_).tolist()) if contract.classes else ()
+    description = {"inputs": conversion.inputs.model_dump(), "classes": classes}
+    compiled = CompiledModel(conversion.content, description)
+    found, probes = compiled.run(data), build_probes(contract, data, conversion)
+    scale = None if classes else measure_scale(found)
+    on_data = summarize_differences(find_differences(model, data, found, scale))
+    on_probes = summarize_differences(find_differences(model, probes, compiled.run(probes), scale))
+    reason = _explain_differences(on_data, on_probes)
+    return Compilation(
+        reason=reason,
+        holdout=on_data,
+        probes=on_probes,
+        tolerance=TOLERANCE,
+        scale=scale,
+        runtime=import_runtime().__version__,
+        inputs=conversion.inputs,
+        classes=classes,
+        check=None if reason else _answer(compiled, build_check_rows(contract, conversion)),
+    )
+
+
+def _explain_differences(on_data: Comparison, on_probes: Comparison) -> str | None:
+    if not on_data.different_rows and not on_probes.different_rows:
+        return None
+    return (
+        f"the ONNX model answers differently on {on_data.different_rows:,} of {on_data.rows:,} rows"
+        f" of data and {on_probes.different_rows:,} of {on_probes.rows:,} probe rows"
+    )
+
+
+def _explain_error(raised: Exception) -> str:
+    """Without the texts of libraries, which may hold addresses, paths and personal values."""
+    if isinstance(raised, NotCompiledError):
+        return str(raised)
+    if isinstance(raised, SessionError):
+        return f"ONNX Runtime cannot run the converted model ({type(raised.__cause__).__name__})"
+    return f"converting it raised {type(raised).__name__}"
+
+
+def _answer(compiled: CompiledModel, columns: Columns) -> CheckRows:
+    outputs = asdict(compiled.run(columns))
+    return CheckRows(
+        columns={name: _to_json(values) for name, values in columns.items()},
+        outputs={name: _round(one).tolist() for name, one in outputs.items() if one is not None},
+    )
+
+
+def _to_json(values: Array) -> list[Any]:
+    plain = (values.astype(str) if values.dtype.kind == "M" else values).astype(object)
+    plain[pd.isna(values)] = None
+    return list(plain)
+
+
+def _round(values: Array) -> Array:
+    """To eight digits, on which processors agree; what a refused row has does not matter."""
+    if values.dtype.kind != "f":
+        return values
+    return np.char.mod("%.8g", np.nan_to_num(values, posinf=0, neginf=0)).astype(np.float64)

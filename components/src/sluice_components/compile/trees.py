@@ -1,0 +1,118 @@
+"""Trees of any library as the operator TreeEnsemble, which compares in the type of its input.
+
+A row on a split goes the original's way only if both compare the same numbers: doubles for
+histogram gradient boosting and LightGBM, inputs rounded to 32 bits for the other trees of
+scikit-learn and for XGBoost.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+import numpy as np
+from sluice_package.portable.session_inputs import Array
+
+from sluice_components.compile.features import Features, Numbers, build_matrix, note_values
+from sluice_components.compile.graph import Graph, NotCompiledError
+
+MAX_NODES: Final = 1_000_000
+"""ONNX Runtime loads so many in about the time that importing scikit-learn and unpickling take."""
+_PROBED_SPLITS: Final = 3000
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Tree:
+    """Arrays by node, the root first; a value up to the threshold goes left."""
+
+    left: Array
+    """Negative for a leaf."""
+    right: Array
+    feature: Array
+    threshold: Array
+    missing_left: Array
+    value: Array
+    target: int = 0
+    """The column of the output that its leaves are added to."""
+
+
+def check_size(nodes: int) -> None:
+    """Refuse trees that would make a server start slower."""
+    if nodes > MAX_NODES:
+        raise NotCompiledError(
+            f"its trees have {nodes:,} nodes, and more than {MAX_NODES:,} load too slowly; train "
+            "fewer or smaller trees"
+        )
+
+
+def build_constant(value: float, target: int) -> Tree:
+    """A tree with one answer; the operator has no base values, and no tree without a split."""
+    zeros = np.zeros(3, dtype=np.int64)
+    return Tree(
+        left=np.array([1, -1, -1]),
+        right=np.array([2, -1, -1]),
+        feature=zeros,
+        threshold=zeros,
+        missing_left=zeros,
+        value=np.full(3, value),
+        target=target,
+    )
+
+
+def build_baseline(values: Array) -> list[Tree]:
+    """A constant tree for each column of the output."""
+    return [build_constant(value, target) for target, value in enumerate(values.ravel())]
+
+
+def select_columns(
+    graph: Graph, trees: Sequence[Tree], features: Features
+) -> tuple[list[Tree], Numbers]:
+    """A matrix without the sparse columns that no split reads, and the trees for that matrix."""
+    read = np.concatenate([tree.feature[tree.left >= 0] for tree in trees]).astype(np.int64)
+    thresholds = np.concatenate([tree.threshold[tree.left >= 0] for tree in trees])
+    probed = slice(None, None, len(read) // _PROBED_SPLITS + 1)
+    for place in np.unique(read[probed]):
+        note_values(graph, features[place], thresholds[probed][read[probed] == place])
+    kept = np.array([type(one.block) is Numbers for one in features])
+    kept[read] = kept[0] = True
+    places = kept.cumsum() - 1
+    matrix = build_matrix(graph, [features[place] for place in np.flatnonzero(kept)])
+    moved = [replace(tree, feature=places[tree.feature * (tree.left >= 0)]) for tree in trees]
+    return moved, Numbers(matrix, int(kept.sum()))
+
+
+def add_trees(graph: Graph, trees: Sequence[Tree], matrix: str, dtype: Any = np.float64) -> str:
+    """For each target, the sum of its trees in their order; `dtype` is that of the matrix."""
+    trees = [one if one.left[0] >= 0 else build_constant(one.value[0], one.target) for one in trees]
+
+    def join(field: str) -> Array:
+        return np.concatenate([getattr(tree, field) for tree in trees])
+
+    sizes = np.array([len(tree.left) for tree in trees])
+    roots = sizes.cumsum() - sizes
+    is_leaf = join("left") < 0
+    is_split = ~is_leaf
+    numbers = np.where(is_leaf, is_leaf.cumsum(), is_split.cumsum()) - 1  # each among its kind
+    left, right = ((join(side) + roots.repeat(sizes))[is_split] for side in ("left", "right"))
+    targets = np.array([tree.target for tree in trees])
+    return graph.add(
+        "TreeEnsemble",
+        matrix,
+        n_targets=int(targets.max()) + 1,
+        tree_roots=numbers[roots].tolist(),
+        nodes_modes=np.zeros(len(left), dtype=np.uint8),  # BRANCH_LEQ
+        nodes_featureids=join("feature")[is_split].tolist(),
+        nodes_splits=_round_down(join("threshold")[is_split], dtype),
+        nodes_missing_value_tracks_true=join("missing_left")[is_split].astype(int).tolist(),
+        nodes_truenodeids=numbers[left].tolist(),
+        nodes_trueleafs=is_leaf[left].astype(int).tolist(),
+        nodes_falsenodeids=numbers[right].tolist(),
+        nodes_falseleafs=is_leaf[right].astype(int).tolist(),
+        leaf_targetids=targets.repeat(sizes)[is_leaf].tolist(),
+        leaf_weights=join("value")[is_leaf].astype(dtype),
+    )
+
+
+def _round_down(thresholds: Array, dtype: Any) -> Array:
+    """No number of the type lies between a threshold and what it becomes."""
+    nearest = thresholds.astype(dtype)
+    return np.where(nearest > thresholds, np.nextafter(nearest, dtype(-np.inf)), nearest)

@@ -1,0 +1,163 @@
+"""A compiled model in ONNX Runtime: one thread, no spinning, no telemetry."""
+
+import os
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+import numpy as np
+
+from .session_inputs import Array, Columns, build_tensors, parse_columns, replace_surrogates
+
+TOLERANCE: Final = 1e-5
+"""Of probabilities; of predicted numbers, as a share of their size."""
+PART_ROWS: Final = 1024
+"""Rows that run at once: this bounds the memory of the tensors between the steps."""
+_FATAL_ONLY: Final = 4
+"""Errors are raised anyway, and their log lines may quote inputs."""
+
+
+class SessionError(Exception):
+    """The compiled model does not load, has no answer, or not the one that was sealed."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Outputs:
+    """What a model says of each row."""
+
+    prediction: Array
+    """A number, or the index of a class."""
+    refused: Array
+    """True where the original model raises; the other outputs mean nothing there."""
+    probabilities: Array | None = None
+
+
+def import_runtime() -> Any:
+    """The module `onnxruntime`, which reports to its makers unless told before the import."""
+    os.environ["ORT_DISABLE_TELEMETRY"] = "1"
+    import onnxruntime  # noqa: PLC0415
+
+    onnxruntime.disable_telemetry_events()
+    return onnxruntime
+
+
+def open_session(content: bytes) -> Any:
+    """An InferenceSession that computes in the calling thread, exactly what the file says."""
+    runtime = import_runtime()
+    options = runtime.SessionOptions()
+    options.intra_op_num_threads = options.inter_op_num_threads = 1
+    options.add_session_config_entry("session.intra_op.allow_spinning", "0")
+    options.add_session_config_entry("session.inter_op.allow_spinning", "0")
+    # fused steps round differently, and the last bit decides a row that lies on a split
+    options.graph_optimization_level = runtime.GraphOptimizationLevel.ORT_DISABLE_ALL
+    options.enable_mem_pattern = False  # it would keep a plan for every size of request
+    options.log_severity_level = _FATAL_ONLY
+    return runtime.InferenceSession(
+        content, options, providers=["CPUExecutionProvider"], enable_fallback=False
+    )
+
+
+class CompiledModel:
+    """`model.onnx` with its `compiled.json`; threads may share it."""
+
+    def __init__(self, content: bytes, description: Mapping[str, Any]) -> None:
+        """Load the model.
+
+        Raises:
+            SessionError: ONNX Runtime is not installed, or does not take the model.
+        """
+        try:
+            self._session = open_session(content)
+        except Exception as raised:  # its errors have no common base
+            raise SessionError(f"ONNX Runtime cannot load the model: {raised}") from raised
+        self._description = description
+        self._inputs = description["inputs"]
+        self._outputs = [output.name for output in self._session.get_outputs()]
+        self.classes = np.array(description["classes"]) if description["classes"] else None
+        self.has_probabilities = "probabilities" in self._outputs
+
+    def predict(self, columns: Columns) -> tuple[list[Any], list[float] | None]:
+        """Classes or numbers, and the probability of each predicted class if the model has any.
+
+        Raises:
+            SessionError: A row is one that the original model has no answer to.
+        """
+        outputs = self.run(columns)
+        if outputs.refused.any():
+            raise SessionError(
+                "the model takes no unknown category, missing value or number as large as one of "
+                "the rows has"
+            )
+        if self.classes is None:
+            return outputs.prediction.tolist(), None
+        places = outputs.prediction
+        classes = self.classes[places].tolist()
+        if outputs.probabilities is None:
+            return classes, None
+        return classes, outputs.probabilities[np.arange(len(places)), places].tolist()
+
+    def run(self, columns: Columns) -> Outputs:
+        """All outputs, for one row or more.
+
+        Raises:
+            SessionError: ONNX Runtime failed.
+        """
+        rows = len(next(iter(columns.values())))
+        if rows <= PART_ROWS:
+            arrays = self._run_part(columns)
+        else:
+            parts = [
+                self._run_part({name: one[at : at + PART_ROWS] for name, one in columns.items()})
+                for at in range(0, rows, PART_ROWS)
+            ]
+            arrays = [np.concatenate(output) for output in zip(*parts, strict=True)]
+        return Outputs(**dict(zip(self._outputs, arrays, strict=True)))
+
+    def check(self) -> None:
+        """Answer the check rows.
+
+        Raises:
+            SessionError: The answers are not those that were sealed with them.
+        """
+        check = self._description["check"]
+        expected = Outputs(**{name: np.array(one) for name, one in check["outputs"].items()})
+        found = self.run(parse_columns(self._inputs, check["columns"]))
+        differences = measure_differences(expected, found, self._description["scale"])
+        if count := int((differences > TOLERANCE).sum()):
+            raise SessionError(
+                f"ONNX Runtime {import_runtime().__version__} answers {count} of {len(differences)}"
+                f" check rows differently than {self._description['runtime']} did at packaging"
+            )
+
+    def _run_part(self, columns: Columns) -> list[Array]:
+        tensors = build_tensors(self._inputs, columns)
+        try:
+            try:
+                return list(self._session.run(self._outputs, tensors))
+            except UnicodeEncodeError:
+                tensors = {name: replace_surrogates(one) for name, one in tensors.items()}
+                return list(self._session.run(self._outputs, tensors))
+        except Exception as raised:
+            raise SessionError(f"the model raised {type(raised).__name__}") from raised
+
+
+def measure_differences(expected: Outputs, found: Outputs, scale: float | None) -> Array:
+    """How far apart the answers to each row are; infinite for another class, or one refusal.
+
+    Args:
+        expected: What is right.
+        found: What is compared with it.
+        scale: Of a regression: differences are shares of the expected number, or of this one if
+            that is smaller. None for classes, whose probabilities are compared as they are.
+    """
+    with np.errstate(all="ignore"):
+        if scale is None:
+            gaps = np.where(expected.prediction == found.prediction, 0.0, np.inf)
+        else:
+            sizes = np.maximum(np.abs(expected.prediction), scale)
+            gaps = np.abs(expected.prediction - found.prediction) / sizes
+        if expected.probabilities is not None and found.probabilities is not None:
+            gaps += np.abs(expected.probabilities - found.probabilities).max(axis=1)
+    gaps[np.isnan(gaps) | (expected.refused != found.refused)] = np.inf
+    gaps[expected.refused & found.refused] = 0.0
+    return gaps

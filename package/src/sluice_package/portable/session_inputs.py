@@ -1,0 +1,64 @@
+"""From checked columns to the tensors of a compiled model: one for all columns of a kind."""
+
+import re
+from collections.abc import Mapping, Sequence
+from itertools import chain
+from typing import Any, Final, TypeAlias
+
+import numpy as np
+from numpy.typing import NDArray
+
+Array: TypeAlias = NDArray[Any]
+Columns: TypeAlias = Mapping[str, Array]
+
+DTYPES: Final = {"numbers": "float64", "texts": "object", "times": "datetime64[us]"}
+"""Of the columns of each tensor."""
+
+
+def build_tensors(inputs: Mapping[str, Any], columns: Columns) -> dict[str, Array]:
+    """The tensors by name; `inputs` is that part of `compiled.json`."""
+    tensors = {}
+    if names := inputs["numbers"]:
+        tensors["numbers"] = _stack(columns, names, "numbers")
+    if names := inputs["times"]:
+        tensors["times"] = _stack(columns, names, "times").view(np.int64)
+    if names := inputs["texts"]:
+        texts = _stack(columns, names, "texts")
+        missing = texts != texts  # noqa: PLR0124 - NaN among objects
+        texts[missing] = ""
+        tensors |= {"texts": texts, "missing_texts": missing}
+    for place, rule in enumerate(inputs["words"]):
+        words = split_words(columns[rule["column"]], rule)
+        counts = np.array([len(row) for row in words], dtype=np.int64)
+        tensors[f"words_{place}"] = np.array(list(chain.from_iterable(words)), dtype=object)
+        tensors[f"word_rows_{place}"] = np.arange(len(words), dtype=np.int64).repeat(counts)
+    return tensors
+
+
+def split_words(texts: Array, rule: Mapping[str, Any]) -> list[list[str]]:
+    """The words of each text; not left to ONNX, whose letters and lower case are not Python's."""
+    find = re.compile(rule["pattern"]).findall
+    filled = [text if isinstance(text, str) else "" for text in texts.tolist()]
+    return list(map(find, map(str.lower, filled) if rule["lowercase"] else filled))
+
+
+def replace_surrogates(tensor: Array) -> Array:
+    """JSON can hold half of a character, UTF-8 cannot; such a text stays an unknown one."""
+    if tensor.dtype != object:
+        return tensor
+    texts = [re.sub("[\ud800-\udfff]", "\uffff", text) for text in tensor.flat]
+    return np.array(texts, dtype=object).reshape(tensor.shape)
+
+
+def parse_columns(inputs: Mapping[str, Any], lists: Mapping[str, list[Any]]) -> dict[str, Array]:
+    """Columns that were kept as JSON, with null for what is missing."""
+    gaps = {"numbers": np.nan, "texts": np.nan, "times": "NaT"}
+    return {
+        name: np.array([gaps[kind] if one is None else one for one in lists[name]], dtype=dtype)
+        for kind, dtype in DTYPES.items()
+        for name in inputs[kind]
+    }
+
+
+def _stack(columns: Columns, names: Sequence[str], kind: str) -> Array:
+    return np.ascontiguousarray(np.array([columns[name] for name in names], dtype=DTYPES[kind]).T)
