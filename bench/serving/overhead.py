@@ -1,277 +1,179 @@
-"""What our runtime costs against MLServer's own scikit-learn runtime, on the same pickled model.
+"""What our runtime costs against MLServer's own scikit-learn runtime, on the same package.
 
-Both run as real processes on loopback, ours with its ledger, both without workers; both get the
-same bytes as request (MLServer's runtime reads them with its pandas codec). One keep-alive
-connection asks them in turns, a slice of requests each, so that what else the machine does hits
-both.
-Usage: `python bench/serving/overhead.py [--slices 40] [--requests 100] [--rows 1 100] [--quick]`;
-writes build/bench/serving.json, and exits with 1 if a request of one row costs more than a tenth
-more than there, at the median or at the 99th percentile. Many rows in one request cost more here,
-for each is recorded; that is measured and not claimed. Run it on a quiet machine.
+Both run as real processes on loopback and get the same bytes, in turns. Ours checks the input, adds
+a confidence and records each row in a SQLite ledger: its CPU is counted until the ledger has every
+row. Where a cell has fewer than 100 requests, its p99 is near its slowest request.
+Writes build/bench/serving.json, and exits with 1 if a claim fails. Run it on a quiet machine.
 """
 
 import argparse
-import http.client
 import json
 import os
-import pickle
 import platform
-import socket
-import statistics
-import subprocess
 import sys
 import tempfile
-import time
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from collections.abc import Iterator
+from itertools import chain
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeAlias
 
 import numpy as np
-import pandas as pd
-from sklearn.compose import ColumnTransformer
-from sklearn.impute import SimpleImputer
-from sklearn.linear_model import LogisticRegression
-from sklearn.pipeline import Pipeline
-from sklearn.preprocessing import OneHotEncoder, StandardScaler
-from sluice_package.contract import Contract
-from sluice_package.profile import profile_frame
-from sluice_package.schema import Column, ColumnType, Schema
-from sluice_package.seal import seal
+from overhead_models import MODELS, build_body, build_package
+from overhead_servers import Server, describe_mlserver, describe_sluice, serve
 
-ROOT = Path(__file__).parents[2]
-MLSERVER = ROOT / "serving" / ".venv" / "bin" / "mlserver"
-RESULT = ROOT / "build" / "bench" / "serving.json"
-NUMBERS = ("distance", "hour", "temperature", "wind", "seats", "age")
-TEXTS = {"carrier": 16, "origin": 3, "destination": 100}
-NAME = "delays"
-MOST = 1.10
-"""What this runtime may cost, as a multiple of the other."""
-FLAVOUR = "flavors: {sklearn: {pickled_model: model.pkl, serialization_format: pickle}}\n"
-
-
-@dataclass(kw_only=True)
-class Arm:
-    """One server process and what it answered."""
-
-    name: str
-    port: int
-    process: subprocess.Popen[bytes]
-    seconds: list[float] = field(default_factory=list)
-
-    def ask(self, requests: int, body: bytes) -> None:
-        """Send one slice of requests over one connection."""
-        connection = http.client.HTTPConnection("127.0.0.1", self.port)
-        for _ in range(requests):
-            self.seconds.append(_timed(lambda: _answer(connection, body)))
-        connection.close()
-
-    def summary(self) -> dict[str, float]:
-        """Percentiles in milliseconds."""
-        cuts = statistics.quantiles(self.seconds, n=1000, method="inclusive")
-        return {"p50_ms": cuts[499] * 1e3, "p99_ms": cuts[989] * 1e3}
+RESULT = Path(__file__).parents[2] / "build" / "bench" / "serving.json"
+OURS, THEIRS = "sluice", "mlserver-sklearn"
+MEASURES = ("p50", "p99", "cpu")
+GOAL_MS = 1.2
+GOAL_CPU_SHARE = 0.2
+LARGE_ROWS = 10_000
+Figures: TypeAlias = dict[str, Any]
 
 
 def main() -> int:
-    """Build one model, ask both, print and keep what they needed; 1 if a claim does not hold."""
-    options = _options()
-    with tempfile.TemporaryDirectory() as scratch:
-        digest = _package(Path(scratch) / "package")
-        arms = [_ours(Path(scratch), digest), _plain(Path(scratch))]
-        try:
-            figures = [_measured(arms, rows, options) for rows in options.rows]
-        finally:
-            for arm in arms:
-                arm.process.terminate()
-                arm.process.wait()
-    return _report(figures, options)
-
-
-def _options() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--slices", type=int, default=40, help="slices per runtime")
-    parser.add_argument("--requests", type=int, default=100, help="requests per slice")
-    parser.add_argument("--rows", type=int, nargs="+", default=[1, 100], help="rows per request")
-    parser.add_argument("--quick", action="store_true", help="4 slices of 50: shows that it works")
-    options = parser.parse_args()
-    if options.quick:
-        options.slices, options.requests = 4, 50
-    return options
-
-
-def _measured(arms: list[Arm], rows: int, options: argparse.Namespace) -> dict[str, Any]:
-    """Both runtimes at one size of request."""
-    _run(arms, _body(rows), options)
-    ours, plain = (arm.summary() for arm in arms)
-    return {
-        "rows_per_request": rows,
-        "runtimes": {arm.name: arm.summary() for arm in arms},
-        "ratio": {cut: ours[f"{cut}_ms"] / plain[f"{cut}_ms"] for cut in ("p50", "p99")},
-    }
-
-
-def _run(arms: list[Arm], body: bytes, options: argparse.Namespace) -> None:
-    for arm in arms:
-        _wait_ready(arm)
-        arm.ask(options.requests, body)
-        arm.seconds.clear()
-    for turn in range(options.slices):
-        for arm in arms if turn % 2 else reversed(arms):
-            arm.ask(options.requests, body)
-
-
-def _frame(rows: int) -> pd.DataFrame:
-    rng = np.random.default_rng(5)
-    columns: dict[str, Any] = {name: rng.normal(100, 30, rows).round(1) for name in NUMBERS}
-    for name, kinds in TEXTS.items():
-        columns[name] = [f"{name[:2]}{code}" for code in rng.integers(0, kinds, rows)]
-    return pd.DataFrame(columns)
-
-
-def _package(folder: Path) -> str:
-    """The one package that both serve; its digest."""
-    frame = _frame(20_000)
-    late = (frame["distance"] + np.random.default_rng(6).normal(0, 30, len(frame)) > 120) * 1
-    numeric = Pipeline([("fill", SimpleImputer()), ("scale", StandardScaler())])
-    encode = OneHotEncoder(handle_unknown="ignore", sparse_output=False)
-    features = ColumnTransformer(
-        [("numeric", numeric, list(NUMBERS)), ("text", encode, list(TEXTS))]
-    )
-    model = Pipeline([("features", features), ("estimator", LogisticRegression(max_iter=500))])
-    folder.mkdir()
-    (folder / "MLmodel").write_text(FLAVOUR)
-    (folder / "model.pkl").write_bytes(pickle.dumps(model.fit(frame, late)))
-    contract = Contract(input=_schema(frame), target="late", classes=("0", "1"))
-    profile = profile_frame(frame.assign(late=late), contract.profiled)
-    return seal(folder, contract=contract, profile=profile, lineage={}, metrics={}, card="")
-
-
-def _schema(frame: pd.DataFrame) -> Schema:
-    numbers = [
-        Column(name=name, type=ColumnType.FLOAT, nullable=True, minimum=-1e3, maximum=1e3)
-        for name in NUMBERS
-    ]
-    texts = [
-        Column(name=name, type=ColumnType.STRING, categories=tuple(sorted(set(frame[name]))))
-        for name in TEXTS
-    ]
-    return Schema(columns=(*numbers, *texts))
-
-
-def _body(rows: int) -> bytes:
-    frame = _frame(rows)
-    inputs: list[dict[str, Any]] = [
-        {"name": n, "shape": [rows, 1], "datatype": "FP64", "data": frame[n].tolist()}
-        for n in NUMBERS
-    ]
-    inputs += [
-        {
-            "name": name,
-            "shape": [rows, 1],
-            "datatype": "BYTES",
-            "data": frame[name].tolist(),
-            "parameters": {"content_type": "str"},
-        }
-        for name in TEXTS
-    ]
-    return json.dumps({"parameters": {"content_type": "pd"}, "inputs": inputs}).encode()
-
-
-def _ours(scratch: Path, digest: str) -> Arm:
-    extra = {
-        "deployment": NAME,
-        "revision": f"{NAME}-1",
-        "digest": digest,
-        "ledger": f"sqlite:///{scratch}/ledger.db",
-        "spool": str(scratch / "spool"),
-    }
-    parameters = {"uri": str(scratch / "package"), "extra": extra}
-    return _started("sluice", "sluice_serving.runtime.SluiceModel", parameters, scratch)
-
-
-def _plain(scratch: Path) -> Arm:
-    parameters = {"uri": str(scratch / "package" / "model.pkl")}
-    return _started("mlserver-sklearn", "mlserver_sklearn.SKLearnModel", parameters, scratch)
-
-
-def _started(name: str, implementation: str, parameters: dict[str, Any], scratch: Path) -> Arm:
-    ports = _free_ports(3)
-    folder = scratch / name / NAME
-    folder.mkdir(parents=True)
-    settings = dict(zip(("http_port", "grpc_port", "metrics_port"), ports, strict=True))
-    server = {"host": "127.0.0.1", "parallel_workers": 0, "debug": False, "gzip_enabled": False}
-    model = {"name": NAME, "implementation": implementation, "parameters": parameters}
-    (folder / "settings.json").write_text(json.dumps(server | settings))
-    (folder / "model-settings.json").write_text(json.dumps(model))
-    with (folder / "log").open("wb") as log:
-        process = subprocess.Popen([MLSERVER, "start", folder], stdout=log, stderr=log)
-    return Arm(name=name, port=ports[0], process=process)
-
-
-def _free_ports(count: int) -> list[int]:
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports: list[int] = [one.getsockname()[1] for one in sockets]
-    for one in sockets:
-        one.close()
-    return ports
-
-
-def _wait_ready(arm: Arm) -> None:
-    deadline = time.monotonic() + 60
-    while arm.process.poll() is None and time.monotonic() < deadline:
-        connection = http.client.HTTPConnection("127.0.0.1", arm.port, timeout=5)
-        try:
-            connection.request("GET", f"/v2/models/{NAME}/ready")
-            if connection.getresponse().status == http.client.OK:
-                return
-        except OSError:
-            pass
-        time.sleep(0.1)
-    raise SystemExit(f"{arm.name} did not become ready")
-
-
-def _answer(connection: http.client.HTTPConnection, body: bytes) -> None:
-    headers = {"Content-Type": "application/json"}
-    connection.request("POST", f"/v2/models/{NAME}/infer", body, headers)
-    response = connection.getresponse()
-    content = response.read()
-    if response.status != http.client.OK:
-        raise SystemExit(f"{response.status}: {content[:500]!r}")
-
-
-def _timed(call: Callable[[], None]) -> float:
-    started = time.perf_counter()
-    call()
-    return time.perf_counter() - started
-
-
-def _report(figures: list[dict[str, Any]], options: argparse.Namespace) -> int:
-    claims = [claim for row in figures if row["rows_per_request"] == 1 for claim in _claims(row)]
+    """Measure each model, print and keep the figures."""
+    options = _parse_options()
+    print(f"{OURS} / {THEIRS}, in ms; cpu is of one request")
+    models = []
+    for name in options.models:
+        with tempfile.TemporaryDirectory() as scratch:
+            models.append(_measure_model(name, Path(scratch), options))
+    rows = [row for model in models for row in model.pop("rows")]
+    judged = chain(_judge_rows(rows), _judge_models(models, records=options.ledger))
+    claims = [{"claim": claim, "holds": holds} for claim, holds in judged]
     document = {
         "name": "serving",
-        "requests_per_runtime": options.slices * options.requests,
+        "options": vars(options),
         "machine": {"python": platform.python_version(), "cpus": os.cpu_count()},
         "load_average": os.getloadavg()[0],
-        "rows": figures,
+        "rows": rows,
+        "models": models,
         "claims": claims,
     }
     RESULT.parent.mkdir(parents=True, exist_ok=True)
     RESULT.write_text(json.dumps(document, indent=2) + "\n")
-    for row in figures:
-        print(f"{row['rows_per_request']} rows a request")
-        for name, cuts in row["runtimes"].items():
-            print(f"  {name:17}  p50 {cuts['p50_ms']:6.2f} ms  p99 {cuts['p99_ms']:6.2f} ms")
-        p50, p99 = row["ratio"].values()
-        print(f"  ratio              p50 {p50:6.2f}     p99 {p99:6.2f}")
     for claim in claims:
         print(f"{'holds' if claim['holds'] else 'FAILS'}: {claim['claim']}")
     return 0 if all(claim["holds"] for claim in claims) else 1
 
 
-def _claims(row: dict[str, Any]) -> Iterator[dict[str, Any]]:
-    for cut, ratio in row["ratio"].items():
-        sentence = f"{cut} of a request of one row is {ratio:.2f} of MLServer's, at most {MOST:.2f}"
-        yield {"claim": sentence, "holds": ratio <= MOST}
+def _parse_options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--models", nargs="+", choices=MODELS, default=list(MODELS))
+    parser.add_argument("--rows", type=int, nargs="+", default=[1, 100, LARGE_ROWS])
+    parser.add_argument("--clients", type=int, nargs="+", default=[1, 32])
+    parser.add_argument("--slices", type=int, default=2, help="turns of each runtime in a cell")
+    parser.add_argument("--seconds", type=float, default=0.8, help="of a turn")
+    parser.add_argument("--ledger", action=argparse.BooleanOptionalAction, default=True)
+    parser.add_argument("--quick", action="store_true", help="one model, small requests, one turn")
+    options = parser.parse_args()
+    if options.quick:
+        options.models, options.rows, options.slices = options.models[:1], options.rows[:2], 1
+    return options
+
+
+def _measure_model(name: str, scratch: Path, options: argparse.Namespace) -> Figures:
+    package, ledger = scratch / "package", scratch / "ledger.db" if options.ledger else None
+    build_package(MODELS[name], package)
+    asked = {
+        rows: (build_body(MODELS[name], rows), rows) for rows in {1, LARGE_ROWS, *options.rows}
+    }
+    with (
+        serve(scratch / OURS, describe_sluice(package, ledger), ledger) as ours,
+        serve(scratch / THEIRS, describe_mlserver(package)) as theirs,
+    ):
+        servers = {OURS: ours, THEIRS: theirs}
+        classes = [server.predict(asked[LARGE_ROWS][0]) for server in servers.values()]
+        for server in servers.values():
+            server.load([asked[1]], seconds=0.2)
+            server.wait_for_ledger()
+        cells = [[asked[rows]] * clients for rows in options.rows for clients in options.clients]
+        rows = [_measure_cell(name, servers, cell, options) for cell in cells]
+        mixed, seconds = [asked[1], asked[LARGE_ROWS]], options.slices * options.seconds
+        beside = {one: _summarize(servers[one].load(mixed, seconds)[0]) for one in (THEIRS, OURS)}
+        return {
+            "model": name,
+            "rows": rows,
+            "small_beside_large": beside,
+            "start_seconds": {one: server.start_seconds for one, server in servers.items()},
+            "different_classes": int(np.not_equal(*classes).sum()),
+            "answered_rows": ours.answered_rows,
+            "missing_rows": ours.wait_for_ledger(),
+            "dropped_rows": ours.count_drops(),
+        }
+
+
+def _measure_cell(
+    model: str,
+    servers: dict[str, Server],
+    clients: list[tuple[bytes, int]],
+    options: argparse.Namespace,
+) -> Figures:
+    rows = clients[0][1]
+    times: dict[str, list[float]] = {name: [] for name in servers}
+    before = {name: server.read_cpu_seconds() for name, server in servers.items()}
+    # ours is first, so the summaries that it makes within the next second are counted as well
+    for _ in range(options.slices if rows * len(clients) <= LARGE_ROWS else 1):
+        for name, server in servers.items():
+            times[name] += chain.from_iterable(server.load(clients, options.seconds))
+            server.wait_for_ledger()
+    runtimes = {
+        name: _summarize(times[name])
+        | {"cpu_ms": (server.read_cpu_seconds() - before[name]) / len(times[name]) * 1e3}
+        for name, server in servers.items()
+    }
+    pairs = {one: (runtimes[OURS][f"{one}_ms"], runtimes[THEIRS][f"{one}_ms"]) for one in MEASURES}
+    told = " ".join(f"{one} {a:8.2f} / {b:<8.2f}" for one, (a, b) in pairs.items())
+    print(f"{model:11} {rows:6} rows {len(clients):2} clients  {told}", flush=True)
+    return {
+        "model": model,
+        "rows_per_request": rows,
+        "clients": len(clients),
+        "runtimes": runtimes,
+        "ratio": {one: a / b for one, (a, b) in pairs.items()},
+    }
+
+
+def _summarize(seconds: list[float]) -> dict[str, float]:
+    p50, p99 = (np.percentile(seconds, [50, 99]) * 1e3).tolist()
+    return {"requests": len(seconds), "p50_ms": p50, "p99_ms": p99}
+
+
+def _judge_rows(rows: list[Figures]) -> Iterator[tuple[str, bool]]:
+    for row in rows:
+        if row["rows_per_request"] == row["clients"] == 1:
+            p50, share = row["runtimes"][OURS]["p50_ms"], row["ratio"]["cpu"]
+            case = f"{row['model']}, one row"
+            yield f"{case}: p50 {p50:.2f} ms, at most {GOAL_MS}", p50 <= GOAL_MS
+            yield f"{case}: {share:.2f} of MLServer's CPU, at most a fifth", share <= GOAL_CPU_SHARE
+    for size in sorted({row["rows_per_request"] for row in rows}):
+        for one in MEASURES:
+            ratio, model, clients = max(
+                (row["ratio"][one], row["model"], row["clients"])
+                for row in rows
+                if row["rows_per_request"] == size
+            )
+            worst = f"at worst {ratio:.2f} of MLServer's ({model}, clients: {clients})"
+            yield f"{size:,}-row requests: {one} is {worst}, at most 1", ratio <= 1
+
+
+def _judge_models(models: list[Figures], *, records: bool) -> Iterator[tuple[str, bool]]:
+    for model in models:
+        ours, theirs = (model["small_beside_large"][one]["p99_ms"] for one in (OURS, THEIRS))
+        case = f"{model['model']}, one row beside requests of {LARGE_ROWS:,}"
+        yield f"{case}: p99 {ours:.1f} ms, MLServer {theirs:.1f}", ours <= theirs
+    ours, theirs = (
+        sum(m["start_seconds"][one] for m in models) / len(models) for one in (OURS, THEIRS)
+    )
+    yield f"start to ready: {ours:.2f} s on average, MLServer {theirs:.2f}", ours <= theirs
+    differ, answered, missing, dropped = (
+        sum(model[key] for model in models)
+        for key in ("different_classes", "answered_rows", "missing_rows", "dropped_rows")
+    )
+    yield f"{differ} of {LARGE_ROWS * len(models):,} classes differ from MLServer's", not differ
+    if records:
+        lost = f"{missing} are not in the ledger, {dropped} were dropped"
+        yield f"of {answered:,} answered rows {lost}", not (missing or dropped)
 
 
 if __name__ == "__main__":

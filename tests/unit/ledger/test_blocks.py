@@ -43,22 +43,22 @@ def draw_block(rng):
     )
 
 
+def fill(path, seed, append):
+    rng = random.Random(seed)
+    with SqliteLedger(path, clock=lambda: 1000.0) as ledger:
+        ledger.declare_targets([Target(deployment="churn", revision="a", classes=("0", "1"))])
+        for _ in range(30):
+            said = rng.choice(["0", "1", "maybe"])
+            ledger.take_labels([Label(request_id=draw_id(rng), row=1, label=said, at=2.0)])
+            with suppress(RefusedError):
+                append(ledger, [draw_block(rng) for _ in range(rng.randrange(5))])
+
+
 @pytest.mark.parametrize("seed", range(6))
 def test_blocks_leave_the_ledger_as_their_rows_do(tmp_path, monkeypatch, seed):
     monkeypatch.setattr(bulk_insert, "MIN_ROWS_WITHOUT_TRIGGERS", 2)
-    for name in ("blocks", "rows"):
-        rng = random.Random(seed)
-        with SqliteLedger(tmp_path / name, clock=lambda: 1000.0) as ledger:
-            ledger.declare_targets([Target(deployment="churn", revision="a", classes=("0", "1"))])
-            for _ in range(30):
-                said = rng.choice(["0", "1", "maybe"])
-                ledger.take_labels([Label(request_id=draw_id(rng), row=1, label=said, at=2.0)])
-                blocks = [draw_block(rng) for _ in range(rng.randrange(5))]
-                with suppress(RefusedError):
-                    if name == "blocks":
-                        ledger.append_blocks(blocks)
-                    else:
-                        ledger.append_predictions(expand_blocks(blocks))
+    fill(tmp_path / "blocks", seed, SqliteLedger.append_blocks)
+    fill(tmp_path / "rows", seed, lambda to, blocks: to.append_predictions(expand_blocks(blocks)))
     assert dump(tmp_path / "blocks") == dump(tmp_path / "rows")
 
 

@@ -1,0 +1,34 @@
+import json
+import random
+
+import orjson
+from sluice_serving.json_parts import PART_BYTES, load_request
+
+VALUES = [1, -2.5e-7, None, True, "a", "a,b", "]", '"data":[1]', "\\", [3], {"data": [4, 5]}]
+
+
+def read(load, *arguments):
+    try:
+        return repr(load(*arguments))
+    except orjson.JSONDecodeError as wrong:
+        return str(wrong)
+
+
+def test_sound_and_damaged_requests_read_in_parts_as_they_do_whole():
+    rng = random.Random(1)
+    for _ in range(10_000):
+        values = VALUES[: rng.randint(1, len(VALUES))]
+        keys = rng.choices(["data", 'x"data', "name"], [9, 1, 1], k=3)
+        text = json.dumps({"inputs": [{k: rng.choices(values, k=rng.randrange(5))} for k in keys]})
+        at = rng.randrange(len(text))
+        put = rng.choice(["", "", "", *',"[]\\ '])
+        body = (text[:at] + put + text[at + rng.randrange(2) :]).encode()
+        assert read(load_request, body, rng.randrange(12)) == read(orjson.loads, body)
+
+
+def test_no_part_of_a_large_request_is_long(monkeypatch):
+    lengths = []
+    monkeypatch.setattr(orjson, "loads", lambda text: lengths.append(len(text)) or json.loads(text))
+    document = {"inputs": [{"data": [0.5] * 100_000}, {"data": ["north"] * 100_000}]}
+    assert load_request(json.dumps(document).encode()) == document
+    assert max(lengths) < 2 * PART_BYTES

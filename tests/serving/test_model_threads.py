@@ -1,0 +1,73 @@
+import asyncio
+import threading
+
+import pytest
+from eventually import eventually
+from sluice_serving import model_threads
+from sluice_serving.errors import FailedModelError, ModelTimeoutError, OverloadedModelError
+from sluice_serving.model_threads import MAX_THREADS, ModelThreads
+
+
+def test_an_endless_loop_is_ended_at_its_deadline():
+    spinning = []
+
+    def spin():
+        spinning.append(threading.current_thread())
+        while True:
+            pass
+
+    with pytest.raises(ModelTimeoutError):
+        asyncio.run(ModelThreads().run(spin, 0.5))
+    eventually(lambda: not spinning[0].is_alive(), within=30)
+
+
+def test_calls_pass_one_that_hangs_within_the_bounds_of_threads_and_queue(monkeypatch):
+    monkeypatch.setattr(model_threads, "SLOW_SECONDS", 0.01)
+    threads, free, begun = ModelThreads(max_waiting=2), threading.Event(), threading.Semaphore(0)
+
+    def hang():
+        begun.release()
+        free.wait(60)
+        return threading.get_ident()
+
+    async def ask():
+        calls = []
+        for _ in range(MAX_THREADS):
+            assert await threads.run(lambda: 7, 60) == 7
+            calls.append(asyncio.create_task(threads.run(hang, 60)))
+            await asyncio.to_thread(begun.acquire)
+        with pytest.raises(OverloadedModelError, match="busy for"):
+            await threads.run(hang, 0.05)
+        calls += [asyncio.create_task(threads.run(hang, 60)) for _ in range(3)]
+        with pytest.raises(OverloadedModelError, match="2 requests already wait"):
+            await calls.pop()
+        free.set()
+        return await asyncio.gather(*calls)
+
+    used = set(asyncio.run(ask()))
+    assert len(used) == MAX_THREADS
+    threads.close()
+    eventually(lambda: used.isdisjoint(one.ident for one in threading.enumerate()), within=30)
+
+
+def test_threads_come_back_when_hung_calls_end():
+    threads, free = ModelThreads(), threading.Lock()
+
+    def hang():
+        with free:
+            pass
+
+    with free:
+        while not threads.stuck_seconds:
+            with pytest.raises(ModelTimeoutError):
+                asyncio.run(threads.run(hang, 0.05))
+    eventually(lambda: not threads.stuck_seconds, within=30)
+    assert asyncio.run(threads.run(lambda: 7, 30)) == 7
+
+
+def test_an_interrupt_raised_by_a_model_does_not_end_the_event_loop():
+    def interrupt():
+        raise KeyboardInterrupt
+
+    with pytest.raises(FailedModelError, match="raised KeyboardInterrupt"):
+        asyncio.run(ModelThreads().run(interrupt, 30))
