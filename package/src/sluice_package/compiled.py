@@ -1,8 +1,8 @@
 """How the compiled model of a package was compared, or why it has none: `sluice/compiled.json`."""
 
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal, Self, TypeAlias
 
-from pydantic import BaseModel, ConfigDict, ValidationError
+from pydantic import BaseModel, ConfigDict, ValidationError, model_validator
 
 from sluice_package.errors import UnsupportedFormatError
 from sluice_package.layout import COMPILED
@@ -67,6 +67,12 @@ class Compilation(_Document):
     classes: tuple[bool | int | float | str, ...] = ()
     """As the model names them."""
     check: CheckRows | None = None
+
+    @model_validator(mode="after")
+    def _compiled_model_can_be_checked(self) -> Self:
+        if self.reason is None and (self.inputs is None or self.check is None):
+            raise ValueError("a compiled model needs `inputs` and `check`")
+        return self
 
     @property
     def is_compiled(self) -> bool:

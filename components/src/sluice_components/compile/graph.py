@@ -87,17 +87,17 @@ class Graph:
 
     def require_finite(self, matrix: str, width: int) -> None:
         """Refuse the rows with NaN or infinity: these alone, times zero, are not zero."""
-        self._faults.append(self.add("MatMul", matrix, np.zeros(width)))
+        self._faults.append(self.add("MatMul", matrix, np.zeros((width, 1))))
 
     def forbid_infinite(self, matrix: str, width: int) -> None:
         """Refuse the rows with infinity; NaN may stay."""
         infinite = self.cast(self.add("IsInf", matrix), np.float64)
-        self._faults.append(self.add("Sqrt", self.add("MatMul", infinite, -np.ones(width))))
+        self._faults.append(self.add("Sqrt", self.add("MatMul", infinite, -np.ones((width, 1)))))
 
     def finish(self) -> bytes:
         """Add the output `refused`; the file."""
         refused = self.add("IsNaN", self.add("Sum", *self._faults))
-        self.add_output("refused", refused, np.bool_, "rows")
+        self.add_output("refused", self.add("Squeeze", refused, [1]), np.bool_, "rows")
         return bytes(self._model.SerializeToString(deterministic=True))
 
     def _add_constant(self, value: Any) -> str:

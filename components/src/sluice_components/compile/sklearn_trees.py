@@ -5,7 +5,6 @@ from typing import Any, Final
 
 import numpy as np
 from sklearn.utils import get_tags
-from sluice_package.portable.session_inputs import Array
 
 from sluice_components.compile.answers import Answer, Link, invert_link
 from sluice_components.compile.features import Features
@@ -17,6 +16,7 @@ from sluice_components.compile.trees import (
     check_size,
     select_columns,
 )
+from sluice_components.compile.votes import add_votes
 
 LINKS: Final[dict[str, Link]] = {
     "IdentityLink": "identity",
@@ -24,33 +24,14 @@ LINKS: Final[dict[str, Link]] = {
     "LogitLink": "binary",
     "MultinomialLogit": "softmax",
 }
-_GROUP_NODES: Final = 40_000
-"""Trees run in groups that fit the processor's cache."""
-_GROUP_VALUES: Final = 256
-"""Of trees times classes in a group."""
 
 
 def convert_forest(graph: Graph, forest: Any, features: Features) -> Answer:
-    """Trees find leaves, whose values are added tree by tree and then divided.
-
-    That is scikit-learn's order, so a tie between classes is broken alike. A leaf of the operator
-    itself could vote for one class only.
-    """
+    """The mean of the trees; classes have scikit-learn's very sums, so ties are broken alike."""
     members = [one.tree_ for one in getattr(forest, "estimators_", [forest])]
-    nodes = sum(one.node_count for one in members)
-    check_size(nodes)
+    check_size(sum(one.node_count for one in members))
     trees, matrix = _round_inputs(graph, forest, [_read_tree(one) for one in members], features)
-    classes = trees[0].value.shape[1]
-    size = max(1, min(_GROUP_NODES * len(trees) // nodes, _GROUP_VALUES // classes))
-    total = None
-    for start in range(0, len(trees), size):
-        group, table = _number_leaves(trees[start : start + size])
-        leaves = graph.add("Transpose", add_trees(graph, group, matrix, np.float32))
-        votes = graph.add("Gather", table, graph.cast(leaves, np.int32))
-        total = graph.add(
-            "ReduceSum", graph.add("Concat", total, votes, axis=0) if total else votes, [0]
-        )
-    return Answer(graph.add("Div", graph.add("Squeeze", total, [0]), float(len(trees))))
+    return Answer(graph.add("Div", add_votes(graph, trees, matrix), float(len(trees))))
 
 
 def convert_boosting(graph: Graph, model: Any, features: Features) -> Answer:
@@ -69,7 +50,7 @@ def convert_boosting(graph: Graph, model: Any, features: Features) -> Answer:
     ]
     trees, matrix = _round_inputs(graph, model, trees, features)
     baseline = build_baseline(model._raw_predict_init(np.zeros((1, len(features)))))  # noqa: SLF001
-    scores = add_trees(graph, baseline + trees, graph.cast(matrix, np.float64))
+    scores = add_trees(graph, baseline + trees, matrix)
     return invert_link(graph, scores, _find_link(model))
 
 
@@ -97,25 +78,12 @@ def _round_inputs(
 ) -> tuple[list[Tree], str]:
     """These trees read 32 bits, and raise for a number that has no room in them."""
     trees, matrix = select_columns(graph, trees, features)
-    rounded = graph.cast(matrix.tensor, np.float32)
+    rounded = graph.cast(graph.cast(matrix.tensor, np.float32), np.float64)
     if get_tags(model).input_tags.allow_nan and not any(one.is_sparse for one in features):
         graph.forbid_infinite(rounded, matrix.width)
     else:
-        graph.require_finite(graph.cast(rounded, np.float64), matrix.width)
+        graph.require_finite(rounded, matrix.width)
     return trees, rounded
-
-
-def _number_leaves(trees: list[Tree]) -> tuple[list[Tree], Array]:
-    """Trees that each answer with a row of a table, and that table; pure leaves share rows."""
-    numbered, rows = [], [np.eye(trees[0].value.shape[1])]
-    for target, tree in enumerate(trees):
-        is_pure = (tree.value.max(axis=1) == 1) & (np.count_nonzero(tree.value, axis=1) == 1)
-        is_mixed = (tree.left < 0) & ~is_pure
-        own = sum(map(len, rows)) + is_mixed.cumsum() - 1
-        places = np.where(is_mixed, own, tree.value.argmax(axis=1))
-        numbered.append(replace(tree, value=places, target=target))
-        rows.append(tree.value[is_mixed])
-    return numbered, np.concatenate(rows)
 
 
 def _read_tree(tree: Any) -> Tree:

@@ -101,7 +101,7 @@ def add_trees(graph: Graph, trees: Sequence[Tree], matrix: str, dtype: Any = np.
         tree_roots=numbers[roots].tolist(),
         nodes_modes=np.zeros(len(left), dtype=np.uint8),  # BRANCH_LEQ
         nodes_featureids=join("feature")[is_split].tolist(),
-        nodes_splits=_round_down(join("threshold")[is_split], dtype),
+        nodes_splits=join("threshold")[is_split].astype(dtype),
         nodes_missing_value_tracks_true=join("missing_left")[is_split].astype(int).tolist(),
         nodes_truenodeids=numbers[left].tolist(),
         nodes_trueleafs=is_leaf[left].astype(int).tolist(),
@@ -110,9 +110,3 @@ def add_trees(graph: Graph, trees: Sequence[Tree], matrix: str, dtype: Any = np.
         leaf_targetids=targets.repeat(sizes)[is_leaf].tolist(),
         leaf_weights=join("value")[is_leaf].astype(dtype),
     )
-
-
-def _round_down(thresholds: Array, dtype: Any) -> Array:
-    """No number of the type lies between a threshold and what it becomes."""
-    nearest = thresholds.astype(dtype)
-    return np.where(nearest > thresholds, np.nextafter(nearest, dtype(-np.inf)), nearest)

@@ -61,4 +61,5 @@ def parse_columns(inputs: Mapping[str, Any], lists: Mapping[str, list[Any]]) -> 
 
 
 def _stack(columns: Columns, names: Sequence[str], kind: str) -> Array:
-    return np.ascontiguousarray(np.array([columns[name] for name in names], dtype=DTYPES[kind]).T)
+    values = np.concatenate([columns[name] for name in names], dtype=DTYPES[kind])
+    return np.ascontiguousarray(values.reshape(len(names), -1).T)

@@ -1,0 +1,285 @@
+"""Compiled models answer as their originals do, or are not kept."""
+
+import json
+from pathlib import Path
+from typing import Any
+
+import lightgbm
+import numpy as np
+import onnx
+import pandas as pd
+import pytest
+import xgboost
+from compiled_models import PRICE, build_contract, draw_orders, train_on_orders
+from sklearn.compose import make_column_transformer
+from sklearn.decomposition import PCA
+from sklearn.ensemble import (
+    BaggingClassifier,
+    HistGradientBoostingClassifier,
+    HistGradientBoostingRegressor,
+    RandomForestClassifier,
+)
+from sklearn.feature_selection import SelectKBest
+from sklearn.impute import SimpleImputer
+from sklearn.linear_model import LinearRegression, LogisticRegression
+from sklearn.model_selection import GridSearchCV
+from sklearn.pipeline import Pipeline, make_pipeline
+from sklearn.preprocessing import (
+    FunctionTransformer,
+    MaxAbsScaler,
+    OneHotEncoder,
+    StandardScaler,
+)
+from sklearn.tree import DecisionTreeRegressor
+from sluice_components.compile import compile_model
+from sluice_components.compile.probes import read_columns
+from sluice_components.train.columns import build_calendar_steps
+from sluice_package.contract import Contract
+from sluice_package.layout import COMPILED, ONNX_MODEL
+from sluice_package.portable.session import CompiledModel, SessionError
+
+HOLDOUT, UNSEEN = draw_orders(100, seed=1), draw_orders(1500, seed=2)
+LOGISTIC = "sklearn.linear_model.LogisticRegression"
+FEW: dict[str, Any] = {"n_estimators": 8, "n_jobs": 1}
+QUIET = FEW | {"verbose": -1}
+
+
+def compile_and_load(model: Any, contract: Contract, folder: Path) -> CompiledModel:
+    assert compile_model(model, contract, HOLDOUT, folder).reason is None
+    description = json.loads((folder / COMPILED).read_bytes())
+    compiled = CompiledModel((folder / ONNX_MODEL).read_bytes(), description)
+    compiled.check()
+    return compiled
+
+
+def assert_equal_answers(model: Any, compiled: CompiledModel, columns: Any) -> None:
+    frame, (predictions, confidences) = pd.DataFrame(columns), compiled.predict(columns)
+    if compiled.classes is None:
+        np.testing.assert_allclose(predictions, model.predict(frame), rtol=1e-5)
+    else:
+        assert repr(predictions) == repr(model.predict(frame).tolist())
+    if hasattr(model, "predict_proba"):
+        assert confidences == pytest.approx(model.predict_proba(frame).max(axis=1), abs=1e-6)
+
+
+@pytest.mark.parametrize(
+    ("kind", "target", "parameters", "features"),
+    [
+        (LOGISTIC, "late", {}, {}),
+        (LOGISTIC, "size", {}, {"scaling": "robust", "rare": None, "many": None}),
+        ("sklearn.linear_model.Ridge", "cost", {}, {"scaling": "minmax"}),
+        ("sklearn.linear_model.PoissonRegressor", "cost", {}, {}),
+        ("sklearn.svm.LinearSVC", "late", {}, {}),
+        ("sklearn.naive_bayes.GaussianNB", "size", {}, {}),
+        ("sklearn.ensemble.RandomForestClassifier", "late", FEW, {}),
+        ("sklearn.ensemble.RandomForestClassifier", "size", FEW | {"max_depth": 4}, {}),
+        ("sklearn.ensemble.ExtraTreesRegressor", "cost", FEW, {"words": 30}),
+        ("sklearn.ensemble.GradientBoostingClassifier", "size", {"n_estimators": 4}, {}),
+        ("sklearn.ensemble.HistGradientBoostingClassifier", "size", {"max_iter": 5}, {}),
+        ("sklearn.ensemble.HistGradientBoostingRegressor", "cost", {"min_samples_leaf": 300}, {}),
+        ("lightgbm.LGBMClassifier", "late", QUIET, {}),
+        ("lightgbm.LGBMClassifier", "size", QUIET | {"min_child_samples": 300}, {}),
+        ("lightgbm.LGBMRegressor", "cost", QUIET | {"objective": "poisson"}, {}),
+        ("xgboost.XGBClassifier", "late", FEW, {}),
+        ("xgboost.XGBClassifier", "size", FEW, {}),
+        ("xgboost.XGBRegressor", "cost", FEW | {"tree_method": "exact", "gamma": 1e6}, {}),
+    ],
+)
+def test_what_training_builds_answers_alike_on_unseen_rows(
+    kind: str, target: str, parameters: dict[str, Any], features: dict[str, Any], tmp_path: Path
+) -> None:
+    model, contract = train_on_orders(kind, target, parameters, **features)
+    compiled = compile_and_load(model, contract, tmp_path)
+
+    assert_equal_answers(model, compiled, read_columns(UNSEEN, contract))
+    assert_equal_answers(model, compiled, read_columns(UNSEEN[UNSEEN["note"].isna()][:1], contract))
+
+
+@pytest.mark.parametrize(
+    "estimator",
+    [
+        GridSearchCV(LogisticRegression(), {"C": [1, 2]}, cv=2),
+        make_pipeline(SelectKBest(k=9), RandomForestClassifier(8, random_state=0)),
+        xgboost.XGBClassifier(**FEW),
+    ],
+)
+@pytest.mark.filterwarnings("ignore:Found unknown categories")
+def test_a_sparse_pipeline_made_elsewhere_answers_alike(estimator: Any, tmp_path: Path) -> None:
+    names, rows = ["city", PRICE, "floor", "shop", "count", "gift"], draw_orders(400)
+    encoder = OneHotEncoder(drop="first", handle_unknown="ignore")
+    columns = make_column_transformer(
+        (make_pipeline(SimpleImputer(add_indicator=True), StandardScaler()), [PRICE]),
+        (make_pipeline(SimpleImputer(strategy="most_frequent"), encoder), [0, 2, 3]),
+        ("drop", ["gift"]),
+        remainder="passthrough",
+    )
+    model = make_pipeline(columns, estimator).fit(rows[names], rows["late"])
+    contract = build_contract(model, names)
+
+    compiled = compile_and_load(model, contract, tmp_path)
+
+    assert columns.sparse_output_
+    assert_equal_answers(model, compiled, read_columns(UNSEEN, contract))
+
+
+def test_other_steps_are_converted_by_skl2onnx(tmp_path: Path) -> None:
+    names = [PRICE, "count"]
+    model = make_pipeline(SimpleImputer(), MaxAbsScaler(), PCA(3), LogisticRegression())
+    contract = build_contract(model.fit(HOLDOUT[names], HOLDOUT["size"]), names)
+
+    compiled = compile_and_load(model, contract, tmp_path)
+
+    assert_equal_answers(model, compiled, read_columns(UNSEEN, contract))
+
+
+@pytest.mark.parametrize(
+    "estimator",
+    [
+        DecisionTreeRegressor(),
+        HistGradientBoostingRegressor(max_iter=5),
+        lightgbm.LGBMRegressor(**QUIET),
+        xgboost.XGBRegressor(**FEW),
+    ],
+)
+def test_values_on_and_beside_every_split_go_the_same_way(estimator: Any, tmp_path: Path) -> None:
+    steps = np.arange(-10, 10) / 10
+    model = make_pipeline(make_column_transformer(("passthrough", [0])), estimator)
+    model.fit(pd.DataFrame({PRICE: steps.repeat(25)}), steps.repeat(25) + 2)
+    splits = np.concatenate([steps, (steps[1:] + steps[:-1]) / 2, [np.nan]])
+    offsets = np.append(np.arange(-9, 10) * 2.0**-53, np.arange(-9, 10) * 2.0**-26)
+
+    compiled = compile_and_load(model, build_contract(model, [PRICE]), tmp_path)
+
+    assert_equal_answers(model, compiled, {PRICE: np.outer(splits, 1 + offsets).ravel()})
+
+
+def test_the_votes_of_a_forest_are_equal_to_the_bit_so_ties_fall_alike(tmp_path: Path) -> None:
+    names = ["count", "floor"]
+    model = RandomForestClassifier(100, random_state=0).fit(UNSEEN[names], UNSEEN["size"])
+    contract = build_contract(model, names)
+    compiled = compile_and_load(model, contract, tmp_path)
+
+    for rows in (UNSEEN, UNSEEN[:1], UNSEEN[:7]):
+        found = compiled.run(read_columns(rows, contract)).probabilities
+        np.testing.assert_array_equal(found, model.predict_proba(rows[names]))
+
+
+def test_the_calendar_is_right_on_every_day_of_five_centuries(tmp_path: Path) -> None:
+    parts = make_column_transformer((Pipeline(build_calendar_steps(is_timed=True)), "ordered"))
+    model = make_pipeline(parts, SimpleImputer(), LinearRegression())
+    model.fit(HOLDOUT[["ordered"]], HOLDOUT["cost"])
+    model[-1].coef_, model[-1].intercept_ = np.array([1e6, 1e4, 1e2, 1]), 0.0
+    columns = {"ordered": np.arange("1799", "2301", 23, dtype="M8[h]").astype("M8[us]")}
+
+    compiled = compile_and_load(model, build_contract(model, ["ordered"]), tmp_path)
+
+    expected = model.predict(pd.DataFrame(columns))
+    np.testing.assert_array_equal(compiled.run(columns).prediction, expected)
+
+
+@pytest.mark.parametrize(("name", "value"), [("city", "Atlantis"), ("floor", 99), (PRICE, 1e39)])
+def test_what_the_original_refuses_is_refused(name: str, value: Any, tmp_path: Path) -> None:
+    kind = "sklearn.tree.DecisionTreeClassifier"
+    model, contract = train_on_orders(kind, "late", {}, unseen="refuse", many=None, text=[])
+    compiled = compile_and_load(model, contract, tmp_path)
+
+    with pytest.raises(SessionError, match="unknown category"):
+        compiled.predict(read_columns(UNSEEN[:1].assign(**{name: value}), contract))
+
+
+@pytest.mark.parametrize("text", ["Köln\ud800", "Köln\0"])
+def test_a_text_with_a_broken_character_is_an_unknown_one(text: str, tmp_path: Path) -> None:
+    model, contract = train_on_orders(LOGISTIC, "late", {})
+    compiled, row = compile_and_load(model, contract, tmp_path), read_columns(UNSEEN[:1], contract)
+
+    broken, unknown, known = (
+        compiled.predict({**row, "city": np.array([city], dtype=object)})
+        for city in (text, "Atlantis", "Köln")
+    )
+
+    assert broken == unknown != known
+
+
+class Wrapper:
+    """Is converted as `native`, but changes its inputs first."""
+
+    def __init__(self, native: Any, change: Any) -> None:
+        self.native, self.change = native, change
+
+    def predict(self, frame: pd.DataFrame) -> Any:
+        return self.native.predict(self.change(frame))
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda frame: frame.clip(-9, 9).astype("float32"),
+        lambda frame: frame.fillna(9),
+        lambda frame: frame.mask(frame > 1e9, 0),
+    ],
+    ids=["at splits", "missing", "huge"],
+)
+def test_probes_find_a_difference_that_the_holdout_lacks(change: Any, tmp_path: Path) -> None:
+    rows = UNSEEN[[PRICE]].dropna()
+    native = HistGradientBoostingRegressor(max_iter=3).fit(rows, rows[PRICE])
+
+    found = compile_model(
+        Wrapper(native, change), build_contract(native, [PRICE]), rows[:90], tmp_path
+    )
+
+    assert "answers differently on 0 of 90 rows of data and " in found.describe()
+    assert not (tmp_path / ONNX_MODEL).exists()
+
+
+@pytest.mark.parametrize(
+    ("model", "reason"),
+    [
+        (BaggingClassifier(), "BaggingClassifier has no converter"),
+        (make_pipeline(FunctionTransformer(np.sin), LogisticRegression()), "the function sin in"),
+        (
+            HistGradientBoostingClassifier(max_iter=2, categorical_features=[0]),
+            "categorical splits",
+        ),
+    ],
+)
+def test_a_part_without_a_converter_is_named(model: Any, reason: str, tmp_path: Path) -> None:
+    model.fit(HOLDOUT[["count"]], HOLDOUT["late"])
+
+    compile_model(model, build_contract(model, ["count"]), HOLDOUT, tmp_path)
+
+    assert reason in json.loads((tmp_path / COMPILED).read_bytes())["reason"]
+    assert not (tmp_path / ONNX_MODEL).exists()
+
+
+def test_a_forest_of_millions_of_nodes_is_refused(tmp_path: Path) -> None:
+    names = [PRICE, "count"]
+    model = RandomForestClassifier(1, random_state=0).fit(UNSEEN[names], UNSEEN["size"])
+    model.estimators_ *= 10_000
+
+    found = compile_model(model, build_contract(model, names), HOLDOUT, tmp_path)
+
+    assert "more than 1,000,000 load too slowly" in found.describe()
+
+
+@pytest.mark.parametrize("personal", [(), ("shop", "note")])
+def test_check_rows_have_no_value_of_a_personal_column(
+    personal: tuple[str, ...], tmp_path: Path
+) -> None:
+    model, _ = train_on_orders(LOGISTIC, "late", {})
+
+    compile_and_load(model, build_contract(model, model.feature_names_in_, personal), tmp_path)
+
+    text = (tmp_path / COMPILED).read_text(encoding="utf-8")
+    assert ("shop " in text, "wort" in text) == (not personal, not personal)
+
+
+def test_equal_training_gives_equal_bytes_of_valid_onnx(tmp_path: Path) -> None:
+    for folder in "ab":
+        trained = train_on_orders(
+            "sklearn.ensemble.RandomForestClassifier", "size", FEW | {"n_jobs": 2, "max_depth": 5}
+        )
+        compile_and_load(*trained, tmp_path / folder)
+
+    onnx.checker.check_model(tmp_path / "a" / ONNX_MODEL, full_check=True)
+    for file in (ONNX_MODEL, COMPILED):
+        assert (tmp_path / "a" / file).read_bytes() == (tmp_path / "b" / file).read_bytes()

@@ -1,0 +1,92 @@
+"""Which model of a package serves, and what is said about it."""
+
+import json
+import shutil
+from pathlib import Path
+from typing import Any
+
+import pytest
+from package_making import trip_package, trip_project
+from sluice_components.compile.probes import read_columns
+from sluice_package.layout import COMPILED, ONNX_MODEL
+from sluice_package.package import ModelPackage
+from sluice_package.predictor import load_predictor
+from sluice_package.seal import seal
+from training_rows import trips
+
+
+@pytest.fixture(scope="module")
+def package(tmp_path_factory: pytest.TempPathFactory) -> ModelPackage:
+    folder = tmp_path_factory.mktemp("compiled")
+    return ModelPackage.open(folder / "package", trip_package(folder))
+
+
+def seal_copy(package: ModelPackage, to: Path, files: dict[str, bytes | None]) -> ModelPackage:
+    shutil.copytree(package.folder, to, dirs_exist_ok=True)
+    for path, content in files.items():
+        (to / path).unlink()
+        if content is not None:
+            (to / path).write_bytes(content)
+    seal(to, contract=package.contract, profile=package.profile, lineage={}, metrics={}, card="")
+    return ModelPackage.open(to)
+
+
+def test_the_compiled_model_serves_without_the_pickle(
+    package: ModelPackage, tmp_path: Path
+) -> None:
+    compiled = load_predictor(seal_copy(package, tmp_path, {"model.pkl": None}))
+    original = load_predictor(package, compiled=False)
+    columns = read_columns(trips(50, seed=3), package.contract)
+
+    found, expected = compiled.predict_columns(columns), original.predict_columns(columns)
+
+    assert (compiled.engine, original.engine) == ("onnx", "original")
+    assert (compiled.datatype, found.predictions) == (original.datatype, expected.predictions)
+    assert found.confidences == pytest.approx(expected.confidences)
+    assert "Compiled to ONNX: equal classes" in package.card
+
+
+def test_an_older_package_serves_without_a_warning(package: ModelPackage, tmp_path: Path) -> None:
+    predictor = load_predictor(seal_copy(package, tmp_path, {ONNX_MODEL: None, COMPILED: None}))
+
+    assert (predictor.engine, predictor.warning) == ("original", None)
+
+
+def test_other_answers_to_the_check_rows_let_the_original_serve(
+    package: ModelPackage, tmp_path: Path
+) -> None:
+    document = json.loads(package.read(COMPILED))
+    document["check"]["outputs"]["probabilities"][2][0] += 1e-4
+
+    predictor = load_predictor(
+        seal_copy(package, tmp_path, {COMPILED: json.dumps(document).encode()})
+    )
+
+    assert predictor.engine == "original"
+    assert "answers 1 of 8 check rows differently" in str(predictor.warning)
+
+
+@pytest.mark.parametrize(
+    ("files", "words"),
+    [
+        ({ONNX_MODEL: b"no model"}, "cannot load"),
+        ({COMPILED: b'{"later": 1}'}, "cannot read"),
+        ({COMPILED: b"{}"}, "cannot read"),
+    ],
+)
+def test_what_cannot_be_loaded_lets_the_original_serve(
+    package: ModelPackage, files: dict[str, Any], words: str, tmp_path: Path
+) -> None:
+    predictor = load_predictor(seal_copy(package, tmp_path, files))
+
+    assert predictor.engine == "original"
+    assert words in str(predictor.warning)
+
+
+def test_card_and_server_say_why_a_model_is_not_compiled(tmp_path: Path) -> None:
+    project = trip_project(estimator={"class": "sklearn.neighbors.KNeighborsClassifier"})
+    package = ModelPackage.open(tmp_path / "package", trip_package(tmp_path, project))
+
+    said = "Not compiled, so the original model serves: KNeighborsClassifier has no converter."
+    assert said in package.card
+    assert load_predictor(package).engine_reason == said
