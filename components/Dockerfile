@@ -23,6 +23,14 @@ COPY monitor/pyproject.toml monitor/
 COPY cli/pyproject.toml cli/
 RUN --mount=type=cache,target=/var/cache/uv \
     uv sync --quiet --frozen --no-dev --no-install-workspace --package sluice-components --package sluice-monitor --all-extras
+# The serving test starts MLServer, also inside a retraining Job. It needs an older FastAPI, so it has an environment
+# of its own, from the lock of sluice-serving. Large libraries that both locks pin alike are installed once.
+ENV SERVING=/opt/sluice/serving \
+    SHARED="--no-install-package=numpy --no-install-package=scipy --no-install-package=pandas \
+    --no-install-package=scikit-learn --no-install-package=onnxruntime"
+COPY serving/pyproject.toml serving/uv.lock serving/
+RUN --mount=type=cache,target=/var/cache/uv \
+    UV_PROJECT_ENVIRONMENT=$SERVING uv sync --quiet --frozen --no-dev --project serving --no-install-local $SHARED
 COPY package/ package/
 COPY ledger/ ledger/
 COPY kube/ kube/
@@ -32,6 +40,10 @@ COPY pipelines/ pipelines/
 COPY monitor/ monitor/
 RUN --mount=type=cache,target=/var/cache/uv \
     uv sync --quiet --frozen --no-dev --no-editable --package sluice-components --package sluice-monitor --all-extras
+COPY serving/ serving/
+RUN --mount=type=cache,target=/var/cache/uv \
+    UV_PROJECT_ENVIRONMENT=$SERVING uv sync --quiet --frozen --no-dev --project serving --no-editable $SHARED
+COPY components/shared-libraries.pth $SERVING/lib/python3.11/site-packages/
 
 FROM ${BASE_IMAGE}
 RUN useradd --uid 65532 --no-create-home --home-dir /tmp --shell /usr/sbin/nologin sluice
@@ -42,6 +54,8 @@ ENV PATH=/opt/sluice/bin:$PATH \
     PYTHONDONTWRITEBYTECODE=1 \
     PYTHONSAFEPATH=1 \
     PYTHONUNBUFFERED=1 \
+    ORT_DISABLE_TELEMETRY=1 \
+    SLUICE_SERVING_PYTHON=/opt/sluice/serving/bin/python \
     MPLCONFIGDIR=/tmp/matplotlib
 WORKDIR /tmp
 USER 65532:65532

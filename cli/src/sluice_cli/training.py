@@ -12,7 +12,7 @@ from sluice_components.project.config import Project
 from sluice_components.project.load import load_project
 from sluice_pipelines.module_runner import ModuleRunner
 from sluice_pipelines.progress import show_progress
-from sluice_pipelines.result_text import format_rows, list_warnings, read_reviewed
+from sluice_pipelines.result_text import format_rows, format_serving, list_warnings, read_reviewed
 from sluice_pipelines.runner import TrainingResult, run_local
 
 from sluice_cli.commands.options import DEFAULT_WORKSPACE
@@ -54,6 +54,10 @@ def print_result(
     """The result on the terminal, and as plain values; with the project, the use of rows too."""
     to.print(_format_result(result))
     to.print(_format_metrics(result), markup=False, soft_wrap=True)
+    if result.compilation:
+        to.print(result.compilation, markup=False, soft_wrap=True)
+    if result.serving:
+        to.print(format_serving(result.serving), markup=False, soft_wrap=True)
     warnings = list_warnings(result, project) if project else list(result.warnings)
     for warning in warnings:
         to.print(f"warning: {warning}", markup=False, soft_wrap=True)
@@ -68,6 +72,8 @@ def print_result(
         "run": result.run_id,
         "metrics": dict(result.metrics),
         "baseline": dict(result.baseline),
+        "compilation": result.compilation,
+        **({"serving": result.serving.model_dump(exclude={"digest"})} if result.serving else {}),
         "warnings": warnings,
         "dropped": list(result.dropped),
         "rows": {

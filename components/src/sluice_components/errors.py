@@ -3,6 +3,8 @@
 ComponentError
 ├─ ProjectError        the project file must be edited
 ├─ SecretError         a file with a password or key must be readable
+├─ ModelServerError    the serving runtime must be installed, and able to load the package
+├─ ExportError         the package must have a compiled model, and the folder must be free
 ├─ DataError           the data must be repaired, or the contract in the project file changed
 │  ├─ SourceError        a file is absent, empty, unreadable or lacks a column
 │  │  └─ StoreUnavailableError  the object store does not answer
@@ -35,6 +37,14 @@ class ProjectError(ComponentError):
 
 class SecretError(ComponentError):
     """A file that holds a password or key cannot be read."""
+
+
+class ModelServerError(ComponentError):
+    """The serving runtime is not installed, does not start, or refuses the package."""
+
+
+class ExportError(ComponentError):
+    """The package has no compiled model that runs here, or the folder cannot be written."""
 
 
 class DataError(ComponentError):

@@ -24,6 +24,11 @@ def read_project(recorded: ModelPackage) -> Project:
         RecordError: It is not in the record, or this version of Sluice cannot read it.
     """
     file = recorded.folder / LINEAGE
+    if recorded.is_imported:
+        raise RecordError(
+            f"{file}: the model was trained elsewhere, so it cannot be made again here; run "
+            "`sluice package --from` again, and compare the digests"
+        )
     values = recorded.lineage.get("parameters", {}).get("values")
     if not values:
         raise RecordError(

@@ -43,6 +43,7 @@ LIBRARIES: Final = (
     "mlflow.sklearn",
     "mlflow.store.tracking.sqlalchemy_store",
     "mlflow.store.model_registry.sqlalchemy_store",
+    "sluice_components.compile.stage",
     "sluice_components.package.stage",
     "sluice_components.register.stage",
 )

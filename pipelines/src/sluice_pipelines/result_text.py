@@ -1,10 +1,12 @@
-"""What people are told of a training's rows, on the terminal and in the log of a retraining."""
+"""What people are told of a training, on the terminal and in the log of a retraining."""
 
 import pyarrow.parquet as pq
+from sluice_components.evaluation_report import format_value
 from sluice_components.hints import find_unseen_categories
 from sluice_components.project.config import Project
 from sluice_components.reviewed_rows import ReviewReport, read_review_report
 from sluice_components.row_use import describe_row_use
+from sluice_components.serving_report import ServingReport
 
 from sluice_pipelines.runner import TrainingResult
 
@@ -14,6 +16,15 @@ def list_warnings(result: TrainingResult, project: Project) -> list[str]:
     seen = project.model_copy(update={"features": project.features.without(result.dropped)})
     train, holdout = result.artifacts["train"], result.artifacts["holdout"]
     return [*result.warnings, *find_unseen_categories(seen, train, holdout)]
+
+
+def format_serving(report: ServingReport) -> str:
+    """Each figure of a serving test beside what is demanded of it."""
+    lines, width = [report.title], max(map(len, report.metrics))
+    for name, value in report.metrics.items():
+        limits = (r.rule.removeprefix(name) for r in report.acceptance if r.rule.startswith(name))
+        lines.append(f"{name:<{width}}  {format_value(value):>9} {','.join(limits)}".rstrip())
+    return "\n".join(lines)
 
 
 def read_reviewed(result: TrainingResult) -> ReviewReport | None:

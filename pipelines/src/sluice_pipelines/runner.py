@@ -15,9 +15,11 @@ from pathlib import Path
 from typing import Any
 
 from kfp import local
+from sluice_components.evaluation_report import unpack_report
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.project.config import Project
 from sluice_components.quarantine import format_reasons, write_spreadsheet_of
+from sluice_components.serving_report import ServingReport
 from sluice_components.workspace import lock_workspace, make_workspace
 
 from sluice_pipelines.cache import content_key, prepare_cache
@@ -119,6 +121,10 @@ class TrainingResult:
     """What evaluation found that keeps no model from being registered."""
     dropped: tuple[str, ...] = ()
     """Features that did not help, and that the model does without."""
+    compilation: str = ""
+    """Whether the model was compiled to ONNX, or why not, in one sentence."""
+    serving: ServingReport | None = None
+    """What the serving test of this run measured, if the project has one."""
 
     @property
     def package_path(self) -> Path:
@@ -288,6 +294,8 @@ def build_result(
         baseline=dict(told.get("baseline", {})),
         warnings=tuple(told.get("warnings", ())),
         dropped=tuple(told.get("dropped", ())),
+        compilation=outputs["package"].metadata.get("compilation", ""),
+        serving=unpack_report(ServingReport, facts.get("serving")),
     )
 
 

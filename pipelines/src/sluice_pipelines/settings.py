@@ -165,6 +165,7 @@ STEPS: Final = {
     "champion": _small_step(),
     "evaluate": StepSettings(cpu="500m", memory="2Gi", memory_limit="8Gi"),
     "package": StepSettings(),
+    "serving-test": StepSettings(cpu="1", memory="1Gi"),
     "register": _small_step(memory="512Mi"),
     "deploy": _small_step(retries=1, timeout="6h"),
     "predict": StepSettings.model_validate({"cpu": "1", "memory": "1Gi", "timeout": "12h"}),

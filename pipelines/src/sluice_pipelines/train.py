@@ -19,6 +19,7 @@ from sluice_components.project.config import (
     Metric,
     Project,
     RegressionMetric,
+    ServingMetric,
     Task,
     TemporalSplit,
     as_parameter,
@@ -26,6 +27,7 @@ from sluice_components.project.config import (
 from sluice_components.register.component import champion, register
 from sluice_components.reviews.component import add_reviews, fingerprint_reviews
 from sluice_components.reviews.plan import plan_reviews
+from sluice_components.serving_test.component import serving_test
 from sluice_components.split.component import split
 from sluice_components.train.component import train
 from sluice_components.tune.component import run_trials, tune
@@ -46,6 +48,7 @@ class Outputs(NamedTuple):
     quarantine: dsl.Dataset
     train: dsl.Dataset
     holdout: dsl.Dataset
+    package: dsl.Model
 
 
 class TaskArguments(NamedTuple):
@@ -87,6 +90,7 @@ class PipelineTasks:
     validate: Any
     split: Any
     evaluate: Any
+    package: Any
     register: Any
     reviews: Any = None
     """Has the training rows in place of `split`, where reviewed ones are added."""
@@ -184,20 +188,23 @@ class _PipelineBuilder:
                 model=train_task.outputs["model"],
                 raw=ingest_task.outputs["raw"],
                 train=rows,
+                holdout=holdout,
                 evaluation=evaluate_task.outputs["evaluation"],
                 quarantine=validate_task.outputs["quarantine"],
                 project=self._arguments.project,
                 commit=parameters.commit,
             ),
         )
-        register_task = self._register(package_task, evaluate_task, parameters)
+        tested = self._test_serving(package_task, holdout)
+        register_task = self._register(package_task, evaluate_task, tested, parameters)
         self._deploy(register_task)
-        for task in (train_task, evaluate_task):
+        for task in (train_task, evaluate_task, package_task):
             task.set_env_variable(*PATIENT_THREADS)
         return PipelineTasks(
             validate=validate_task,
             split=split_task,
             evaluate=evaluate_task,
+            package=package_task,
             register=register_task,
             reviews=reviews_task,
         )
@@ -298,8 +305,25 @@ class _PipelineBuilder:
         looked_up = champion(tracking_uri=tracking_uri, name=self._project.registered_name)
         return self._task("champion", looked_up, cached=False).output
 
+    def _test_serving(self, package_task: Any, holdout: Any) -> dict[str, Any]:
+        """The report, by the input that takes it; nothing unless the project asks for the test."""
+        demands = _select_sections(as_parameter(self._project), "serving_test")
+        if rules := _list_rules(self._project, on_serving=True):
+            demands["acceptance"] = rules
+        if not demands:
+            return {}
+        task = serving_test(
+            package=package_task.outputs["package"], holdout=holdout, demands=pack(demands)
+        ).set_env_variable(*PATIENT_THREADS)
+        # never cached: a timing holds for one machine at one time
+        return {"serving": self._task("serving-test", task, cached=False).outputs["report"]}
+
     def _register(
-        self, package_task: Any, evaluate_task: Any, parameters: PipelineParameters
+        self,
+        package_task: Any,
+        evaluate_task: Any,
+        tested: dict[str, Any],
+        parameters: PipelineParameters,
     ) -> Any:
         register_task = register(
             package=package_task.outputs["package"],
@@ -308,6 +332,7 @@ class _PipelineBuilder:
             artifacts=parameters.artifacts,
             name=self._project.registered_name,
             alias=self._project.registration.alias,
+            **tested,
         )
         return self._task("register", register_task, cached=False)
 
@@ -332,6 +357,7 @@ def _collect_outputs(tasks: PipelineTasks) -> Outputs:
         quarantine=tasks.validate.outputs["quarantine"],
         train=(tasks.reviews or tasks.split).outputs["train"],
         holdout=tasks.split.outputs["holdout"],
+        package=tasks.package.outputs["package"],
     )
 
 
@@ -357,9 +383,8 @@ def build_arguments(project: Project) -> TaskArguments:
         ),
         search=pack(_ask_for_search(project)),
         demands=pack(
-            _select_sections(
-                whole, "acceptance", "champion", "checks", "slices", "protected", "seed"
-            )
+            {"acceptance": _list_rules(project, on_serving=False)}
+            | _select_sections(whole, "champion", "checks", "slices", "protected", "seed")
             | {
                 "target": target,
                 "features": list(project.features.names),
@@ -369,6 +394,11 @@ def build_arguments(project: Project) -> TaskArguments:
         ),
         project=pack(whole),
     )
+
+
+def _list_rules(project: Project, *, on_serving: bool) -> list[dict[str, Any]]:
+    rules = (r for r in project.acceptance if isinstance(r.metric, ServingMetric) == on_serving)
+    return [as_parameter(rule) for rule in rules]
 
 
 def _ask_for_search(project: Project) -> dict[str, Any]:

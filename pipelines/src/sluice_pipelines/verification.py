@@ -190,7 +190,7 @@ class _Remake:
 
     def package(self) -> Iterator[str]:
         """Describe and seal the model."""
-        names = ("model", "train", "evaluation", "package")
+        names = ("model", "train", "holdout", "evaluation", "package")
         paths = {name: self._path(name) for name in names}
         arguments = paths, as_parameter(self._project), self._origin, self._facts["warnings"]
         # where the model was read before, its pickle would have other bytes

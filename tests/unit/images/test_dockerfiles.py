@@ -16,7 +16,7 @@ NAMES = {
 VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
 INSTALL = re.compile(
     r"(--mount=type=cache,target=/var/cache/uv )?"
-    r"((UV_PROJECT_ENVIRONMENT=\$W[A-Z]+ )?uv sync --quiet --frozen --no-dev\b[^;&|]*|( && )?)+"
+    r"((UV_PROJECT_ENVIRONMENT=\$[A-Z]+ )?uv sync --quiet --frozen --no-dev\b[^;&|]*|( && )?)+"
 )
 """What a build may install: what a lock names."""
 each_dockerfile = pytest.mark.parametrize("path", paths(), ids=name_of)
@@ -102,6 +102,18 @@ def test_all_of_them_prepare_their_builder_in_one_way() -> None:
         for path in paths()
     }
     assert len({frozenset(one) for one in settings.values()}) == 1
+
+
+def test_what_steps_share_with_their_model_server_is_locked_alike_for_both() -> None:
+    text = (ROOT / "components" / "Dockerfile").read_text()
+    shared = {*re.findall(r"--no-install-package=([\w-]+)", text), "lightgbm", "xgboost-cpu"}
+    locks = (tomllib.loads((ROOT / unit / "uv.lock").read_text()) for unit in (".", "serving"))
+    steps, server = (
+        {(one["name"], one["version"]) for one in lock["package"] if one["name"] in shared}
+        for lock in locks
+    )
+    assert steps == server
+    assert {name for name, _ in steps} == shared
 
 
 def test_uv_is_locked_with_digests() -> None:

@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 from sklearn.base import is_regressor
 from sluice_package.contract import PredictionInterval
 from sluice_package.errors import PackageError
+from sluice_package.model_loader import load_model
 from sluice_package.package import ModelPackage
 
 from sluice_components.evaluate.confidence_interval import paired_interval
@@ -118,8 +119,11 @@ def load_champion(folder: Path, digest: str | None = None) -> ChampionModel:
         PackageError: The folder is no package, its content differs, or its digest is another.
     """
     package = ModelPackage.open(folder, expect_digest=digest)
-    package.import_code()
-    model = pickle.loads(package.read(MODEL_FILE))  # noqa: S301 - verified above
+    if package.is_imported:
+        model = load_model(package)
+    else:
+        package.import_code()
+        model = pickle.loads(package.read(MODEL_FILE))  # noqa: S301 - verified above
     contract = package.contract
     return ChampionModel(
         digest=package.digest,

@@ -3,7 +3,9 @@
 import json
 import re
 from collections.abc import Container, Iterable, Sequence
+from datetime import timedelta
 from enum import StrEnum
+from functools import partial
 from typing import Annotated, Any, Final, Literal, Self, TypeAlias
 
 from pydantic import (
@@ -440,12 +442,30 @@ class RegressionMetric(StrEnum):
     INTERVAL_COVERAGE = "interval_coverage"
 
 
-def _parse_metric(value: Any, parse: ValidatorFunctionWrapHandler) -> Any:
-    """One message for both kinds, in place of one for each."""
+class ServingMetric(StrEnum):
+    """The metrics of the served package under the load of `serving_test`."""
+
+    LATENCY_P50_MS = "latency_p50_ms"
+    LATENCY_P95_MS = "latency_p95_ms"
+    LATENCY_P99_MS = "latency_p99_ms"
+    REQUEST_ERROR_RATE = "request_error_rate"
+
+
+PERCENTILES: Final = {
+    ServingMetric.LATENCY_P50_MS: 50,
+    ServingMetric.LATENCY_P95_MS: 95,
+    ServingMetric.LATENCY_P99_MS: 99,
+}
+
+
+def _parse_metric(
+    value: Any, parse: ValidatorFunctionWrapHandler, *, others: Iterable[StrEnum] = ()
+) -> Any:
+    """One message for all kinds, in place of one for each."""
     try:
         return parse(value)
     except ValidationError:
-        *names, last = (repr(metric.value) for metric in (*Metric, *RegressionMetric))
+        *names, last = (repr(metric.value) for metric in (*Metric, *RegressionMetric, *others))
         expected = {"expected": f"{', '.join(names)} or {last}"}
         raise PydanticCustomError("enum", "Input should be {expected}", expected) from None
 
@@ -550,9 +570,12 @@ class Tune(Section):
 
 
 class Acceptance(Section):
-    """A demand on one metric of the hold-out; a model that fails it is not registered."""
+    """A demand on one metric; a model that fails it is not registered."""
 
-    metric: AnyMetric
+    metric: Annotated[
+        Metric | RegressionMetric | ServingMetric,
+        WrapValidator(partial(_parse_metric, others=ServingMetric)),
+    ]
     """What is measured."""
     minimum: float | None = None
     """Smallest value that passes."""
@@ -563,6 +586,50 @@ class Acceptance(Section):
     def _some_limit(self) -> Self:
         if self.minimum is None and self.maximum is None:
             raise ValueError("state `minimum`, `maximum` or both")
+        return self
+
+
+MAX_TEST_REQUESTS: Final = 200_000
+MAX_TEST_ROWS: Final = 10_000_000
+"""The answers of a serving test stay in memory until its load has ended."""
+
+
+class ServingTest(Section):
+    """The load of hold-out rows that one model server takes before the package is registered."""
+
+    requests_per_second: float = Field(default=20, gt=0, le=1000)
+    """Requests are sent at this rate, whether earlier ones were answered or not."""
+    rows_per_request: int = Field(default=1, ge=1, le=10_000)
+    """Rows in each request."""
+    duration: Duration = Field(default="10s", validate_default=True)
+    """How long requests are sent."""
+    timeout: Duration = Field(default="10s", validate_default=True)
+    """A request without an answer after this time is an error."""
+
+    @property
+    def requests(self) -> int:
+        """How many are sent."""
+        return max(1, round(self.requests_per_second * self.duration.total_seconds()))
+
+    def describe(self) -> str:
+        """The load in words."""
+        rows = "1 row" if self.rows_per_request == 1 else f"{self.rows_per_request:,} rows"
+        return f"{self.requests:,} requests of {rows}, {self.requests_per_second:g} a second"
+
+    @field_validator("duration", "timeout")
+    @classmethod
+    def _is_in_seconds(cls, value: timedelta) -> timedelta:
+        if value.microseconds or not timedelta(0) < value <= timedelta(minutes=20):
+            raise ValueError("must be whole seconds from 1s to 20m")
+        return value
+
+    @model_validator(mode="after")
+    def _fits_in_memory(self) -> Self:
+        if self.requests > min(MAX_TEST_REQUESTS, MAX_TEST_ROWS // self.rows_per_request):
+            raise ValueError(
+                f"{self.describe()}: a test has at most {MAX_TEST_REQUESTS:,} requests and"
+                f" {MAX_TEST_ROWS:,} rows; shorten `duration`"
+            )
         return self
 
 
@@ -804,7 +871,10 @@ class Project(Section):
     tune: Tune | None = None
     """Search for a better one; none if left out."""
     acceptance: tuple[Acceptance, ...] = ()
-    """Demands on the hold-out; all must be met before a model is registered."""
+    """Demands on the hold-out and on serving; all must be met before a model is registered."""
+    serving_test: ServingTest | None = None
+    """Serves the package under this load before it is registered; `acceptance` may then limit
+    `latency_p50_ms`, `latency_p95_ms`, `latency_p99_ms` and `request_error_rate`."""
     champion: Champion | None = None
     """Comparison with the model in charge; none if left out."""
     checks: Checks | None = None

@@ -13,6 +13,7 @@ from sluice_package.schema import Column, ColumnType
 
 from sluice_components.project.comparison import parse_comparison
 from sluice_components.project.config import (
+    PERCENTILES,
     REASONS,
     UNREADABLE,
     Acceptance,
@@ -27,6 +28,8 @@ from sluice_components.project.config import (
     Metric,
     Quality,
     RegressionMetric,
+    ServingMetric,
+    ServingTest,
     Split,
     Target,
     Task,
@@ -324,9 +327,34 @@ def check_metrics(
     if champion is not None:
         rules.append((("champion",), champion))
     for path, rule in rules:
-        if rule.metric not in fitting:
+        if rule.metric not in (*fitting, *ServingMetric):
             message = f"a {task} has no {rule.metric}; take one of {', '.join(fitting)}"
             yield Problem(path=(*path, "metric"), message=message)
+
+
+def check_serving(acceptance: tuple[Acceptance, ...], load: ServingTest | None) -> Found:
+    """Each demand on serving has a load under which it can be met, and missed."""
+    for place, rule in enumerate(acceptance):
+        if isinstance(rule.metric, ServingMetric):
+            for key, message in _check_serving_rule(rule, PERCENTILES.get(rule.metric), load):
+                yield Problem(path=("acceptance", place, key), message=f"{rule.metric} {message}")
+
+
+def _check_serving_rule(
+    rule: Acceptance, percent: int | None, load: ServingTest | None
+) -> Iterator[tuple[str, str]]:
+    if load is None:
+        yield "metric", "is measured under a load; add `serving_test: {requests_per_second: 20}`"
+    elif rule.minimum is not None or rule.maximum is None:
+        yield "minimum", "is better when it is lower; state `maximum` alone"
+    elif percent is None:
+        if not 0 <= rule.maximum < 1:
+            yield "maximum", "is a share from 0 to below 1; write 0.01 for 1 %"
+    elif not 0 < rule.maximum < (timeout := load.timeout.total_seconds() * 1000):
+        yield "maximum", f"needs a limit between 0 and `serving_test.timeout` ({timeout:,.0f} ms)"
+    elif load.requests < (least := 100 // (100 - percent)):
+        way_out = "raise its `duration` or `requests_per_second`"
+        yield "metric", f"needs {least} requests, `serving_test` sends {load.requests}; {way_out}"
 
 
 def check_checks(
@@ -430,6 +458,7 @@ CHECKS: tuple[tuple[Names, Callable[..., Found]], ...] = (
     (("estimator",), check_estimator),
     (("columns", "target", "estimator"), check_task),
     (("columns", "target", "acceptance", "champion"), check_metrics),
+    (("acceptance", "serving_test"), check_serving),
     (("columns", "features", "target", "time"), check_personal),
     (("columns", "quality", "time"), check_quality),
     (("columns", "target", "tune"), check_search),

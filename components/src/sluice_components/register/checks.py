@@ -11,6 +11,7 @@ from sluice_package.package import ModelPackage
 
 from sluice_components.errors import AcceptanceError, RegistrationError
 from sluice_components.evaluation_report import Evaluation
+from sluice_components.serving_report import ServingReport
 
 
 def open_complete_package(folder: Path) -> ModelPackage:
@@ -41,6 +42,33 @@ def require_accepted(found: Evaluation, report: Path | None = None) -> None:
         f"not registered: {'; '.join(found.refusals)}{where}; improve the model, or "
         "change the rule in the project file, and train again"
     )
+
+
+def require_serving_report(package: ModelPackage, serving: ServingReport | None) -> None:
+    """A project that asks for a serving test gets no version without one.
+
+    Raises:
+        RegistrationError: There is no report, or it is of another package.
+    """
+    is_asked = "serving_test" in package.lineage["parameters"].get("values", {})
+    if is_asked and (serving is None or serving.digest != package.digest):
+        raise RegistrationError(
+            f"{package.folder}: not registered: its project has `serving_test`, but this package "
+            "was not tested; hand the report of the step `serving-test` to `register`"
+        )
+
+
+def require_serving_accepted(serving: ServingReport) -> None:
+    """The served package has kept every demand.
+
+    Raises:
+        AcceptanceError: Naming each demand that is not met, and what was measured.
+    """
+    if serving.refusals:
+        raise AcceptanceError(
+            f"not registered: {'; '.join(serving.refusals)}; change the model, or `acceptance` or "
+            "`serving_test` in the project file; if the machine was busy, train again"
+        )
 
 
 def read_evaluation(package: ModelPackage) -> Evaluation:

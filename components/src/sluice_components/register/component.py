@@ -23,6 +23,7 @@ def register(
     name: str,
     alias: str,
     registered: Output[Artifact],
+    serving: Input[Artifact] | None = None,
 ) -> str:
     """Enter the package in the registry if it has earned it; the version."""
     from sluice_components.register.stage import register_plain
@@ -33,5 +34,6 @@ def register(
         "name": name,
         "alias": alias,
     }
-    registered.metadata.update(register_plain(package.path, location, report.path))
+    tested = serving.path if serving else ""
+    registered.metadata.update(register_plain(package.path, location, report.path, tested))
     return str(registered.metadata["version"])

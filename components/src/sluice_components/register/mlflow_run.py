@@ -13,6 +13,7 @@ from sluice_package.package import ModelPackage
 from sluice_components.environment import digest_json
 from sluice_components.evaluation_report import Evaluation, Search, round_metrics
 from sluice_components.registry import DIGEST_TAG
+from sluice_components.serving_report import ServingReport
 
 ACCEPTED_TAG: Final = "sluice.accepted"
 REFUSALS_TAG: Final = "sluice.refusals"
@@ -40,14 +41,15 @@ def build_tags(package: ModelPackage) -> dict[str, str]:
         DIGEST_TAG: package.digest,
         "sluice.task": "classification" if package.contract.classes else "regression",
         "sluice.data.raw": lineage["data"]["raw"],
-        "sluice.data.training": lineage["data"]["training"],
-        "sluice.data.holdout": lineage["data"]["holdout"],
+        "sluice.data.training": lineage["data"].get("training"),
+        "sluice.data.holdout": lineage["data"].get("holdout"),
         "sluice.code": lineage["code"]["digest"],
         "sluice.parameters": lineage["parameters"]["digest"],
         "sluice.environment": lineage["environment"]["digest"],
+        "sluice.imported": lineage.get("import", {}).get("source"),
+        "mlflow.source.git.commit": lineage["code"]["commit"],
     }
-    commit = lineage["code"]["commit"]
-    return tags | ({"mlflow.source.git.commit": commit} if commit else {})
+    return {name: value for name, value in tags.items() if value}
 
 
 def flatten_parameters(package: ModelPackage) -> dict[str, str]:
@@ -133,6 +135,27 @@ def log_run(
     client.log_inputs(run, datasets=_datasets(package.lineage["data"]))
     if found.search is not None:
         _log_trials(client, experiment, run, found.search)
+
+
+def log_import(client: Any, run: str, package: ModelPackage) -> None:
+    """Write the run of a model that was trained elsewhere, and so has no evaluation."""
+    from mlflow.entities import Metric, RunTag  # noqa: PLC0415 - slow, and only here
+
+    now, tags = int(time.time() * 1000), build_tags(package) | {ACCEPTED_TAG: "true"}
+    metrics = [Metric(n, v, now, 0) for n, v in package.metrics.get("metrics", {}).items()]
+    client.log_batch(run, metrics=metrics, tags=[RunTag(n, v) for n, v in tags.items()])
+
+
+def log_serving(client: Any, run: str, serving: ServingReport) -> None:
+    """Add a serving test to a run; MLflow keeps the figures of earlier ones as their history."""
+    from mlflow.entities import Metric, RunTag  # noqa: PLC0415 - slow, and only here
+
+    now, refusals = int(time.time() * 1000), "; ".join(serving.refusals)[:LONGEST_VALUE]
+    client.log_batch(
+        run,
+        metrics=[Metric(n, v, now, 0) for n, v in round_metrics(serving.metrics).items()],
+        tags=[RunTag(ACCEPTED_TAG, "false"), RunTag(REFUSALS_TAG, refusals)] if refusals else [],
+    )
 
 
 def _log_trials(client: Any, experiment: str, parent: str, search: Search) -> None:

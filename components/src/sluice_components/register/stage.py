@@ -1,5 +1,6 @@
 """Enters a package in the registry: records the run, stores the package, moves the alias."""
 
+import json
 import shutil
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -9,12 +10,21 @@ from typing import Any, Final
 from sluice_package.package import ModelPackage
 
 from sluice_components.errors import RegistryUnavailableError
+from sluice_components.evaluation_report import pack_report
 from sluice_components.register.checks import (
     open_complete_package,
     read_evaluation,
     require_accepted,
+    require_serving_accepted,
+    require_serving_report,
 )
-from sluice_components.register.mlflow_run import build_tags, log_run, open_run
+from sluice_components.register.mlflow_run import (
+    build_tags,
+    log_import,
+    log_run,
+    log_serving,
+    open_run,
+)
 from sluice_components.register.same_model import MODEL_TAG, digest_model, find_deployed_version
 from sluice_components.registry import (
     CHAMPION,
@@ -28,6 +38,7 @@ from sluice_components.registry import (
 )
 from sluice_components.retry import retry
 from sluice_components.row_use import ROWS_TAG, summarize_rows
+from sluice_components.serving_report import ServingReport
 
 PACKAGE_FOLDER: Final = "package"
 """Where the package lies among the artifacts of its run."""
@@ -46,13 +57,17 @@ class RegistryLocation:
 
 
 def register(
-    folder: Path, location: RegistryLocation, report: Path | None = None
+    folder: Path,
+    location: RegistryLocation,
+    report: Path | None = None,
+    serving: ServingReport | None = None,
 ) -> RegisteredVersion:
     """Register the package and move the alias to it; doing it again changes nothing.
 
     A package with the same digest is the same version, whose files are stored again if they were
     removed. So is the same model as a deployed one. A model that was not accepted leaves a run
-    that says so, and no version.
+    that says so, and no version. So does one that failed its serving test, even if it passed one
+    before: then the alias stays where it is.
 
     Raises:
         RegistrationError: The package lacks what the registry demands, or is not what was sealed.
@@ -60,15 +75,32 @@ def register(
     """
     package = open_complete_package(folder)
     client = _connect_with_retry(location.tracking_uri)
-    is_accepted = read_evaluation(package).accepted
+    is_accepted = package.is_imported or read_evaluation(package).accepted
+    if is_accepted:
+        require_serving_report(package, serving)
     deployed = find_deployed_version(client, location.name, package) if is_accepted else None
     version = deployed or version_by_digest(client, location.name, package.digest)
-    if version is None:
-        version = _log_and_register(client, package, location, report)
-    elif is_lost(version):
-        _restore_files(package, folder_of(version))
+    if version is None or (serving and serving.refusals):
+        version = _log_and_register(client, package, location, report, serving)
+    else:
+        if is_lost(version):
+            _restore_files(package, folder_of(version))
+        if serving and _is_active(client, version.run):
+            log_serving(client, version.run, serving)
     client.set_registered_model_alias(location.name, location.alias, version.version)
     return version
+
+
+def _is_active(client: Any, run: str) -> bool:
+    """A version outlives its run, and MLflow logs nothing to one that was deleted."""
+    from mlflow.exceptions import MlflowException  # noqa: PLC0415 - slow to import
+
+    try:
+        return bool(client.get_run(run).info.lifecycle_stage == "active")
+    except MlflowException as failed:
+        if failed.error_code != "RESOURCE_DOES_NOT_EXIST":
+            raise
+        return False
 
 
 def _restore_files(package: ModelPackage, place: Path) -> None:
@@ -78,9 +110,14 @@ def _restore_files(package: ModelPackage, place: Path) -> None:
         shutil.copytree(package.folder, Path(folder) / place.name).rename(place)
 
 
-def register_plain(folder: str, shelf: dict[str, str], report: str) -> dict[str, str]:
+def register_plain(
+    folder: str, shelf: dict[str, str], report: str, serving: str = ""
+) -> dict[str, Any]:
     """`register` with its arguments as a pipeline hands them over."""
-    return asdict(register(Path(folder), RegistryLocation(**shelf), Path(report)))
+    values = json.loads(Path(serving).read_bytes()) if serving else None
+    tested = ServingReport.model_validate(values) if values else None
+    version = register(Path(folder), RegistryLocation(**shelf), Path(report), tested)
+    return asdict(version) | ({"serving": pack_report(tested)} if tested else {})
 
 
 def champion_source(tracking_uri: str, name: str) -> str:
@@ -102,15 +139,25 @@ def _connect_with_retry(tracking_uri: str) -> Any:
 
 
 def _log_and_register(
-    client: Any, package: ModelPackage, location: RegistryLocation, report: Path | None
+    client: Any,
+    package: ModelPackage,
+    location: RegistryLocation,
+    report: Path | None,
+    serving: ServingReport | None,
 ) -> RegisteredVersion:
-    found = read_evaluation(package)
     experiment = _find_or_create_experiment(client, location)
     with open_run(client, experiment, package.digest.removeprefix("sha256:")[:12]) as run:
-        log_run(client, experiment, run, package, found)
         if report is not None:
             client.log_text(run, report.read_text(encoding="utf-8"), "evaluation.html")
-        require_accepted(found, report)
+        if package.is_imported:
+            log_import(client, run, package)
+        else:
+            found = read_evaluation(package)
+            log_run(client, experiment, run, package, found)
+            require_accepted(found, report)
+        if serving is not None:
+            log_serving(client, run, serving)
+            require_serving_accepted(serving)
         client.log_artifacts(run, str(package.folder), PACKAGE_FOLDER)
         return _create_version(client, package, location, run)
 

@@ -356,4 +356,5 @@ def _is_extra(member: zipfile.ZipInfo) -> bool:
 def format_size(size: int, space: str = " ") -> str:
     """A size as people write it: `1.6 GiB`."""
     unit, name = next((unit for unit in _UNITS if size >= unit[0]), (1, "B"))
-    return f"{size / unit:.3g}{space}{name}"
+    rounded = float(f"{size / unit:.3g}")  # which alone would show 1,000 KiB as 1e+03
+    return f"{rounded:g}{space}{name}"

@@ -11,6 +11,8 @@ from mlflow.exceptions import MlflowException
 from mlflow.utils.validation import _validate_param_name
 from package_making import trip_package, trip_project
 from sluice_components.errors import AcceptanceError, RegistrationError
+from sluice_components.evaluate.acceptance import check_rule
+from sluice_components.project.config import Acceptance
 from sluice_components.register.mlflow_run import make_valid_keys
 from sluice_components.register.stage import (
     RegistryLocation,
@@ -21,6 +23,7 @@ from sluice_components.register.stage import (
 )
 from sluice_components.registry import Reference, connect, folder_of, set_champion, version_by_alias
 from sluice_components.row_use import summarize_rows
+from sluice_components.serving_report import ServingReport
 from sluice_package.digest import content_paths, sha256_of_file
 from sluice_package.manifest import manifest_of
 from sluice_package.verify import verify
@@ -288,3 +291,32 @@ def test_the_summary_of_rows_counts_reviewed_ones_apart_and_names_nobody():
     reviewed = {"by": {"ann": 7, "bob": 3}, "left_out": {"held out": 2}}
     said = summarize_rows({"training_rows": 1010, "holdout_rows": 200, "reviewed": reviewed})
     assert said == "1,000 for training, 200 held out, 10 reviewed rows added, 2 left out"
+
+
+def measured(folder: Path, milliseconds: float) -> ServingReport:
+    metrics = {"latency_p99_ms": milliseconds}
+    found = check_rule(Acceptance(metric="latency_p99_ms", maximum=10), metrics)
+    digest = verify(folder).digest
+    return ServingReport(digest=digest, load="", engine="onnx", metrics=metrics, acceptance=[found])
+
+
+def test_each_serving_test_of_a_known_package_is_recorded_and_decides_anew(trips, shelf):
+    client, first = connect(shelf.tracking_uri), register(trips, shelf, None, measured(trips, 3))
+    assert register(trips, shelf, None, measured(trips, 4)) == first
+    with pytest.raises(AcceptanceError, match="latency_p99_ms <= 10: 12 is above 10"):
+        register(trips, replace(shelf, alias="other"), None, measured(trips, 12))
+
+    assert version_by_alias(client, shelf.name, "other") is None
+    assert [one.value for one in client.get_metric_history(first.run, "latency_p99_ms")] == [3, 4]
+    experiment = client.get_experiment_by_name(shelf.name).experiment_id
+    (refused,) = client.search_runs([experiment], "tags.`sluice.accepted` = 'false'")
+    assert (refused.info.status, refused.data.metrics["latency_p99_ms"]) == ("FAILED", 12)
+    client.delete_run(first.run)
+    assert register(trips, shelf, None, measured(trips, 5)) == first
+
+
+def test_a_package_that_asks_for_a_serving_test_needs_its_own_report(trips, shelf, tmp_path):
+    trip_package(tmp_path, trip_project(serving_test={}))
+    for report in (None, measured(trips, 3)):
+        with pytest.raises(RegistrationError, match="this package was not tested"):
+            register(tmp_path / "package", shelf, None, report)

@@ -1,0 +1,20 @@
+"""`mlserver`, until its standard input closes: so it ends even with a step that is killed.
+
+Run as a script, by the interpreter of the serving runtime.
+"""
+
+import os
+import sys
+import threading
+
+
+def _exit_with_parent() -> None:
+    os.read(sys.stdin.fileno(), 1)
+    os._exit(1)
+
+
+if __name__ == "__main__":
+    threading.Thread(target=_exit_with_parent, daemon=True).start()
+    from mlserver.cli import main
+
+    main()

@@ -1,0 +1,30 @@
+"""Finds the serving runtime, which may have an environment of its own."""
+
+import os
+import sys
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Final
+
+from sluice_components.errors import ModelServerError
+
+SERVING_PYTHON: Final = "SLUICE_SERVING_PYTHON"
+
+
+def find_serving_python() -> Path:
+    """The interpreter with the serving runtime: the one named, that of this checkout, or our own.
+
+    Raises:
+        ModelServerError: There is none.
+    """
+    checkout = Path(__file__).resolve().parents[4]
+    named = os.environ.get(SERVING_PYTHON)
+    python = Path(named) if named else checkout / "serving" / ".venv" / "bin" / "python"
+    if python.exists():
+        return python.absolute()
+    if not named and find_spec("sluice_serving") is not None:
+        return Path(sys.executable)
+    raise ModelServerError(
+        f"{python}: the serving runtime is not installed there; run `make init`, or set "
+        f"{SERVING_PYTHON} to the Python that has sluice-serving"
+    )

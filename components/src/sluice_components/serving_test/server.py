@@ -1,0 +1,136 @@
+"""A model server for the time of one test: MLServer with Sluice's runtime, on loopback."""
+
+import json
+import os
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from http import HTTPStatus
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+import urllib3
+from sluice_package.package import ModelPackage
+
+from sluice_components.errors import ModelServerError
+from sluice_components.serving_test.runtime import SERVING_PYTHON, find_serving_python
+
+START_SECONDS: Final = 300
+_POLL_SECONDS: Final = 0.1
+_LOOPBACK: Final = "127.0.0.1"
+_NAME: Final = "serving-test"
+_LAUNCHER: Final = Path(__file__).with_name("launcher.py")
+_FOREIGN_VARIABLES: Final = ("MLSERVER_", "SLUICE_LEDGER", "PREDICTIVE_UNIT_", "PROMETHEUS_")
+"""Settings of other servers and of the real ledger, which the step may have been given."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ModelServer:
+    """A server that is ready."""
+
+    url: str
+    """Takes V2 requests."""
+    engine: str
+    """What answers: `onnx` or `original`."""
+
+
+@contextmanager
+def serve_package(package: ModelPackage) -> Iterator[ModelServer]:
+    """Start a server; it and its files go when the block ends.
+
+    Raises:
+        ModelServerError: The runtime is not installed, does not start, or refuses the package.
+    """
+    command = [find_serving_python(), "-P", _LAUNCHER, "start", "."]
+    variables = {k: v for k, v in os.environ.items() if not k.startswith(_FOREIGN_VARIABLES)}
+    with TemporaryDirectory(prefix="sluice-serving-test-") as folder, _reserve_port() as port:
+        _write_settings(Path(folder), package, port)
+        log, url = Path(folder) / "server.log", f"http://{_LOOPBACK}:{port}/v2/models/{_NAME}"
+        with (
+            log.open("wb") as output,
+            subprocess.Popen(
+                command,
+                cwd=folder,
+                env=variables | {"OMP_NUM_THREADS": "1"},
+                stdin=subprocess.PIPE,
+                stdout=output,
+                stderr=output,
+            ) as server,
+        ):
+            try:
+                yield _wait_until_ready(server, url, log)
+            finally:
+                server.kill()  # it has nothing to save, and its model may hang
+
+
+@contextmanager
+def _reserve_port() -> Iterator[int]:
+    """Linux lends a bound port to no other program, yet lets the server listen on it."""
+    with socket.socket() as holder:
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind((_LOOPBACK, 0))
+        port = holder.getsockname()[1]
+        if sys.platform != "linux":
+            holder.close()
+        yield port
+
+
+def _write_settings(folder: Path, package: ModelPackage, port: int) -> None:
+    server = {
+        "host": _LOOPBACK,
+        "http_port": port,
+        "grpc_port": 0,
+        "metrics_port": 0,
+        "parallel_workers": 0,
+        "debug": False,
+        "gzip_enabled": False,
+    }
+    extra = {
+        "deployment": _NAME,
+        "revision": _NAME,
+        "digest": package.digest,
+        "ledger": "sqlite:///ledger.db",  # recording is part of what a request costs
+        "spool": "spool",
+        "refusal": "stay",
+    }
+    model = {
+        "name": _NAME,
+        "implementation": "sluice_serving.runtime.SluiceModel",
+        "parameters": {"uri": str(package.folder.absolute()), "extra": extra},
+    }
+    (folder / "settings.json").write_text(json.dumps(server))
+    (folder / "model-settings.json").write_text(json.dumps(model))
+
+
+def _wait_until_ready(server: subprocess.Popen[bytes], url: str, log: Path) -> ModelServer:
+    deadline = time.monotonic() + START_SECONDS
+    with urllib3.PoolManager(retries=False, timeout=START_SECONDS) as client:
+        while server.poll() is None and time.monotonic() < deadline:
+            if ready := _probe(client, url):
+                return ready
+            time.sleep(_POLL_SECONDS)
+    text = log.read_text(encoding="utf-8", errors="replace").strip()
+    print(text, flush=True)  # noqa: T201 - into the log of the step; no row was sent yet
+    status, last = server.poll(), text.rpartition("\n")[2] or "no output"
+    what = f"is not ready after {START_SECONDS} s" if status is None else f"exited with {status}"
+    raise ModelServerError(
+        f"the model server {what} ({last}); check the memory of the step, and that "
+        f"{find_serving_python()} has sluice-serving, or set {SERVING_PYTHON}"
+    )
+
+
+def _probe(client: urllib3.PoolManager, url: str) -> ModelServer | None:
+    try:
+        ready, metadata = client.request("GET", f"{url}/ready"), client.request("GET", url)
+    except urllib3.exceptions.HTTPError:
+        return None
+    parameters = (metadata.status == HTTPStatus.OK and metadata.json().get("parameters")) or {}
+    if reason := parameters.get("refused"):
+        raise ModelServerError(f"the model server refuses the package: {reason}")
+    found = ModelServer(url=f"{url}/infer", engine=parameters.get("engine", "original"))
+    return found if ready.status == HTTPStatus.OK else None

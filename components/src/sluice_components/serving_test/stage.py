@@ -1,0 +1,125 @@
+"""Puts a package under load in the real runtime, and says which demands it keeps.
+
+A demand that is not met is a finding and no error: `register` records it, and refuses the package.
+"""
+
+from collections.abc import Iterator, Sequence
+from http import HTTPStatus
+from itertools import cycle
+from pathlib import Path
+from typing import Any, Final
+
+import numpy as np
+import pandas as pd
+from sluice_package.package import ModelPackage
+
+from sluice_components.dataset import read_frame
+from sluice_components.evaluate.acceptance import check_rule
+from sluice_components.evaluation_report import RuleResult
+from sluice_components.parameter import unpack
+from sluice_components.project.config import PERCENTILES, Acceptance, ServingMetric, ServingTest
+from sluice_components.project.field_types import Section
+from sluice_components.serving_report import ServingReport
+from sluice_components.serving_test.cases import Case, build_cases
+from sluice_components.serving_test.load import Response, send_load
+from sluice_components.serving_test.server import serve_package
+
+_NO_ERRORS: Final = Acceptance(metric=ServingMetric.REQUEST_ERROR_RATE, maximum=0)
+_QUOTED_BYTES: Final = 200
+
+
+class ServingDemands(Section):
+    """The parts of a project that the test goes by."""
+
+    serving_test: ServingTest = ServingTest()
+    acceptance: tuple[Acceptance, ...] = ()
+
+
+def run_serving_test(
+    package: ModelPackage, holdout: pd.DataFrame, demands: ServingDemands
+) -> ServingReport:
+    """Start a server, send the load, stop the server.
+
+    Raises:
+        ModelServerError: The runtime is not installed, does not start, or refuses the package.
+    """
+    cases = build_cases(package, holdout, demands.serving_test)
+    with serve_package(package) as server:
+        responses = send_load(server.url, [case.body for case in cases], demands.serving_test)
+    return build_report(package, cases, responses, demands, server.engine)
+
+
+def build_report(
+    package: ModelPackage,
+    cases: Sequence[Case],
+    responses: Sequence[Response],
+    demands: ServingDemands,
+    engine: str,
+) -> ServingReport:
+    """The figures of a load, and what the rules say about them."""
+    failed = [one for one in responses if one.status != HTTPStatus.OK]
+    wrong = [
+        output
+        for case, one in zip(cycle(cases), responses)
+        if one.status == HTTPStatus.OK and (output := case.find_wrong_output(one.body))
+    ]
+    milliseconds = [one.seconds * 1000 for one in responses]
+    metrics = {
+        metric.value: float(np.percentile(milliseconds, percent, method="inverted_cdf"))
+        for metric, percent in PERCENTILES.items()
+    }
+    metrics[ServingMetric.REQUEST_ERROR_RATE.value] = len(failed) / len(responses)
+    metrics["wrong_answers"] = len(wrong)
+    cause = f"{len(failed):,} failed, first: {_describe(failed[0], package)}" if failed else ""
+    return ServingReport(
+        digest=package.digest,
+        load=demands.serving_test.describe(),
+        engine=engine,
+        metrics=metrics,
+        acceptance=(*_check_rules(demands.acceptance, metrics, cause), _check_answers(wrong)),
+    )
+
+
+def _check_rules(
+    rules: Sequence[Acceptance], metrics: dict[str, float], cause: str
+) -> Iterator[RuleResult]:
+    """Errors are quick, so a limit on latency alone allows none."""
+    limits_errors = any(rule.metric is _NO_ERRORS.metric for rule in rules)
+    for rule in rules if limits_errors else (*rules, _NO_ERRORS):
+        found = check_rule(rule, metrics)
+        if rule.metric is _NO_ERRORS.metric and not found.passed:
+            found = found.model_copy(update={"reason": f"{found.reason} ({cause})"})
+        yield found
+
+
+def _check_answers(wrong: Sequence[str]) -> RuleResult:
+    outputs = " or ".join(sorted(set(wrong)))
+    reason = f"the server gave another {outputs} than the trained model in {len(wrong):,} of them"
+    return RuleResult(
+        rule="wrong_answers <= 0", value=len(wrong), passed=not wrong, reason=outputs and reason
+    )
+
+
+def _describe(response: Response, package: ModelPackage) -> str:
+    """The message of a server may quote values of the request."""
+    is_personal = any(column.personal for column in package.contract.input.columns)
+    message = "" if is_personal else response.body[:_QUOTED_BYTES].decode(errors="replace")
+    return response.failure or f"HTTP {response.status} {message}".strip()
+
+
+def serving_test_plain(
+    package: str, holdout: str, demands: dict[str, Any], report: str
+) -> dict[str, float]:
+    """`run_serving_test` with its arguments as a pipeline hands them over; the figures.
+
+    A model that evaluation has refused is not started, and its report is `null`.
+    """
+    opened, file = ModelPackage.open(package), Path(report)
+    file.parent.mkdir(parents=True, exist_ok=True)
+    if not opened.metrics.get("accepted", True):
+        file.write_text("null", encoding="utf-8")
+        return {}
+    wanted = ServingDemands.model_validate(unpack(demands))
+    found = run_serving_test(opened, read_frame(holdout), wanted)
+    file.write_text(found.model_dump_json(), encoding="utf-8")
+    return found.metrics

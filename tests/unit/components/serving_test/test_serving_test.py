@@ -1,0 +1,153 @@
+"""A real model server under load, with a model that misbehaves only there."""
+
+import json
+import os
+import subprocess
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from eventually import eventually
+from package_making import trip_package, trip_project
+from sluice_components.errors import ModelServerError
+from sluice_components.project.config import ServingTest
+from sluice_components.serving_test.cases import build_cases
+from sluice_components.serving_test.load import Response, send_load
+from sluice_components.serving_test.server import serve_package
+from sluice_components.serving_test.stage import ServingDemands, build_report, serving_test_plain
+from sluice_package.package import ModelPackage
+from sluice_pipelines.child_processes import find_descendants
+from training_rows import trips
+
+RAISES, DIFFERS, IS_SLOW, HANGS = 1, 2, 3, 4
+"""Hours that no training row has."""
+SOURCE = f"""
+import sys, threading, time
+ONE_AT_A_TIME = threading.Lock()
+
+def add(frame):
+    hour = frame["hour"].iloc[0] if "mlserver" in sys.modules else 0
+    assert hour != {RAISES}
+    with ONE_AT_A_TIME:
+        time.sleep({{{IS_SLOW}: 0.1, {HANGS}: 1.5}}.get(hour, 0))
+    return frame.assign(later=frame["hour"] + (10 if hour == {DIFFERS} else 0))
+"""
+LOAD = {"requests_per_second": 20, "duration": "1s", "timeout": "2m"}
+
+
+def make_package(folder, **changes):
+    trip_package(folder, trip_project(**changes))
+    return ModelPackage.open(folder / "package")
+
+
+@pytest.fixture(scope="module")
+def package(tmp_path_factory):
+    function = {"name": "moody.add", "source": SOURCE}
+    features = {"numeric": ["distance", "hour"], "categorical": ["carrier"], "function": function}
+    return make_package(tmp_path_factory.mktemp("moody"), features=features)
+
+
+@pytest.fixture(scope="module")
+def measure(package):
+    def run(rows, *rules, **load):
+        demands = ServingDemands(serving_test=LOAD | load, acceptance=rules)
+        cases = build_cases(package, rows, demands.serving_test)
+        responses = send_load(server.url, [case.body for case in cases], demands.serving_test)
+        return build_report(package, cases, responses, demands, server.engine)
+
+    with serve_package(package) as server:
+        yield run
+
+
+def test_rows_with_gaps_are_answered_as_in_training_also_from_a_short_holdout(measure):
+    rows = trips(30)
+    assert rows["distance"].isna().any()
+    report = measure(rows, rows_per_request=50)
+    assert report.refusals == ()
+    assert report.title == "serving test (original model, 20 requests of 50 rows, 20 a second)"
+
+
+def test_errors_and_wrong_answers_are_counted_apart_and_refused_without_a_rule(measure):
+    (refusal,) = measure(trips(4).assign(hour=[RAISES, DIFFERS, DIFFERS, 12])).refusals
+    assert "request_error_rate <= 0: 0.25 is above 0 (5 failed, first: HTTP 500 " in refusal
+    assert refusal.endswith("than the trained model in 10 of them")
+
+
+def test_a_stated_share_of_errors_is_allowed(measure):
+    rule = {"metric": "request_error_rate", "maximum": 0.5}
+    report = measure(trips(2).assign(hour=[RAISES, 12]), rule)
+    assert (report.metrics["request_error_rate"], report.refusals) == (0.5, ())
+
+
+def test_the_queue_before_a_server_that_cannot_keep_up_counts_as_latency(measure):
+    report = measure(trips(1).assign(hour=IS_SLOW), {"metric": "latency_p95_ms", "maximum": 500})
+    assert report.metrics["latency_p95_ms"] > 900  # 19 answers of 100 ms, all due within a second
+    assert report.refusals[0].endswith(" is above 500")
+
+
+def test_a_request_without_an_answer_is_an_error_and_as_slow_as_the_timeout(measure):
+    report = measure(trips(1).assign(hour=HANGS), requests_per_second=1, timeout="1s")
+    assert "first: no answer within 1 s" in report.refusals[0]
+    assert report.metrics["latency_p50_ms"] == 1000
+
+
+def test_the_message_of_the_server_is_not_quoted_where_a_column_is_personal(package, tmp_path):
+    columns = [
+        one.model_dump() | {"personal": one.name == "hour"} for one in trip_project().columns
+    ]
+    answer = Response(seconds=0.1, status=422, body=b"hour: row 0: 77")
+    cases = build_cases(package, trips(1), ServingTest())
+    plain, hidden = (
+        build_report(one, cases, [answer], ServingDemands(), "onnx").refusals[0]
+        for one in (package, make_package(tmp_path, schema=columns))
+    )
+    assert plain.endswith("HTTP 422 hour: row 0: 77)")
+    assert hidden.endswith("HTTP 422)")
+
+
+def test_a_refused_package_is_told_with_its_reason_and_leaves_no_process(package, tmp_path):
+    before = find_descendants(os.getpid())
+    with (
+        pytest.raises(ModelServerError, match=r"refuses the package: .*no manifest\.json"),
+        serve_package(replace(package, folder=tmp_path)),
+    ):
+        pass
+    assert find_descendants(os.getpid()) <= before
+
+
+@pytest.mark.parametrize(
+    ("python", "said"),
+    [("/no/python", "is not installed there"), (sys.executable, "exited with 1 .*'mlserver'")],
+    ids=["absent", "without-runtime"],
+)
+def test_a_missing_runtime_is_named(package, monkeypatch, python, said):
+    monkeypatch.setenv("SLUICE_SERVING_PYTHON", python)
+    with pytest.raises(ModelServerError, match=said), serve_package(package):
+        pass
+
+
+def is_running(process):
+    try:
+        return bool(Path(f"/proc/{process}/cmdline").read_bytes())
+    except OSError:
+        return False
+
+
+def test_the_server_ends_with_a_step_that_is_killed(package, tmp_path):
+    step = (
+        "import sys\nfrom sluice_components.serving_test.server import *\n"
+        "with serve_package(ModelPackage.open(sys.argv[1])): input()"
+    )
+    command, variables = [sys.executable, "-c", step, package.folder], {"TMPDIR": str(tmp_path)}
+    with subprocess.Popen(command, env=os.environ | variables, stdin=subprocess.PIPE) as process:
+        eventually(lambda: [*tmp_path.glob("*/server.log")], within=120)
+        servers = eventually(lambda: find_descendants(process.pid))
+        process.kill()
+    eventually(lambda: not any(map(is_running, servers)))
+
+
+def test_a_model_that_evaluation_refused_is_not_started(tmp_path):
+    package = make_package(tmp_path, acceptance=[{"metric": "accuracy", "minimum": 1}])
+    assert serving_test_plain(str(package.folder), "", {}, str(tmp_path / "report")) == {}
+    assert json.loads((tmp_path / "report").read_text()) is None
