@@ -1,0 +1,50 @@
+"""`sluice package export`: finds the package, writes the bundle, and states its size."""
+
+import os
+from dataclasses import asdict
+from pathlib import Path
+
+from rich.markup import escape
+from sluice_components.credentials import hide_passwords
+from sluice_components.errors import ExportError
+from sluice_components.export.edge import export_edge, name_bundle
+from sluice_components.predict.job import ModelChoice
+from sluice_components.predict.model import REGISTRY_PREFIX, open_model
+from sluice_components.registry import TRACKING_URI
+from sluice_components.table.file import format_size
+from sluice_package.package import ModelPackage
+
+from sluice_cli.commands.options import Output
+from sluice_cli.model_registry import tracking_uri
+from sluice_cli.output import err_console, print_json, print_line
+
+
+def export_bundle(
+    model: str, to: Path | None, workspace: Path, registry: str, output: Output
+) -> None:
+    """Write the edge bundle of a package folder or a registered version."""
+    if not model:
+        raise ExportError("no model is named; give a package folder, or models:/NAME/NUMBER")
+    if not registry and not (workspace / "mlflow.db").exists():
+        registry = os.environ.get(TRACKING_URI, "")
+    opened = open_model(ModelChoice(uri=model), registry or tracking_uri(workspace))
+    with err_console.status("exporting"), opened as (found, package):
+        uri = hide_passwords(found.uri)
+        try:
+            bundle = export_edge(package, to or Path(name_bundle(_find_name(uri, package))))
+        except ExportError as refused:
+            raise ExportError(f"{uri}: {refused}") from refused
+    if output is Output.JSON:
+        print_json({"model": uri, **asdict(bundle)})
+        return
+    sizes = f"{format_size(bundle.total_bytes)}, of which {format_size(bundle.model_bytes)} model"
+    print_line(escape(f"{bundle.folder}: edge bundle of {uri}, {sizes}"))
+    print_line(bundle.digest)
+    print_line(escape(f"it needs onnxruntime and numpy; see {bundle.folder / 'README.md'}"))
+
+
+def _find_name(uri: str, package: ModelPackage) -> str:
+    if uri.startswith(REGISTRY_PREFIX):
+        return uri.split("/")[1]
+    project = package.lineage.get("parameters", {}).get("values", {})
+    return str(project.get("name", package.folder.name))

@@ -1,0 +1,1 @@
+"""Model packages for places without a model server."""

@@ -1,0 +1,19 @@
+"""`python FOLDER`, from anywhere and whatever the folder is called."""
+
+import sys
+from importlib import import_module
+from pathlib import Path
+from types import ModuleType
+
+if __name__ == "__main__":
+    folder = Path(__file__).parent
+    bundle = sys.modules["edge_bundle"] = ModuleType("edge_bundle")
+    bundle.__path__ = [str(folder)]
+    try:
+        command = import_module("edge_bundle.command")
+    except (ImportError, SyntaxError) as failed:
+        sys.exit(
+            f"{folder}: {failed}; use Python 3.11 or later with the libraries of "
+            f"{folder / 'requirements.txt'}, or copy the bundle again"
+        )
+    sys.exit(command.main())

@@ -1,0 +1,51 @@
+"""The sha256 of every file, as `sha256sum` lists them; that of the list is the bundle's digest."""
+
+import hashlib
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Final
+
+CHECKSUMS: Final = "SHA256SUMS"
+
+
+class DamagedBundleError(Exception):
+    """The files are not those that were exported, or not those that were asked for."""
+
+
+def format_checksums(files: Mapping[str, bytes]) -> bytes:
+    """The list for these contents, given by path."""
+    return "".join(f"{_hash(files[path])}  {path}\n" for path in sorted(files)).encode()
+
+
+def read_verified(folder: Path, needed: Iterable[str]) -> tuple[str, dict[str, bytes]]:
+    """The digest of the bundle, and the very bytes that were compared, by path.
+
+    Raises:
+        DamagedBundleError: A file is missing or differs, or a needed one is not listed.
+    """
+    listed, files = _read(folder / CHECKSUMS), {}
+    for line in listed.decode(errors="replace").splitlines():
+        expected, _, path = line.partition("  ")
+        if not path or not path.isprintable():
+            raise _build_error(folder / CHECKSUMS, "is not a list of checksums")
+        files[path] = _read(folder / path)
+        if _hash(files[path]) != expected:
+            raise _build_error(folder / path, f"content differs from {CHECKSUMS}")
+    if missing := [path for path in needed if path not in files]:
+        raise _build_error(folder / CHECKSUMS, f"does not list {missing[0]}")
+    return f"sha256:{_hash(listed)}", files
+
+
+def _hash(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()
+
+
+def _read(file: Path) -> bytes:
+    try:
+        return file.read_bytes()
+    except OSError as failed:
+        raise _build_error(file, f"cannot be read: {failed.strerror}") from failed
+
+
+def _build_error(file: Path, problem: str) -> DamagedBundleError:
+    return DamagedBundleError(f"{file}: {problem}; copy or export the bundle again")

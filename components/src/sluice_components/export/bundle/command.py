@@ -1,0 +1,82 @@
+"""The command line of a bundle: a JSON object in each line, and a line in answer to each."""
+
+import json
+import signal
+import sys
+from argparse import ArgumentParser, Namespace
+from collections import Counter
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any, Final
+
+from sluice_package.portable.problems import InvalidInputError, RequestProblem
+from sluice_package.portable.session import SessionError
+
+from .checksums import DamagedBundleError
+from .model import Model
+
+REFUSED_ROWS: Final = 2
+"""The exit status if some rows have no answer."""
+_FORM: Final = 'write each row as one line, {"name": value, ...}'
+
+
+def main() -> int:
+    """The exit status."""
+    arguments = _parse_arguments()
+    for name in {"SIGINT", "SIGPIPE"} & set(dir(signal)):
+        signal.signal(getattr(signal, name), signal.SIG_DFL)  # a filter ends without a traceback
+    try:
+        model = Model(digest=arguments.digest)
+        if arguments.verify:
+            _write_line({"digest": model.digest, "package": model.package})
+            return 0
+        with sys.stdin.buffer if arguments.file == "-" else Path(arguments.file).open("rb") as rows:
+            return _answer_lines(model, rows)
+    except SessionError as failed:
+        sys.exit(f"{failed}; install the versions of the bundle's requirements.txt")
+    except (DamagedBundleError, OSError) as failed:
+        sys.exit(str(failed))
+
+
+def _parse_arguments() -> Namespace:
+    parser = ArgumentParser(description=f"Answers rows with a line of JSON each; {_FORM}.")
+    parser.add_argument("file", nargs="?", default="-", help="JSON Lines; else standard input")
+    parser.add_argument("--digest", help="refuse a bundle with another digest")
+    parser.add_argument("--verify", action="store_true", help="only check files and runtime")
+    return parser.parse_args()
+
+
+def _answer_lines(model: Model, lines: Iterable[bytes]) -> int:
+    status = 0
+    for number, line in enumerate(lines, 1):
+        if not line.strip():
+            continue
+        try:
+            outputs = model.predict({name: [value] for name, value in _parse_row(line).items()})
+        except (ValueError, SessionError) as refused:
+            status = REFUSED_ROWS
+            _write_line({"error": str(refused), "line": number})
+        else:
+            _write_line({name: value for name, (value,) in outputs.items()})
+    return status
+
+
+def _parse_row(line: bytes) -> dict[str, Any]:
+    try:
+        row = json.loads(line.decode("utf-8-sig"), object_pairs_hook=_build_object)
+    except (json.JSONDecodeError, UnicodeDecodeError, RecursionError):
+        row = None
+    if isinstance(row, dict):
+        return row
+    raise ValueError(f"not a JSON object in UTF-8; {_FORM}")
+
+
+def _build_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    if twice := [name for name, count in Counter(name for name, _ in pairs).items() if count > 1]:
+        text = "is given more than once"
+        raise InvalidInputError([RequestProblem(field=name, text=text) for name in twice])
+    return dict(pairs)
+
+
+def _write_line(value: dict[str, Any]) -> None:
+    print(json.dumps(value), flush=True)  # noqa: T201 - the caller may wait for each answer

@@ -1,0 +1,97 @@
+"""The model of a bundle: the model server's checks of input, then the compiled model."""
+
+import json
+from collections.abc import Mapping
+from datetime import date
+from functools import cache
+from pathlib import Path
+from typing import Any, Final
+
+import numpy as np
+from sluice_package.portable.problems import InvalidInputError, RequestProblem, format_value
+from sluice_package.portable.session import CompiledModel
+from sluice_package.portable.table_parser import TableParser
+
+from .checksums import DamagedBundleError, read_verified
+
+ONNX_FILE: Final = "model.onnx"
+DESCRIPTION: Final = "model.json"
+_FOLDER: Final = Path(__file__).absolute().parent
+
+
+class Model:
+    """A verified bundle; threads may share it."""
+
+    def __init__(self, folder: Path | str = _FOLDER, *, digest: str | None = None) -> None:
+        """Verify the files and, if one is given, the digest; then repeat the check rows.
+
+        Raises:
+            DamagedBundleError: A file differs, or the digest.
+            SessionError: This ONNX Runtime does not load the model, or answers differently.
+        """
+        self.digest, files = read_verified(Path(folder), (ONNX_FILE, DESCRIPTION))
+        if digest is not None and digest != self.digest:
+            raise DamagedBundleError(
+                f"{folder}: the bundle is {self.digest}, but {digest!r} was asked for; give the "
+                "digest that its export printed, or copy the bundle of that digest"
+            )
+        description = json.loads(files[DESCRIPTION])
+        self.package: str = description["package"]
+        """Digest of the package that was exported."""
+        self.columns: list[dict[str, Any]] = description["contract"]["input"]["columns"]
+        self._names = {column["name"] for column in self.columns}
+        self._interval = description["contract"].get("interval")
+        self._parser = TableParser(self.columns, description["learned"])
+        self._model = CompiledModel(files[ONNX_FILE], description["compiled"])
+        self._model.check()
+
+    def predict(self, columns: Mapping[str, Any]) -> dict[str, list[Any]]:
+        """`prediction` and, as on the server, `confidence` or `lower` and `upper` of each row.
+
+        Args:
+            columns: A list or an array for each input; None is a missing value.
+
+        Raises:
+            InvalidInputError: With every problem of the input.
+            SessionError: The model has no answer to a row.
+        """
+        if not hasattr(columns, "items"):
+            raise TypeError(f"got a {type(columns).__name__}; pass a dict of lists, by input name")
+        values = {
+            str(name): _list_values(name, given) if name in self._names else []
+            for name, given in columns.items()
+        }
+        predictions, confidences = self._model.predict(self._parser.parse(values))
+        outputs = {"prediction": predictions}
+        if confidences is not None:
+            outputs["confidence"] = confidences
+        if self._interval is not None:
+            outputs["lower"] = [one - self._interval["margin"] for one in predictions]
+            outputs["upper"] = [one + self._interval["margin"] for one in predictions]
+        return outputs
+
+
+def predict(columns: Mapping[str, Any]) -> dict[str, list[Any]]:
+    """`Model.predict` of this bundle, which is loaded at the first call."""
+    return _load_model().predict(columns)
+
+
+@cache
+def _load_model() -> Model:
+    return Model()
+
+
+def _list_values(name: str, given: Any) -> list[Any]:
+    if not isinstance(given, list | tuple) and getattr(given, "ndim", 0) != 1:
+        text = f"data is {format_value(given)}, not a list of values"
+        raise InvalidInputError([RequestProblem(field=name, text=text)])
+    return [_to_plain(value) for value in given]
+
+
+def _to_plain(value: Any) -> Any:
+    """As JSON would carry it."""
+    if not isinstance(value, np.generic | date):
+        return value
+    if isinstance(value, np.datetime64 | date):
+        return None if str(value) == "NaT" else str(value)
+    return value.item()

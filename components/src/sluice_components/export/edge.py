@@ -1,0 +1,133 @@
+"""Writes an edge bundle: the compiled model of a package, with the code that the server runs on it.
+
+Law: the same package, version of Sluice and name of the folder give the same digest.
+"""
+
+import keyword
+import re
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+from sluice_package import portable
+from sluice_package.compiled import Compilation, read_compilation
+from sluice_package.digest import canonical_json
+from sluice_package.layout import ONNX_MODEL
+from sluice_package.learned_texts import find_learned_texts
+from sluice_package.package import ModelPackage
+from sluice_package.portable.session import SessionError
+
+from sluice_components.errors import ExportError
+from sluice_components.export import bundle
+from sluice_components.export.bundle.checksums import CHECKSUMS, format_checksums
+from sluice_components.export.bundle.model import DESCRIPTION, ONNX_FILE
+from sluice_components.export.readme import build_readme
+
+_TAKEN_NAMES: Final = frozenset({*keyword.kwlist, *sys.stdlib_module_names, "numpy", "onnxruntime"})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EdgeBundle:
+    """What was written."""
+
+    folder: Path
+    digest: str
+    package: str
+    """Digest of the package."""
+    total_bytes: int
+    model_bytes: int
+
+
+def export_edge(package: ModelPackage, to: Path) -> EdgeBundle:
+    """Write the folder whole or not at all, after its model has answered the check rows.
+
+    Raises:
+        ExportError: The package has no compiled model that runs here, or the folder cannot be used.
+    """
+    files = _build_files(package, _require_compiled(package), to.name)
+    try:
+        _require_free_folder(to)
+        digest = _write_checked(files, to)
+    except OSError as failed:
+        raise ExportError(
+            f"{to}: cannot be written: {failed.strerror}; choose another folder"
+        ) from failed
+    except SessionError as failed:
+        raise ExportError(f"no edge bundle: {failed}; package the model again here") from failed
+    return EdgeBundle(
+        folder=to,
+        digest=digest,
+        package=package.digest,
+        total_bytes=sum(map(len, files.values())),
+        model_bytes=len(files[ONNX_FILE]),
+    )
+
+
+def name_bundle(model: str) -> str:
+    """A name that Python can import: `late_trips_edge` for `late-trips`."""
+    name = re.sub(r"[^A-Za-z0-9]+", "_", model).strip("_").removesuffix("_edge") or "model"
+    return f"model_{name}_edge" if name[0].isdigit() else f"{name}_edge"
+
+
+def _require_compiled(package: ModelPackage) -> Compilation:
+    found = read_compilation(package)
+    if found is None:
+        raise ExportError(
+            "no edge bundle: the package was made before Sluice compiled models; train or import "
+            "the model again"
+        )
+    if not found.is_compiled:
+        raise ExportError(
+            f"no edge bundle: the package has no compiled model: {found.reason}; change that part "
+            "of the model, or use a model server or `sluice predict`"
+        )
+    return found
+
+
+def _require_free_folder(to: Path) -> None:
+    if not to.name.isidentifier() or to.name in _TAKEN_NAMES:
+        raise ExportError(
+            f"{to}: Python cannot import a bundle by this name; call it {name_bundle(to.name)}"
+        )
+    if to.exists() and not (to.is_dir() and not any(to.iterdir())):
+        raise ExportError(f"{to}: exists already; remove it, or choose another folder")
+
+
+def _build_files(package: ModelPackage, compilation: Compilation, name: str) -> dict[str, bytes]:
+    description = {
+        "package": package.digest,
+        "contract": package.contract.model_dump(mode="json"),
+        "learned": find_learned_texts(package.contract, package.profile),
+        "compiled": compilation.model_dump(mode="json"),
+    }
+    files = _collect_code() | {
+        ONNX_FILE: package.read(ONNX_MODEL),
+        DESCRIPTION: canonical_json(description),
+        "requirements.txt": f"numpy>=2.3\nonnxruntime=={compilation.runtime}\n".encode(),
+    }
+    size = sum(map(len, files.values()))
+    files["README.md"] = build_readme(package, compilation, name, size).encode()
+    return files | {CHECKSUMS: format_checksums(files)}
+
+
+def _collect_code() -> dict[str, bytes]:
+    """`portable/` as it is, inside of `bundle/`, which then imports it from there."""
+    shared, own = (Path(one.__path__[0]).glob("*.py") for one in (portable, bundle))
+    return {f"portable/{file.name}": file.read_bytes() for file in shared} | {
+        file.name: file.read_bytes().replace(b"from sluice_package.portable", b"from .portable")
+        for file in own
+    }
+
+
+def _write_checked(files: dict[str, bytes], to: Path) -> str:
+    to.parent.mkdir(parents=True, exist_ok=True)
+    with TemporaryDirectory(prefix=".exporting-", dir=to.parent) as scratch:
+        folder = Path(scratch) / to.name
+        for path, content in files.items():
+            (folder / path).parent.mkdir(parents=True, exist_ok=True)
+            (folder / path).write_bytes(content)
+        digest = bundle.Model(folder).digest
+        folder.rename(to)
+    return digest

@@ -1,0 +1,63 @@
+"""The README of an edge bundle, with examples that run as they stand."""
+
+import json
+import shlex
+
+from sluice_package.compiled import Compilation
+from sluice_package.example_requests import build_example_inputs
+from sluice_package.package import ModelPackage
+from sluice_package.portable.problems import format_names
+from sluice_package.schema import Column
+
+from sluice_components.markdown import escape_markdown, format_code, format_table
+from sluice_components.table.file import format_size
+
+
+def build_readme(package: ModelPackage, compilation: Compilation, name: str, size: int) -> str:
+    """For a bundle in the folder `name`, whose model and code take `size` bytes."""
+    contract = package.contract
+    columns = {one["name"]: one["data"] for one in build_example_inputs(contract, package.profile)}
+    row = json.dumps({column: value for column, (value,) in columns.items()})
+    inputs = [(one.name, one.type, _describe_values(one)) for one in contract.input.columns]
+    return f"""\
+# {escape_markdown(name)}
+
+Predicts {format_code(contract.target)} with Python 3.11 or later, ONNX Runtime and numpy.
+Model and code take {format_size(size)}. Exported by Sluice from the package
+`{package.digest}`.
+{compilation.describe()}
+
+In the folder above this one, after `pip install -r {name}/requirements.txt`:
+
+```python
+from {name} import predict
+
+print(predict({columns!r}))
+```
+
+Input that does not fit raises `InvalidInputError`, which names every problem. The command line
+takes a JSON object in each line, from a file or standard input:
+
+```sh
+printf '%s\\n' {shlex.quote(row)} | python {name}
+```
+
+A row without an answer gets a line with `error`, and the exit status is 2. Every start compares
+the files with `SHA256SUMS`; `python {name} --verify` also prints the digest of the bundle.
+
+## Inputs
+
+Times are ISO 8601, in UTC unless they name a zone. A missing value is `None`, in JSON `null`.
+
+{format_table(("name", "type", "values"), inputs)}
+"""
+
+
+def _describe_values(column: Column) -> str:
+    bounds = {"from": column.minimum, "up to": column.maximum}
+    parts = [
+        " ".join(f"{word} {end:.15g}" for word, end in bounds.items() if end is not None),
+        format_names(column.categories or ()),
+        "may be missing" if column.nullable else "",
+    ]
+    return "; ".join(filter(None, parts))

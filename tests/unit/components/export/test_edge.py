@@ -1,0 +1,199 @@
+"""Edge bundles, run in a new virtual environment that has numpy and ONNX Runtime alone."""
+
+import json
+import re
+import shutil
+import subprocess
+import venv
+from pathlib import Path
+
+import numpy as np
+import pandas as pd
+import pytest
+import urllib3
+from command_line import sluice
+from package_making import trip_package, trip_project
+from sluice_components.compile import compile_model
+from sluice_components.errors import ExportError
+from sluice_components.export.bundle import DamagedBundleError, InvalidInputError, Model
+from sluice_components.export.edge import export_edge
+from sluice_components.model_inputs import select_inputs
+from sluice_components.package.stage import save_model
+from sluice_components.project.config import Features, ServingTest
+from sluice_components.register.stage import RegistryLocation, register
+from sluice_components.serving_test.cases import build_cases
+from sluice_components.serving_test.server import serve_package
+from sluice_package.contract import Contract
+from sluice_package.layout import COMPILED
+from sluice_package.manifest import manifest_of
+from sluice_package.package import ModelPackage
+from sluice_package.profile import profile_frame
+from sluice_package.seal import seal
+from training_rows import estimator, fitted, trips
+
+ROW = {"distance": 900.5, "hour": 18, "carrier": "BB"}
+DATATYPES = {"distance": "FP64", "hour": "INT64"}
+BAD_ROWS = [
+    ROW | {"hour": 24, "carrier": "ZZ", "distance": -1},
+    ROW | {"hour": None},
+    ROW | {"hour": 1.5, "distance": "far", "carrier": 7},
+    ROW | {"hour": True},
+    {"distanse": 1, "hour": 3, "carrier": "AA"},
+]
+
+
+@pytest.fixture(scope="module")
+def package(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("trips")
+    trip_package(folder)
+    return ModelPackage.open(folder / "package")
+
+
+@pytest.fixture(scope="module")
+def bundle(package, tmp_path_factory):
+    return export_edge(package, tmp_path_factory.mktemp("device") / "trips_edge")
+
+
+@pytest.fixture(scope="module")
+def run(bundle, tmp_path_factory):
+    """Runs a command beside the bundle, with nothing on its path but that environment."""
+    root = tmp_path_factory.mktemp("venv")
+    venv.create(root, symlinks=True)
+    (site,) = root.glob("lib/*/site-packages")
+    for name in ("numpy", "numpy.libs", "onnxruntime"):
+        (site / name).symlink_to(Path(np.__file__).parents[1] / name)
+    place = {"cwd": bundle.folder.parent, "env": {"PATH": str(root / "bin")}}
+    return lambda *words, rows=b"": subprocess.run(
+        words, input=rows, capture_output=True, check=False, **place
+    )
+
+
+def ask(url, row):
+    inputs = [
+        {"name": name, "shape": [1], "datatype": DATATYPES.get(name, "BYTES"), "data": [value]}
+        for name, value in row.items()
+    ]
+    answer = urllib3.request("POST", url, json={"inputs": inputs}, timeout=120).json()
+    return {one["name"]: one["data"][0] for one in answer.get("outputs", ())} or answer
+
+
+def test_answers_and_messages_are_those_of_the_model_server(package, run):
+    good = [*json.loads(trips(50).to_json(orient="records")), ROW | {"carrier": " BB "}]
+    rows = [*BAD_ROWS, *good]
+    done = run("python", "trips_edge", rows="\n".join(map(json.dumps, rows)).encode())
+    assert (done.returncode, done.stderr) == (2, b"")
+    answers = [json.loads(line) for line in done.stdout.splitlines()]
+    assert [one.pop("line") for one in answers if "error" in one] == [1, 2, 3, 4, 5]
+    with serve_package(package) as server:
+        assert answers == [ask(server.url, row) for row in rows]
+
+
+def test_the_examples_of_the_readme_run_where_nothing_else_is_installed(bundle, run):
+    readme = (bundle.folder / "README.md").read_text()
+    python, shell = re.findall(r"```\w+\n(.*?)```", readme, re.DOTALL)
+    assert b"No module named" in run("python", "-c", "import sluice_package").stderr
+    assert run("python", "-c", python).stdout.startswith(b"{'prediction': [")
+    assert json.loads(run("/bin/sh", "-c", shell).stdout).keys() == {"prediction", "confidence"}
+
+
+def test_a_line_that_is_no_row_gets_an_error_and_the_next_an_answer(run):
+    lines = [b"a,b", b"\xff", b"[1]", b"[" * 100_000, b'{"hour": 1, "hour": 2}', b""]
+    done = run("python", "-m", "trips_edge", rows=b"\n".join([*lines, json.dumps(ROW).encode()]))
+    *broken, twice, last = map(json.loads, done.stdout.splitlines())
+    assert [one["error"][:17] for one in broken] == ["not a JSON object"] * 4
+    assert twice == {"error": "hour: is given more than once", "line": 5}
+    assert last["prediction"] == 1
+
+
+def test_the_digest_can_be_demanded(bundle, package, run):
+    done = run("python", "trips_edge", "--verify", "--digest", bundle.digest)
+    assert json.loads(done.stdout) == {"digest": bundle.digest, "package": package.digest}
+    other = run("python", "trips_edge", "--digest", "")
+    assert (other.returncode, other.stderr.count(b"\n")) == (1, 1)
+
+
+@pytest.mark.parametrize("name", ["model.onnx", "model.json", "portable/times.py", "SHA256SUMS"])
+@pytest.mark.parametrize("damage", [Path.unlink, lambda file: file.write_bytes(b"")])
+def test_a_damaged_file_is_named(bundle, tmp_path, name, damage):
+    copy = shutil.copytree(bundle.folder, tmp_path / "copy")
+    damage(copy / name)
+    with pytest.raises(DamagedBundleError, match=f"{name}: "):
+        Model(copy)
+
+
+@pytest.mark.parametrize(
+    ("carrier", "said"),
+    [("BB", "data is 'BB', not a list"), ([], "has no rows"), (["AA"] * 2, "has 2 rows, but")],
+)
+def test_a_column_of_another_shape_is_refused(bundle, carrier, said):
+    with pytest.raises(InvalidInputError, match=f"carrier: {said}"):
+        Model(bundle.folder).predict({"distance": [1], "hour": [2], "carrier": carrier})
+
+
+def test_a_regression_on_times_and_truths_answers_arrays_and_tables_as_it_was_trained(tmp_path):
+    rows = trips(200).assign(
+        start=pd.date_range("2024-01-01", periods=200, freq="31h", unit="us"),
+        paid=pd.array([True, False, None, True] * 50, dtype="boolean"),
+    )
+    rows.loc[3, "start"] = pd.NaT
+    features = Features(numeric=("distance", "paid"), dates=("start",))
+    model = fitted(rows, estimator("linear_model.Ridge"), features, "hour").model
+    types = {"distance": "float", "paid": "boolean", "start": "timestamp"}
+    contract = Contract(
+        input={"columns": [{"name": n, "type": t, "nullable": True} for n, t in types.items()]},
+        target="hour",
+        interval={"coverage": 0.9, "margin": 2, "rows": 10},
+    )
+    folder, profile = tmp_path / "package", profile_frame(rows, contract.profiled)
+    save_model(model, contract, folder)
+    compile_model(model, contract, rows, folder)
+    seal(folder, contract=contract, profile=profile, lineage={}, metrics={}, card="")
+    package, table = ModelPackage.open(folder), select_inputs(rows, [*types])
+
+    edge = Model(export_edge(package, tmp_path / "hours").folder)
+
+    found = edge.predict({name: values.to_numpy() for name, values in table.items()})
+    assert found == edge.predict(table)
+    for name, shift in {"prediction": 0, "lower": -2, "upper": 2}.items():
+        assert found[name] == pytest.approx(model.predict(table) + shift, rel=1e-5)
+    (case,) = build_cases(package, rows, ServingTest(requests_per_second=0.1, rows_per_request=200))
+    sent = {one["name"]: one["data"] for one in json.loads(case.body)["inputs"]}
+    assert edge.predict(sent)["upper"] == pytest.approx(case.expected["upper"], rel=1e-5)
+
+
+def test_a_registered_version_and_its_folder_give_the_same_bundle_and_its_size(package, tmp_path):
+    uri, artifacts = f"sqlite:///{tmp_path}/mlflow.db", str(tmp_path / "artifacts")
+    place = RegistryLocation(tracking_uri=uri, name="late-trips", alias="new", artifacts=artifacts)
+    register(package.folder, place)
+    export = ("package", "export", "--edge")
+    done = sluice(tmp_path, *export, "models:/late-trips@new", "-w", ".", "-o", "json")
+    told = json.loads(done.stdout)
+    files = [file for file in (tmp_path / "late_trips_edge").rglob("*") if file.is_file()]
+    assert told["model"] == "models:/late-trips/1"
+    assert told["total_bytes"] == sum(file.stat().st_size for file in files)
+    assert "late_trips_edge: exists already" in sluice(tmp_path, *export, package.folder).stderr
+    again = sluice(tmp_path, *export, package.folder, "--to", "[b]/late_trips_edge")
+    assert again.stdout.startswith("[b]/late_trips_edge: edge bundle of ")
+    assert f"KiB model\n{told['digest']}\n" in again.stdout
+
+
+@pytest.mark.parametrize(("name", "better"), [("7-days", "model_7_days"), ("json", "json")])
+def test_a_name_that_cannot_be_imported_is_refused(package, tmp_path, name, better):
+    with pytest.raises(ExportError, match=f"call it {better}_edge"):
+        export_edge(package, tmp_path / name)
+
+
+def test_a_package_without_a_compiled_model_is_refused_with_its_reason(tmp_path):
+    function = {"name": "own.add", "source": "def add(f):\n    return f.assign(x=f['hour'] * 2)\n"}
+    trip_package(tmp_path, trip_project(features={"numeric": ["hour"], "function": function}))
+    reason = json.loads((tmp_path / "package" / COMPILED).read_text())["reason"]
+    done = sluice(tmp_path, "package", "export", "--edge", "package", "--to", "out")
+    assert done.returncode == 1
+    assert f"the package has no compiled model: {reason};" in done.stderr
+    assert not (tmp_path / "out").exists()
+
+
+def test_a_package_of_an_earlier_version_is_refused(package, tmp_path):
+    files = {path: one for path, one in package.manifest.files.items() if path != COMPILED}
+    with pytest.raises(ExportError, match="made before Sluice compiled models"):
+        export_edge(ModelPackage(folder=package.folder, manifest=manifest_of(files)), tmp_path)
