@@ -441,6 +441,11 @@ CASES: tuple[Case, ...] = (
         deployment(fallback={"timeout": "0s"}),
     ),
     _pair(
+        "thresholds-are-below-the-timeout",
+        deployment(gates=[FAST], fallback={"timeout": "251ms"}),
+        deployment(gates=[FAST], fallback={"timeout": "250ms"}),
+    ),
+    _pair(
         "default-fits-its-datatype",
         deployment(fallback={"default": {"value": "0.5", "datatype": "FP64"}}),
         deployment(fallback={"default": {"value": "0.5", "datatype": "INT64"}}),

@@ -33,6 +33,11 @@ def _build_rule(name: str, at: str, cel: str, message: str, holds: Callable[[Any
     return Rule(name=name, at=at, cel=cel, message=message, check=check)
 
 
+def _has_thresholds_below_timeout(spec: Spec) -> bool:
+    timeout = spec.fallback and spec.fallback.timeout
+    return not timeout or all(not gate.threshold or gate.threshold < timeout for gate in spec.gates)
+
+
 ANSWERS = (
     _build_rule(
         "answers-pass-the-gateway",
@@ -89,6 +94,14 @@ ANSWERS = (
         "duration(self) >= duration('10ms') && duration(self) <= duration('15s')",
         "it is between 10ms and 15s; write for example 250ms",
         lambda timeout: timedelta(milliseconds=10) <= timeout <= timedelta(seconds=15),
+    ),
+    _build_rule(
+        "thresholds-are-below-the-timeout",
+        "spec",
+        "!has(self.fallback) || !has(self.fallback.timeout) || self.gates.all(g,"
+        " !has(g.threshold) || duration(g.threshold) < duration(self.fallback.timeout))",
+        "no answer outlasts fallback.timeout; raise it above the threshold of every gate",
+        _has_thresholds_below_timeout,
     ),
     _build_rule(
         "default-fits-its-datatype",

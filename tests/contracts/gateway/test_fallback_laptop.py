@@ -1,0 +1,83 @@
+"""Fallbacks of the laptop's engine, and what its gates count of them."""
+
+from contextlib import closing
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+from engine_world import DEPLOYMENT, LOAN, standin_world
+from eventually import eventually
+from sluice_operator.api.fallback import Fallback
+from sluice_operator.evidence.envoy import EnvoyEvidence
+from sluice_operator.local.envoy_config import GatewaySettings
+from sluice_operator.types import Arm, DesiredTraffic, GateQuery
+from standin_runtime import behave
+
+DEFAULT = {"value": "0", "datatype": "INT64"}
+
+
+@pytest.fixture
+def world(tmp_path):
+    with standin_world(tmp_path) as world, world.client:
+        yield world
+
+
+@pytest.fixture
+def start_gate(world):
+    """Starts to count a metric; what it returns tells the counts of stable and candidate."""
+
+    def start(metric, **more):
+        names = {"stable": world.one.name, "candidate": world.two.name}
+        query = GateQuery(gate="gate", metric=metric, comparison="Relative", **names, **more)
+        cursor = eventually(lambda: source.windows(DEPLOYMENT, (query,))[0].cursor, within=30)
+
+        def count():
+            (window,) = source.windows(DEPLOYMENT, (replace(query, cursor=cursor),))
+            return window.stable, window.candidate
+
+        return count
+
+    with closing(EnvoyEvidence(world.engine.admin_url)) as source:
+        yield start
+
+
+def configure(world, **fallback):
+    world.engine.configure(DEPLOYMENT, GatewaySettings(fallback=Fallback.model_validate(fallback)))
+
+
+def ask(world):
+    """Who has answered in place of the model."""
+    answer = world.client.post(f"{world.url}/v2/models/{DEPLOYMENT}/infer", json=LOAN)
+    return answer.headers.get("x-sluice-fallback")
+
+
+def test_failures_count_against_the_candidate_and_not_for_who_answers(world, start_gate):
+    standby = world.another("loans-old")
+    configure(world)
+    world.settle(replace(world.both(weight=100), standby=standby))
+    count = start_gate("ErrorRate")
+    assert ask(world) is None
+    behave(world.two, status=500)
+    assert ask(world) == world.one.name
+    behave(world.one, status=500)
+    assert ask(world) == standby.name
+    assert count() == (Arm(total=0, bad=0), Arm(total=3, bad=2))
+
+
+def test_a_timeout_is_an_error_and_slow(world, start_gate):
+    configure(world, previous=False, default=DEFAULT, timeout="100ms")
+    world.settle(world.both(weight=100))
+    errors = start_gate("ErrorRate")
+    slow = start_gate("LatencyExceedance", threshold=timedelta(milliseconds=50))
+    behave(world.two, delay_seconds=60)
+    assert ask(world) == "default"
+    assert errors() == slow() == (Arm(total=0, bad=0), Arm(total=1, bad=1))
+
+
+def test_the_default_answers_without_any_server_until_it_is_taken_away(world):
+    behave(world.one, ready=False)
+    configure(world, default=DEFAULT)
+    world.route(DesiredTraffic(stable=world.one))
+    eventually(lambda: ask(world) == "default", within=30)
+    world.engine.configure(DEPLOYMENT, GatewaySettings())
+    eventually(lambda: world.ask().status == 503, within=30)
