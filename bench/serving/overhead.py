@@ -96,7 +96,7 @@ def _measure_model(name: str, scratch: Path, options: argparse.Namespace) -> Fig
             "rows": rows,
             "small_beside_large": beside,
             "start_seconds": {one: server.start_seconds for one, server in servers.items()},
-            "different_classes": int(np.not_equal(*classes).sum()),
+            "different_classes": sum(a != b for a, b in zip(*classes, strict=True)),
             "answered_rows": ours.answered_rows,
             "missing_rows": ours.wait_for_ledger(),
             "dropped_rows": ours.count_drops(),

@@ -133,7 +133,7 @@ def serve(folder: Path, model: dict[str, Any], ledger: Path | None = None) -> Ge
     folder.mkdir()
     (folder / "settings.json").write_text(json.dumps(settings | ports))
     (folder / "model-settings.json").write_text(json.dumps({"name": NAME} | model))
-    command, environ = [MLSERVER, "start", folder], os.environ | {"OMP_NUM_THREADS": "1"}
+    command, environ = (MLSERVER, "start", folder), os.environ | {"OMP_NUM_THREADS": "1"}
     with (folder / "log").open("wb") as log:
         process = subprocess.Popen(command, stdout=log, stderr=log, env=environ, cwd=folder)
     try:

@@ -148,7 +148,7 @@ def change_age(**fields):
 
 
 def test_metadata_say_which_engine_serves_and_why(server):
-    for name, why in zip(ENGINES, ("equal classes", "compiled is false"), strict=True):
+    for name, why in zip(ENGINES, ("equal classes", "was asked for"), strict=True):
         engine, reason = read_engine(server, name)
         assert (engine, why in reason) == (name, True)
 

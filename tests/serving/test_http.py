@@ -4,6 +4,7 @@ import gzip
 import json
 import operator
 import os
+import socket
 import sqlite3
 import threading
 import time
@@ -111,6 +112,19 @@ def test_a_body_past_the_limit_is_refused_packed_or_not(server):
     for answer in (packed, sent(server, long)):
         assert answer.status_code == 413
         assert "SLUICE_BODY_BYTES" in answer.json()["error"]
+
+
+def test_a_request_that_offers_an_upgrade_keeps_its_body(server):
+    offer = {"connection": "Upgrade, HTTP2-Settings", "upgrade": "h2c", "http2-settings": ""}
+    with httpx.Client(base_url=server.client.base_url, headers=JSON, timeout=30) as client:
+        for headers in ({}, offer, {}, offer):
+            assert client.post(INFER, content=GOOD, headers=headers).status_code == 200
+
+
+def test_headers_without_end_are_refused(server):
+    with socket.create_connection(("127.0.0.1", server.http), timeout=30) as line:
+        line.sendall(b"GET /v2 HTTP/1.1\r\nlong: " + b"x" * 20_000)
+        assert line.recv(100).startswith(b"HTTP/1.1 400")
 
 
 def test_a_packed_body_is_answered(server):

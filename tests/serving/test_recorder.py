@@ -122,6 +122,13 @@ def test_a_full_queue_drops_the_newest_and_counts_them(tmp_path, revision):
     assert {p.request_id for p in spooled(spool)} == {"a", "c"}
 
 
+def test_a_request_with_more_rows_than_the_queue_is_kept_one_at_a_time(tmp_path, revision):
+    running = recorder(Spool(tmp_path), revision, queue_rows=10)
+    running.record(answered("a", rows=25))
+    running.record(answered("b", rows=30))
+    assert (running.waiting, count_of(DROPPED, revision)) == (25, 30)
+
+
 def test_a_spool_that_fails_for_a_while_loses_nothing(tmp_path, revision):
     (tmp_path / "spool").write_text("a file where a folder should be")
     spool = Spool(tmp_path / "spool")

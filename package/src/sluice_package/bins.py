@@ -23,6 +23,8 @@ COMMON_SHARE: Final = 0.02
 """A bucket with this share of the values at a quantile becomes a bin of its own."""
 FLOAT32_ERROR: Final = 2.0**-22
 """An extreme value that was sent as FP32 is still within the range."""
+MAX_SORTED_VALUES: Final = 4096
+"""So few are sorted sooner than compared with each edge."""
 MAX_CATEGORIES: Final = 48
 RARE_GROUPS: Final = 12
 """Many rare categories are counted in groups by their hash, so that shifts among them show."""
@@ -92,7 +94,10 @@ class NumberBins(BaseModel):
         """Values per bin; comparing with each edge is several times as fast as `assign`."""
         numbers = _to_numbers(values)
         starts = (np.finfo(np.float64).min, *self.edges, np.inf)
-        finite = -np.diff([np.count_nonzero(numbers >= start) for start in starts])
+        if len(numbers) <= MAX_SORTED_VALUES:
+            finite = np.diff(np.sort(numbers).searchsorted(starts))
+        else:
+            finite = -np.diff([np.count_nonzero(numbers >= start) for start in starts])
         return np.array([len(numbers) - finite.sum(), *finite], dtype=np.int64)
 
 

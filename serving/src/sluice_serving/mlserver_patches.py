@@ -41,6 +41,7 @@ from pydantic import ValidationError
 from sluice_serving import middleware
 from sluice_serving.binary_tensors import InvalidBytesError, unpack_tensor
 from sluice_serving.errors import RequestProblem, format_problems
+from sluice_serving.http_parser import patch_http_parser
 from sluice_serving.infer_route import answer_directly
 from sluice_serving.model_threads import has_too_many_abandoned_threads
 from sluice_serving.request_id import generate_request_id
@@ -70,6 +71,7 @@ def patch_mlserver() -> None:
     _patch_headers()
     _patch_inference()
     _patch_http()
+    patch_http_parser()
     _patch_route()
     _patch_grpc_cancellation()
     dataplane.DataPlane.live = _is_live

@@ -28,7 +28,6 @@ from sluice_serving.output_guard import OUTPUTS_HEADER, CheckedAnswer, OutputGua
 from sluice_serving.predictor import (
     Predictions,
     build_target,
-    explain_engine,
     load_predictor,
     predict_columns,
 )
@@ -63,7 +62,6 @@ class ModelService:
     contract: Contract
     parser: RequestParser
     predictor: BasePredictor
-    engine_reason: str
     guard: OutputGuard
     metrics: RequestMetrics
     histogram: InputHistogram
@@ -96,7 +94,6 @@ class ModelService:
             contract=contract,
             parser=parser,
             predictor=predictor,
-            engine_reason=explain_engine(package, predictor, compiled=settings.compiled),
             guard=OutputGuard(package, predictor, settings.deployment, settings.revision),
             metrics=RequestMetrics(settings.deployment, settings.revision),
             histogram=register_histogram(settings, InputHistogram(package.profile, contract)),

@@ -5,7 +5,6 @@ from typing import Any
 import pandas as pd
 from sluice_ledger.records import Target
 from sluice_package import predictor
-from sluice_package.compiled import read_compilation
 from sluice_package.contract import Contract
 from sluice_package.model_loader import UnusableModelError
 from sluice_package.package import ModelPackage
@@ -19,7 +18,6 @@ __all__ = [
     "Predictions",
     "Predictor",
     "build_target",
-    "explain_engine",
     "load_predictor",
     "predict_columns",
     "predict_is_argmax",
@@ -80,18 +78,6 @@ def build_target(
         classes=contract.classes,
         are_texts=loaded.has_text_classes,
     )
-
-
-def explain_engine(package: ModelPackage, loaded: BasePredictor, *, compiled: bool) -> str:
-    """Why this engine serves, in a sentence."""
-    if not compiled:
-        return "The original model serves, because the setting compiled is false."
-    if loaded.warning:
-        return loaded.warning
-    compilation = read_compilation(package)
-    if compilation is None:
-        return "The package has no compiled model; package the model again to get one."
-    return compilation.describe()
 
 
 def predict_columns(loaded: BasePredictor, columns: Columns) -> Predictions:

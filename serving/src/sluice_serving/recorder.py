@@ -30,6 +30,8 @@ from sluice_serving.trace import TraceLog
 
 QUEUE_ROWS = 1_000_000
 """A request with more is taken as well, unless that many wait already."""
+OUTAGE_ROWS = 50_000
+"""While the spool fails; then they stay in memory for long."""
 QUEUE_REQUESTS = 50_000
 BLOCK_ROWS = 5_000
 WRITE_ROWS = 50_000
@@ -83,6 +85,7 @@ class SpoolWriter:
         self._queue: deque[AnsweredRequest] = deque()
         self._rows = 0
         self._full = False
+        self._is_failing = False
         self._trace = TraceLog(logger)
         self._lock = threading.Lock()
         self._wake = threading.Event()
@@ -102,8 +105,7 @@ class SpoolWriter:
         """Keep an answer for the ledger, or count its rows as dropped if the queue is full."""
         rows = len(answered.answer.predictions)
         with self._lock:
-            has_room = self._rows + rows <= self._queue_rows or self._rows < self._queue_rows < rows
-            fits = has_room and len(self._queue) < QUEUE_REQUESTS and not self._closing.is_set()
+            fits = self._has_room(rows) and not self._closing.is_set()
             if fits:
                 self._queue.append(answered)
                 self._rows += rows
@@ -126,6 +128,13 @@ class SpoolWriter:
             self._drop(self._rows)
         return ended
 
+    def _has_room(self, rows: int) -> bool:
+        most = self._queue_rows
+        if self._is_failing:
+            return self._rows + rows <= min(most, OUTAGE_ROWS)
+        fits = self._rows + rows <= most or self._rows < most < rows
+        return fits and len(self._queue) < QUEUE_REQUESTS
+
     def _run(self) -> None:
         while not self._closing.is_set():
             self._wake.wait()
@@ -141,6 +150,7 @@ class SpoolWriter:
             try:
                 self._write(batch)
             except SpoolError as refused:
+                self._is_failing = True
                 self._metrics.spool_errors.inc()
                 logger.warning("Could not spool predictions, will try again: %s", refused)
                 return False
@@ -171,7 +181,7 @@ class SpoolWriter:
             for answered in batch:
                 self._queue.popleft()
                 self._rows -= len(answered.answer.predictions)
-            self._full = False
+            self._full = self._is_failing = False
 
     def _drop(self, rows: int) -> None:
         self._metrics.dropped.inc(rows)

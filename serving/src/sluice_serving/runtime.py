@@ -146,7 +146,7 @@ class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
             digest=digest,
             refused=self.refused,
             engine=self._service.predictor.engine if self._service else "",
-            engine_reason=self._service.engine_reason if self._service else "",
+            engine_reason=self._service.predictor.engine_reason if self._service else "",
         )
         return metadata
 
@@ -177,7 +177,7 @@ class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
         self.outputs = describe_outputs(service.predictor)
         self._service, self._scheduler = service, Scheduler(service)
         level = logging.WARNING if service.predictor.warning else logging.INFO
-        logger.log(level, "%s: %s", self.name, escape_line(service.engine_reason))
+        logger.log(level, "%s: %s", self.name, escape_line(service.predictor.engine_reason))
         if is_standalone(self._settings):
             self._end_process_if_stuck()
 

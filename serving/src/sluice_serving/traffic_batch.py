@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Iterable
 from functools import cached_property
+from itertools import chain
 from math import inf
 
 import numpy as np
@@ -51,8 +52,9 @@ class TrafficBatch:
     @cached_property
     def confidences(self) -> Array | None:
         """Of the same rows; None where the model gives none."""
-        values = [value for one in self.requests for value in one.answer.confidences or ()]
-        return np.array(values) if values else None
+        values = chain.from_iterable(one.answer.confidences or () for one in self.requests)
+        confidences = np.fromiter(values, np.float64)
+        return confidences if confidences.size else None
 
     def summarize(self, reference: Reference) -> Summary:
         """The counts of all rows."""
@@ -64,8 +66,8 @@ class TrafficBatch:
         )
         if not self.requests:
             return refused
-        values = [value for one in self.requests for value in one.answer.predictions]
-        predictions = np.array(values, dtype=object)
+        values = chain.from_iterable(one.answer.predictions for one in self.requests)
+        predictions = np.fromiter(values, object)
         return refused.merge(summarize(reference, self.inputs, predictions, self.confidences))
 
     def _extend(self, rows: int, at: float) -> None:

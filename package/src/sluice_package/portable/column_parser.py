@@ -4,7 +4,9 @@ The usual request costs one pass over the types of the values and a few vector o
 looked at one by one only to name the bad ones.
 """
 
+import struct
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, fields
 from functools import partial
 from typing import Any, Self, TypeAlias
@@ -74,18 +76,35 @@ def _parse_integers(column: ColumnRule, values: list[Any]) -> Array:
 
 
 def _parse_floats(column: ColumnRule, values: list[Any]) -> Array:
+    numbers = _pack_floats(values)
+    if numbers is not None:
+        return _check_range(column, values, numbers)
     _check_types(values, NUMBERS, "is not a number")
     return _check_range(column, values, _require_no_missing(column, values, _to_float64(values)))
 
 
+def _pack_floats(values: list[Any]) -> Array | None:
+    """Finite numbers, several times as fast as numpy reads a list; None at any doubt."""
+    numbers = np.empty(len(values))
+    try:
+        struct.pack_into(f"{len(values)}d", numbers.data, 0, *values)
+    except struct.error:
+        return None
+    may_be_boolean = ((numbers == 0) | (numbers == 1)).any()
+    if may_be_boolean and not NUMBERS.issuperset(map(type, values)):
+        return None
+    return numbers if np.isfinite(numbers).all() else None
+
+
 def _build_text_parser(column: ColumnRule, known: frozenset[str]) -> Parser:
     categories = None if column.categories is None else frozenset(column.categories)
+    shared = {text: text for text in known}  # one object for equal texts speeds up all later steps
 
     def read(values: list[Any]) -> Array:
+        with suppress(KeyError, TypeError):
+            return np.fromiter(map(shared.__getitem__, values), object, len(values))
         texts = _decode_texts(values, "is not a text in UTF-8")
-        if known.issuperset(texts):
-            return np.array(texts, dtype=object)
-        if known:
+        if known and not known.issuperset(texts):
             texts = [_strip_unknown(text, known) for text in texts]
         array = np.array(texts, dtype=object)
         if None in texts:
