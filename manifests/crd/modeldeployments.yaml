@@ -1045,6 +1045,354 @@ spec:
                     duration('1s') && duration(self.timeout) >= duration('1s')
                   message: minInterval, checkInterval and timeout cannot be turned off; write at least
                     1s
+              access:
+                description: Who may ask, and how much.
+                type: object
+                properties:
+                  tokens:
+                    description: Accepts the API tokens that `sluice token create` makes; `{}` for the
+                      usual place.
+                    type: object
+                    properties:
+                      secretName:
+                        description: A Secret of the same namespace.
+                        type: string
+                        default: sluice-tokens
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                      key:
+                        description: Its key; without it, the deployment's name. Deployments with one
+                          key share their tokens.
+                        type: string
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                  oidc:
+                    description: Accepts the tokens of an identity provider, alone or beside API tokens.
+                    type: object
+                    required:
+                    - issuer
+                    - audiences
+                    properties:
+                      issuer:
+                        description: The `iss` claim of its tokens, letter for letter.
+                        type: string
+                        maxLength: 256
+                        minLength: 1
+                      audiences:
+                        description: The `aud` claim of a token must name one of these.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 256
+                          minLength: 1
+                        maxItems: 16
+                        minItems: 1
+                      jwksUri:
+                        description: Where the provider publishes its keys; the certificate of that host
+                          is verified.
+                        type: string
+                        maxLength: 2048
+                        pattern: ^https://[A-Za-z0-9][-.A-Za-z0-9]{0,252}(:([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5]))?/[-A-Za-z0-9._~%/?&=:@+,]*$
+                      caBundle:
+                        description: PEM certificates to trust for `jwksUri`, in place of the system's.
+                        type: string
+                        maxLength: 16384
+                        minLength: 1
+                      jwks:
+                        description: The provider's public keys as JSON text, in place of `jwksUri`.
+                        type: string
+                        maxLength: 16384
+                        minLength: 1
+                      clientClaim:
+                        description: The claim that names the client.
+                        type: string
+                        default: sub
+                        maxLength: 256
+                        minLength: 1
+                    x-kubernetes-validations:
+                    - rule: 'has(self.jwks) ? !has(self.jwksUri) && !has(self.caBundle) : has(self.jwksUri)'
+                      message: the keys come from one place; write jwksUri, with caBundle if need be,
+                        or else jwks
+                  allowedClients:
+                    description: Other clients get 403; without it, every client with a valid token is
+                      answered.
+                    type: array
+                    items:
+                      type: string
+                      maxLength: 256
+                      minLength: 1
+                    maxItems: 100
+                  anonymous:
+                    description: Says that callers without a token are meant to get answers.
+                    type: boolean
+                    default: false
+                  limits:
+                    description: How many requests are let through; without it, all.
+                    type: object
+                    properties:
+                      perClient:
+                        description: For each client; anonymous callers are told apart by their IP address.
+                        type: object
+                        required: &id001
+                        - requests
+                        properties:
+                          requests:
+                            description: Requests that are let through in each period.
+                            type: integer
+                            maximum: 1000000000
+                            minimum: 1
+                          per:
+                            description: The period.
+                            type: string
+                            default: 1s
+                            maxLength: 20
+                            pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                            x-kubernetes-validations:
+                            - rule: duration(self) <= duration('8760h')
+                              message: a duration of a rollout is at most a year; write at most 8760h
+                          burst:
+                            description: Requests that may come at once after a quiet time; without it,
+                              `requests`.
+                            type: integer
+                            maximum: 1000000000
+                            minimum: 1
+                      clients:
+                        description: For named clients, in place of `perClient`.
+                        type: array
+                        default: []
+                        items:
+                          description: The allowance of one client.
+                          type: object
+                          required:
+                          - requests
+                          - name
+                          properties:
+                            requests:
+                              description: Requests that are let through in each period.
+                              type: integer
+                              maximum: 1000000000
+                              minimum: 1
+                            per:
+                              description: The period.
+                              type: string
+                              default: 1s
+                              maxLength: 20
+                              pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                              x-kubernetes-validations:
+                              - rule: duration(self) <= duration('8760h')
+                                message: a duration of a rollout is at most a year; write at most 8760h
+                            burst:
+                              description: Requests that may come at once after a quiet time; without
+                                it, `requests`.
+                              type: integer
+                              maximum: 1000000000
+                              minimum: 1
+                            name:
+                              description: The client of an API token, or a value of the client claim.
+                              type: string
+                              maxLength: 256
+                              minLength: 1
+                        maxItems: 100
+                        x-kubernetes-list-map-keys:
+                        - name
+                        x-kubernetes-list-type: map
+                      total:
+                        description: For all clients together; refused requests do not count.
+                        type: object
+                        required: *id001
+                        properties:
+                          requests:
+                            description: Requests that are let through in each period.
+                            type: integer
+                            maximum: 1000000000
+                            minimum: 1
+                          per:
+                            description: The period.
+                            type: string
+                            default: 1s
+                            maxLength: 20
+                            pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                            x-kubernetes-validations:
+                            - rule: duration(self) <= duration('8760h')
+                              message: a duration of a rollout is at most a year; write at most 8760h
+                          burst:
+                            description: Requests that may come at once after a quiet time; without it,
+                              `requests`.
+                            type: integer
+                            maximum: 1000000000
+                            minimum: 1
+                    x-kubernetes-validations:
+                    - rule: (!has(self.perClient) || duration(self.perClient.per) >= duration('1s')) &&
+                        (!has(self.total) || duration(self.total.per) >= duration('1s')) && (!has(self.clients)
+                        || self.clients.all(c, duration(c.per) >= duration('1s')))
+                      message: per is too short; write at least 1s, and a small burst to spread requests
+                        evenly
+                x-kubernetes-validations:
+                - rule: self.anonymous != (has(self.tokens) || has(self.oidc))
+                  message: 'callers either need a token or do not; write tokens: {}, oidc or both, or
+                    else anonymous: true'
+                - rule: '!self.anonymous || !has(self.allowedClients)'
+                  message: anonymous callers have no names; remove allowedClients, or ask for tokens
+              outputs:
+                description: Which answers are sensible, and what becomes of the others.
+                type: object
+                properties:
+                  minimum:
+                    description: Lowest number; without it, the lowest target in the package's profile.
+                    type: string
+                    maxLength: 17
+                    pattern: ^-?[0-9]{1,9}(\.[0-9]{1,6})?$
+                  maximum:
+                    description: Highest number; without it, the highest target in the package's profile.
+                    type: string
+                    maxLength: 17
+                    pattern: ^-?[0-9]{1,9}(\.[0-9]{1,6})?$
+                  classes:
+                    description: Classes that may be answered; without any, those that the model was trained
+                      on.
+                    type: array
+                    default: []
+                    items:
+                      type: string
+                      maxLength: 64
+                    maxItems: 32
+                  minConfidence:
+                    description: A class with a lower probability is refused.
+                    type: string
+                    maxLength: 12
+                    pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                  maxRefusedShare:
+                    description: Share of refused rows above which an alert fires; without it, twice the
+                      share on the package's hold-out, and at least 0.01.
+                    type: string
+                    maxLength: 12
+                    pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                  action:
+                    description: What becomes of an answer that is refused.
+                    type: string
+                    default: Flag
+                    enum:
+                    - Flag
+                    - Replace
+                  replacement:
+                    description: 'Replace: the class or number to answer; without it, the nearest number
+                      in the range, or the allowed class that was commonest in training.'
+                    type: string
+                    maxLength: 64
+                x-kubernetes-validations:
+                - rule: '!has(self.minimum) || !has(self.maximum) || double(self.minimum) <= double(self.maximum)'
+                  message: minimum is above maximum; exchange them
+                - rule: '!(has(self.minimum) || has(self.maximum)) || !(has(self.minConfidence) || (has(self.classes)
+                    && self.classes.size() > 0))'
+                  message: minimum and maximum are for numbers, classes and minConfidence for classes;
+                    keep one kind
+                - rule: (!has(self.minConfidence) || double(self.minConfidence) <= 1.0) && (!has(self.maxRefusedShare)
+                    || double(self.maxRefusedShare) <= 1.0)
+                  message: minConfidence and maxRefusedShare are at most 1; write for example "0.05" for
+                    5 %
+                - rule: '!has(self.replacement) || self.action == ''Replace'''
+                  message: 'the action Flag replaces nothing; write action: Replace, or remove replacement'
+              fallback:
+                description: Who answers when the model fails or is too slow; without it, users get the
+                  error.
+                type: object
+                properties:
+                  previous:
+                    description: Stable answers for a candidate, and the stable before it, which stays
+                      loaded, for stable.
+                    type: boolean
+                    default: true
+                  default:
+                    description: The answer when no revision gives one; without it, users get the error.
+                    type: object
+                    required:
+                    - value
+                    - datatype
+                    properties:
+                      value:
+                        description: A class or a number, in quotes.
+                        type: string
+                        maxLength: 64
+                      datatype:
+                        description: That of the model's own output `prediction`, so that clients read
+                          both alike.
+                        type: string
+                        enum:
+                        - BYTES
+                        - INT64
+                        - FP64
+                        - BOOL
+                    x-kubernetes-validations:
+                    - rule: (self.datatype != 'INT64' || self.value.matches('^(-?(0|[1-9][0-9]{0,17}))$'))
+                        && (self.datatype != 'FP64' || self.value.matches('^(-?(0|[1-9][0-9]*)([.][0-9]+)?)$'))
+                        && (self.datatype != 'BOOL' || self.value.matches('^(true|false)$'))
+                      message: value does not fit datatype; write for example "0" (INT64), "0.5" (FP64),
+                        "false" (BOOL)
+                  timeout:
+                    description: Time after which a revision is too slow, and has failed; each one that
+                      is asked gets it.
+                    type: string
+                    maxLength: 20
+                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    x-kubernetes-validations:
+                    - rule: duration(self) <= duration('8760h')
+                      message: a duration of a rollout is at most a year; write at most 8760h
+                    - rule: duration(self) >= duration('10ms') && duration(self) <= duration('15s')
+                      message: it is between 10ms and 15s; write for example 250ms
+                x-kubernetes-validations:
+                - rule: self.previous || has(self.default)
+                  message: 'there is nothing to fall back to; give a default, or write previous: true'
+              autoscaling:
+                description: How replicas follow the load, in a cluster.
+                type: object
+                required:
+                - maxReplicas
+                properties:
+                  minReplicas:
+                    description: Fewest copies of each revision.
+                    type: integer
+                    default: 1
+                    maximum: 100
+                    minimum: 1
+                  maxReplicas:
+                    description: Most copies of each revision.
+                    type: integer
+                    maximum: 100
+                    minimum: 1
+                  targetInFlight:
+                    description: Mean number of requests that one replica should have running or waiting.
+                    type: string
+                    default: '2'
+                    maxLength: 12
+                    pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                    x-kubernetes-validations:
+                    - rule: self.matches('[1-9]')
+                      message: no number of replicas reaches a target of 0; write for example "2"
+                  targetLatency:
+                    description: Mean time of a request, waiting included, above which busy replicas are
+                      joined by more.
+                    type: string
+                    maxLength: 20
+                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    x-kubernetes-validations:
+                    - rule: duration(self) <= duration('8760h')
+                      message: a duration of a rollout is at most a year; write at most 8760h
+                    - rule: duration(self) > duration('0s')
+                      message: no number of replicas reaches a latency of 0; write for example 50ms
+                  scaleDownDelay:
+                    description: How long the load must stay low before replicas are removed; without
+                      it five minutes.
+                    type: string
+                    maxLength: 20
+                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    x-kubernetes-validations:
+                    - rule: duration(self) <= duration('8760h')
+                      message: a duration of a rollout is at most a year; write at most 8760h
+                    - rule: duration(self) <= duration('1h')
+                      message: Kubernetes remembers the load of one hour; write at most 1h
+                x-kubernetes-validations:
+                - rule: self.minReplicas <= self.maxReplicas
+                  message: minReplicas is above maxReplicas; lower it, or raise maxReplicas
               suspend:
                 description: Freezes the rollout; a candidate that is proven harmful is still taken back.
                 type: boolean
@@ -1149,6 +1497,18 @@ spec:
                 !self.model.uri.endsWith(''@champion''))'
               message: 'retraining: a run moves an alias that the deployment follows, and not champion,
                 which marks the promoted version; write model.uri as models:/NAME@challenger'
+            - rule: self.backend.type != 'SeldonV1' || !(has(self.outputs) || has(self.fallback))
+              message: outputs and fallback need the gateway, which SeldonV1 lacks; remove them, or use
+                SeldonV2
+            - rule: '!has(self.fallback) || !has(self.fallback.timeout) || self.gates.all(g, !has(g.threshold)
+                || duration(g.threshold) < duration(self.fallback.timeout))'
+              message: no answer outlasts fallback.timeout; raise it above the threshold of every gate
+            - rule: '!has(self.autoscaling) || !has(self.autoscaling.scaleDownDelay) || self.backend.type
+                == ''SeldonV2'''
+              message: SeldonV1 cannot pass autoscaling.scaleDownDelay on to Kubernetes; remove it
+            - rule: '!has(self.autoscaling) || !has(self.model.replicas)'
+              message: model.replicas and autoscaling both set the number of replicas; remove model.replicas,
+                and write autoscaling.minReplicas in its place
           status:
             description: What the operator knows and remembers; written by the operator only.
             type: object
@@ -1224,6 +1584,30 @@ spec:
                     maxItems: 16
               previous:
                 description: Stable before the last promotion, kept warm until the bake ends.
+                type: object
+                properties:
+                  name:
+                    description: '`<deployment>-<hash of the model>`; names its Model, its route and its
+                      metrics.'
+                    type: string
+                    maxLength: 128
+                  uri:
+                    description: Where its package is.
+                    type: string
+                    maxLength: 2048
+                  digest:
+                    description: Digest that the package must have.
+                    type: string
+                    maxLength: 128
+                  requirements:
+                    description: Capabilities that its model server must offer.
+                    type: array
+                    items:
+                      type: string
+                      maxLength: 128
+                    maxItems: 16
+              standby:
+                description: A former stable, kept warm to answer when stable fails (`spec.fallback`).
                 type: object
                 properties:
                   name:
@@ -1343,10 +1727,10 @@ spec:
                       type: integer
                       maximum: 100
                       minimum: 0
-                  required: &id001
+                  required: &id002
                   - name
                 maxItems: 8
-                x-kubernetes-list-map-keys: *id001
+                x-kubernetes-list-map-keys: *id002
                 x-kubernetes-list-type: map
               verdict:
                 description: 'What the gates say together: `2 safe, 1 open`.'
@@ -1474,10 +1858,10 @@ spec:
                       description: Why it gives none.
                       type: string
                       maxLength: 4096
-                  required: &id002
+                  required: &id003
                   - name
                 maxItems: 64
-                x-kubernetes-list-map-keys: *id002
+                x-kubernetes-list-map-keys: *id003
                 x-kubernetes-list-type: map
               history:
                 description: Finished attempts, newest last.
@@ -1623,10 +2007,10 @@ spec:
                       description: Generation of the spec that the statement is about.
                       type: integer
                       minimum: 0
-                  required: &id003
+                  required: &id004
                   - type
                 maxItems: 32
-                x-kubernetes-list-map-keys: *id003
+                x-kubernetes-list-map-keys: *id004
                 x-kubernetes-list-type: map
         x-kubernetes-validations:
         - rule: self.metadata.name.size() <= 45
@@ -1634,14 +2018,19 @@ spec:
         - rule: self.metadata.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
           message: 'metadata.name: it becomes part of a path and of other names; write only lower-case
             letters, digits and hyphens, for example churn-eu in place of churn.eu'
-        - rule: self.metadata.name.matches('^[a-z]') || !(self.spec.backend.type == 'SeldonV1' || self.spec.backend.isolation
-            == 'Server') || (oldSelf.hasValue() && (oldSelf.value().spec.backend.type == 'SeldonV1' ||
-            oldSelf.value().spec.backend.isolation == 'Server'))
+        - rule: self.metadata.name.matches('^[a-z]') || !(self.spec.backend.type == 'SeldonV1' || (self.spec.backend.isolation
+            == 'Server' || (has(self.spec.autoscaling) && self.spec.backend.type == 'SeldonV2'))) || (oldSelf.hasValue()
+            && (oldSelf.value().spec.backend.type == 'SeldonV1' || (oldSelf.value().spec.backend.isolation
+            == 'Server' || (has(oldSelf.value().spec.autoscaling) && oldSelf.value().spec.backend.type
+            == 'SeldonV2'))))
           message: 'metadata.name: SeldonV1 and isolation: Server make Services of that name, which must
-            begin with a letter; write for example sales-2024 in place of 2024-sales'
+            begin with a letter; write for example sales-2024 in place of 2024-sales (the same holds for
+            autoscaling)'
           optionalOldSelf: true
-        - rule: self.metadata.name.size() <= 43 || !(self.spec.backend.isolation == 'Server') || (oldSelf.hasValue()
-            && oldSelf.value().spec.backend.isolation == 'Server')
+        - rule: self.metadata.name.size() <= 43 || !((self.spec.backend.isolation == 'Server' || (has(self.spec.autoscaling)
+            && self.spec.backend.type == 'SeldonV2'))) || (oldSelf.hasValue() && (oldSelf.value().spec.backend.isolation
+            == 'Server' || (has(oldSelf.value().spec.autoscaling) && oldSelf.value().spec.backend.type
+            == 'SeldonV2')))
           message: 'metadata.name: isolation: Server makes a StatefulSet of that name and more; write
-            at most 43 characters, or isolation: Shared'
+            at most 43 characters, or isolation: Shared without autoscaling'
           optionalOldSelf: true

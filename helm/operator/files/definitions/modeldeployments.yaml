@@ -1502,6 +1502,9 @@ spec:
             - rule: self.backend.type != 'SeldonV1' || !(has(self.outputs) || has(self.fallback))
               message: outputs and fallback need the gateway, which SeldonV1 lacks; remove them, or use
                 SeldonV2
+            - rule: '!has(self.fallback) || !has(self.fallback.timeout) || self.gates.all(g, !has(g.threshold)
+                || duration(g.threshold) < duration(self.fallback.timeout))'
+              message: no answer outlasts fallback.timeout; raise it above the threshold of every gate
             - rule: '!has(self.autoscaling) || !has(self.autoscaling.scaleDownDelay) || self.backend.type
                 == ''SeldonV2'''
               message: SeldonV1 cannot pass autoscaling.scaleDownDelay on to Kubernetes; remove it
