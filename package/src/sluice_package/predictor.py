@@ -8,6 +8,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
+from typing_extensions import override
 
 from sluice_package.bins import format_category
 from sluice_package.compiled import Compilation, Engine, read_compilation
@@ -115,6 +116,7 @@ class CompiledPredictor(BasePredictor):
         super().__init__(package.contract, model.classes, has_probability=model.has_probabilities)
         self._model = model
 
+    @override
     def predict_columns(self, columns: Columns) -> Predictions:
         """What the model says, without a data frame."""
         try:
@@ -143,6 +145,7 @@ class Predictor(BasePredictor):
         self._model = model
         self._needs_predict = has_probability and not predict_is_argmax(model)
 
+    @override
     def predict_columns(self, columns: Columns) -> Predictions:
         """What the model says of the columns as a table; nothing is copied."""
         return self.predict(pd.DataFrame(dict(columns), copy=False))

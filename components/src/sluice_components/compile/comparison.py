@@ -81,10 +81,11 @@ def _ask(model: Any, frame: pd.DataFrame, scale: float | None) -> Outputs:
     is_argmax = predict_is_argmax(model)
     return Outputs(
         prediction=probabilities.argmax(axis=1) if is_argmax else _find_classes(model, frame),
-        refused=~np.isfinite(probabilities).all(axis=1),
+        refused=~np.isfinite(probabilities.sum(axis=1)),
         probabilities=probabilities,
     )
 
 
 def _find_classes(model: Any, frame: pd.DataFrame) -> Array:
-    return pd.Index(model.classes_).get_indexer(pd.Index(np.ravel(model.predict(frame))))
+    predicted = pd.Index(np.ravel(model.predict(frame)))
+    return np.asarray(pd.Index(model.classes_).get_indexer(predicted))

@@ -61,7 +61,7 @@ def convert_model(model: Any, contract: Contract) -> Conversion:
 
 
 def _add_inputs(graph: Graph, inputs: Inputs) -> dict[str, Feature]:
-    features = {}
+    features: dict[str, Feature] = {}
     kinds = ("numbers", Numbers, np.float64), ("texts", Texts, object), ("times", Times, np.int64)
     for tensor, kind, dtype in kinds:
         if names := getattr(inputs, tensor):

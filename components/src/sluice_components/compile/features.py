@@ -10,6 +10,7 @@ from typing import Final, TypeAlias
 
 import numpy as np
 from sluice_package.portable.session_inputs import Array
+from typing_extensions import override
 
 from sluice_components.compile.graph import Graph, NotCompiledError
 
@@ -62,11 +63,13 @@ class OneHot(Numbers):
     owners: Array
     """The encoded column that each column belongs to."""
 
+    @override
     def select(self, graph: Graph, places: list[int]) -> str:
         """Some of the columns, dense."""
         found = graph.add("Gather", self.tensor, self.owners[places], axis=1)
         return graph.cast(graph.add("Equal", found, places), np.float64)
 
+    @override
     def multiply(self, graph: Graph, places: list[int], weights: Array) -> str:
         """The sum of the weights of each row's categories."""
         found = graph.add(
@@ -83,6 +86,7 @@ class Words(Numbers):
     """The row of each cell, in the shape [cells, 1]."""
     columns: str
 
+    @override
     def select(self, graph: Graph, places: list[int]) -> str:
         """Some of the columns, dense."""
         targets = np.full((self.width, 1), len(places))
@@ -92,6 +96,7 @@ class Words(Numbers):
         matrix = graph.add("ScatterND", zeros, cells, self.tensor, reduction="add")
         return graph.add("Slice", matrix, [0], [len(places)], [1])
 
+    @override
     def multiply(self, graph: Graph, places: list[int], weights: Array) -> str:
         """The product, added up in SciPy's order: trees behind it see the same last bit."""
         found = graph.add("Gather", self._spread(places, weights), self.columns)

@@ -69,7 +69,7 @@ def _convert_imputer(graph: Graph, step: Any, features: Features) -> Features:
     if step.missing_values is None or not pd.isna(step.missing_values):
         raise NotCompiledError("SimpleImputer with `missing_values` has no converter")
     fills = step.statistics_
-    kept = {int(place): features[place] for place in np.flatnonzero(~pd.isna(fills))}
+    kept = {place: features[place] for place in np.flatnonzero(~pd.isna(fills)).tolist()}
     numeric = [place for place, one in kept.items() if not isinstance(one.block, Texts)]
     for place in kept.keys() - numeric:
         kept[place] = replace(kept[place], fill=fills[place])

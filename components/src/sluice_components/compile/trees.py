@@ -75,7 +75,7 @@ def select_columns(
     kept = np.array([type(one.block) is Numbers for one in features])
     kept[read] = kept[0] = True
     places = kept.cumsum() - 1
-    matrix = build_matrix(graph, [features[place] for place in np.flatnonzero(kept)])
+    matrix = build_matrix(graph, [features[place] for place in np.flatnonzero(kept).tolist()])
     moved = [replace(tree, feature=places[tree.feature * (tree.left >= 0)]) for tree in trees]
     return moved, Numbers(matrix, int(kept.sum()))
 

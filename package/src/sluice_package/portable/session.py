@@ -7,12 +7,21 @@ from typing import Any, Final
 
 import numpy as np
 
-from .session_inputs import Array, Columns, build_tensors, parse_columns, replace_surrogates
+from .session_inputs import (
+    Array,
+    Columns,
+    build_tensors,
+    count_characters,
+    parse_columns,
+    replace_surrogates,
+)
 
 TOLERANCE: Final = 1e-5
 """Of probabilities; of predicted numbers, as a share of their size."""
 PART_ROWS: Final = 1024
 """Rows that run at once: this bounds the memory of the tensors between the steps."""
+_PART_CHARACTERS: Final = 200_000
+"""Of free texts, of which each word takes a row of weights."""
 _FATAL_ONLY: Final = 4
 """Errors are raised anyway, and their log lines may quote inputs."""
 
@@ -102,15 +111,7 @@ class CompiledModel:
         Raises:
             SessionError: ONNX Runtime failed.
         """
-        rows = len(next(iter(columns.values())))
-        if rows <= PART_ROWS:
-            arrays = self._run_part(columns)
-        else:
-            parts = [
-                self._run_part({name: one[at : at + PART_ROWS] for name, one in columns.items()})
-                for at in range(0, rows, PART_ROWS)
-            ]
-            arrays = [np.concatenate(output) for output in zip(*parts, strict=True)]
+        arrays = self._run_in_parts(columns)
         return Outputs(**dict(zip(self._outputs, arrays, strict=True)))
 
     def check(self) -> None:
@@ -128,6 +129,20 @@ class CompiledModel:
                 f"ONNX Runtime {import_runtime().__version__} answers {count} of {len(differences)}"
                 f" check rows differently than {self._description['runtime']} did at packaging"
             )
+
+    def _run_in_parts(self, columns: Columns) -> list[Array]:
+        rows = len(next(iter(columns.values())))
+        if rows > PART_ROWS:
+            size = PART_ROWS
+        elif rows > 1 and count_characters(self._inputs, columns) > _PART_CHARACTERS:
+            size = (rows + 1) // 2
+        else:
+            return self._run_part(columns)
+        parts = [
+            self._run_in_parts({name: one[at : at + size] for name, one in columns.items()})
+            for at in range(0, rows, size)
+        ]
+        return [np.concatenate(output) for output in zip(*parts, strict=True)]
 
     def _run_part(self, columns: Columns) -> list[Array]:
         tensors = build_tensors(self._inputs, columns)

@@ -42,6 +42,12 @@ def split_words(texts: Array, rule: Mapping[str, Any]) -> list[list[str]]:
     return list(map(find, map(str.lower, filled) if rule["lowercase"] else filled))
 
 
+def count_characters(inputs: Mapping[str, Any], columns: Columns) -> int:
+    """Of all texts that are split into words."""
+    texts = chain.from_iterable(columns[rule["column"]] for rule in inputs["words"])
+    return sum(len(text) for text in texts if isinstance(text, str))
+
+
 def replace_surrogates(tensor: Array) -> Array:
     """JSON can hold half of a character, UTF-8 cannot; such a text stays an unknown one."""
     if tensor.dtype != object:

@@ -124,7 +124,7 @@ def test_a_sparse_pipeline_made_elsewhere_answers_alike(estimator: Any, tmp_path
 
 def test_other_steps_are_converted_by_skl2onnx(tmp_path: Path) -> None:
     names = [PRICE, "count"]
-    model = make_pipeline(SimpleImputer(), MaxAbsScaler(), PCA(3), LogisticRegression())
+    model = make_pipeline(SimpleImputer(), MaxAbsScaler(), PCA(2), LogisticRegression())
     contract = build_contract(model.fit(HOLDOUT[names], HOLDOUT["size"]), names)
 
     compiled = compile_and_load(model, contract, tmp_path)
@@ -200,6 +200,15 @@ def test_a_text_with_a_broken_character_is_an_unknown_one(text: str, tmp_path: P
     assert broken == unknown != known
 
 
+def test_long_texts_keep_their_order_in_smaller_parts(tmp_path: Path) -> None:
+    model, contract = train_on_orders(LOGISTIC, "late", {})
+    rows = UNSEEN[:7].assign(note=[f"größe{number} " * 9000 * number for number in range(7)])
+
+    compiled = compile_and_load(model, contract, tmp_path)
+
+    assert_equal_answers(model, compiled, read_columns(rows, contract))
+
+
 class Wrapper:
     """Is converted as `native`, but changes its inputs first."""
 
@@ -208,6 +217,18 @@ class Wrapper:
 
     def predict(self, frame: pd.DataFrame) -> Any:
         return self.native.predict(self.change(frame))
+
+
+def test_bare_boosters_answer_alike(tmp_path: Path) -> None:
+    rows, cost = UNSEEN[["count", "floor"]], UNSEEN["cost"]
+    for model in (
+        Wrapper(lightgbm.LGBMRegressor(**QUIET).fit(rows, cost).booster_, pd.DataFrame),
+        Wrapper(xgboost.XGBRegressor(**FEW).fit(rows, cost).get_booster(), xgboost.DMatrix),
+    ):
+        contract = build_contract(model, list(rows.columns))
+        compiled = compile_and_load(model, contract, tmp_path)
+
+        assert_equal_answers(model, compiled, read_columns(rows, contract))
 
 
 @pytest.mark.parametrize(
