@@ -1,4 +1,4 @@
-"""The sum of a forest's trees, added one by one as scikit-learn does.
+"""The sum of a forest's trees; votes for classes are added one by one, as scikit-learn does.
 
 A leaf of TreeEnsemble has a single number, and a forest's leaf has one for each class. So the trees
 only name their leaves, whose values are then looked up. The operator is a third quicker with one
@@ -16,13 +16,37 @@ from sluice_components.compile.graph import Graph
 from sluice_components.compile.trees import Tree, add_trees
 
 _EXACT_BITS: Final = 53
-_MOST_SHARING: Final = 8
+_MOST_SHARING: Final = 4
 _GROUP_VALUES: Final = 256
 """Trees times classes that are looked up at once; this bounds the memory."""
 
 
 def add_votes(graph: Graph, trees: list[Tree], matrix: str) -> str:
     """For each row of a matrix of doubles, the sum of its leaves' rows of values."""
+    order = _order_rows(graph, trees[0], matrix)
+    add = _add_numbers if trees[0].value.shape[1] == 1 else _add_classes
+    total = add(graph, trees, graph.add("Gather", matrix, order))
+    return graph.add("ScatterND", total, graph.add("Unsqueeze", order, [1]), total)
+
+
+def _order_rows(graph: Graph, tree: Tree, matrix: str) -> str:
+    """By their leaf in one tree: similar rows in succession run a tenth quicker through all."""
+    leaves = add_trees(graph, [replace(tree, value=np.arange(len(tree.left)))], matrix)
+    flat = graph.add("Squeeze", leaves, [1])
+    return graph.add_many(2, "TopK", flat, graph.add("Shape", flat))[1]
+
+
+def _add_numbers(graph: Graph, trees: list[Tree], matrix: str) -> str:
+    """A regression has no ties to break, and needs no lookup."""
+    flat = [replace(one, value=one.value.ravel()) for one in trees]
+    return graph.add("Sum", *_add_in_groups(graph, flat, matrix, _MOST_SHARING))
+
+
+def _add_in_groups(graph: Graph, trees: list[Tree], matrix: str, size: int) -> list[str]:
+    return [add_trees(graph, trees[at : at + size], matrix) for at in range(0, len(trees), size)]
+
+
+def _add_classes(graph: Graph, trees: list[Tree], matrix: str) -> str:
     size, total = max(1, _GROUP_VALUES // trees[0].value.shape[1]), None
     for start in range(0, len(trees), size):
         votes = _find_votes(graph, trees[start : start + size], matrix)
@@ -42,9 +66,7 @@ def _find_votes(graph: Graph, trees: list[Tree], matrix: str) -> str:
     shifted = [
         replace(one, value=one.value * unit) for one, unit in zip(numbered, units, strict=True)
     ]
-    sums = [
-        add_trees(graph, shifted[at : at + sharing], matrix) for at in range(0, len(trees), sharing)
-    ]
+    sums = _add_in_groups(graph, shifted, matrix, sharing)
 
     by_tree = graph.add("Gather", graph.add("Transpose", graph.join(sums)), words)
     lowered = graph.cast(graph.add("Mul", by_tree, 1 / units), np.int64)
