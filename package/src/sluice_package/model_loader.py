@@ -10,6 +10,7 @@ from typing import Any
 import yaml
 
 from sluice_package.errors import PackageError
+from sluice_package.imported.model import load_imported
 from sluice_package.layout import MODEL
 from sluice_package.package import ModelPackage
 
@@ -28,6 +29,8 @@ def load_model(package: ModelPackage) -> Any:
             fails here.
         DifferentContentError: A file changed since the package was opened.
     """
+    if package.is_imported:
+        return _load_imported(package)
     path = _find_pickle(package)
     content = package.read(path)
     try:
@@ -48,6 +51,24 @@ def load_model(package: ModelPackage) -> Any:
         ) from raised
 
 
+def _load_imported(package: ModelPackage) -> Any:
+    try:
+        return load_imported(package)
+    except PackageError:
+        raise
+    except ModuleNotFoundError as absent:
+        library = _escape_line(str(absent.name)).partition(".")[0]
+        raise UnusableModelError(
+            f"{package.folder}: the model needs the module {library}, which this server lacks; "
+            "install it there, or log your own modules with the model as MLflow's `code_paths`"
+        ) from absent
+    except (Exception, SystemExit) as raised:
+        raise UnusableModelError(
+            f"{package.folder}: the model cannot be loaded here: {format_exception(raised)}; "
+            f"{format_versions(package)}"
+        ) from raised
+
+
 def format_exception(raised: BaseException) -> str:
     """What a model raised, in one line."""
     return _escape_line(f"{type(raised).__name__}: {raised}")
@@ -55,6 +76,8 @@ def format_exception(raised: BaseException) -> str:
 
 def format_versions(package: ModelPackage) -> str:
     """With which scikit-learn the model was made and is served, and the way out."""
+    if package.is_imported:
+        return "serve it with the versions that the package's requirements.txt names"
     made = _load_sklearn_flavour(package).get("sklearn_version", "an unknown version")
     return (
         f"it was made with scikit-learn {made} and is served with {version('scikit-learn')}:"

@@ -18,6 +18,8 @@ from sluice_package.profile import Profile
 from sluice_package.verify import find_first_difference
 
 Document = TypeVar("Document", bound=BaseModel)
+IMPORT = "sluice/import.json"
+"""How a model that was trained elsewhere is loaded and called."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -56,6 +58,11 @@ class ModelPackage:
     def digest(self) -> str:
         """`sha256:` and the digest of all files."""
         return self.manifest.digest
+
+    @property
+    def is_imported(self) -> bool:
+        """Whether the model was trained elsewhere."""
+        return IMPORT in self.manifest.files
 
     def read(self, path: str) -> bytes:
         """The sealed bytes of one file, compared once more: what is returned is what was sealed.

@@ -23,6 +23,7 @@ PAGE_SIZE = 1000
 """The most registered models that MLflow gives at once."""
 MAX_FAILURES = 5
 """Downloads in a row, after which the store of artifacts counts as away."""
+_IMPORTED = "trained elsewhere, so without a project; its card lists inputs and libraries"
 _CLIENT_SETTINGS = {
     "MLFLOW_HTTP_REQUEST_MAX_RETRIES": "1",
     "MLFLOW_ENABLE_ARTIFACTS_PROGRESS_BAR": "false",
@@ -65,7 +66,7 @@ def read_registry(uri: str, page_size: int = PAGE_SIZE) -> Iterator[Model]:
             yield read_lineage(model)
         elif failures < MAX_FAILURES:
             yield (read := read_lineage(model, uri))
-            failures = failures + 1 if read.problem else 0
+            failures = 0 if read.problem in {"", _IMPORTED} else failures + 1
         else:
             yield replace(model, problem=f"not tried after {MAX_FAILURES} downloads had failed")
 
@@ -125,6 +126,8 @@ def read_lineage(model: Model, registry: str = "") -> Model:
     """The model with what it was made from, or with why that cannot be read."""
     try:
         lineage = _read_json(model.source, LINEAGE, registry)
+        if "import" in lineage:
+            return replace(model, problem=_IMPORTED)
         project = Project.model_validate(lineage["parameters"]["values"])
         kept = names = frozenset(project.features.names)
         if project.features.select:

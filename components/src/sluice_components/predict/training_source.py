@@ -36,6 +36,8 @@ class TrainingSource(BaseModel):
     @classmethod
     def from_package(cls, package: ModelPackage) -> Self:
         """From the lineage."""
+        if package.is_imported:
+            return cls(source=Source(path=".", **package.lineage["import"]["table"]))
         recorded = package.lineage.get("parameters")
         return cls.model_validate(recorded.get("values", {}) if isinstance(recorded, dict) else {})
 

@@ -1,0 +1,1 @@
+"""Makes a package of a model that was trained elsewhere."""

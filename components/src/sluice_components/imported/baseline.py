@@ -1,0 +1,76 @@
+"""What a monitor compares traffic with: the profile of the sample, and the quality on it."""
+
+from typing import Any
+
+import numpy as np
+import pandas as pd
+from sluice_package.answer_profile import AnswerProfile
+from sluice_package.contract import Contract
+from sluice_package.imported.model import ImportedModel
+from sluice_package.predictor import Predictions
+from sluice_package.profile import Profile, profile_frame
+
+from sluice_components.evaluate.metrics import measure_all
+from sluice_components.evaluate.performance import measure_performance
+from sluice_components.evaluate.predictions import (
+    AnyPredictions,
+    class_texts,
+    find_classes,
+    predict_holdout,
+    predict_numbers,
+)
+from sluice_components.evaluation_report import round_metrics
+from sluice_components.imported.request import ModelImportError
+from sluice_components.imported.sample import format_names
+from sluice_components.model_inputs import class_text
+from sluice_components.package.stage import hide_texts
+
+
+def build_profile(
+    contract: Contract, rows: pd.DataFrame, said: Predictions, hidden: list[str]
+) -> Profile:
+    """Of inputs and answers; where the rows have no truth, the answers stand for it."""
+    output = rows[contract.target] if contract.target in rows else pd.Series(said.predictions)
+    if contract.classes:
+        output = output.map(class_text, na_action="ignore")
+        confidences = None if said.confidences is None else np.array(said.confidences)
+        answers = AnswerProfile.from_classes([*map(class_text, said.predictions)], confidences)
+    else:
+        answers = AnswerProfile.from_numbers(np.array(said.predictions, dtype=np.float64))
+    profiled = hide_texts(contract.profiled, hidden)
+    profile = profile_frame(rows.assign(**{contract.target: output}), profiled)
+    return profile.model_copy(update={"answers": answers})
+
+
+def measure_quality(
+    model: ImportedModel, contract: Contract, rows: pd.DataFrame, warnings: list[str]
+) -> dict[str, Any]:
+    """The metrics of a package, from the rows that have a truth."""
+    target, said = contract.target, None
+    rows = rows.dropna(subset=target)
+    if rows.empty:
+        raise ModelImportError(f"the target {target!r} is empty in the sample; leave out --target")
+    if contract.classes:
+        truth = class_texts(rows[target].to_numpy())
+        _check_truth(
+            contract, int((~pd.Series(truth).isin(contract.classes)).sum()), len(rows), warnings
+        )
+        said = predict_holdout(model, rows, truth, find_classes(model, truth))
+    found: AnyPredictions = said or predict_numbers(model, rows, rows[target].to_numpy())
+    return {
+        "rows": len(rows),
+        "metrics": round_metrics(measure_all(found)),
+        "performance": measure_performance(found).model_dump(mode="json"),
+    }
+
+
+def _check_truth(contract: Contract, strange: int, rows: int, warnings: list[str]) -> None:
+    problem = (
+        f"the target {contract.target!r} is not one of the model's classes "
+        f"({format_names(contract.classes)}) in {strange:,} of {rows:,} rows; name the classes in "
+        "this order with --classes, or correct --target"
+    )
+    if strange > rows / 2:
+        raise ModelImportError(problem)
+    if strange:
+        warnings.append(problem)

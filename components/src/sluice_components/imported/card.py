@@ -1,0 +1,50 @@
+"""The model card of an imported model."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from sluice_package.compiled import Compilation
+from sluice_package.contract import Contract
+
+from sluice_components.imported.sample import format_names
+from sluice_components.markdown import escape_markdown, format_code, format_table
+
+
+def build_card(
+    contract: Contract,
+    lineage: Mapping[str, Any],
+    metrics: Mapping[str, float],
+    compilation: Compilation,
+    warnings: Sequence[str],
+) -> str:
+    """What is known of the model, and what is not."""
+    origin, rows = lineage["import"], lineage["data"]["source_rows"]
+    answer = f"one of {format_names(contract.classes)}" if contract.classes else "a number"
+    inputs = [
+        (one.name, one.type, "yes" if one.nullable else "no", format_names(one.categories or ()))
+        for one in contract.input.columns
+    ]
+    figures = [(name, f"{value:.4g}") for name, value in metrics.items()]
+    parts = [
+        f"# {escape_markdown(origin['source'])}",
+        (
+            f"Imported {format_code(origin['class'])}; it answers {escape_markdown(answer)}. "
+            "It was trained elsewhere, on unknown data, and no acceptance rule was checked."
+        ),
+        "## Inputs",
+        format_table(("column", "type", "may be missing", "only these values"), inputs),
+        "## On the sample",
+        (
+            f"The profile is that of a sample of {rows:,} rows, on which the package answers "
+            f"as the source model does. {escape_markdown(compilation.describe())}"
+        ),
+        format_table(("metric", "value"), figures, numbers=1)
+        + "\n\nThese figures are too good if the model was trained on rows of the sample."
+        if figures
+        else "No target column was named, so the quality of the answers is unknown.",
+        "## Libraries",
+        ", ".join(map(format_code, lineage["environment"]["requirements"])),
+    ]
+    if warnings:
+        parts += ["## Warnings", "\n".join(f"- {escape_markdown(text)}" for text in warnings)]
+    return "\n\n".join(parts) + "\n"

@@ -1,0 +1,101 @@
+"""The categories that a model has learned, by input: no sample is sure to have them all."""
+
+import re
+from collections.abc import Collection, Mapping, Sequence
+from itertools import pairwise
+from typing import Any, TypeAlias
+
+import numpy as np
+import pandas as pd
+import pyarrow as pa
+from sluice_package.imported.flavours import is_from
+
+from sluice_components.imported.features import list_steps
+from sluice_components.imported.request import ModelImportError
+
+Categories: TypeAlias = "dict[str, pd.Index[Any]]"
+Texts: TypeAlias = Mapping[str, Collection[str]]
+
+
+def read_encoded(model: Any, names: Sequence[str]) -> Categories:
+    """Those of scikit-learn's encoders, where at most an imputer stands before them."""
+    step: Any = next((one for one in list_steps(model) if not is_from(one, "sklearn.impute")), None)
+    step = getattr(step, "_preprocessor", step)  # of histogram gradient boosting
+    if len(learned := getattr(step, "categories_", ())) == len(names):
+        pairs = zip(names, learned, strict=True)
+        return {name: pd.Index(one[~pd.isna(one)].tolist()) for name, one in pairs}
+    found: Categories = {}
+    for part, places in getattr(step, "_transformer_to_input_indices", {}).items():
+        if places:
+            found |= read_encoded(step.named_transformers_.get(part), [names[k] for k in places])
+    return found
+
+
+def read_categoricals(model: Any, names: Sequence[str], texts: Texts) -> Categories:
+    """Those of the columns that a booster was given as categoricals of pandas.
+
+    Args:
+        model: Of any library.
+        names: Of its inputs, in order.
+        texts: The values of those that hold texts in the sample.
+    """
+    first = list_steps(model)[0]
+    if is_from(first, "lightgbm"):
+        return _read_lightgbm(getattr(first, "booster_", first), names, texts)
+    if is_from(first, "xgboost"):
+        return _read_xgboost(first.get_booster() if hasattr(first, "fit") else first, names, texts)
+    return {}
+
+
+def _read_lightgbm(booster: Any, names: Sequence[str], texts: Texts) -> Categories:
+    """It keeps the lists in the order of the columns, and marks only the unordered ones."""
+    lists = booster.pandas_categorical
+    if not lists:
+        return {}
+    marked = re.search(
+        r"^\[categorical_feature: ([0-9,]*)]", booster.model_to_string(1), re.MULTILINE
+    )
+    places = marked[1].split(",") if marked else []
+    columns = [name for place, name in enumerate(names) if name in texts or str(place) in places]
+    if all(isinstance(one, str) for each in lists for one in each) and len(columns) > len(lists):
+        columns = [name for name in names if name in texts]
+    if len(columns) != len(lists):
+        raise ModelImportError(
+            f"has {len(lists)} categorical columns, and the sample does not show which; check the "
+            "types in the sample, or save the model as a pyfunc that makes its categoricals itself"
+        )
+    return {name: pd.Index(one) for name, one in zip(columns, lists, strict=True)}
+
+
+def _read_xgboost(booster: Any, names: Sequence[str], texts: Texts) -> Categories:
+    if "c" not in (booster.feature_types or ()) or not booster.feature_names:
+        return {}
+    if booster.get_categories().empty():
+        raise ModelImportError(
+            "has categorical columns, but not which category has which code; train it on a data "
+            "frame with XGBoost 3.1 or later, or save it as a pyfunc that sets the categories"
+        )
+    pairs = zip(names, booster.get_categories(export_to_arrow=True).to_arrow(), strict=True)
+    return {name: _decode(name, one, texts) for name, (_, one) in pairs if one is not None}
+
+
+def _decode(name: str, stored: pa.Array, texts: Texts) -> "pd.Index[Any]":
+    """XGBoost counts characters and saves that many bytes: the sample must give the lost end.
+
+    Source: XGBoost 3.2, `pd_cat_inf`
+    """
+    if not pa.types.is_string(stored.type):
+        return pd.Index(stored.to_pandas())
+    pieces = stored.cast(pa.binary()).to_pylist()
+    content, lengths = b"".join(pieces), [len(piece) for piece in pieces]
+    text, ends = content.decode(errors="ignore"), np.cumsum([0, *lengths])
+    found = [text[start:end] for start, end in pairwise(ends) if end <= len(text)]
+    if len(found) < len(pieces):
+        found = sorted({*found, *texts.get(name, ())})
+    if [*map(len, found)] != lengths or not "".join(found).encode().startswith(content):
+        raise ModelImportError(
+            f"XGBoost has saved the categories of {name!r} incompletely, since some are not ASCII; "
+            f"give a sample with all {len(pieces)} and no others, or save the model as a pyfunc "
+            "that sets them"
+        )
+    return pd.Index(found)

@@ -1,0 +1,62 @@
+"""Compares the answers of a sealed package with those of the model that it was made of."""
+
+from typing import Final
+
+import numpy as np
+import pandas as pd
+from sluice_package.imported.model import ImportedModel
+from sluice_package.package import ModelPackage
+from sluice_package.portable.session import TOLERANCE
+from sluice_package.predictor import Predictions, load_predictor
+
+from sluice_components.imported.request import ModelImportError
+
+SINGLE_ROWS: Final = 10
+"""Rows that are also asked alone, as requests ask them."""
+
+
+def ask_model(model: ImportedModel, rows: pd.DataFrame) -> Predictions:
+    """By the model's own `predict`, which a server skips where the probabilities tell it."""
+    answers = model.predict(rows)
+    if not hasattr(model, "classes_") and not np.isfinite(answers.astype(np.float64)).all():
+        raise ValueError("an answer is not finite")
+    if not hasattr(model, "predict_proba"):
+        return Predictions(predictions=answers.tolist(), confidences=None)
+    confidences = model.predict_proba(rows)[answers[:, np.newaxis] == model.classes_]
+    return Predictions(predictions=answers.tolist(), confidences=confidences.tolist())
+
+
+def count_differences(expected: Predictions, found: Predictions, rows: slice = slice(None)) -> int:
+    """Of the rows that `found` answers, those with another class, number or probability."""
+    wanted = np.asarray(expected.predictions)
+    if wanted.dtype.kind == "f":
+        least = TOLERANCE * np.abs(wanted).mean()
+        same = np.isclose(found.predictions, wanted[rows], rtol=TOLERANCE, atol=least)
+    else:
+        same = wanted[rows] == np.asarray(found.predictions)
+    if expected.confidences is not None:
+        gaps = np.subtract(expected.confidences[rows], found.confidences or np.nan)
+        same &= np.abs(gaps) <= TOLERANCE
+    return int((~same).sum())
+
+
+def require_same_answers(package: ModelPackage, rows: pd.DataFrame, expected: Predictions) -> None:
+    """Load the package as a server does, with and without its compiled model, and ask it."""
+    predictors = [load_predictor(package)]
+    if predictors[0].engine != "original":
+        predictors.append(load_predictor(package, compiled=False))
+    columns = {name: rows[name].to_numpy() for name in rows.columns}
+    alone = np.linspace(0, len(rows) - 1, SINGLE_ROWS, dtype=int)
+    for predictor in predictors:
+        if count := count_differences(expected, predictor.predict_columns(columns)):
+            raise ModelImportError(
+                f"its package answers {count:,} of {len(rows):,} rows differently, and was not "
+                "kept; make sure that the answers depend on neither chance, time nor earlier calls"
+            )
+        for row in (slice(place, place + 1) for place in alone):
+            found = predictor.predict_columns({name: one[row] for name, one in columns.items()})
+            if count_differences(expected, found, row):
+                raise ModelImportError(
+                    f"answers row {row.stop} differently when it is asked alone, so its package "
+                    "was not kept; make sure that an answer does not depend on the other rows"
+                )

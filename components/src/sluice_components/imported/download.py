@@ -1,0 +1,67 @@
+"""Finds a model on this machine, or downloads it by MLflow."""
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from sluice_components import registry
+from sluice_components.credentials import hide_passwords, read_secret_files, strip_login
+from sluice_components.imported.request import ModelImportError
+from sluice_components.object_store import disable_extra_checksums
+
+_TRACKED: Final = ("models:", "runs:")
+
+
+def download_model(uri: str, tracking_uri: str, downloads: Path) -> tuple[Path, str]:
+    """The file or folder, and its name for the lineage: with no alias, login or local path."""
+    if ":/" not in uri or uri.startswith("file:"):
+        path = registry.folder_at(uri) if uri.startswith("file:") else Path(uri)
+        if not path.exists():
+            raise ModelImportError("no such file or folder; correct --from")
+        return path, path.resolve().name
+    client = _connect(tracking_uri) if uri.startswith(_TRACKED) else None
+    # must be set before the import; sends nothing anywhere
+    os.environ.setdefault("MLFLOW_DISABLE_TELEMETRY", "true")
+    os.environ.setdefault("MLFLOW_ENABLE_ARTIFACTS_PROGRESS_BAR", "false")
+    from mlflow.artifacts import download_artifacts  # noqa: PLC0415 - slow to import
+    from mlflow.store.artifact.utils.models import get_model_name_and_version  # noqa: PLC0415
+
+    read_secret_files()
+    disable_extra_checksums()
+    try:
+        with _use_registry(tracking_uri):
+            if uri.startswith("models:"):
+                uri = "models:/" + "/".join(map(str, get_model_name_and_version(client, uri)))
+            return Path(download_artifacts(uri, dst_path=str(downloads))), strip_login(uri)
+    except Exception as failed:  # each store's client has errors of its own
+        where = f" from {tracking_uri}" if client else ""
+        raise ModelImportError(
+            hide_passwords(f"cannot be downloaded{where}: {failed}; check --from and --registry")
+        ) from failed
+
+
+def _connect(tracking_uri: str) -> object:
+    store = registry.sqlite_file(tracking_uri)
+    if store is not None and not store.exists():
+        raise ModelImportError(
+            f"there is no registry at {store}; name yours with --registry or "
+            f"{registry.TRACKING_URI}"
+        )
+    return registry.connect(tracking_uri)
+
+
+@contextmanager
+def _use_registry(uri: str) -> Iterator[None]:
+    """MLflow resolves `models:` by the address of the process, whichever one a call is given."""
+    before = {name: os.environ.get(name) for name in (registry.TRACKING_URI, "MLFLOW_REGISTRY_URI")}
+    os.environ.update(dict.fromkeys(before, uri) if uri else {})
+    try:
+        yield
+    finally:
+        for name, value in before.items():
+            if value is None:
+                os.environ.pop(name, None)
+            else:
+                os.environ[name] = value

@@ -1,0 +1,135 @@
+"""What a model and its signature say of the inputs."""
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from sluice_package.imported.description import Format, InputForm
+from sluice_package.imported.flavours import SourceModel, is_from
+
+from sluice_components.imported.request import ModelImportError
+
+_DTYPES: Final = {
+    "boolean": "bool",
+    "integer": "int32",
+    "long": "int64",
+    "float": "float32",
+    "double": "float64",
+    "string": "str",
+    "datetime": "datetime64[us]",
+}
+"""Of pandas, by the names in MLflow's signatures and in ONNX."""
+_SAME_IN_PANDAS: Final = re.compile(r"(u?int|float)[0-9]+|bool|str")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Features:
+    """The inputs of a model, as far as it knows them."""
+
+    form: InputForm
+    names: tuple[str, ...] = ()
+    count: int | None = None
+    dtypes: tuple[str, ...] = ()
+    """Of each input, or one for all; empty where the sample decides."""
+    is_positional: bool = False
+    """Whether the model ignores the names of the columns that it is given."""
+
+
+def read_features(source: SourceModel, signature: Sequence[dict[str, Any]]) -> Features:
+    """The model's own names and order go before those of the signature."""
+    stated = _read_signature(signature)
+    if source.storage.format is Format.PYFUNC:
+        return stated
+    if source.storage.format is Format.ONNX:
+        return _read_graph(source.native.get_inputs(), stated)
+    first = list_steps(source.native)[0]
+    if hasattr(first, "build_analyzer"):
+        return Features(form="vector", names=stated.names, count=1, dtypes=("str",))
+    names, count = _read_fitted(first)
+    if not names:
+        return Features(form="matrix", names=stated.names, count=count, dtypes=stated.dtypes)
+    dtypes = dict(zip(stated.names, stated.dtypes, strict=False))
+    names = restore_names(names, stated.names)
+    return Features(
+        form="frame",
+        names=names,
+        count=len(names),
+        dtypes=tuple(dtypes.get(name, "") for name in names),
+        is_positional=is_from(first, "lightgbm"),
+    )
+
+
+def list_steps(model: Any) -> list[Any]:
+    """The estimators inside of searches and pipelines, in their order."""
+    model = getattr(model, "best_estimator_", model)
+    if not hasattr(model, "named_steps"):
+        return [] if model is None or isinstance(model, str) else [model]
+    return [inner for _, step in model.steps for inner in list_steps(step)]
+
+
+def restore_names(names: Sequence[str], known: Sequence[str]) -> tuple[str, ...]:
+    """LightGBM writes `_` for the blanks in a name, skl2onnx for all signs."""
+    spelled = {re.sub(signs, "_", name): name for signs in (r"\W", " ") for name in known}
+    spelled |= {name: name for name in known}
+    return tuple(spelled.get(name, name) for name in names)
+
+
+def _read_fitted(model: Any) -> tuple[tuple[str, ...], int | None]:
+    if is_from(model, "lightgbm"):
+        names = tuple(getattr(model, "booster_", model).feature_name())
+        return (() if names[0] == "Column_0" else names), len(names)
+    if is_from(model, "xgboost.core"):
+        return tuple(model.feature_names or ()), model.num_features()
+    names = tuple(map(str, getattr(model, "feature_names_in_", ())))
+    return names, getattr(model, "n_features_in_", None)
+
+
+def _read_signature(inputs: Sequence[dict[str, Any]]) -> Features:
+    if len(inputs) == 1 and (tensor := inputs[0].get("tensor-spec")) and "name" not in inputs[0]:
+        return Features(
+            form="vector" if len(tensor["shape"]) == 1 else "matrix",
+            count=_count_columns("of the signature", tensor["shape"]),
+            dtypes=(_find_dtype(tensor["dtype"]),),
+        )
+    names = [one["name"] for one in inputs if isinstance(one.get("name"), str)]
+    types = (one.get("tensor-spec", {}).get("dtype", one["type"]) for one in inputs)
+    return Features(
+        form="frame",
+        names=tuple(names),
+        count=len(inputs) or None,
+        dtypes=tuple(map(_find_dtype, types)),
+    )
+
+
+def _read_graph(tensors: Sequence[Any], stated: Features) -> Features:
+    counts = [_count_columns(repr(tensor.name), tensor.shape) for tensor in tensors]
+    dtypes = tuple(_find_dtype(one.type.removeprefix("tensor(").rstrip(")")) for one in tensors)
+    if len(tensors) == 1:
+        return Features(form="matrix", names=stated.names, count=counts[0], dtypes=dtypes)
+    if not set(counts) <= {1, None}:
+        raise ModelImportError(
+            "has several inputs, of which one has several columns; export it with one matrix, or "
+            "with one input for each column"
+        )
+    names = tuple(tensor.name for tensor in tensors)
+    return Features(form="frame", names=names, count=len(names), dtypes=dtypes, is_positional=True)
+
+
+def _count_columns(name: str, shape: Sequence[Any]) -> int | None:
+    sizes = [size if isinstance(size, int) and size > 0 else None for size in shape]
+    if sizes[2:] or any(sizes[:1]):
+        raise ModelImportError(
+            f"the input {name} has the shape {list(shape)}; export the model with the shape "
+            "[rows, columns], for any number of rows"
+        )
+    return 1 if len(sizes) == 1 else next(iter(sizes[1:]), None)
+
+
+def _find_dtype(name: str) -> str:
+    if name in {"array", "map", "binary", "sparkml_vector"}:
+        raise ModelImportError(
+            f"an input has the type {name}; save the model with inputs that are single numbers, "
+            "texts, truth values or times"
+        )
+    return name if _SAME_IN_PANDAS.fullmatch(name) else _DTYPES.get(name, "")

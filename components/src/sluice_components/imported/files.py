@@ -1,0 +1,121 @@
+"""Copies the files of a model, and finds out how it is stored.
+
+Source: MLflow 3.17, `save_model` and `_load_pyfunc` of each flavour
+"""
+
+import json
+import shutil
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+import onnx
+import yaml
+from sluice_package.imported.description import Format, Storage
+from sluice_package.layout import CONTRACT, MODEL, SERVER_SETTINGS
+from sluice_package.model_loader import format_exception
+
+from sluice_components.imported.request import ModelImportError
+
+_FORMATS: Final = {
+    **dict.fromkeys((".pkl", ".pickle", ".joblib"), Format.PICKLE),
+    **dict.fromkeys((".json", ".ubj", ".xgb"), Format.XGBOOST),
+    **dict.fromkeys((".txt", ".lgb"), Format.LIGHTGBM),
+    ".onnx": Format.ONNX,
+}
+_LEFT_OUT: Final = ("__pycache__", "registered_model_meta", "*input_example.json", SERVER_SETTINGS)
+"""What differs from copy to copy, raw rows, and what a server would take for another model."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StoredModel:
+    """What the files tell before the model is loaded."""
+
+    storage: Storage
+    signature: tuple[dict[str, Any], ...] = ()
+    """MLflow's description of each input."""
+
+
+def copy_model(path: Path, to: Path) -> StoredModel:
+    """Copy a model file, or the folder of an MLflow model, to a new folder."""
+    path = path.parent if path.name == MODEL else path
+    stored = _describe_folder(path) if path.is_dir() else _describe_file(path)
+    if stored.storage.format is Format.ONNX:
+        _copy_onnx(path / stored.storage.path if path.is_dir() else path, to / stored.storage.path)
+    elif path.is_dir():
+        ignore = shutil.ignore_patterns(*_LEFT_OUT)
+        shutil.copytree(path, to, ignore=ignore, copy_function=shutil.copyfile)
+    else:
+        to.mkdir()
+        shutil.copyfile(path, to / stored.storage.path)
+    return stored
+
+
+def _copy_onnx(path: Path, to: Path) -> None:
+    """As one file: MLflow and PyTorch save large tensors beside the graph."""
+    try:
+        content = onnx.load(path).SerializeToString(deterministic=True)
+    except Exception as broken:  # protobuf's and ONNX's own
+        raise ModelImportError(
+            f"cannot be loaded as onnx: {format_exception(broken)}; save the model again"
+        ) from broken
+    to.parent.mkdir(parents=True)
+    to.write_bytes(content)
+
+
+def _describe_file(path: Path) -> StoredModel:
+    suffix = path.suffix.lower()
+    if suffix not in _FORMATS:
+        raise ModelImportError(
+            "its name does not tell the format; give the folder of an MLflow model, or a file that "
+            f"ends in {', '.join(_FORMATS)}"
+        )
+    if not path.stat().st_size:
+        raise ModelImportError("the file is empty; save the model again")
+    return StoredModel(storage=Storage(format=_FORMATS[suffix], path=f"model{suffix}"))
+
+
+def _describe_folder(folder: Path) -> StoredModel:
+    if (folder / CONTRACT).is_file():
+        raise ModelImportError("is a package already; name it in a ModelDeployment as it is")
+    if not (folder / MODEL).is_file():
+        raise ModelImportError(f"has no {MODEL}; give the folder that has one, or a model file")
+    try:
+        document = yaml.safe_load((folder / MODEL).read_bytes())
+        signature = tuple(json.loads((document.get("signature") or {}).get("inputs") or "[]"))
+        storage = _choose_flavour(document["flavors"])
+    except (yaml.YAMLError, AttributeError, KeyError, TypeError, ValueError) as broken:
+        raise ModelImportError(
+            f"its {MODEL} cannot be read: {format_exception(broken)}; save the model again"
+        ) from broken
+    for named in map(Path, (storage.path, storage.code)):
+        if named.is_absolute() or ".." in named.parts or not (folder / named).exists():
+            raise ModelImportError(
+                f"its {MODEL} names {named}, which is not in the folder; save the model again"
+            )
+    return StoredModel(storage=storage, signature=signature)
+
+
+def _choose_flavour(flavours: dict[str, Any]) -> Storage:
+    """The library's own where possible: it gives probabilities, and needs no MLflow to serve."""
+    known = ("sklearn", "xgboost", "lightgbm", "onnx", "python_function")
+    name = next((name for name in known if name in flavours), None)
+    if name is None:
+        raise ModelImportError(
+            f"has only the flavours {', '.join(flavours)}; save it with one of {', '.join(known)}"
+        )
+    flavour = flavours[name]
+    code = flavour.get("code") or ""
+    if name == "python_function":
+        return Storage(format=Format.PYFUNC, path=".", code=code)
+    if name == "onnx":
+        return Storage(format=Format.ONNX, path=flavour["data"])
+    is_booster = flavour.get("model_class", "Booster").endswith("Booster")
+    if name == "xgboost" or (name == "lightgbm" and is_booster):
+        return Storage(format=Format(name), path=flavour["data"])
+    return Storage(
+        format=Format.SKOPS if flavour.get("serialization_format") == "skops" else Format.PICKLE,
+        path=flavour["pickled_model" if name == "sklearn" else "data"],
+        code=code,
+        trusted_types=flavour.get("skops_trusted_types") or (),
+    )

@@ -1,0 +1,184 @@
+"""Finds out what the outputs of a model mean: numbers, labels or probabilities."""
+
+import json
+import re
+from collections.abc import Sequence
+from typing import Any, Final
+
+import numpy as np
+import pandas as pd
+from numpy.typing import NDArray
+from sluice_package.imported.description import Format, Outputs
+from sluice_package.imported.flavours import PREDICT, SourceModel, is_from
+from sluice_package.imported.model import to_matrix
+from sluice_package.predictor import predict_is_argmax
+
+from sluice_components.imported.features import list_steps
+from sluice_components.imported.onnx_graph import list_class_lists
+from sluice_components.imported.request import ImportRequest, ModelImportError
+from sluice_components.imported.sample import format_names
+from sluice_components.model_inputs import class_text
+
+_BINARY: Final = (0, 1)
+_MOST_GUESSED_CLASSES: Final = 20
+_SUM_TOLERANCE: Final = 1e-3
+_PROBABILITY_OBJECTIVES: Final = frozenset(
+    {"binary:logistic", "multi:softprob", "binary", "multiclass", "multiclassova"}
+)
+_LABEL_OBJECTIVES: Final = frozenset({"binary:hinge", "multi:softmax"})
+
+
+def find_outputs(
+    source: SourceModel, rows: Any, request: ImportRequest, warnings: list[str]
+) -> Outputs:
+    """By what the model says of itself, else by its answers to the rows."""
+    name = _choose_output(source, rows, request.answer)
+    values = to_matrix(source.call(name, rows))
+    if len(values) != len(rows):
+        raise ModelImportError(
+            f"gives {len(values):,} answers to {len(rows):,} rows; it must give one for each row"
+        )
+    found = None if request.is_regression else _read_outputs(source, name, rows, values)
+    found = found or _guess_outputs(name, values, request, warnings)
+    if found.prediction is not None and values.shape[1] > 1:
+        raise ModelImportError(
+            f"gives {values.shape[1]} values for each row that are not the probabilities of "
+            "classes; save a model with one target, and with its softmax if these are logits"
+        )
+    return found.model_copy(update={"classes": _name_classes(found.labels, request.classes)})
+
+
+def _choose_output(source: SourceModel, rows: Any, wanted: str) -> str:
+    names: list[str] = []
+    if source.storage.format is Format.ONNX:
+        names = [output.name for output in source.native.get_outputs()]
+        wanted = wanted or names[0]
+    elif source.storage.format is Format.PYFUNC:
+        result = pd.DataFrame(source.call(PREDICT, rows))
+        names = [name for name in result if isinstance(name, str)]
+        if names[1:] and not wanted and not _are_probabilities(result.to_numpy()):
+            raise ModelImportError(f"gives {format_names(names)}; choose one with --answer")
+    if wanted and wanted not in names:
+        advice = f"choose one of {format_names(names)}" if names else "leave out --answer"
+        raise ModelImportError(f"has no output {wanted!r}; {advice}")
+    return wanted or PREDICT
+
+
+def _read_outputs(
+    source: SourceModel, name: str, rows: Any, values: NDArray[Any]
+) -> Outputs | None:
+    model = source.native
+    if source.storage.format is Format.ONNX:
+        return _read_graph(source, name, rows, values)
+    if is_from(model, "xgboost.core") or is_from(model, "lightgbm.basic"):
+        return _read_objective(model)
+    if not hasattr(model, "classes_") or values.shape[1] > 1:
+        return None
+    is_boosted = type(list_steps(model)[-1]).__name__ in {"XGBClassifier", "LGBMClassifier"}
+    return Outputs(
+        prediction=PREDICT,
+        probability="predict_proba" if hasattr(model, "predict_proba") else None,
+        labels=np.asarray(model.classes_).tolist(),
+        is_argmax=is_boosted or predict_is_argmax(model),
+    )
+
+
+def _read_objective(booster: Any) -> Outputs | None:
+    if is_from(booster, "xgboost"):
+        learner = json.loads(booster.save_config())["learner"]
+        objective, count = learner["objective"]["name"], learner["learner_model_param"]["num_class"]
+        if int(learner["learner_model_param"]["num_target"]) > 1:
+            return Outputs(prediction=PREDICT)
+    else:
+        dumped = booster.dump_model(num_iteration=1)
+        objective, count = dumped.get("objective", "").partition(" ")[0], dumped["num_class"]
+    if objective in _LABEL_OBJECTIVES:
+        return Outputs(prediction=PREDICT, labels=_number_classes(int(count)))
+    return (
+        _from_probabilities(PREDICT, int(count)) if objective in _PROBABILITY_OBJECTIVES else None
+    )
+
+
+def _read_graph(source: SourceModel, name: str, rows: Any, values: NDArray[Any]) -> Outputs | None:
+    """A label and its probabilities; a graph may hold several lists of classes."""
+    if values.dtype.kind == "f":
+        return None
+    seen = values[:, 0].tolist()
+    lists = [labels for labels in list_class_lists(source.path) if set(seen) <= set(labels)]
+    for output in (one.name for one in source.native.get_outputs() if one.name != name):
+        scores = to_matrix(source.call(output, rows))
+        counted = _number_classes(scores.shape[1])
+        fitting = [one for one in (*lists, counted) if len(one) == scores.shape[1]]
+        if _are_probabilities(scores) and set(seen) <= set(fitting[0]):
+            return Outputs(prediction=name, probability=output, labels=fitting[0])
+    return Outputs(prediction=name, labels=lists[0]) if lists else None
+
+
+def _guess_outputs(
+    name: str, values: NDArray[Any], request: ImportRequest, warnings: list[str]
+) -> Outputs:
+    if _are_probabilities(values) and not request.is_regression:
+        return _from_probabilities(name, values.shape[1])
+    are_floats = values.dtype.kind == "f"
+    if request.is_regression or values.shape[1] > 1 or (are_floats and not request.classes):
+        return Outputs(prediction=name)
+    if are_floats and (values % 1).any():
+        if values.min() < 0 or values.max() > 1:
+            raise ModelImportError("gives numbers that are no probabilities; leave out --classes")
+        return _from_probabilities(name, len(_BINARY))
+    seen = (False, True) if values.dtype == bool else tuple(sorted(set(values[:, 0].tolist())))
+    return Outputs(prediction=name, labels=_complete_labels(seen, request.classes, warnings))
+
+
+def _complete_labels(
+    seen: tuple[Any, ...], names: Sequence[str], warnings: list[str]
+) -> tuple[Any, ...]:
+    are_texts = isinstance(seen[0], str)
+    if isinstance(seen[0], bool):
+        return seen
+    if names:
+        lists = [tuple(names)] if are_texts else [_parse_names(names), tuple(range(len(names)))]
+        if fitting := [labels for labels in lists if set(seen) <= set(labels)]:
+            return fitting[0]
+        raise ModelImportError(f"answers {format_names(seen)}; list all of these in --classes")
+    if len(seen) == 1 or len(seen) > _MOST_GUESSED_CLASSES:
+        raise ModelImportError(
+            f"does not list its classes, and gives {len(seen):,} on the sample; list all with "
+            "--classes, or pass --regression if its answers are amounts"
+        )
+    warnings.append(
+        f"the model does not list its classes, and any answer but {format_names(seen)} will count "
+        "as a failure; list all with --classes, or pass --regression if they are amounts"
+    )
+    return seen
+
+
+def _name_classes(labels: tuple[Any, ...], names: Sequence[str]) -> tuple[Any, ...]:
+    texts = [class_text(label) for label in labels]
+    if not names or set(names) == set(texts):
+        return labels
+    if len(names) != len(labels):
+        raise ModelImportError(
+            f"has {len(labels)} classes ({format_names(texts)}), and --classes names {len(names)}; "
+            "give one name for each, in this order"
+        )
+    return _parse_names(names)
+
+
+def _parse_names(names: Sequence[str]) -> tuple[Any, ...]:
+    are_numbers = all(re.fullmatch(r"0|-?[1-9][0-9]{0,17}", name) for name in names)
+    return tuple(map(int, names)) if are_numbers else tuple(names)
+
+
+def _from_probabilities(name: str, count: int) -> Outputs:
+    return Outputs(prediction=None, probability=name, labels=_number_classes(count), is_argmax=True)
+
+
+def _number_classes(count: int) -> tuple[int, ...]:
+    return tuple(range(count)) if count > 1 else _BINARY
+
+
+def _are_probabilities(values: NDArray[Any]) -> bool:
+    if values.dtype.kind != "f" or values.shape[1] == 1 or values.min() < -_SUM_TOLERANCE:
+        return False
+    return np.allclose(values.sum(axis=1), 1, atol=_SUM_TOLERANCE)

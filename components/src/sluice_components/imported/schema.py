@@ -1,0 +1,114 @@
+"""Widens the schema from what the sample has to what the model takes, by asking the model."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import Any, Final
+
+import numpy as np
+import pandas as pd
+from sluice_package.imported.model import ImportedModel
+from sluice_package.predictor import Predictions
+from sluice_package.schema import ColumnType
+
+from sluice_components.imported.comparison import ask_model, count_differences
+from sluice_components.imported.sample import Feature
+
+PROBE_ROWS: Final = 2000
+_UNKNOWN_TEXT: Final = "a text that no sample has"
+
+
+def with_inputs(model: ImportedModel, features: Sequence[Feature]) -> ImportedModel:
+    """The same model, given its columns in the types of these features."""
+    inputs = tuple(feature.input for feature in features)
+    return ImportedModel(model.source, model.description.model_copy(update={"inputs": inputs}))
+
+
+def widen_features(
+    model: ImportedModel, features: Sequence[Feature], rows: pd.DataFrame, warnings: list[str]
+) -> list[Feature]:
+    """Allow fractions, missing values and new texts wherever the model answers them."""
+    features = _allow_fractions(model, features, rows[:: len(rows) // PROBE_ROWS + 1])
+    model = with_inputs(model, features)
+    nullable = _select(
+        [one.column.name for one in features if not _is_whole(one)],
+        lambda names: _answers_with(model, rows, names, np.nan),
+    )
+    texts = [one.column.name for one in features if one.column.type is ColumnType.STRING]
+    free = _select(texts, lambda names: _answers_with(model, rows, names, _UNKNOWN_TEXT))
+    widened = []
+    for one in features:
+        name = one.column.name
+        rules = {"nullable": one.column.nullable or name in nullable} | _find_bounds(one)
+        if name in texts and name not in free:
+            rules |= _list_categories(one, warnings)
+        if one.learned and rows[name].count() and not rows[name].isin(one.learned).any():
+            warnings.append(
+                f"{name}: no value in the sample is a category of the model; check the column"
+            )
+        widened.append(replace(one, column=one.column.model_copy(update=rules)))
+    return widened
+
+
+def _allow_fractions(
+    model: ImportedModel, features: Sequence[Feature], rows: pd.DataFrame
+) -> list[Feature]:
+    """Whole numbers and truth values reach the model as floats where that changes no answer."""
+    expected = ask_model(model, rows)
+
+    def convert(names: Sequence[str]) -> list[Feature]:
+        return [_to_float(one) if one.column.name in names else one for one in features]
+
+    def changes_nothing(names: Sequence[str]) -> bool:
+        found = _try_asking(with_inputs(model, convert(names)), rows)
+        return found is not None and not count_differences(expected, found)
+
+    return convert(_select([f.column.name for f in features if _is_whole(f)], changes_nothing))
+
+
+def _is_whole(feature: Feature) -> bool:
+    """Whether the model gets it in a type that has neither fractions nor missing values."""
+    taken = feature.input
+    return taken.categories is None and taken.dtype.startswith(("int", "uint", "bool"))
+
+
+def _to_float(feature: Feature) -> Feature:
+    return replace(feature, input=feature.input.model_copy(update={"dtype": "float64"}))
+
+
+def _find_bounds(feature: Feature) -> dict[str, Any]:
+    """What an integer column may hold: a cast to fewer bits would wrap around."""
+    dtype = feature.input.dtype
+    if feature.column.type is not ColumnType.INTEGER or dtype == "int64":
+        return {}
+    if _is_whole(feature):
+        return {"minimum": float(np.iinfo(dtype).min), "maximum": float(np.iinfo(dtype).max)}
+    return {} if feature.is_type_known else {"type": ColumnType.FLOAT}
+
+
+def _list_categories(feature: Feature, warnings: list[str]) -> dict[str, Any]:
+    if feature.learned and not feature.column.personal:
+        return {"categories": tuple(map(str, feature.learned))}
+    warnings.append(
+        f"{feature.column.name}: the model fails on some texts, which the schema cannot list; such "
+        "requests will count as errors of the model"
+    )
+    return {}
+
+
+def _select(names: list[str], holds: Callable[[list[str]], bool]) -> list[str]:
+    """Those of which it holds; usually one call settles all."""
+    return names if not names or holds(names) else [name for name in names if holds([name])]
+
+
+def _answers_with(model: ImportedModel, rows: pd.DataFrame, names: list[str], value: Any) -> bool:
+    probe = rows[:1].copy()
+    for name in names:
+        probe[name] = pd.NaT if probe[name].dtype.kind == "M" else value
+    return _try_asking(model, probe) is not None
+
+
+def _try_asking(model: ImportedModel, rows: pd.DataFrame) -> Predictions | None:
+    try:
+        return ask_model(model, rows)
+    except Exception:  # noqa: BLE001 - a model may raise anything
+        return None

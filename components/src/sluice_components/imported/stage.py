@@ -1,0 +1,250 @@
+"""Makes a package of a model that was trained elsewhere.
+
+Law: the model's files are copied and never pickled anew, so the same model, sample and environment
+give the same digest again.
+"""
+
+import os
+import shutil
+import warnings
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+import pandas as pd
+import yaml
+from sklearn.exceptions import InconsistentVersionWarning
+from sluice_package.atomic_write import write_atomically
+from sluice_package.compiled import Compilation
+from sluice_package.contract import Contract
+from sluice_package.imported.description import SOURCE, Description, Format
+from sluice_package.imported.flavours import SourceModel
+from sluice_package.imported.model import ImportedModel, convert_rows
+from sluice_package.layout import MODEL
+from sluice_package.model_loader import format_exception
+from sluice_package.package import IMPORT, ModelPackage
+from sluice_package.portable.session_inputs import Columns
+from sluice_package.predictor import Predictions
+from sluice_package.schema import Schema
+from sluice_package.seal import seal
+
+from sluice_components.compile import compile_model
+from sluice_components.credentials import strip_login
+from sluice_components.errors import ComponentError
+from sluice_components.imported.baseline import build_profile, measure_quality
+from sluice_components.imported.card import build_card
+from sluice_components.imported.comparison import ask_model, require_same_answers
+from sluice_components.imported.download import download_model
+from sluice_components.imported.features import Features, read_features
+from sluice_components.imported.files import StoredModel, copy_model
+from sluice_components.imported.lineage import REQUIREMENTS, build_lineage, compare_versions
+from sluice_components.imported.onnx_graph import wrap_graph
+from sluice_components.imported.outputs import find_outputs
+from sluice_components.imported.request import ImportRequest, ModelImportError
+from sluice_components.imported.sample import SampleTable
+from sluice_components.imported.schema import widen_features, with_inputs
+from sluice_components.model_inputs import class_text
+
+FEW_ROWS: Final = 500
+_LONGEST_CAUSE: Final = 400
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Imported:
+    """What came of an import."""
+
+    package: ModelPackage
+    compilation: Compilation
+    unused: list[str]
+    """Columns of the sample that are neither input nor target."""
+    warnings: list[str]
+    example: Columns
+    """The first row of the sample."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Examined:
+    model: ImportedModel
+    contract: Contract
+    rows: pd.DataFrame
+    expected: Predictions
+    """The source model's answers, to columns in the types of its signature or of the sample."""
+
+
+def import_model(
+    request: ImportRequest, to: Path, on_step: Callable[[str], None] = lambda _: None
+) -> Imported:
+    """Write the package into a new folder, which is removed again if the import fails.
+
+    Raises:
+        ModelImportError: The model cannot be loaded or understood, or its package differs from it.
+        DataError: The sample cannot be read, or does not fit the model.
+    """
+    os.environ.setdefault("MLFLOW_DISABLE_TELEMETRY", "true")  # before anything imports MLflow
+    to.mkdir(parents=True)
+    try:
+        # libraries warn of the odd rows by which the schema is found
+        with (
+            TemporaryDirectory(prefix="sluice-import-") as scratch,
+            warnings.catch_warnings(action="ignore"),
+        ):
+            return _import(request, Path(scratch), to, on_step)
+    except BaseException as failed:
+        shutil.rmtree(to, ignore_errors=True)
+        if isinstance(failed, ModelImportError):
+            raise ModelImportError(f"{strip_login(request.model)}: {failed}") from failed
+        raise
+
+
+def _import(
+    request: ImportRequest, scratch: Path, to: Path, on_step: Callable[[str], None]
+) -> Imported:
+    on_step("loading the model")
+    path, name = download_model(request.model, request.tracking_uri, scratch / "download")
+    stored = copy_model(path, scratch / SOURCE)
+    shutil.copytree(scratch / SOURCE, to / SOURCE)
+    notes = list(compare_versions(to / SOURCE))
+    source, known = _load(scratch / SOURCE, stored, notes)
+
+    on_step("reading the sample")
+    sample = SampleTable(request, source.native, known)
+    notes += sample.warnings
+    if sample.rows < FEW_ROWS:
+        notes.append(
+            f"the sample has only {sample.rows} rows, so monitoring will see only large drift; "
+            "give some thousands"
+        )
+
+    on_step("asking the model")
+    with _explain_failure(sample):
+        found = _examine(source, known, sample, request, notes)
+    model, contract, rows, metrics = found.model, found.contract, found.rows, {}
+    if request.target:
+        rows = rows.assign(**{request.target: sample.read_truth(model.description.outputs.classes)})
+        metrics = measure_quality(model, contract, rows, notes)
+
+    on_step("compiling")
+    graph = wrap_graph(model, contract, rows) if stored.storage.format is Format.ONNX else None
+    compilation = compile_model(model, contract, found.rows, to, graph)
+    lineage = build_lineage(name, to / SOURCE, model, sample)
+    _write_descriptions(model, contract, lineage["environment"]["requirements"], to)
+    hidden = [*sample.free_texts, *request.personal]
+    seal(
+        to,
+        contract=contract,
+        profile=build_profile(contract, rows, found.expected, hidden),
+        lineage=lineage,
+        metrics=metrics,
+        card=build_card(contract, lineage, metrics.get("metrics", {}), compilation, notes),
+    )
+
+    on_step("comparing the package with the model")
+    package = ModelPackage.open(to)
+    with _explain_failure(sample):
+        require_same_answers(package, found.rows, found.expected)
+    return Imported(
+        package=package,
+        compilation=compilation,
+        unused=sample.unused,
+        warnings=notes,
+        example={name: found.rows[name][:1].to_numpy() for name in found.rows.columns},
+    )
+
+
+def _load(folder: Path, stored: StoredModel, notes: list[str]) -> tuple[SourceModel, Features]:
+    try:
+        with warnings.catch_warnings(record=True, action="always") as caught:
+            source = SourceModel(folder, stored.storage)
+        if not hasattr(source.native, "predict") and stored.storage.format is not Format.ONNX:
+            raise ModelImportError(  # noqa: TRY301 - passes below
+                f"holds a {type(source.native).__name__}, which cannot predict; save the fitted "
+                "estimator or pipeline alone"
+            )
+        known = read_features(source, stored.signature)
+    except ModelImportError:
+        raise
+    except ModuleNotFoundError as absent:
+        raise ModelImportError(
+            f"needs the module {absent.name}, which is not installed here; install it, or log your "
+            "own modules with the model as MLflow's `code_paths`"
+        ) from absent
+    except (Exception, SystemExit) as raised:
+        raise ModelImportError(
+            f"cannot be loaded as {stored.storage.format}: {_format_cause(raised)}; save it again "
+            "with the library versions installed here, and with cloudpickle if it has your own code"
+        ) from raised
+    other = [w.message for w in caught if isinstance(w.message, InconsistentVersionWarning)]
+    if other and not notes:
+        notes.append(
+            f"the model was saved with scikit-learn {other[0].original_sklearn_version} (here "
+            f"{other[0].current_sklearn_version}); compare some answers with those of its own "
+            "environment"
+        )
+    return source, known
+
+
+def _examine(
+    source: SourceModel,
+    known: Features,
+    sample: SampleTable,
+    request: ImportRequest,
+    notes: list[str],
+) -> _Examined:
+    rows = sample.read_inputs(sample.features)
+    inputs = tuple(feature.input for feature in sample.features)
+    outputs = find_outputs(source, convert_rows(rows, inputs, known.form), request, notes)
+    model = ImportedModel(
+        source, Description(storage=source.storage, form=known.form, inputs=inputs, outputs=outputs)
+    )
+    expected = ask_model(model, rows)
+    features = widen_features(model, sample.features, rows, notes)
+    target = request.target or "target"
+    while target in rows:
+        target += "_"
+    return _Examined(
+        model=with_inputs(model, features),
+        contract=Contract(
+            input=Schema(columns=tuple(feature.column for feature in features)),
+            target=target,
+            classes=tuple(map(class_text, outputs.classes)),
+        ),
+        rows=sample.read_inputs(features),
+        expected=expected,
+    )
+
+
+@contextmanager
+def _explain_failure(sample: SampleTable) -> Iterator[None]:
+    """What a model raises may quote its inputs."""
+    try:
+        yield
+    except ComponentError:
+        raise
+    except (Exception, SystemExit) as raised:
+        is_personal = any(feature.column.personal for feature in sample.features)
+        cause = type(raised).__name__ if is_personal else _format_cause(raised)
+        raise ModelImportError(
+            f"fails on the sample: {cause}; give rows as the model got them in training, "
+            "best as Parquet, which keeps types"
+        ) from raised
+
+
+def _format_cause(raised: BaseException) -> str:
+    """MLflow quotes the whole input before the cause; XGBoost adds a stack trace."""
+    text = format_exception(raised).partition("\\nStack trace")[0]
+    return text.rpartition("'. Error: ")[2][:_LONGEST_CAUSE]
+
+
+def _write_descriptions(
+    model: ImportedModel, contract: Contract, requirements: list[str], to: Path
+) -> None:
+    from sluice_components.package.signature import build_signature  # noqa: PLC0415 - slow
+
+    signature = build_signature(contract, getattr(model, "classes_", None)).to_dict()
+    document = {"flavors": {"sluice": {"description": IMPORT}}, "signature": signature}
+    write_atomically(to / MODEL, yaml.safe_dump(document).encode())
+    write_atomically(to / IMPORT, model.description.model_dump_json().encode())
+    write_atomically(to / REQUIREMENTS, "".join(f"{line}\n" for line in requirements).encode())

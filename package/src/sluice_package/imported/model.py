@@ -1,0 +1,105 @@
+"""An imported model of any flavour, with the methods of a scikit-learn estimator."""
+
+import weakref
+from collections.abc import Sequence
+from contextlib import ExitStack
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import numpy as np
+import pandas as pd
+from numpy.typing import NDArray
+
+from sluice_package.imported.description import SOURCE, Description, Format, Input, InputForm
+from sluice_package.imported.flavours import SourceModel
+from sluice_package.package import IMPORT, ModelPackage
+
+
+class ImportedModel:
+    """Takes the columns of the contract; has `classes_` and `predict_proba` where they apply."""
+
+    def __init__(self, source: SourceModel, description: Description) -> None:
+        self.source = source
+        self.native = source.native
+        self.description = description
+        self.is_argmax = description.outputs.is_argmax
+        self._outputs = description.outputs
+        if self._outputs.classes:
+            self.classes_ = pd.Index(self._outputs.classes).to_numpy()
+        if self._outputs.probability is not None:
+            self.predict_proba = self._predict_probabilities
+
+    def predict(self, frame: pd.DataFrame) -> NDArray[Any]:
+        """A class or a number for each row."""
+        if self._outputs.prediction is None:
+            return np.asarray(self.classes_[self._predict_probabilities(frame).argmax(axis=1)])
+        answers = to_matrix(self.call(self._outputs.prediction, frame)).reshape(len(frame))
+        if not self._outputs.classes:
+            return answers
+        places = {label: place for place, label in enumerate(self._outputs.labels)}
+        try:
+            return np.asarray(self.classes_[[places[label] for label in answers.tolist()]])
+        except KeyError:
+            raise UnknownClassError("package it again, with all its classes in --classes") from None
+
+    def _predict_probabilities(self, frame: pd.DataFrame) -> NDArray[np.float64]:
+        assert self._outputs.probability is not None
+        result = self.call(self._outputs.probability, frame)
+        if self.source.storage.format is Format.ONNX and isinstance(result, list):  # of a ZipMap
+            result = [[row[label] for label in self._outputs.labels] for row in result]
+        found = to_matrix(result).astype(np.float64)
+        if not np.isfinite(found).all():
+            raise ValueError("a probability is not finite")
+        is_of_second_class = found.shape[1] < len(self._outputs.labels)
+        return np.hstack([1 - found, found]) if is_of_second_class else found
+
+    def call(self, output: str, frame: pd.DataFrame) -> Any:
+        """One output as the source model gives it."""
+        rows = convert_rows(frame, self.description.inputs, self.description.form)
+        return self.source.call(output, rows)
+
+
+class UnknownClassError(ValueError):
+    """The model gave a label that is not among the classes of its package."""
+
+
+def to_matrix(result: Any) -> NDArray[Any]:
+    """An array, list, series, frame or dictionary of answers, with one row for each."""
+    values = result if isinstance(result, np.ndarray) else pd.DataFrame(result).to_numpy()
+    return values.reshape(len(values), -1)
+
+
+def convert_rows(frame: pd.DataFrame, inputs: Sequence[Input], form: InputForm) -> Any:
+    """The rows in the types and the form that the model takes."""
+    rows = pd.DataFrame({one.name: _convert_column(frame[one.name], one) for one in inputs})
+    if form == "frame":
+        return rows
+    return rows.to_numpy() if form == "matrix" else rows.to_numpy().ravel()
+
+
+def _convert_column(values: "pd.Series[Any]", wanted: Input) -> Any:
+    dtype = pd.api.types.pandas_dtype(wanted.dtype)
+    if wanted.categories is not None:
+        places = {category: place for place, category in enumerate(wanted.categories)}
+        codes = [places.get(value, -1) for value in values.tolist()]
+        return pd.Categorical.from_codes(codes, pd.Index(wanted.categories, dtype=dtype))
+    if isinstance(dtype, pd.DatetimeTZDtype):
+        values = pd.to_datetime(values, utc=True)
+    return values.array.astype(dtype)
+
+
+def load_imported(package: ModelPackage) -> ImportedModel:
+    """Load a copy of the verified bytes: libraries want paths, and Python writes beside modules."""
+    description = Description.model_validate_json(package.read(IMPORT))
+    storage = description.storage
+    with ExitStack() as cleanup:
+        folder = Path(cleanup.enter_context(TemporaryDirectory(prefix="sluice-source-")))
+        for path in package.manifest.files:
+            if path.startswith(SOURCE):
+                (folder / path).parent.mkdir(parents=True, exist_ok=True)
+                (folder / path).write_bytes(package.read(path))
+        source = SourceModel(folder / SOURCE, storage)
+        if storage.code or storage.format is Format.PYFUNC:  # it may read its files at any time
+            weakref.finalize(source, cleanup.pop_all().close)
+    return ImportedModel(source, description)

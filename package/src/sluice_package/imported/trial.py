@@ -1,0 +1,50 @@
+"""Tries a package in another Python, such as that of the model servers."""
+
+import pickle
+import subprocess
+import sys
+from pathlib import Path
+from typing import Final
+
+from sluice_package.errors import PackageError
+from sluice_package.model_loader import format_exception
+from sluice_package.package import ModelPackage
+from sluice_package.portable.session_inputs import Columns
+from sluice_package.predictor import NoAnswerError, load_predictor
+
+TIMEOUT_SECONDS: Final = 300
+
+
+def try_package(python: Path, folder: Path, columns: Columns) -> str:
+    """Why the package gives no answer there; empty if it does."""
+    # isolated: modules of the current folder and of PYTHONPATH do not travel with a package
+    command = [str(python), "-I", "-m", __name__, str(folder)]
+    rows = pickle.dumps(dict(columns))
+    try:
+        ended = subprocess.run(
+            command, input=rows, capture_output=True, timeout=TIMEOUT_SECONDS, check=False
+        )
+    except subprocess.TimeoutExpired:
+        return f"no answer within {TIMEOUT_SECONDS} s"
+    if not ended.returncode:
+        return ""
+    last_line = ended.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+    return last_line.removeprefix(f"{folder}: ") or f"it ended with status {ended.returncode}"
+
+
+def _answer(folder: str) -> None:
+    columns = pickle.load(sys.stdin.buffer)  # noqa: S301 - written by `try_package`
+    try:
+        load_predictor(ModelPackage.open(folder)).predict_columns(columns)
+    except NoAnswerError as failed:
+        cause = failed.__cause__
+        is_absent = isinstance(cause, ImportError)
+        sys.exit(
+            f"{format_exception(cause)}; install it there" if cause and is_absent else str(failed)
+        )
+    except PackageError as unusable:
+        sys.exit(str(unusable))
+
+
+if __name__ == "__main__":
+    _answer(sys.argv[1])

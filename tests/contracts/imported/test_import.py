@@ -1,0 +1,288 @@
+"""`sluice package --from`, with real models, a real registry and the real runtime."""
+
+import json
+import pickle
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import numpy as np
+import pandas as pd
+import pytest
+from command_line import sluice
+from eventually import eventually
+from foreign_models import INPUTS, KINDS, LIVE, SAMPLE, TRAIN, fit_pipeline, save_function
+from serving_process import Server, running
+from sluice_components.evaluate.champion import load_champion
+from sluice_components.registry import connect
+from sluice_package.example_requests import DATATYPES
+from sluice_package.package import ModelPackage
+from sluice_package.reference import Reference
+
+pytestmark = pytest.mark.filterwarnings("ignore")  # of the libraries that save the models
+NO_SERVER = {"SLUICE_SERVING_PYTHON": "absent"}
+"""Spares the trial in another process."""
+
+
+def package(folder, model, *options, data="sample.csv", variables=NO_SERVER):
+    words = ("package", "--from", model, "--data", data, "-o", "json", *options)
+    done = sluice(folder, *words, **variables)
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout)
+
+
+def refuse(folder, model, *options, data="sample.csv"):
+    done = sluice(folder, "package", "--from", model, "--data", data, "--to", "refused", *options)
+    assert done.returncode == 1, done.stderr
+    assert not [*folder.glob("refused"), *folder.glob(".importing-*")]
+    return done.stderr
+
+
+def predict(folder, model, rows=LIVE):
+    rows.to_parquet(folder / "live.parquet")
+    done = sluice(folder, "predict", model, "live.parquet", "-o", "out.parquet")
+    assert done.returncode == 0, done.stderr
+    return pd.read_parquet(folder / "out.parquet")
+
+
+def assert_same(answers, saved):
+    assert list(answers["prediction"]) == pytest.approx(saved.predictions.tolist(), abs=1e-5)
+    if saved.probabilities is not None:
+        assert np.allclose(answers["confidence"], saved.probabilities.max(axis=1), atol=1e-5)
+
+
+def dump(folder, model):
+    (folder / "own.pkl").write_bytes(pickle.dumps(model))
+    return "own.pkl"
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("import")
+    SAMPLE.to_csv(folder / "sample.csv", index=False)
+    return folder
+
+
+@pytest.fixture(scope="module")
+def saved(folder):
+    return {kind: save(folder / kind) for kind, save in KINDS.items()}
+
+
+@pytest.fixture(scope="module")
+def made(folder, saved):
+    return {kind: package(folder, kind, *one.options) for kind, one in saved.items()}
+
+
+@pytest.fixture(scope="module")
+def server(folder, made):
+    """All kinds in one process, as under Seldon Core 2; each also without its compiled model."""
+    for kind, one in made.items():
+        for name, compiled in ((kind, True), (f"{kind}-original", False)):
+            parameters = {"uri": one["package"], "extra": {"compiled": compiled}}
+            settings = json.loads(Path(one["package"], "model-settings.json").read_text())
+            (folder / "server" / name).mkdir(parents=True)
+            (folder / "server" / name / "model-settings.json").write_text(
+                json.dumps(settings | {"name": name, "parameters": parameters})
+            )
+    first = made["pickle"]
+    with running(
+        Server(folder=folder / "server", package=first["package"], digest=first["digest"])
+    ) as up:
+        yield up
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_the_runtime_answers_new_rows_as_the_trained_model(server, saved, made, kind):
+    inputs = [
+        {
+            "name": one["name"],
+            "shape": [len(LIVE)],
+            "datatype": DATATYPES[one["type"]],
+            "data": LIVE[one["name"]].tolist(),
+        }
+        for one in made[kind]["inputs"]
+    ]
+    for path in (f"/v2/models/{kind}", f"/v2/models/{kind}-original"):
+        eventually(lambda path=path: server.status(f"{path}/ready") == 200, within=120)
+        answer = server.client.post(f"{path}/infer", json={"inputs": inputs}, timeout=120)
+        assert answer.status_code == 200, answer.text
+        assert_same({one["name"]: one["data"] for one in answer.json()["outputs"]}, saved[kind])
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_batch_is_answered_as_by_the_trained_model(folder, saved, made, kind):
+    assert_same(predict(folder, made[kind]["package"]), saved[kind])
+
+
+def test_what_has_a_converter_is_compiled(made):
+    left = {kind: one["compilation"] for kind, one in made.items() if one["engine"] != "onnx"}
+    assert set(left) <= {"pyfunc-40", "pyfunc-60"}, "\n".join(map(str, left.items()))
+
+
+def test_a_monitor_gets_inputs_answers_and_quality(made):
+    reference = Reference.from_package(ModelPackage.open(made["pickle"]["package"]))
+    assert (list(reference.inputs), set(reference.answers)) == (
+        INPUTS,
+        {"prediction", "confidence"},
+    )
+    assert 1 - reference.performance.loss == pytest.approx(
+        fit_pipeline().score(SAMPLE, SAMPLE["left"])
+    )
+    assert Reference.from_package(ModelPackage.open(made["xgboost"]["package"])).performance is None
+
+
+def test_rows_unlike_the_sample_are_answered_where_the_model_takes_them(folder, made):
+    rows = LIVE[:4].assign(age=[17.5, 500, np.nan, 30], city=["Rome", None, "Bern", "Oslo"])
+    for kind in ("booster.txt", "booster.ubj"):
+        assert predict(folder, made[kind]["package"], rows)["prediction"].notna().all()
+    answers = predict(folder, made["pickle"]["package"], rows)
+    assert answers["prediction"].isna().tolist() == [False, False, True, False]
+
+
+def test_a_strict_encoder_gives_the_schema_all_its_categories(folder):
+    city = package(folder, dump(folder, fit_pipeline("error")))["inputs"][2]
+    assert (city["categories"], city["nullable"]) == (["Bern", "Köln", "Oslo", "Pisa"], False)
+
+
+@pytest.mark.parametrize(
+    "names", [("1", "2", "3", "4"), (" a", " b", " c", " ?"), ("a", "b", "?", "-")]
+)
+def test_cells_of_a_text_file_reach_the_model_as_it_has_learned_them(folder, names):
+    renamed = {"city": dict(zip(sorted(set(TRAIN["city"])), names, strict=True))}
+    model, rows = fit_pipeline(rows=TRAIN.replace(renamed)), SAMPLE.replace(renamed)
+    rows.to_csv(folder / "odd.csv", index=False, sep=";", decimal=",")
+    found = package(folder, dump(folder, model), "--target", "left", data="odd.csv")
+    assert found["metrics"]["accuracy"] == pytest.approx(model.score(rows, rows["left"]), abs=1e-5)
+    assert predict(folder, found["package"], rows)["prediction"].tolist() == [*model.predict(rows)]
+
+
+def test_another_process_in_another_folder_gives_the_same_digest(folder, made, tmp_path):
+    shutil.copytree(folder / "cloudpickle", tmp_path / "cloudpickle")
+    words = ["--from", "cloudpickle", "--data", folder / "sample.csv", "--target", "left"]
+    command = [Path(sys.executable).with_name("sluice"), "package", *words]
+    said = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True).stdout
+    assert made["cloudpickle"]["digest"] in said
+    assert "not used: shop, level, score" in said
+    assert "run this again with `--register NAME`" in said
+
+
+def test_a_version_of_another_registry_becomes_one_of_the_workspace(folder, saved):
+    uri = f"sqlite:///{folder}/theirs.db"
+    client = connect(uri)
+    experiment = client.create_experiment("theirs", str(folder / "their-artifacts"))
+    run = client.create_run(experiment).info.run_id
+    logged = client.create_logged_model(experiment, "model", source_run_id=run)
+    client.log_model_artifacts(logged.model_id, str(folder / "pickle"))
+    client.create_registered_model("Churn")
+    client.create_model_version("Churn", logged.artifact_location, run)
+    client.set_registered_model_alias("Churn", "best", "1")
+
+    options = ("--registry", uri, "--register", "churn", "--target", "left")
+    models = ("models:/Churn/1", "models:/Churn@best", f"runs:/{run}/model")
+    found = [package(folder, model, *options) for model in models]
+
+    assert [one["model"] for one in found] == [*2 * ["models:/churn/1"], "models:/churn/2"]
+    assert_same(predict(folder, "models:/churn@challenger"), saved["pickle"])
+    assert "churn/1" in sluice(folder, "runs").stdout
+    assert sluice(folder, "rollout", "init", "churn").returncode == 0
+    champion = load_champion(Path(found[0]["package"])).model
+    assert [*champion.predict(LIVE)] == [*saved["pickle"].predictions]
+    assert "cannot be downloaded" in refuse(folder, "models:/Churn/7", "--registry", uri)
+    assert "is a package already" in refuse(folder, "models:/churn/1")
+
+
+def test_a_library_that_the_server_lacks_is_named(folder, tmp_path):
+    def answer(rows):
+        return rows["net income"] * len(__import__("fastavro").__name__)
+
+    found = package(folder, save_function(tmp_path / "model", answer), variables={})
+    assert "cannot serve this package" in found["warnings"][-1]
+    assert "No module named 'fastavro'" in found["warnings"][-1]
+
+
+def test_one_float_is_a_probability_if_two_classes_are_named(folder, tmp_path):
+    model = save_function(tmp_path / "model", lambda rows: rows["age"] / 99)
+    answers = predict(folder, package(folder, model, "--classes", "young,old")["package"])
+    assert [*answers["prediction"]] == [*np.where(LIVE["age"] >= 50, "old", "young")]
+
+
+def test_personal_values_stand_nowhere_in_the_package(folder, tmp_path):
+    model = save_function(
+        tmp_path / "model", lambda rows: rows["age"], input_example=SAMPLE[INPUTS]
+    )
+    found = package(folder, model, "--personal", "city", "--regression")
+    files = (path for path in Path(found["package"]).rglob("*") if path.is_file())
+    assert [path for path in files if b"Oslo" in path.read_bytes()] == []
+
+
+@pytest.mark.parametrize(
+    ("function", "message"),
+    [
+        (lambda rows: np.random.default_rng().random(len(rows)), "rows differently"),
+        (lambda rows: rows["age"] - rows["age"].mean(), "row 1 differently when it is asked alone"),
+        (lambda rows: rows["age"], "pass --regression"),
+        (lambda rows: rows["age"] / 0, "an answer is not finite"),
+        (lambda rows: [1.5], "gives 1 answers"),
+        (lambda rows: np.ones((len(rows), 2)), "not the probabilities"),
+        (lambda rows: rows["height"], "fails on the sample: KeyError: 'height'"),
+    ],
+)
+def test_a_model_without_one_sure_answer_for_each_row_is_refused(
+    folder, tmp_path, function, message
+):
+    assert message in refuse(folder, save_function(tmp_path / "model", function))
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        ("absent.pkl", "absent.pkl: no such file"),
+        ("sample.csv", "does not tell the format"),
+        (".", "is part of the model"),
+        ("models:/churn/1 -w nowhere", "there is no registry"),
+        ("forest.joblib", "takes 2 columns, and would get 8"),
+        ("pickle --features age,city", "names its inputs"),
+        ("pickle --target age", "is one of its inputs"),
+        ("pickle --target lefts", "did you mean 'left'?"),
+        ("pickle --personal cty", "did you mean 'city'?"),
+        ("pickle --classes a,b,c", "has 2 classes (no, yes)"),
+        ("booster.ubj --target left", "name the classes in this order with --classes"),
+        ("pyfunc-40", "gives group, age; choose one with --answer"),
+        ("pyfunc-40 --answer group --classes old,new", "answers old, young"),
+        ("pickle --to skops", "holds files already"),
+    ],
+)
+def test_a_mistake_is_named(folder, saved, words, message):
+    assert message in refuse(folder, *words.split())
+
+
+@pytest.mark.parametrize(
+    "kind", ["words.pkl", "stopped.json", "booster.ubj", "booster.txt", "matrix.onnx"]
+)
+def test_half_a_file_is_refused(folder, saved, tmp_path, kind):
+    content = saved[kind].path.read_bytes()
+    (tmp_path / kind).write_bytes(content[: len(content) // 2])
+    assert "cannot be loaded as" in refuse(folder, tmp_path / kind)
+
+
+def test_a_sample_that_does_not_fit_is_refused(folder, saved):
+    SAMPLE.drop(columns="age").to_csv(folder / "bad.csv", index=False)
+    assert "there is no column 'age'" in refuse(folder, "pickle", data="bad.csv")
+    SAMPLE.assign(age=["old", *SAMPLE["age"][1:]]).to_csv(folder / "bad.csv", index=False)
+    assert "row 1: age: 'old' is not an integer" in refuse(folder, "pickle", data="bad.csv")
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "--from a",
+        "-o json verify a",
+        "--from a --data b --classes x,x",
+        "--from a --data b --alias c",
+        "--from a --data b --register c --alias latest",
+    ],
+)
+def test_a_wrong_command_line_does_nothing(tmp_path, words):
+    assert sluice(tmp_path, "package", *words.split()).returncode == 2
+    assert not list(tmp_path.iterdir())
