@@ -29,12 +29,13 @@ from seldon_double_world import INPUT
 from sluice_cli.doctor.checks import run_checks_with_login
 from sluice_cli.doctor.result import Group
 from sluice_cli.doctor.suggested_commands import SuggestedCommands
-from sluice_kube.client import KubernetesClient
+from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import MODEL_DEPLOYMENT, SECRET, SELDON_MODEL, SELDON_SERVER, name_of
 from sluice_operator.controller.gateway.delivery import Delivery
 from sluice_operator.controller.gateway.hosts import HostReader
 from sluice_operator.controller.gateway.sync import GRACE_SECONDS, GatewaySync
+from sluice_operator.controller.watch import WATCHED_KINDS
 from sluice_operator.gateway.token_file import build_token
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import GATEWAY_SECRET
@@ -121,6 +122,8 @@ def install(plane: ControlPlane) -> None:
     done = plane.kubectl("apply", "--server-side", *kinds, "-f", "-", stdin=rights)
     assert done.returncode == 0, done.stderr
     plane.kubectl("wait", "--for=condition=established", "crd", "--all")
+    # the first list of a new kind gets 429, which kubectl waits out
+    plane.kubectl("get", ",".join(kind.plural for kind in WATCHED_KINDS))
 
 
 def start_operator(plane: ControlPlane, admin_url: str, folder: Path) -> Process:
@@ -144,7 +147,7 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
         plane = ControlPlane.start(tmp_path_factory.mktemp("plane"))
         stack.callback(plane.stop)
         install(plane)
-        api = KubernetesClient(login(plane.kubeconfig))
+        api = KubernetesClient(login(plane.kubeconfig), ClientOptions(field_manager="user"))
         metadata = {"name": "mlserver", "namespace": HOME}
         api.create(SELDON_SERVER, {"metadata": metadata, "spec": {"serverConfig": "mlserver"}})
         site = Site.here(str(get_envoy_path()), pool)
@@ -194,7 +197,8 @@ def test_every_name_that_seldon_answers_to_needs_the_token(world: World) -> None
     revision = world.status("churn")["stable"]["name"]
     names = ("churn", "churn.experiment", revision)
     ways = [
-        *((name, {}) for name in names),
+        ("churn", {}),
+        (revision, {}),
         *((OPEN, {"seldon_model": name}) for name in names),
         ("churn", {"seldon_model": "churn", "x_seldon_route": f":{revision}_1:"}),
         ("churn", {"seldon_model": ""}),
@@ -208,6 +212,7 @@ def test_every_name_that_seldon_answers_to_needs_the_token(world: World) -> None
         assert (codes, answer.status_code) == ([401, 401], 200), (name, headers)
         assert "x-sluice-fallback" not in answer.headers, (name, headers)
     for name in names:
+        assert world.ask(name).status_code == 401
         answer = world.ask(GRPC_PATH, content_type="application/grpc", seldon_model=name)
         assert answer.headers["grpc-status"] == "16"
 

@@ -1,0 +1,72 @@
+"""What the operator does about gateways where no Envoy is needed to see it."""
+
+import random
+
+import pytest
+from memory_api_server import MemoryApiServer
+from sluice_kube.resources import DEPLOYMENT_LABEL, SELDON_DEPLOYMENT, SELDON_MODEL
+from sluice_operator.api.access import RateLimit, RateLimits
+from sluice_operator.api.fallback import Fallback
+from sluice_operator.controller.gateway.gateways import Gateways
+from sluice_operator.controller.gateway.hosts import HostReader
+from sluice_operator.controller.settings import settings_of
+from sluice_operator.errors import SpecError
+from sluice_operator.gateway.cluster_config import build_config
+from sluice_operator.gateway.cluster_routes import HostSettings, build_routes
+from sluice_operator.gateway.fallback import build_route_config
+from sluice_operator.gateway.policy import AccessPolicy
+from sluice_operator.gateway.token_file import build_token
+from sluice_operator.kube.cache import ObjectCache
+
+
+def build_object(name, **spec):
+    metadata = {"name": name, "namespace": "shop", "resourceVersion": "1"}
+    return {"metadata": metadata | {"labels": {DEPLOYMENT_LABEL: "churn"}}, "spec": spec}
+
+
+def test_on_seldon_1_a_protected_model_does_not_start_and_one_that_serves_is_reported():
+    store = ObjectCache()
+    gateways = Gateways(
+        cluster=MemoryApiServer(),
+        store=store,
+        namespaces=("shop",),
+        require_access=False,
+        notify=lambda _: None,
+    )
+    body = build_object("churn", backend={"type": "SeldonV1"}, access={"tokens": {}})
+    assert gateways.is_unguarded(body)
+    store.put(SELDON_DEPLOYMENT, build_object("churn"))
+    assert not gateways.is_unguarded(body)
+    access, _ = gateways.build_conditions(body)
+    assert (access.type, access.status) == ("AccessEnforced", False)
+    assert "Seldon Core 1" in access.message
+
+
+def test_a_deployment_with_the_name_of_a_revision_does_not_open_that_revision():
+    store, name = ObjectCache(), "churn-4f2a91c3"
+    reader = HostReader(MemoryApiServer(), store, "shop", require_access=False)
+
+    def list_domains():
+        hosts = reader.read({name: build_object(name)}, (), now=0)
+        return build_routes(hosts, require_access=False)["virtual_hosts"][0]["domains"]
+
+    assert "churn~4f2a91c3" in list_domains()
+    store.put(SELDON_MODEL, build_object(name))
+    assert "churn~4f2a91c3" not in list_domains()
+
+
+def test_a_gateway_in_a_namespace_that_is_not_watched_is_refused():
+    with pytest.raises(SpecError, match="bank is not watched"):
+        settings_of({"SLUICE_NAMESPACES": "shop", "SLUICE_GATEWAY_NAMESPACES": "bank"})
+
+
+def test_a_thousand_deployments_take_less_than_a_quarter_of_a_secret():
+    chance, limits = random.Random(1), RateLimits(per_client=RateLimit(requests=100))
+
+    def build_host(name):
+        tokens = tuple(build_token(client, chance.randbytes(36))[1] for client in "abcde")
+        answers = build_route_config(name, Fallback(), None, [f"{name}-4f2a91c3"])
+        return HostSettings(policy=AccessPolicy(tokens=tokens, limits=limits), answers=answers)
+
+    hosts = {f"m{number}": build_host(f"m{number}") for number in range(1000)}
+    assert len(build_config(hosts, require_access=False).archive) < (1 << 20) / 4
