@@ -16,7 +16,7 @@ import sys
 import tempfile
 import time
 from collections import Counter
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -24,8 +24,6 @@ from typing import Any
 
 import cloudpickle  # type: ignore[import-untyped]
 import httpx
-from sklearn.pipeline import make_pipeline
-from sklearn.preprocessing import FunctionTransformer
 from sluice_operator.evidence.envoy import EnvoyEvidence
 from sluice_operator.types import GateQuery
 
@@ -35,7 +33,7 @@ sys.path.insert(0, str(ROOT / "tests" / "support"))
 from eventually import eventually  # type: ignore[import-not-found]  # noqa: E402
 from laptop_world import WATCHED_HALF, Laptop, laptop_in  # type: ignore[import-not-found]  # noqa: E402
 from loan_requests import one_loan  # type: ignore[import-not-found]  # noqa: E402
-from packages import loan_model, seal_loans, write_model  # type: ignore[import-not-found]  # noqa: E402
+from packages import seal_loans, write_model  # type: ignore[import-not-found]  # noqa: E402
 
 FAULTS = ("raises", "hangs", "eats memory", "is killed")
 FALLBACK = {"timeout": "1s"}
@@ -123,22 +121,29 @@ def main() -> int:
     return 0 if all(claims.values()) else 1
 
 
+@dataclass(frozen=True)
+class FaultyModel:
+    """Answers at once, until the file `switch` exists."""
+
+    fault: str
+    switch: str
+    classes_: tuple[int, ...] = (0, 1)
+
+    def predict(self, frame: Any) -> list[int]:
+        """A class for each row, or the fault."""
+        if Path(self.switch).exists():
+            if self.fault == "raises":
+                raise ValueError(self.fault)
+            if self.fault == "eats memory":
+                eat_memory()
+            time.sleep(3600)
+        return [0] * len(frame)
+
+
 def build_package(folder: Path, fault: str = "") -> Path:
     """A model whose fault begins once the file `FOLDER.fault` exists."""
-    switch = folder.with_suffix(".fault")
-
-    def misbehave(frame: Any) -> Any:
-        if not switch.exists():
-            return frame
-        if fault == "eats memory":
-            eat_memory()
-        if fault == "raises":
-            raise ValueError(fault)
-        time.sleep(3600)
-        return frame
-
     write_model(folder, None)
-    model = make_pipeline(FunctionTransformer(misbehave), loan_model())
+    model = FaultyModel(fault, str(folder.with_suffix(".fault")))
     (folder / "model.pkl").write_bytes(cloudpickle.dumps(model))
     seal_loans(folder)
     return folder
@@ -179,17 +184,19 @@ def run_attempt(laptop: Laptop, fault: str, chance: random.Random, *, has_fallba
             for _ in range(requests):
                 time.sleep(chance.expovariate(PER_SECOND))
                 asked.append(users.submit(ask, client, laptop.url(), f"{candidate}-{len(asked)}"))
-                counts.poll()
+            counts.poll()
 
         send(HEALTHY_REQUESTS)
         begin_fault(laptop, candidate, package, fault)
         began = time.monotonic()
         while laptop.view()["weight"] and time.monotonic() - began < PATIENCE_SECONDS:
-            send(8)
+            send(4)
         seconds = time.monotonic() - began
-        while not all(one.done() for one in asked):
+        while wait(asked, timeout=0.005).not_done:
             counts.poll()
         counts.poll()
+    if laptop.view()["weight"]:
+        laptop.sluice("rollout", "abort", "loans")
     answers = [one.result() for one in asked]
     return {
         "fault": fault,

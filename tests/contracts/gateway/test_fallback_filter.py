@@ -137,6 +137,7 @@ def test_stable_answers_for_a_candidate_that_fails(gateway, fate):
     assert "x-seldon-route" not in answer.headers
     (_, first), (_, second) = gateway.asked
     assert ("x-sluice-fallback" in first, "x-sluice-fallback" in second) == (False, True)
+    assert second["x-sluice-deadline"].isdigit()
     assert first["x-request-id"] == second["x-request-id"]
     assert json.loads(second["x-sluice-outputs"])["minimum"] == "0"
 

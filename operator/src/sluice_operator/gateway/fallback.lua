@@ -81,6 +81,10 @@ local function can_repeat(headers)
   return is_inference and length and length > 0 and length <= MAX_BODY_BYTES
 end
 
+local function format_deadline(handle, timeout_ms)
+  return ("%.0f"):format(tonumber(handle:timestampString()) + timeout_ms)
+end
+
 function envoy_on_request(handle)
   local outputs = handle:filterContext():get("outputs")
   local fallback = handle:filterContext():get("fallback")
@@ -99,9 +103,8 @@ function envoy_on_request(handle)
     is_sticky = headers:get("x-seldon-route") ~= nil,
   })
   if fallback.timeout_ms then
-    local deadline = tonumber(handle:timestampString()) + fallback.timeout_ms
     headers:replace("x-envoy-upstream-rq-timeout-ms", fallback.timeout_ms)
-    headers:replace("x-sluice-deadline", ("%.0f"):format(deadline))
+    headers:replace("x-sluice-deadline", format_deadline(handle, fallback.timeout_ms))
   end
 end
 
@@ -126,15 +129,17 @@ end
 local function find_answer(handle, request, reason, failed)
   local deployment = handle:filterContext():get("deployment")
   local fallback = handle:filterContext():get("fallback")
+  local timeout_ms = fallback.timeout_ms or TIMEOUT_MS
   if request.is_binary then request.body = handle:base64Decode(request.body) end
   request.headers["x-sluice-fallback"] = reason
   for _, revision in ipairs(fallback.revisions) do
     if revision.name ~= failed then
       request.headers["seldon-model"] = revision.name
+      -- so that a server with a backlog skips what is no longer waited for
+      request.headers["x-sluice-deadline"] = format_deadline(handle, timeout_ms)
       -- raises while Envoy does not know the cluster yet
       local was_sent, headers, body = pcall(
-        handle.httpCall, handle, revision.cluster, request.headers, request.body,
-        fallback.timeout_ms or TIMEOUT_MS)
+        handle.httpCall, handle, revision.cluster, request.headers, request.body, timeout_ms)
       if was_sent and headers[":status"] == "200" and body then
         return revision.name, headers, body
       end
