@@ -29,10 +29,11 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
+from sluice_components.compile import compile_model
 from sluice_components.serving_test.runtime import find_serving_python
 from sluice_ledger.url import sqlite_url
 from sluice_operator.local.mlserver import MlServerRuntime
-from sluice_operator.types import DesiredTraffic
+from sluice_operator.types import DesiredTraffic, Revision
 
 ROOT = Path(__file__).parents[2]
 sys.path.insert(0, str(ROOT / "tests" / "support"))
@@ -45,10 +46,15 @@ from access_world import (  # type: ignore[import-not-found]  # noqa: E402
 from engine_world import (  # type: ignore[import-not-found]  # noqa: E402
     LOAN,
     local_engine,
-    packaged,
 )
 from identity_provider import (  # type: ignore[import-not-found]  # noqa: E402
     IdentityProvider,
+)
+from packages import (  # type: ignore[import-not-found]  # noqa: E402
+    LOAN_CONTRACT,
+    loan_model,
+    loan_package,
+    loans,
 )
 
 RESULT = ROOT / "build" / "bench" / "access.json"
@@ -110,8 +116,9 @@ def main() -> int:
         folder, runtime = Path(scratch), MlServerRuntime(python=find_serving_python())
         with local_engine(folder, runtime, sqlite_url(folder / "ledger.db")) as (engine, url):
             world, provider = AccessWorld(folder, engine, url), IdentityProvider()
-            revisions = {name: packaged(folder, f"{name}-one") for name in ("other", NAME)}
-            for name, revision in revisions.items():
+            digest = _build_package(folder / "package")
+            for name in ("other", NAME):
+                revision = Revision(name=f"{name}-one", uri=str(folder / "package"), digest=digest)
                 world.apply(name, tokens={}, oidc=provider.build_oidc(name))
                 world.settle(name, DesiredTraffic(stable=revision))
             figures = {
@@ -120,6 +127,14 @@ def main() -> int:
                 "others": _measure_flood(world, pool, turns),
             }
     return _report(figures)
+
+
+def _build_package(folder: Path) -> str:
+    """Compiled: behind a slow model, what the gateway costs would not show."""
+    model = loan_model()
+    if reason := compile_model(model, LOAN_CONTRACT, loans(), folder).reason:
+        raise SystemExit(reason)
+    return str(loan_package(folder, model))
 
 
 def _configure(world: AccessWorld, **access: Any) -> None:

@@ -9,8 +9,7 @@ from pathlib import Path
 
 from sluice_kube.errors import AlreadyExistsError, ConflictError
 from sluice_kube.interface import KubernetesApi
-from sluice_kube.resources import Object
-from sluice_operator.kube.rbac import SECRET
+from sluice_kube.resources import SECRET, Object
 from sluice_operator.laptop.gateway_sync import read_token_file
 from sluice_operator.laptop.home import Home
 from sluice_package.atomic_write import write_atomically
