@@ -26,7 +26,7 @@ from sluice_serving.trace import TraceLog
 ARRIVED_AT = ContextVar[float]("arrived_at")
 """When the body of the present request had been read, by `time.perf_counter`."""
 MAX_SMALL_BYTES = 256 << 10
-TURN_SECONDS = 15.0
+TURN_SECONDS = 60.0
 """A large request waits no longer for those before it, whose model may hang."""
 BODY = "sluice.body"
 """Key of the ASGI scope: the request as it was read here, so that it is not parsed again."""

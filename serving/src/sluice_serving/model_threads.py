@@ -67,7 +67,9 @@ class _Worker(threading.Thread):
 class ModelThreads:
     """One queue of calls; to be used from the event loop only."""
 
-    def __init__(self, max_waiting: int = MAX_WAITING) -> None:
+    def __init__(self, max_waiting: int = MAX_WAITING, wait_factor: float = 1) -> None:
+        """A call waits for a thread `wait_factor` times as long as it may then take."""
+        self._wait_factor = wait_factor
         self._max_waiting = max_waiting
         self._waiting = 0
         self._turn = asyncio.Lock()
@@ -82,13 +84,13 @@ class ModelThreads:
         return max(time.monotonic() - max(times), 0) if len(times) == MAX_THREADS else 0
 
     async def run(self, call: Callable[[], Result], seconds: float) -> Result:
-        """Wait for a thread, then for the call, each for so many seconds at most.
+        """Wait for a thread, then at most so many seconds for the call.
 
         Raises:
             OverloadedModelError: The call has not begun.
             ModelTimeoutError: It has not ended.
         """
-        worker = await self._wait_for_turn(seconds)
+        worker = await self._wait_for_turn(seconds * self._wait_factor)
         called = Future[Result]()
         future = asyncio.wrap_future(called)
         worker.calls.put((call, called))

@@ -16,6 +16,8 @@ MAX_SMALL_ROWS = 128
 MAX_SMALL_VALUES = 5_000
 """Are checked, and predicted by a compiled model, in about a millisecond."""
 MAX_WAITING_LARGE = 128
+LARGE_WAIT_FACTOR = 6
+"""Batch jobs send many large requests at once, and would rather wait than be refused."""
 ROWS_PER_TIMEOUT = 10_000
 STUCK_TIMEOUTS = 6
 """For so many timeouts hung calls may still end; a rollout has that time to remove their model."""
@@ -27,7 +29,7 @@ class Scheduler:
     def __init__(self, service: ModelService) -> None:
         self._service = service
         self._small = ModelThreads()
-        self._large = ModelThreads(MAX_WAITING_LARGE)
+        self._large = ModelThreads(MAX_WAITING_LARGE, LARGE_WAIT_FACTOR)
 
     @property
     def is_stuck(self) -> bool:
