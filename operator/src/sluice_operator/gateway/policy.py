@@ -91,15 +91,14 @@ def build_access_conditions(policy: AccessPolicy | None) -> tuple[Condition, ...
     if policy.problems:
         message = ". ".join(policy.problems)
         return (Condition(type=ACCESS_ENFORCED, status=False, reason="Closed", message=message),)
-    # a new message alone causes no status write, so it must say no more than the reason
-    reason, accepted = {
-        (False, False): ("Anonymous", "requests without a token"),
-        (True, False): ("ApiTokens", "API tokens"),
-        (False, True): ("Oidc", "JWTs"),
-        (True, True): ("ApiTokensAndOidc", "API tokens and JWTs"),
-    }[bool(policy.tokens), bool(policy.oidc)]
-    message = f"The gateway accepts {accepted}"
-    return (Condition(type=ACCESS_ENFORCED, status=True, reason=reason, message=message),)
+    count = len(policy.tokens)
+    accepted = (
+        "requests without a token" if policy.anonymous else "",
+        f"{count} API token{'s' * (count > 1)}" if count else "",
+        f"tokens of {policy.oidc.issuer}" if policy.oidc else "",
+    )
+    message = f"The gateway accepts {' and '.join(filter(None, accepted))}"
+    return (Condition(type=ACCESS_ENFORCED, status=True, reason="Enforced", message=message),)
 
 
 def _parse_access(body: Object) -> Access | None:
