@@ -230,3 +230,9 @@ def test_without_an_answer_the_first_error_stays_and_all_is_counted(gateway):
     for source in ("previous", "none"):
         labels = ('deployment="counted"', 'reason="error"', f'answer="{source}"')
         assert [line[-2:] for line in counted if all(one in line for one in labels)] == [" 1"]
+
+
+def test_a_request_without_a_length_passes_and_the_script_never_raises(gateway):
+    assert gateway.client.get("/v2/models/chain/ready").status_code == 501
+    errors = gateway.client.get(f"{gateway.admin.url}/stats", params={"filter": "lua.errors"})
+    assert errors.text == "http.users.lua.errors: 0\n"

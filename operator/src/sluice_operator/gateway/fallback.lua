@@ -75,7 +75,7 @@ end
 -- The request
 
 local function can_repeat(headers)
-  local length = tonumber(headers:get("content-length"))
+  local length = tonumber(headers:get("content-length") or "")
   local is_inference = headers:get(":method") == "POST"
     and headers:get(":path"):match("^[^?]*"):sub(-6) == "/infer"
   return is_inference and length and length > 0 and length <= MAX_BODY_BYTES
