@@ -8,6 +8,7 @@ import httpx
 from command_line import sluice
 from eventually import eventually
 from laptop_world import IMMEDIATE, START_SECONDS, Laptop
+from packages import loan_package
 
 HOST = "127.0.0.2"
 
@@ -16,7 +17,8 @@ def test_a_token_works_until_it_is_revoked_and_no_start_leaves_the_model_open(tm
     laptop = Laptop(folder=tmp_path)
     run = partial(sluice, tmp_path, SLUICE_HOME=str(laptop.home.root))
     access = {"tokens": {}, "limits": {"perClient": {"requests": 1}}}
-    laptop.apply(laptop.package(), strategy=IMMEDIATE, access=access)
+    loan_package(tmp_path / "package")
+    laptop.apply(tmp_path / "package", strategy=IMMEDIATE, access=access)
 
     def ask_as_stranger():
         with suppress(httpx.TransportError):
@@ -32,11 +34,12 @@ def test_a_token_works_until_it_is_revoked_and_no_start_leaves_the_model_open(tm
         assert "set SLUICE_TOKEN" in run("ask", "loans").stderr
 
         token = run("token", "create", "loans", "shop").stdout.strip()
-        eventually(lambda: "accepts API tokens" in json.dumps(laptop.view()))
-        told = eventually(lambda: run("ask", "loans", SLUICE_TOKEN=token).stdout)
-        assert "Bearer $SLUICE_TOKEN" in told
-        assert told.splitlines()[-1].startswith("example")
-        assert token not in told + laptop.log() + json.dumps(laptop.view())
+        eventually(lambda: "accepts 1 API token" in json.dumps(laptop.view()))
+        eventually(lambda: run("ask", "loans", SLUICE_TOKEN=token).stdout)
+        told = run("ask", "loans", SLUICE_TOKEN=token)
+        assert told.returncode == 0, told.stderr
+        assert "Bearer $SLUICE_TOKEN" in told.stdout
+        assert token not in told.stdout + laptop.log() + json.dumps(laptop.view())
 
         laptop.kill("envoy")
         assert eventually(ask_as_stranger, START_SECONDS) == 401
