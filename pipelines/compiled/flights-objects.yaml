@@ -11,11 +11,11 @@ spec:
 apiVersion: pipelines.kubeflow.org/v2beta1
 kind: PipelineVersion
 metadata:
-  name: train-flights-late-5606f6849a26
+  name: train-flights-late-61227e4152da
   namespace: kubeflow
 spec:
   description: Trains flights-late
-  displayName: train-flights-late-5606f6849a26
+  displayName: train-flights-late-61227e4152da
   pipelineName: train-flights-late
   pipelineSpec:
     components:
@@ -300,6 +300,10 @@ spec:
                     taskOutputArtifact:
                       outputArtifactKey: evaluation
                       producerTask: evaluate
+                  holdout:
+                    taskOutputArtifact:
+                      outputArtifactKey: holdout
+                      producerTask: split
                   model:
                     taskOutputArtifact:
                       outputArtifactKey: model
@@ -755,6 +759,11 @@ spec:
               artifactType:
                 schemaTitle: system.Artifact
                 schemaVersion: 0.0.1
+            holdout:
+              artifactType:
+                schemaTitle: system.Dataset
+                schemaVersion: 0.0.1
+              isOptional: true
             model:
               artifactType:
                 schemaTitle: system.Model
@@ -797,6 +806,11 @@ spec:
               artifactType:
                 schemaTitle: system.HTML
                 schemaVersion: 0.0.1
+            serving:
+              artifactType:
+                schemaTitle: system.Artifact
+                schemaVersion: 0.0.1
+              isOptional: true
           parameters:
             alias:
               parameterType: STRING
@@ -1071,19 +1085,23 @@ spec:
             - "\nimport kfp\nfrom kfp import dsl\nfrom kfp.dsl import *\nfrom typing import *\n\ndef package(\n\
               \    model: Input[Model],\n    raw: Input[Dataset],\n    train: Input[Dataset],\n    evaluation:\
               \ Input[Artifact],\n    quarantine: Input[Dataset],\n    project: dict[str, Any],\n    commit:\
-              \ str,\n    package: Output[Model],\n) -> str:\n    \"\"\"Seal model, contract, profile,\
-              \ lineage, findings and card in one folder; its digest.\"\"\"\n    from sluice_components.package.stage\
-              \ import package_plain\n\n    paths = {\n        \"model\": model.path,\n        \"train\"\
-              : train.path,\n        \"evaluation\": evaluation.path,\n        \"package\": package.path,\n\
-              \    }\n    origin = {\n        \"raw_digest\": raw.metadata[\"digest\"],\n        \"commit\"\
-              : commit,\n        \"source_rows\": int(quarantine.metadata[\"rows\"]),\n        \"quarantined\"\
-              : {name: int(n) for name, n in quarantine.metadata[\"reasons\"].items()},\n        \"quarantined_rows\"\
-              : int(quarantine.metadata[\"quarantined\"]),\n    }\n    warnings, chosen = model.metadata[\"\
-              warnings\"], model.metadata.get(\"estimator\")\n    package.metadata.update(package_plain(paths,\
-              \ project, origin, warnings, chosen))\n    return str(package.metadata[\"digest\"])\n\n"
+              \ str,\n    package: Output[Model],\n    holdout: Input[Dataset] = None,\n) -> str:\n  \
+              \  \"\"\"Seal model, contract, profile, lineage, findings and card in one folder; its digest.\"\
+              \"\"\n    from sluice_components.package.stage import package_plain\n\n    paths = {\n \
+              \       \"model\": model.path,\n        \"train\": train.path,\n        \"evaluation\":\
+              \ evaluation.path,\n        \"package\": package.path,\n    }\n    if holdout is not None:\n\
+              \        paths[\"holdout\"] = holdout.path\n    origin = {\n        \"raw_digest\": raw.metadata[\"\
+              digest\"],\n        \"commit\": commit,\n        \"source_rows\": int(quarantine.metadata[\"\
+              rows\"]),\n        \"quarantined\": {name: int(n) for name, n in quarantine.metadata[\"\
+              reasons\"].items()},\n        \"quarantined_rows\": int(quarantine.metadata[\"quarantined\"\
+              ]),\n    }\n    warnings, chosen = model.metadata[\"warnings\"], model.metadata.get(\"estimator\"\
+              )\n    package.metadata.update(package_plain(paths, project, origin, warnings, chosen))\n\
+              \    return str(package.metadata[\"digest\"])\n\n"
             env:
             - name: HOME
               value: /tmp
+            - name: OMP_WAIT_POLICY
+              value: passive
             image: sluice-components:0.1.0
             resources:
               cpuLimit: 2.0
@@ -1114,12 +1132,13 @@ spec:
               '
             - "\nimport kfp\nfrom kfp import dsl\nfrom kfp.dsl import *\nfrom typing import *\n\ndef register(\n\
               \    package: Input[Model],\n    report: Input[HTML],\n    tracking_uri: str,\n    artifacts:\
-              \ str,\n    name: str,\n    alias: str,\n    registered: Output[Artifact],\n) -> str:\n\
-              \    \"\"\"Enter the package in the registry if it has earned it; the version.\"\"\"\n \
-              \   from sluice_components.register.stage import register_plain\n\n    location = {\n  \
-              \      \"tracking_uri\": tracking_uri,\n        \"artifacts\": artifacts,\n        \"name\"\
-              : name,\n        \"alias\": alias,\n    }\n    registered.metadata.update(register_plain(package.path,\
-              \ location, report.path))\n    return str(registered.metadata[\"version\"])\n\n"
+              \ str,\n    name: str,\n    alias: str,\n    registered: Output[Artifact],\n    serving:\
+              \ Input[Artifact] | None = None,\n) -> str:\n    \"\"\"Enter the package in the registry\
+              \ if it has earned it; the version.\"\"\"\n    from sluice_components.register.stage import\
+              \ register_plain\n\n    location = {\n        \"tracking_uri\": tracking_uri,\n        \"\
+              artifacts\": artifacts,\n        \"name\": name,\n        \"alias\": alias,\n    }\n   \
+              \ tested = serving.path if serving else \"\"\n    registered.metadata.update(register_plain(package.path,\
+              \ location, report.path, tested))\n    return str(registered.metadata[\"version\"])\n\n"
             env:
             - name: HOME
               value: /tmp

@@ -138,8 +138,8 @@ class KfpOutputParser:
             thread.tail.append(line)
 
     def _mark_reused(self, names: Mapping[str, object] | frozenset[str]) -> None:
-        for name in names:
-            if self._steps[name].state is StepState.WAITING:
+        for name in self._steps:
+            if name in names and self._steps[name].state is StepState.WAITING:
                 self._change(name, StepState.REUSED)
 
     def _change(self, name: str, state: StepState, note: str = "") -> None:

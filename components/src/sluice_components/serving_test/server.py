@@ -46,7 +46,7 @@ def serve_package(package: ModelPackage) -> Iterator[ModelServer]:
     Raises:
         ModelServerError: The runtime is not installed, does not start, or refuses the package.
     """
-    command = [find_serving_python(), "-P", _LAUNCHER, "start", "."]
+    command: list[str | Path] = [find_serving_python(), "-P", _LAUNCHER, "start", "."]
     variables = {k: v for k, v in os.environ.items() if not k.startswith(_FOREIGN_VARIABLES)}
     with TemporaryDirectory(prefix="sluice-serving-test-") as folder, _reserve_port() as port:
         _write_settings(Path(folder), package, port)
