@@ -4,6 +4,7 @@ Its law: bytes are unpickled only after they were compared with the manifest.
 """
 
 import pickle
+import threading
 from importlib.metadata import version
 from typing import Any
 
@@ -15,6 +16,10 @@ from sluice_package.layout import MODEL
 from sluice_package.package import ModelPackage
 
 PICKLE_FORMATS = frozenset({"pickle", "cloudpickle"})
+_LOADING = threading.Lock()
+"""Two threads that import parts of one library at once, as of LightGBM, can both fail."""
+_WAIT_SECONDS = 60
+"""For the turn to load: a model that hangs must not keep all others out."""
 
 
 class UnusableModelError(PackageError):
@@ -29,8 +34,15 @@ def load_model(package: ModelPackage) -> Any:
             fails here.
         DifferentContentError: A file changed since the package was opened.
     """
-    if package.is_imported:
-        return _load_imported(package)
+    has_turn = _LOADING.acquire(timeout=_WAIT_SECONDS)
+    try:
+        return _load_imported(package) if package.is_imported else _unpickle(package)
+    finally:
+        if has_turn:
+            _LOADING.release()
+
+
+def _unpickle(package: ModelPackage) -> Any:
     path = _find_pickle(package)
     content = package.read(path)
     try:

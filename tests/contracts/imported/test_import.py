@@ -12,7 +12,16 @@ import pandas as pd
 import pytest
 from command_line import sluice
 from eventually import eventually
-from foreign_models import INPUTS, KINDS, LIVE, SAMPLE, TRAIN, fit_pipeline, save_function
+from foreign_models import (
+    INPUTS,
+    KINDS,
+    LIVE,
+    SAMPLE,
+    TRAIN,
+    fit_pipeline,
+    make_rows,
+    save_function,
+)
 from serving_process import Server, running
 from sluice_components.evaluate.champion import load_champion
 from sluice_components.registry import connect
@@ -89,6 +98,12 @@ def server(folder, made):
     with running(
         Server(folder=folder / "server", package=first["package"], digest=first["digest"])
     ) as up:
+        paths = [f"/v2/models/{kind}{end}/ready" for kind in made for end in ("", "-original")]
+        eventually(
+            lambda: "Refused to serve" in up.log or all(up.status(one) == 200 for one in paths),
+            within=240,
+        )
+        assert "Refused to serve" not in up.log
         yield up
 
 
@@ -104,7 +119,6 @@ def test_the_runtime_answers_new_rows_as_the_trained_model(server, saved, made, 
         for one in made[kind]["inputs"]
     ]
     for path in (f"/v2/models/{kind}", f"/v2/models/{kind}-original"):
-        eventually(lambda path=path: server.status(f"{path}/ready") == 200, within=120)
         answer = server.client.post(f"{path}/infer", json={"inputs": inputs}, timeout=120)
         assert answer.status_code == 200, answer.text
         assert_same({one["name"]: one["data"] for one in answer.json()["outputs"]}, saved[kind])
@@ -115,9 +129,17 @@ def test_a_batch_is_answered_as_by_the_trained_model(folder, saved, made, kind):
     assert_same(predict(folder, made[kind]["package"]), saved[kind])
 
 
+def test_a_batch_that_threads_share_keeps_its_order(folder, made):
+    rows = make_rows(20_000, 3)
+    answers = predict(folder, made["pickle"]["package"], rows)
+    assert np.allclose(answers["confidence"], fit_pipeline().predict_proba(rows).max(axis=1))
+
+
 def test_what_has_a_converter_is_compiled(made):
     left = {kind: one["compilation"] for kind, one in made.items() if one["engine"] != "onnx"}
-    assert set(left) <= {"pyfunc-40", "pyfunc-60"}, "\n".join(map(str, left.items()))
+    assert set(left) <= {"booster.ubj", "booster.txt", "pyfunc-40", "pyfunc-60"}, "\n".join(
+        map(str, left.items())
+    )
 
 
 def test_a_monitor_gets_inputs_answers_and_quality(made):

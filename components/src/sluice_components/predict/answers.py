@@ -1,21 +1,26 @@
 """Asks the model; a row on which it fails costs no other row its answer."""
 
 from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from importlib.util import find_spec
 from typing import Final
 
+import joblib
 import pandas as pd
 import pyarrow as pa
 from sluice_package.example_requests import MAX_EXAMPLES, build_example_inputs
-from sluice_package.model_loader import UnusableModelError, format_versions, load_model
+from sluice_package.model_loader import UnusableModelError, format_versions
 from sluice_package.package import ModelPackage
-from sluice_package.predictor import NoAnswerError, Predictor
+from sluice_package.predictor import NoAnswerError, Predictor, load_predictor
 from sluice_package.reference import CONFIDENCE, PREDICTION, Reference
 from sluice_package.summary import Summary, summarize
 
 from sluice_components.predict.contract_check import Refusals, check_rows
 from sluice_components.table.convert import Converted, SettledFormat, convert_column
 
+_THREAD_ROWS: Final = 8192
+_REQUIREMENTS: Final = "requirements.txt"
 _TYPES: Final = {
     "INT64": pa.int64(),
     "FP64": pa.float64(),
@@ -40,7 +45,7 @@ class BatchModel:
     """A loaded model with its package."""
 
     def __init__(self, package: ModelPackage) -> None:
-        """Unpickle the model, and try it on the package's examples.
+        """Load the model, and try it on the package's examples.
 
         Raises:
             UnusableModelError: It cannot be loaded here, or answers none of them.
@@ -48,7 +53,7 @@ class BatchModel:
         self.package = package
         self.columns = package.contract.input.columns
         self.reference = Reference.from_package(package)
-        self.predictor = Predictor(load_model(package), package.contract)
+        self.predictor = load_predictor(package, compiled=not _is_original_faster(package))
         numbers = [CONFIDENCE] if self.predictor.has_confidence else []
         numbers += ["lower", "upper"] if self.predictor.has_interval else []
         self.outputs = pa.schema(
@@ -74,7 +79,7 @@ class BatchModel:
         while waiting:
             some = waiting.pop()
             try:
-                said = self.predictor.predict(some.reset_index(drop=True))
+                yield from self._ask_in_parts(some)
             except NoAnswerError as failed:
                 if isinstance(failed.__cause__, MemoryError):
                     raise failed.__cause__ from None
@@ -82,11 +87,24 @@ class BatchModel:
                     waiting += [some.iloc[half:], some.iloc[:half]]
                 else:
                     refusals.add_row(int(some.index[0]), str(failed))
-                continue
-            is_text = self.predictor.datatype == "BYTES"
-            predictions = list(map(str, said.predictions)) if is_text else said.predictions
-            numbers = filter(None, (said.confidences, said.lower, said.upper))
-            yield pa.table([predictions, *numbers], schema=self.outputs)
+
+    def _ask_in_parts(self, rows: pd.DataFrame) -> list[pa.Table]:
+        """A compiled model computes in the calling thread; an original has its own threads."""
+        if self.predictor.engine == "original" or len(rows) <= _THREAD_ROWS:
+            return [self._ask(rows)]
+        parts = [rows.iloc[at : at + _THREAD_ROWS] for at in range(0, len(rows), _THREAD_ROWS)]
+        with ThreadPoolExecutor(joblib.cpu_count()) as threads:
+            return list(threads.map(self._ask, parts))
+
+    def _ask(self, rows: pd.DataFrame) -> pa.Table:
+        if isinstance(self.predictor, Predictor):
+            said = self.predictor.predict(rows.reset_index(drop=True))
+        else:
+            said = self.predictor.predict_columns({n: rows[n].to_numpy() for n in rows.columns})
+        is_text = self.predictor.datatype == "BYTES"
+        predictions = list(map(str, said.predictions)) if is_text else said.predictions
+        numbers = filter(None, (said.confidences, said.lower, said.upper))
+        return pa.table([predictions, *numbers], schema=self.outputs)
 
     def _require_working(self) -> None:
         package = self.package
@@ -104,3 +122,9 @@ class BatchModel:
                 f"{package.folder}: the model loads, but answers no row: "
                 f"{next(iter(failures.by_reason))}; {format_versions(package)}"
             )
+
+
+def _is_original_faster(package: ModelPackage) -> bool:
+    """On many rows XGBoost's own predictor is; see the figures in docs/compiled-models.md."""
+    needed = package.read(_REQUIREMENTS) if _REQUIREMENTS in package.manifest.files else b""
+    return b"xgboost" in needed and find_spec("xgboost") is not None
