@@ -12,6 +12,7 @@ from sluice_kube.resources import Object
 
 from sluice_operator.api.v1alpha1 import Gate, Spec
 from sluice_operator.controller.state import ExternalStatus, StallReason
+from sluice_operator.gateway.policy import ACCESS_ENFORCED
 from sluice_operator.judge.verdict import estimate_effect
 from sluice_operator.rollout.conditions import Condition, build_conditions
 from sluice_operator.rollout.gates import find_enforced_gates, format_findings
@@ -63,7 +64,8 @@ class StatusView:
         external = self.external
         troubles = (_FIGURE.sub("", c.message) for c in external.conditions if c.status is False)
         failures = self.seen.serving.error, self.stall.message, *troubles
-        return (*facts, weight, external.registry, *failures)
+        access = (c.message for c in external.conditions if c.type == ACCESS_ENFORCED)
+        return (*facts, weight, external.registry, *failures, *access)
 
     def to_dict(self, body: Object) -> Plain:
         """The status subresource as plain JSON; fields without a value are left out."""
