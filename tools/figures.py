@@ -87,16 +87,6 @@ def weight_change(document: Document) -> Iterator[Row]:
     yield f"{words}, at most 0", held(holds=failed == 0)
 
 
-def serving(document: Document) -> Iterator[Row]:
-    """The claims, and many rows in one request, which are stated."""
-    yield from claims(document)
-    for row in document["rows"]:
-        if row["rows_per_request"] > 1:
-            p50, p99 = row["ratio"].values()
-            words = f"{row['rows_per_request']} rows a request: p50 {p50:.2f} of MLServer's"
-            yield f"{words}, p99 {p99:.2f}", "stated"
-
-
 def seldon(document: Document) -> Iterator[Row]:
     """What users see of Sluice on a real Seldon Core 2."""
     first = document["first answer"]["seconds"]
@@ -144,7 +134,10 @@ SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = 
     "bench/engine/detection.py": ("bench/detection.json", claims),
     "bench/engine/outcomes.py": ("bench/outcomes.json", claims),
     "bench/engine/weight_change.py": ("bench/engine.json", weight_change),
-    "bench/serving/overhead.py": ("bench/serving.json", serving),
+    "bench/serving/overhead.py": ("bench/serving.json", claims),
+    "bench/serving/equality.py": ("bench/equality.json", claims),
+    "bench/serving/access.py": ("bench/access.json", claims),
+    "bench/serving/faults.py": ("bench/faults.json", claims),
     "bench/judge/error_rate.py": ("bench/judge-error-rate.json", claims),
     "bench/judge/guardrail.py": ("bench/judge-guardrail.json", claims),
     "bench/judge/kinds.py": ("bench/judge-kinds.json", claims),
