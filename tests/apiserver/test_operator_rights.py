@@ -7,7 +7,14 @@ import pytest
 from control_plane import ControlPlane
 from eventually import eventually
 from operator_stage import BETTER, BROKEN, GOOD, NAMESPACE, Stage, stage_on
-from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION, ROLLOUT_RUN, SELDON_SERVER, Kind
+from sluice_kube.resources import (
+    AUTOSCALER,
+    MODEL_DEPLOYMENT,
+    ROLLOUT_ACTION,
+    ROLLOUT_RUN,
+    SELDON_SERVER,
+    Kind,
+)
 from sluice_operator.kube.rbac import PERMISSIONS
 
 Right = tuple[str, str, str]
@@ -66,9 +73,23 @@ def live(stage: Stage) -> None:
     stage.apply("with-servers", BROKEN, **WITH_SERVERS)
     sent_home = stage.until("with-servers", is_rolled_back)["history"][-1]["revision"]["name"]
     eventually(lambda: stage.get(SELDON_SERVER, sent_home) == {}, within=60)
+    scale(stage)
     for name in DEPLOYMENTS:
         command = ("delete", "modeldeployment", name, "-n", NAMESPACE, "--timeout=60s", "--wait")
         assert stage.plane.kubectl(*command).returncode == 0
+
+
+def scale(stage: Stage) -> None:
+    """An autoscaler is made, and changed."""
+    stable = stage.until("with-servers", is_rolled_back)["stable"]["name"]
+    for most in (2, 3):
+        stage.apply("with-servers", BROKEN, **WITH_SERVERS, autoscaling={"maxReplicas": most})
+        eventually(
+            lambda most=most: (
+                stage.get(AUTOSCALER, stable).get("spec", {}).get("maxReplicas") == most + 1
+            ),
+            within=60,
+        )
 
 
 def is_healthy(status) -> bool:

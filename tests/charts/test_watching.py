@@ -29,6 +29,7 @@ OF_OTHERS = {
     "seldon_api_executor_server_requests_seconds_sum",
     "seldon_api_executor_server_requests_seconds_count",
     "envoy_sluice_responses",
+    "envoy_http_jwt_authn_jwks_fetch_failed",
     "envoy_http_lua_sluice_fallbacks",
 }
 """Of Prometheus itself, of Seldon's agent and executor (docs/evidence.md), and of the gateway."""

@@ -125,6 +125,13 @@ groups:
         annotations:
           summary: Over a tenth of the requests to {{ $labels.deployment }} get 429
           description: Slow the client down, or raise the limits in spec.access.
+      - alert: SluiceIssuerUnreachable
+        expr: sum by (namespace) (rate(envoy_http_jwt_authn_jwks_fetch_failed{job=~".*sluice.*"}[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The gateway in {{ $labels.namespace }} cannot fetch the keys of an OIDC issuer
+          description: Tokens signed with a key that it does not have get 401. Check spec.access, and that the gateway can reach the issuer.
   - name: sluice-ledger
     rules:
       - alert: SluiceLedgerStoreFails

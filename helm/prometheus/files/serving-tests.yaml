@@ -202,3 +202,18 @@ tests:
             exp_annotations:
               summary: Over a tenth of the requests to churn get 429
               description: Slow the client down, or raise the limits in spec.access.
+  - name: our gateway cannot fetch keys; other Envoys are left to their owners
+    interval: 15s
+    input_series:
+      - series: 'envoy_http_jwt_authn_jwks_fetch_failed{namespace="shop",job="sluice"}'
+        values: 0+1x60
+      - series: 'envoy_http_jwt_authn_jwks_fetch_failed{namespace="mesh",job="ingress"}'
+        values: 0+1x60
+    alert_rule_test:
+      - alertname: SluiceIssuerUnreachable
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop}
+            exp_annotations:
+              summary: The gateway in shop cannot fetch the keys of an OIDC issuer
+              description: Tokens signed with a key that it does not have get 401. Check spec.access, and that the gateway can reach the issuer.

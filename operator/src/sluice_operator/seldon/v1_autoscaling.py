@@ -1,6 +1,6 @@
 """Seldon Core 1: the `hpaSpec` of a predictor, from which Seldon makes an autoscaler. Pure."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from sluice_kube.interface import Plain
@@ -44,5 +44,5 @@ def describe_ramp_up(target: DeploymentTarget, body: Object, predictor: Predicto
 
 
 def _read_hpa_spec(predictor: Predictor | None) -> Mapping[str, Any]:
-    first, *_ = (predictor or {}).get("componentSpecs") or ({},)
-    return first.get("hpaSpec") or {}
+    components: Sequence[Plain] = (predictor or {}).get("componentSpecs") or ({},)
+    return components[0].get("hpaSpec") or {}
