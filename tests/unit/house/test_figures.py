@@ -67,14 +67,13 @@ def test_a_broken_promise_is_marked_and_fails(house, capsys):
     assert "162 ms, at most 100 ms | **no** |" in capsys.readouterr().out
 
 
-def test_many_rows_are_stated_and_one_row_is_held(house):
-    claim = {"claim": "p50 of one row", "holds": True}
-    many = {"rows_per_request": 100, "ratio": {"p50": 1.2, "p99": 1.5}}
-    measured(house, "bench/serving.json", {"claims": [claim], "rows": [many]})
-    assert figures.main(house) == 0
+def test_one_row_and_many_rows_are_each_held_to_their_claim(house):
+    claims = [{"claim": "p50 of one row", "holds": True}, {"claim": "100 rows", "holds": False}]
+    measured(house, "bench/serving.json", {"claims": claims})
+    assert figures.main(house) == 1
     found = "\n".join(rows(house))
     assert "p50 of one row | yes |" in found
-    assert "100 rows a request: p50 1.20 of MLServer's, p99 1.50 | stated |" in found
+    assert "100 rows | **no** |" in found
 
 
 def test_a_seldon_has_rows_of_its_own(house):

@@ -197,6 +197,8 @@ class _Training:
             log.warning("warning: %s", warning)
         reviewed = result_text.read_reviewed(result)
         log.warning("%s", result_text.format_rows(result, self.project, reviewed))
+        if result.serving:
+            log.warning("%s", result_text.format_serving(result.serving))
         return result.version
 
     def _train_in_kubeflow(self, on_progress: OnProgress) -> str:
