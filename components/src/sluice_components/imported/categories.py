@@ -85,7 +85,8 @@ def _decode(name: str, stored: pa.Array, texts: Texts) -> "pd.Index[Any]":
     Source: XGBoost 3.2, `pd_cat_inf`
     """
     if not pa.types.is_string(stored.type):
-        return pd.Index(stored.to_pandas())
+        numbers: pd.Index[Any] = pd.Index(stored.to_numpy())
+        return numbers
     pieces = stored.cast(pa.binary()).to_pylist()
     content, lengths = b"".join(pieces), [len(piece) for piece in pieces]
     text, ends = content.decode(errors="ignore"), np.cumsum([0, *lengths])
