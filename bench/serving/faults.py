@@ -37,6 +37,8 @@ from packages import seal_loans, write_model  # type: ignore[import-not-found]  
 
 FAULTS = ("raises", "hangs", "eats memory", "is killed")
 FALLBACK = {"timeout": "1s"}
+SLO = {"name": "slo", "metric": "ErrorRate", "comparison": "Absolute", "margin": "0.2"}
+PLAN = WATCHED_HALF | {"gates": [*WATCHED_HALF["gates"], SLO]}
 PER_SECOND = 40
 HEALTHY_REQUESTS = 40
 SPARE_BYTES = 256 * 2**20
@@ -103,7 +105,7 @@ def main() -> int:
     given = parser.parse_args()
     chance, rows = random.Random(given.seed), []
     with tempfile.TemporaryDirectory() as folder, laptop_in(Path(folder)) as laptop:
-        laptop.apply(build_package(laptop.folder / "stable"), **WATCHED_HALF)
+        laptop.apply(build_package(laptop.folder / "stable"), **PLAN)
         laptop.until_phase("Healthy")
         for fault in FAULTS[:1] if given.quick else FAULTS:
             for has_fallback in (False, True):
@@ -170,7 +172,7 @@ def begin_fault(laptop: Laptop, candidate: str, package: Path, fault: str) -> No
 def run_attempt(laptop: Laptop, fault: str, chance: random.Random, *, has_fallback: bool) -> Row:
     """Users ask until the candidate is taken back."""
     package = build_package(laptop.folder / f"{FAULTS.index(fault)}-{has_fallback}", fault)
-    spec = WATCHED_HALF | ({"fallback": FALLBACK} if has_fallback else {})
+    spec = PLAN | ({"fallback": FALLBACK} if has_fallback else {})
     candidate = laptop.apply(package, **spec)
     view = laptop.until(lambda one: candidate in (one["observed"] or {}).get("weights", ()))
     asked: list[Future[Answer]] = []
@@ -271,7 +273,7 @@ def check_claims(rows: list[Row]) -> dict[str, bool]:
             row["ledger_extra"] or row["ledger_missing"] for row in rows
         ),
         f"the gate takes each of {len(rows)} candidates back, within {slowest} s": all(
-            row["cause"].startswith("Gate errors") for row in rows
+            row["cause"].startswith("Gate ") for row in rows
         ),
     }
 

@@ -407,8 +407,8 @@ CASES: tuple[Case, ...] = (
     ),
     _pair(
         "answers-pass-the-gateway",
-        deployment(fallback={}, outputs={}),
-        deployment(fallback={}, backend={"type": "SeldonV1"}),
+        deployment(gates=[SLO], fallback={}, outputs={}),
+        deployment(gates=[SLO], fallback={}, backend={"type": "SeldonV1"}),
     ),
     _pair(
         "output-range-is-in-order",
@@ -437,18 +437,23 @@ CASES: tuple[Case, ...] = (
     ),
     _pair(
         "fallback-timeout-is-in-range",
-        deployment(fallback={"timeout": "10ms"}),
-        deployment(fallback={"timeout": "0s"}),
+        deployment(gates=[SLO], fallback={"timeout": "10ms"}),
+        deployment(gates=[SLO], fallback={"timeout": "0s"}),
     ),
     _pair(
         "thresholds-are-below-the-timeout",
-        deployment(gates=[FAST], fallback={"timeout": "251ms"}),
-        deployment(gates=[FAST], fallback={"timeout": "250ms"}),
+        deployment(gates=[SLO, FAST], fallback={"timeout": "251ms"}),
+        deployment(gates=[SLO, FAST], fallback={"timeout": "250ms"}),
+    ),
+    _pair(
+        "fallback-has-an-absolute-gate",
+        deployment(gates=[ERRORS, SLO], fallback={}),
+        deployment(gates=[ERRORS], fallback={}),
     ),
     _pair(
         "default-fits-its-datatype",
-        deployment(fallback={"default": {"value": "0.5", "datatype": "FP64"}}),
-        deployment(fallback={"default": {"value": "0.5", "datatype": "INT64"}}),
+        deployment(gates=[SLO], fallback={"default": {"value": "0.5", "datatype": "FP64"}}),
+        deployment(gates=[SLO], fallback={"default": {"value": "0.5", "datatype": "INT64"}}),
     ),
     _pair("min-drift-is-a-share", _monitor(minDrift="0.99"), _monitor(minDrift="1")),
     _pair("checks-are-apart", _monitor(interval="1s"), _monitor(interval="999ms")),

@@ -1505,6 +1505,15 @@ spec:
             - rule: '!has(self.fallback) || !has(self.fallback.timeout) || self.gates.all(g, !has(g.threshold)
                 || duration(g.threshold) < duration(self.fallback.timeout))'
               message: no answer outlasts fallback.timeout; raise it above the threshold of every gate
+            - rule: '!has(self.fallback) || !self.fallback.previous || self.strategy.type == ''Immediate''
+                || self.strategy.ungated || self.gateTemplates.size() > 0 || (self.strategy.steps.size()
+                == 0 && self.strategy.type != ''ABTest'' && self.gates.size() < 32 && !self.gates.exists(g,
+                g.name == ''slo'' || (g.metric == ''ErrorRate'' && has(g.comparison) && g.comparison ==
+                ''Absolute''))) || self.gates.exists(g, g.metric == ''ErrorRate'' && has(g.comparison)
+                && g.comparison == ''Absolute'' && (has(g.role) ? g.role : g.metric == ''FeatureDrift''
+                ? ''Observe'' : ''Guardrail'') != ''Observe'')'
+              message: 'fallbacks can overload stable, so that a broken candidate looks no worse; add
+                a gate such as {name: max-errors, metric: ErrorRate, comparison: Absolute, margin: "0.02"}'
             - rule: '!has(self.autoscaling) || !has(self.autoscaling.scaleDownDelay) || self.backend.type
                 == ''SeldonV2'''
               message: SeldonV1 cannot pass autoscaling.scaleDownDelay on to Kubernetes; remove it

@@ -12,9 +12,8 @@ from typing import Any
 
 from sluice_operator.api.fallback import Datatype, DefaultAnswer, Fallback
 from sluice_operator.api.outputs import Outputs
+from sluice_operator.gateway.envoy_api import Json
 from sluice_operator.types import DesiredTraffic
-
-Json = dict[str, Any]
 
 FILTER = "sluice.fallback"
 FALLBACK_HEADER = "x-sluice-fallback"

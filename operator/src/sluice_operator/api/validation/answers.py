@@ -7,9 +7,12 @@ from typing import Any
 
 from pydantic.alias_generators import to_snake
 
+from sluice_operator.api.defaults import SLO, apply_defaults
 from sluice_operator.api.fallback import Datatype
+from sluice_operator.api.gate import MAX_GATES
 from sluice_operator.api.outputs import OutputAction
-from sluice_operator.api.v1alpha1 import BackendType, Spec
+from sluice_operator.api.v1alpha1 import BackendType, GateRole, Spec, StrategyType
+from sluice_operator.api.validation.gate import cel_role
 from sluice_operator.api.validation.rule import Rule
 
 LITERALS = {
@@ -18,6 +21,12 @@ LITERALS = {
     Datatype.BOOL: "true|false",
 }
 """Texts that are JSON of a datatype as they stand."""
+_IS_LIKE_SLO = "g.metric == 'ErrorRate' && has(g.comparison) && g.comparison == 'Absolute'"
+_GETS_DEFAULT_SLO = (
+    "self.strategy.steps.size() == 0 && self.strategy.type != 'ABTest'"
+    f" && self.gates.size() < {MAX_GATES}"
+    f" && !self.gates.exists(g, g.name == '{SLO.name}' || ({_IS_LIKE_SLO}))"
+)
 
 
 def _build_rule(name: str, at: str, cel: str, message: str, holds: Callable[[Any], bool]) -> Rule:
@@ -36,6 +45,15 @@ def _build_rule(name: str, at: str, cel: str, message: str, holds: Callable[[Any
 def _has_thresholds_below_timeout(spec: Spec) -> bool:
     timeout = spec.fallback and spec.fallback.timeout
     return not timeout or all(not gate.threshold or gate.threshold < timeout for gate in spec.gates)
+
+
+def _detects_overload(spec: Spec) -> bool:
+    """Gates of templates are checked once they are merged."""
+    is_gated = spec.strategy.type is not StrategyType.IMMEDIATE and not spec.strategy.ungated
+    if not (spec.fallback and spec.fallback.previous and is_gated) or spec.gate_templates:
+        return True
+    enforced = (gate for gate in apply_defaults(spec).gates if gate.role is not GateRole.OBSERVE)
+    return any((gate.metric, gate.comparison) == (SLO.metric, SLO.comparison) for gate in enforced)
 
 
 ANSWERS = (
@@ -102,6 +120,16 @@ ANSWERS = (
         " !has(g.threshold) || duration(g.threshold) < duration(self.fallback.timeout))",
         "no answer outlasts fallback.timeout; raise it above the threshold of every gate",
         _has_thresholds_below_timeout,
+    ),
+    _build_rule(
+        "fallback-has-an-absolute-gate",
+        "spec",
+        "!has(self.fallback) || !self.fallback.previous || self.strategy.type == 'Immediate'"
+        f" || self.strategy.ungated || self.gateTemplates.size() > 0 || ({_GETS_DEFAULT_SLO})"
+        f" || self.gates.exists(g, {_IS_LIKE_SLO} && {cel_role('g')} != 'Observe')",
+        "fallbacks can overload stable, so that a broken candidate looks no worse; add a gate such"
+        ' as {name: max-errors, metric: ErrorRate, comparison: Absolute, margin: "0.02"}',
+        _detects_overload,
     ),
     _build_rule(
         "default-fits-its-datatype",
