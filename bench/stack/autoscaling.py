@@ -2,9 +2,9 @@
 
 `SLUICE_STACK_SELDON=2.6.0 python bench/stack/autoscaling.py [--quick]`
 
-Needs what `seldon.py` needs. Where the cluster has no external metrics API, `metrics_api.py` stands
-in for prometheus-adapter. The model sleeps instead of computing, so that a small node can hold
-several busy replicas.
+Needs what `seldon.py` needs. Where the cluster has no external metrics API,
+`tests/support/metrics_api.py` stands in for prometheus-adapter. The model sleeps instead of
+computing, so that a small node can hold several busy replicas.
 
 A deployment that is serving gets `spec.autoscaling`; the load rises; a candidate gets half of it
 and is withdrawn (not with `--quick`); the load falls. Writes build/bench/autoscaling-RELEASE.json;
@@ -34,7 +34,7 @@ from eventually import eventually  # type: ignore[import-not-found]
 from house import ROOT, version  # type: ignore[import-not-found]
 from image_pod import STRICT, kubectl  # type: ignore[import-not-found]
 from laptop_packages import CONTRACT, REGION  # type: ignore[import-not-found]
-from metrics_api import API, PORT
+from metrics_api import API, PORT  # type: ignore[import-not-found]
 from packages import TARGET, write_model  # type: ignore[import-not-found]
 from sklearn.dummy import DummyClassifier
 from sklearn.pipeline import make_pipeline
@@ -237,7 +237,7 @@ def serve_metrics(stack: Stack) -> Iterator[None]:
     files = {
         "values.json": json.dumps(values),
         "tls.pem": subprocess.run(command, capture_output=True, text=True, check=True).stdout,
-        "main.py": Path(__file__).with_name("metrics_api.py").read_text(encoding="utf-8"),
+        "main.py": (ROOT / "tests" / "support" / "metrics_api.py").read_text(encoding="utf-8"),
     }
     container = {
         "name": name,

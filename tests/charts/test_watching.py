@@ -26,6 +26,8 @@ OF_OTHERS = {
     "up",
     "seldon_model_infer_total",
     "seldon_model_infer_seconds_total",
+    "seldon_model_infer_api_seconds_sum",
+    "seldon_model_infer_api_seconds_count",
     "seldon_api_executor_server_requests_seconds_sum",
     "seldon_api_executor_server_requests_seconds_count",
     "envoy_sluice_responses",

@@ -14,6 +14,7 @@ groups:
           histogram_quantile(0.99,
             sum by (namespace, deployment, revision, le) (rate(sluice_request_seconds_bucket[5m])))
   # Measured before the model server, by Seldon's agent or executor, so that time in its queue counts.
+  # An HTTP request whose caller gave up is in none of the agent's series by model, only a 502 of its Server.
   - name: sluice-load
     interval: 15s
     rules:
@@ -23,6 +24,8 @@ groups:
           sum by (namespace, deployment, revision, pod) (label_replace(
               label_replace(rate(seldon_model_infer_seconds_total{model_internal=~".+-[0-9a-f]{8}_[0-9]+"}[1m]),
                 "revision", "$1", "model_internal", "(.+)_[0-9]+")
+              or label_replace(rate(seldon_model_infer_api_seconds_sum{code="502",server=~".+-[0-9a-f]{8}"}[1m]),
+                "revision", "$1", "server", "(.+)")
               or label_replace(rate(seldon_api_executor_server_requests_seconds_sum{predictor_name=~".+-[0-9a-f]{8}",service=~"predictions|.*/ModelInfer"}[1m]),
                 "revision", "$1", "predictor_name", "(.+)"),
             "deployment", "$1", "revision", "(.+)-[0-9a-f]{8}"))
@@ -31,6 +34,8 @@ groups:
         expr: |-
           sum by (namespace, deployment, revision, pod) (label_replace(
               label_replace(rate(seldon_model_infer_total[1m]), "revision", "$1", "model_internal", "(.+)_[0-9]+")
+              or label_replace(rate(seldon_model_infer_api_seconds_count{code="502",server=~".+-[0-9a-f]{8}"}[1m]),
+                "revision", "$1", "server", "(.+)")
               or label_replace(rate(seldon_api_executor_server_requests_seconds_count{service=~"predictions|.*/ModelInfer"}[1m]),
                 "revision", "$1", "predictor_name", "(.+)"),
             "deployment", "$1", "revision", "(.+)-[0-9a-f]{8}"))

@@ -29,6 +29,26 @@ tests:
         eval_time: 3m
         exp_samples:
           - {labels: '{}', value: 4}
+  - name: requests that time out are load too
+    interval: 15s
+    input_series:
+      - series: 'seldon_model_infer_seconds_total{namespace="shop",model_internal="churn-aaaaaaaa_1",pod="a"}'
+        values: 0+15x60
+      - series: 'seldon_model_infer_api_seconds_sum{namespace="shop",server="churn-aaaaaaaa",code="200",pod="a"}'
+        values: 0+15x60
+      - series: 'seldon_model_infer_api_seconds_sum{namespace="shop",server="churn-aaaaaaaa",code="502",pod="a"}'
+        values: 0+135x60
+      - series: 'seldon_model_infer_api_seconds_count{namespace="shop",server="churn-aaaaaaaa",code="502",pod="a"}'
+        values: 0+540x60
+    promql_expr_test:
+      - expr: max(sluice:in_flight:mean1m)
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{}', value: 10}
+      - expr: max(sluice:pod_attempts:rate1m)
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{}', value: 36}
   - name: latency adds replicas to a busy model, and none to one that is slow and idle
     interval: 15s
     input_series:

@@ -248,8 +248,13 @@ class SeldonEngine:
     def _resolve_uris(
         self, routing: DesiredTraffic, seen: ObservedObjects
     ) -> tuple[ObservedObjects, list[SluiceError]]:
-        """With the places of models that are asked for the first time."""
+        """With the places of models that are asked for the first time.
+
+        A standby is looked up only between rollouts: no rollback may wait for the registry.
+        """
         uris, trouble = dict(seen.uris), []
+        if routing.candidate or routing.previous:
+            routing = replace(routing, standby=None)
         for revision in routing.revisions:
             if revision.name in uris:
                 continue

@@ -131,3 +131,14 @@ def test_what_the_api_server_refuses_is_said_with_the_object(adopted):
     said = adopted.route(DesiredTraffic(stable=ONE, candidate=TWO, epoch=2))
     assert said.startswith("InvalidError: Experiment shop/churn is refused: ")
     assert "too many" in said
+
+
+@pytest.mark.parametrize("role", ["candidate", "previous"])
+def test_no_rollback_waits_for_the_lookup_of_a_standby(adopted, role):
+    def resolve(revision):
+        raise StorageUnknownError("the registry is away")
+
+    adopted.run(DesiredTraffic(stable=ONE, candidate=TWO, weight=50, epoch=2))
+    adopted.resolve = resolve
+    assert adopted.route(DesiredTraffic(stable=ONE, standby=THREE, epoch=3, **{role: TWO})) == ""
+    assert "is away" in adopted.route(DesiredTraffic(stable=ONE, standby=THREE, epoch=4))
