@@ -1,6 +1,8 @@
 """Failures with a known cause: what people are told in place of a traceback."""
 
 import errno
+import re
+import shutil
 
 from rich.markup import escape
 from sluice_components.errors import ComponentError
@@ -23,6 +25,8 @@ KNOWN_ERRORS = (
 
 def format_error(failure: BaseException) -> str:
     """The message for the terminal, without the passwords of URLs."""
+    if isinstance(failure, shutil.Error):
+        failure = _find_first_cause(failure)
     said = str(failure)
     if isinstance(failure, OSError) and failure.filename and failure.strerror:
         said = f"{failure.filename}: {failure.strerror}"
@@ -30,3 +34,11 @@ def format_error(failure: BaseException) -> str:
         said = said.removeprefix(f"[Errno {failure.errno}] ")
         said += "; free some space (`df -h` shows which disk is full) and run the command again"
     return escape(hide_passwords(said))
+
+
+def _find_first_cause(failure: shutil.Error) -> OSError:
+    """`copytree` gathers the errors of all files, as texts."""
+    match failure.args:
+        case [[(_, _, str(cause)), *_]] if found := re.match(r"\[Errno (\d+)\] (.*)", cause):
+            return OSError(int(found[1]), found[2])
+    return failure

@@ -1,6 +1,7 @@
 """What a command says when the disk fills."""
 
 import errno
+import shutil
 
 import pytest
 from sluice_cli.error_messages import format_error
@@ -36,3 +37,14 @@ def test_a_file_that_was_taken_in_part_says_how_far(tmp_path, monkeypatch, capsy
     with pytest.raises(StoreError):
         submit_labels(tmp_path / "labels.csv", tmp_path, None, None, correct=False)
     assert "csv:4: stopped here after 2 new labels" in capsys.readouterr().err
+
+
+def test_a_folder_that_finds_no_space_is_told_as_one_file_is(tmp_path):
+    (tmp_path / "model").mkdir()
+    (tmp_path / "model" / "full").write_text("weights")
+    (tmp_path / "copy").mkdir()
+    (tmp_path / "copy" / "full").symlink_to("/dev/full")
+    with pytest.raises(shutil.Error) as failed:
+        shutil.copytree(tmp_path / "model", tmp_path / "copy", dirs_exist_ok=True)
+    assert format_error(failed.value).startswith("No space left on device")
+    assert "free some space" in format_error(failed.value)

@@ -1,6 +1,6 @@
 """Widens the schema from what the sample has to what the model takes, by asking the model."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
@@ -14,6 +14,8 @@ from sluice_components.imported.comparison import ask_model, count_differences
 from sluice_components.imported.sample import Feature
 
 PROBE_ROWS: Final = 2000
+MAX_UNKNOWN_SHARE: Final = 0.01
+"""Of values that are no category of the model: rare ones are new in any sample."""
 _UNKNOWN_TEXT: Final = "a text that no sample has"
 
 
@@ -41,12 +43,20 @@ def widen_features(
         rules = {"nullable": one.column.nullable or name in nullable} | _find_bounds(one)
         if name in texts and name not in free:
             rules |= _list_categories(one, warnings)
-        if one.learned and rows[name].count() and not rows[name].isin(one.learned).any():
-            warnings.append(
-                f"{name}: no value in the sample is a category of the model; check the column"
-            )
+        warnings.extend(_check_categories(one, rows[name].dropna()))
         widened.append(replace(one, column=one.column.model_copy(update=rules)))
     return widened
+
+
+def _check_categories(feature: Feature, values: "pd.Series[Any]") -> Iterator[str]:
+    """Quotes no value: warnings go into the model card."""
+    unknown = int((~values.isin(feature.learned)).sum()) if feature.learned else 0
+    if unknown > MAX_UNKNOWN_SHARE * len(values):
+        yield (
+            f"{feature.column.name}: {unknown:,} of {len(values):,} values in the sample are no "
+            "category of the model, and become the baseline all the same; check the column: a "
+            "spreadsheet turns 007 into 7, and 1-2 into a date"
+        )
 
 
 def _allow_fractions(

@@ -1,7 +1,7 @@
 """Reads and checks YAML documents: all problems at once, each with its field and a way out."""
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
 from pathlib import Path
@@ -11,6 +11,7 @@ import yaml
 from pydantic import BaseModel, ValidationError
 from pydantic.alias_generators import to_camel
 
+from sluice_operator.api.access import HTTPS_URL
 from sluice_operator.api.gate_templates import Template, Templates, index_templates
 from sluice_operator.api.v1alpha1 import (
     ClusterGateTemplate,
@@ -24,6 +25,14 @@ from sluice_operator.errors import SpecError
 _T = TypeVar("_T", bound=BaseModel)
 _DEPENDENT_ERROR = "default_factory_not_called"
 """What pydantic says of a default that depends on a field which is wrong itself."""
+_PROTECTIONS = ("access", "outputs", "fallback")
+"""In these, a key without a value reads as a protection and is none."""
+_ADVICE_BY_ERROR = {
+    "string_type": "is not a text; write one value in quotes",
+    "int_type": "is not a whole number; write one without quotes",
+    "bool_type": "is not true or false; write one of them without quotes",
+    "tuple_type": "is not a list; write its values in brackets, as [a, b]",
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -119,7 +128,22 @@ def _parse_document(document: Any) -> ModelDeployment | Template:
     if kind not in (None, "ModelDeployment"):
         known = ", ".join(("ModelDeployment", *TemplateKind))
         raise SpecError(f"kind: {kind!r} is none that is read here; the kinds are {known}")
-    return parse(document)
+    wanted = parse(document)
+    stated = {key: value for key, value in document["spec"].items() if key in _PROTECTIONS}
+    if problems := list(_check_empty_keys(stated, "spec")):
+        raise SpecError("\n".join(problems))
+    return wanted
+
+
+def _check_empty_keys(fields: Mapping[str, Any], at: str) -> Iterator[str]:
+    for key, value in fields.items():
+        if value is None:
+            yield (
+                f"{at}.{key}: has no value, and so no effect; give it one ({{}} for the defaults,"
+                " [] for an empty list), or remove it"
+            )
+        elif isinstance(value, Mapping):
+            yield from _check_empty_keys(value, f"{at}.{key}")
 
 
 def parse(document: Any) -> ModelDeployment:
@@ -180,8 +204,14 @@ def _format_error(error: Any, model: type[BaseModel]) -> str:
             return f"{where}: missing; give it a value"
         case "enum":
             return f"{where}: {error['input']!r} is not one of {error['ctx']['expected']}"
-        case _:
-            return f"{where}: {error['msg'].removeprefix('Value error, ')}"
+        case "model_type":
+            known = ", ".join(map(to_camel, _find_fields(error["loc"], model)))
+            return f"{where}: is not an object; write {{FIELD: VALUE}}, the fields here are {known}"
+        case "string_pattern_mismatch" if error["ctx"]["pattern"] == HTTPS_URL:
+            return f"{where}: is not an HTTPS address with a path; write https://HOST/PATH"
+        case kind:
+            said = _ADVICE_BY_ERROR.get(kind, error["msg"].removeprefix("Value error, "))
+            return f"{where}: {said}"
 
 
 def _format_path(loc: tuple[str | int, ...]) -> str:

@@ -105,6 +105,13 @@ def test_a_line_that_is_no_row_gets_an_error_and_the_next_an_answer(run):
     assert last["prediction"] == 1
 
 
+def test_rows_as_powershell_writes_them_are_answered_unless_cut_off(run):
+    rows = (f"{json.dumps(ROW)}\r\n" * 2).encode("utf-16")
+    done = run("python", "trips_edge", rows=rows)
+    assert (done.returncode, done.stdout.count(b"prediction")) == (0, 2)
+    assert b"cut off" in run("python", "trips_edge", rows=rows[:-9]).stderr
+
+
 def test_the_digest_can_be_demanded(bundle, package, run):
     done = run("python", "trips_edge", "--verify", "--digest", bundle.digest)
     assert json.loads(done.stdout) == {"digest": bundle.digest, "package": package.digest}

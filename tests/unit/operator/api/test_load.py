@@ -201,3 +201,28 @@ def test_each_of_several_documents_is_named_in_its_mistakes(tmp_path: Path) -> N
     lines = str(told.value).splitlines()
     assert lines[0] == f"{path}: document 2: spec.model: missing; give it a value"
     assert lines[1].startswith(f"{path}: document 3: kind: 'List' is none")
+
+
+@pytest.mark.parametrize(
+    ("line", "said"),
+    [
+        ("access:", "spec.access: has no value"),
+        ("fallback:", "spec.fallback: has no value"),
+        ("outputs:", "spec.outputs: has no value"),
+        ("access: {tokens: {}, allowedClients: }", "spec.access.allowedClients: has no value"),
+        ("access: {tokens: {}, allowedClients: shop}", "allowedClients: is not a list"),
+        ("access: {anonymous: 'true'}", "anonymous: is not true or false"),
+        ("access: {oidc: {jwksUri: 'http://login.example/keys'}}", "write https://HOST/PATH"),
+        ("access: {limits: {clients: [shop]}}", "the fields here are requests, per"),
+        ("fallback: {default: 0}", "the fields here are value, datatype"),
+        ("outputs: {classes: [0, no]}", "write one value in quotes"),
+        ("autoscaling: {maxReplicas: '3'}", "write one without quotes"),
+    ],
+)
+def test_an_empty_or_mistyped_field_says_what_to_write(
+    tmp_path: Path, line: str, said: str
+) -> None:
+    file = tmp_path / "churn.yaml"
+    file.write_text(f"{yaml.safe_dump(GOOD)}  {line}\n")
+    with pytest.raises(SpecError, match=said):
+        load(file)

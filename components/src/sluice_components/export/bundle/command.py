@@ -1,13 +1,15 @@
 """The command line of a bundle: a JSON object in each line, and a line in answer to each."""
 
+import codecs
 import json
 import signal
 import sys
 from argparse import ArgumentParser, Namespace
 from collections import Counter
 from collections.abc import Iterable
+from io import BufferedReader, TextIOWrapper
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from sluice_package.portable.problems import InvalidInputError, RequestProblem
 from sluice_package.portable.session import SessionError
@@ -31,9 +33,11 @@ def main() -> int:
             _write_line({"digest": model.digest, "package": model.package})
             return 0
         with sys.stdin.buffer if arguments.file == "-" else Path(arguments.file).open("rb") as rows:
-            return _answer_lines(model, rows)
+            return _answer_lines(model, _read_lines(cast("BufferedReader", rows)))
     except SessionError as failed:
         sys.exit(f"{failed}; install the versions of the bundle's requirements.txt")
+    except UnicodeError:
+        sys.exit(f"{arguments.file}: its UTF-16 is damaged or cut off; save it again as UTF-8")
     except (DamagedBundleError, OSError) as failed:
         sys.exit(str(failed))
 
@@ -44,6 +48,15 @@ def _parse_arguments() -> Namespace:
     parser.add_argument("--digest", help="refuse a bundle with another digest")
     parser.add_argument("--verify", action="store_true", help="only check files and runtime")
     return parser.parse_args()
+
+
+def _read_lines(stream: BufferedReader) -> Iterable[bytes]:
+    """In UTF-8, also from the UTF-16 that Windows PowerShell writes."""
+    if stream.peek().startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        with TextIOWrapper(stream, encoding="utf-16") as text:
+            yield from map(str.encode, text)
+    else:
+        yield from stream
 
 
 def _answer_lines(model: Model, lines: Iterable[bytes]) -> int:
