@@ -50,3 +50,12 @@ def test_it_comes_and_goes_with_the_field():
     assert tell(story, "wants v2", "run 5s") == "v1"
     story.plan["fallback"] = {"previous": False, "default": {"value": "0", "datatype": "INT64"}}
     assert tell(story, "wants v2", "run 5s") is None
+
+
+@pytest.mark.parametrize("strategy", ["Canary", "BlueGreen", "Shadow"])
+def test_default_gates_take_back_a_candidate_that_drags_stable_down(strategy):
+    story = Story(plan={"strategy": {"type": strategy}, "fallback": {}})
+    tell(story, "wants v1", "run 10s", "traffic per_second=50")
+    tell(story, "wants v2 error_rate=1", "behaviour v1 error_rate=1", "run 60s")
+    assert [story.names[name] for name in story.status.rejected] == ["v2"]
+    assert "Gate slo" in story.status.history[-1].cause
