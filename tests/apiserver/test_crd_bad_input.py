@@ -18,6 +18,7 @@ from admission_objects import (
     RIGHT,
     SALES,
     SHIFT,
+    SLO,
     Document,
     deployment,
 )
@@ -125,6 +126,7 @@ WATCHED = deployment(
 ISSUER = {"issuer": "https://login.example.org", "audiences": ["models"], "clientClaim": "azp"}
 RATE = {"requests": 10, "per": "1m", "burst": 5}
 GUARDED = deployment(
+    gates=[SLO],
     access={
         "tokens": {"secretName": "tokens", "key": "churn"},
         "oidc": ISSUER | {"jwksUri": "https://login.example.org/keys", "caBundle": "PEM"},

@@ -19,6 +19,7 @@ from helm_charts import HelmError
 from image_pod import KubectlError, kubectl
 from page_command import commands_of_page
 from stack import NAMESPACE, RUNS, Stack
+from stack_packages import Shelf
 from stack_rollout import Deployment
 from stack_training import WEAK, Trainer, left_behind, versions
 from stack_users import Plan, Users, request_of
@@ -274,15 +275,16 @@ def test_the_model_is_asked_from_outside_as_the_page_says(stack, users, tmp_path
     assert f"x-seldon-route: :{MODEL}" in said
 
 
-def test_the_gateway_demands_tokens_limits_clients_and_falls_back(stack, better) -> None:
+def test_the_gateway_demands_tokens_limits_clients_and_falls_back(stack, trainer) -> None:
+    uri = Shelf(trainer=trainer).lay("guarded")
     limits = {"clients": [{"name": "batch", "requests": 1, "per": "1h"}]}
     spec = {
-        "model": {"uri": better, "requirements": ["sluice"]},
+        "model": {"uri": uri, "requirements": ["sluice"]},
         "strategy": {"type": "Immediate"},
         "access": {"tokens": {}, "limits": limits},
         "fallback": {"timeout": "5s", "default": {"value": "0", "datatype": "INT64"}},
     }
-    request, where = request_of(Plan(model="guarded")), ("-n", NAMESPACE)
+    request, where = request_of(Plan(model="guarded", light=True)), ("-n", NAMESPACE)
 
     def ask(token: str, name: str = "guarded") -> httpx.Response:
         headers = {"authorization": f"Bearer {token}"}
@@ -294,7 +296,7 @@ def test_the_gateway_demands_tokens_limits_clients_and_falls_back(stack, better)
             stack.sluice("token", "create", "guarded", client, *where).stdout.strip()
             for client in ("batch", "shop")
         )
-        stable = Deployment(stack=stack, name="guarded").await_phase("Healthy", better)["stable"]
+        stable = Deployment(stack=stack, name="guarded").await_phase("Healthy", uri)["stable"]
         eventually(lambda: "x-seldon-route" in ask(shop).headers, within=60, every=0.5)
         stack.install("--set", "operator.settings.logLevel=DEBUG")  # the values that it has
         assert {ask("wrong", name).status_code for name in ("guarded", stable["name"])} == {401}

@@ -12,7 +12,12 @@ pytestmark = pytest.mark.timeout(900)
 MAKE = """
 from pathlib import Path
 from package_making import trip_package
+from sluice_components.serving_test.stage import ModelPackage, ServingDemands, run_serving_test
+from training_rows import trips
 print(trip_package(Path("/made")))
+demands = ServingDemands(serving_test={"duration": "1s", "timeout": "1m"})
+report = run_serving_test(ModelPackage.open("/made/package"), trips(20), demands)
+assert (report.engine, report.refusals) == ("onnx", ()), report
 """
 TABLE = """
 from pathlib import Path

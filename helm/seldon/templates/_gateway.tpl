@@ -18,7 +18,7 @@ app.kubernetes.io/component: gateway
 WARNING: no gateway enforces spec.access, spec.fallback or spec.outputs: see docs/gateway.md.
 {{- else if not .Values.networkPolicy.enabled }}
 
-WARNING: any Pod can go round the gateway, and ask seldon-mesh without a token. networkPolicy.enabled of the
+WARNING: {{ eq .Values.runtime.serviceType "ClusterIP" | ternary "any Pod" "callers outside the cluster" }} can go round the gateway, and ask seldon-mesh without a token. networkPolicy.enabled of the
 chart seldon closes that way: see docs/gateway.md.
 {{- end }}
 {{- end }}
