@@ -101,6 +101,12 @@ def test_a_body_that_is_no_request_is_refused_in_a_line(server, body, begins):
     assert len(answer.content) < 400
 
 
+@pytest.mark.parametrize("number", [b"NaN", b"Infinity", b"-Infinity"])
+def test_a_number_that_json_lacks_is_refused_with_the_way_out(server, number):
+    answer = sent(server, GOOD.replace(b"5000.0", number))
+    assert (answer.status_code, "send null" in answer.text) == (422, True)
+
+
 def test_a_refusal_does_not_send_the_request_back(server):
     tensor = {"name": "age", "datatype": "INT64", "data": list(range(100_000))}
     assert len(sent(server, json.dumps({"inputs": [tensor]})).content) < 400

@@ -117,6 +117,8 @@ def _parse_json(text: bytes) -> Any:
         way_out = (
             f"send JSON, or name its length in {JSON_LENGTH_HEADER} if tensors follow it as bytes"
         )
+        if wrong.doc.startswith(("NaN", "Infinity", "-Infinity"), wrong.pos):
+            way_out = "JSON has no NaN or Infinity, so send null for a missing value"
         raise _rejected_error("body", f"is not JSON: {wrong}; {way_out}") from wrong
 
 
