@@ -1,7 +1,8 @@
 """Which of uvicorn's two parsers of HTTP reads a connection.
 
-httptools saves a fifth of the time of a small request. But it sets no limit to headers, and drops
-the body of a request that offers an upgrade, as Java's client does. Such connections go to h11.
+httptools saves a fifth of the time of a small request. But it sets no limit to headers, drops the
+body of a request that offers an upgrade, as Java's client does, takes trailers for headers, and
+keeps the blanks behind a value. Such connections go to h11.
 """
 
 from typing import Any
@@ -10,6 +11,7 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
 MAX_HEAD_BYTES = 16 << 10
+_UNUSUAL = (b"\nupgrade:", b"\ntransfer-encoding:", b" \r", b"\t\r")
 
 
 def patch_http_parser() -> None:
@@ -34,7 +36,8 @@ def _is_between_requests(protocol: Any) -> bool:
 
 def _has_plain_head(data: bytes) -> bool:
     end = data.find(b"\r\n\r\n", 0, MAX_HEAD_BYTES)
-    return end > 0 and b"\nupgrade:" not in data[:end].lower()
+    head = data[: end + 1].lower().replace(b": \r", b":\r")  # an empty value is read alike
+    return end > 0 and not any(mark in head for mark in _UNUSUAL)
 
 
 def _switch_to_h11(protocol: Any) -> H11Protocol:

@@ -17,7 +17,6 @@ up again for every request.
 - It is live whatever has become of its models.
 """
 
-import asyncio
 import gc
 import logging
 import sys
@@ -43,7 +42,7 @@ from sluice_serving.binary_tensors import InvalidBytesError, unpack_tensor
 from sluice_serving.errors import RequestProblem, format_problems
 from sluice_serving.http_parser import patch_http_parser
 from sluice_serving.infer_route import answer_directly
-from sluice_serving.model_threads import has_too_many_abandoned_threads
+from sluice_serving.model_threads import has_too_many_abandoned_threads, shield_quietly
 from sluice_serving.request_id import generate_request_id
 from sluice_serving.settings import OnRefusedPackage, read_on_refused_package
 from sluice_serving.text import encode_header
@@ -98,7 +97,7 @@ def _patch_grpc_cancellation() -> None:
     def infer(self: Any, *arguments: Any, **named: Any) -> Any:
         answering = original(self, *arguments, **named)
         is_http = middleware.ARRIVED_AT.get(None) is not None
-        return answering if is_http else asyncio.shield(answering)
+        return answering if is_http else shield_quietly(answering)
 
     dataplane.DataPlane.infer = infer
 

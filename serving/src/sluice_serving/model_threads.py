@@ -8,7 +8,7 @@ import asyncio
 import ctypes
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from math import inf
@@ -161,6 +161,13 @@ class ModelThreads:
             worker.calls.put(None)
         else:
             self._idle.append(worker)
+
+
+def shield_quietly(work: Awaitable[Result]) -> Awaitable[Result]:
+    """As `asyncio.shield`, which logs each failure that nobody waits for, whole and unescaped."""
+    task = asyncio.ensure_future(work)
+    task.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
+    return asyncio.shield(task)
 
 
 def has_too_many_abandoned_threads() -> bool:

@@ -9,7 +9,7 @@ from mlserver.types import InferenceRequest
 
 from sluice_serving.errors import MissedDeadlineError
 from sluice_serving.model_service import ModelService, PredictedRows
-from sluice_serving.model_threads import ModelThreads
+from sluice_serving.model_threads import ModelThreads, shield_quietly
 from sluice_serving.request_id import RequestIdentity
 
 MAX_SMALL_ROWS = 128
@@ -55,7 +55,7 @@ class Scheduler:
         try:
             with service.metrics.in_flight.track_inprogress():
                 async with asyncio.timeout(left):
-                    return await asyncio.shield(running)
+                    return await shield_quietly(running)
         except TimeoutError:
             raise MissedDeadlineError from None
 
