@@ -267,3 +267,8 @@ def test_a_model_that_still_starts_asks_callers_to_come_again(tmp_path):
         assert server.wait_ready().infer(one_loan()).status_code == httpx.codes.OK
     finally:
         server.stop()
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
+def test_json_as_windows_writes_it_is_refused_with_the_way_out(server, encoding):
+    assert "send UTF-8" in sent(server, '["ö"]'.encode(encoding)).json()["error"]

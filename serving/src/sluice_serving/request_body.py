@@ -119,6 +119,8 @@ def _parse_json(text: bytes) -> Any:
         )
         if wrong.doc.startswith(("NaN", "Infinity", "-Infinity"), wrong.pos):
             way_out = "JSON has no NaN or Infinity, so send null for a missing value"
+        elif "UTF-8" in wrong.msg:
+            way_out = "send UTF-8 without a byte order mark"
         raise _rejected_error("body", f"is not JSON: {wrong}; {way_out}") from wrong
 
 
