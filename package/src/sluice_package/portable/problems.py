@@ -17,7 +17,7 @@ class RequestProblem:
     field: str
     text: str
 
-    def __str__(self) -> str:
+    def __str__(self) -> str:  # type: ignore[explicit-override]  # Python 3.11 has none
         return f"{format_name(self.field)}: {self.text}"
 
 
