@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 import subprocess
 from pathlib import Path
 
@@ -136,3 +137,10 @@ def test_the_runbook_has_each_section_that_an_alert_links_to() -> None:
     alerts = {rule["alert"] for rule in group["rules"] if "alert" in rule} - {"SluiceIncident"}
     lines = (ROOT / "docs" / "runbook.md").read_text().splitlines()
     assert [name for name in (*Signal, *alerts) if lines.count(f"### {name}") != 1] == []
+
+
+def test_the_monitor_accepts_the_variables_of_its_image() -> None:
+    text = (ROOT / "components" / "Dockerfile").read_text()
+    given = dict(re.findall(r"(SLUICE_\w+)=(\S+)", text))
+    assert given
+    assert read_settings(Settings, given | {"SLUICE_LEDGER": "http://ledger"}).ledger

@@ -14,6 +14,7 @@
 {{- $_ = set $values "ledgerToken" (merge (deepCopy $own.ledgerToken) .Values.ledgerToken) }}
 {{- /* it gets no login but the ledger's, and no rule that is about the operator's Pods */}}
 {{- $_ = set $values "secretUrls" (pick .Values.secretUrls "existingSecret" "ledgerKey") }}
+{{- $_ = set $values "gateway" (dict "enabled" false) }}
 {{- $_ = set $values "extraEnv" $own.extraEnv }}
 {{- $_ = set $values.pod "affinity" (pick .Values.pod.affinity "nodeAffinity") }}
 {{- $_ = unset $values.pod "topologySpreadConstraints" }}

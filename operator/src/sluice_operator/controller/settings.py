@@ -15,6 +15,8 @@ from sluice_operator.text import HIDDEN, hide_passwords
 
 PREFIX = "SLUICE_"
 FILE = "_FILE"
+SET_BY_IMAGE: Final = ("SLUICE_SERVING_PYTHON",)
+"""For pipeline steps, in the image from which the monitor runs, too."""
 MAY_HOLD_PASSWORDS: Final = ("prometheus_url", "mlflow_url", "ledger")
 """URLs with a login; each may come from a file, named by the variable with `_FILE` behind it."""
 
@@ -108,7 +110,7 @@ def read_settings(model: type[T], environment: Mapping[str, str]) -> T:
     given = {
         name.removeprefix(PREFIX).lower(): value
         for name, value in environment.items()
-        if name.startswith(PREFIX) and value
+        if name.startswith(PREFIX) and value and name not in SET_BY_IMAGE
     }
     for field in MAY_HOLD_PASSWORDS:
         if file := given.pop(f"{field}{FILE}".lower(), ""):
