@@ -31,6 +31,8 @@ _ZERO: Final = float(np.float32(1e-35))
 
 def convert_lightgbm(graph: Graph, model: Any, features: Features) -> Answer:
     """An estimator or a Booster, up to its best iteration."""
+    if getattr(model, "pred_early_stop", False):
+        raise NotCompiledError("`pred_early_stop` of LightGBM has no converter")
     booster = getattr(model, "booster_", model)
     text = booster.model_to_string().partition("\nend of trees")[0]
     header, *members = (_parse_fields(part) for part in text.split("\nTree="))

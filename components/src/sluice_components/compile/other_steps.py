@@ -8,13 +8,7 @@ from sklearn.utils import get_tags
 from sluice_package.portable.session import import_runtime
 
 from sluice_components.compile.answers import Answer
-from sluice_components.compile.features import (
-    Features,
-    Numbers,
-    build_matrix,
-    list_features,
-    note_values,
-)
+from sluice_components.compile.features import Features, Numbers, build_matrix, list_features
 from sluice_components.compile.graph import OPSETS, Graph, NotCompiledError
 
 _MODULES: Final = (
@@ -24,17 +18,15 @@ _MODULES: Final = (
     "sklearn.linear_model",
     "sklearn.naive_bayes",
     "sklearn.neural_network",
-    "sklearn.preprocessing",
 )
 """Without support vector machines, which ONNX computes in 32 bits, and without steps that hold
-trees: skl2onnx 1.20 loops forever on the infinite threshold that splits off missing values."""
+trees: skl2onnx 1.20 loops forever on the infinite threshold that splits off missing values. Without
+preprocessing: it differs on thresholds and on rows of zeros, and hangs on QuantileTransformer."""
 
 
 def convert_other_transformer(graph: Graph, step: Any, features: Features) -> Features:
     """A transformer of numbers."""
     (matrix,) = _embed(graph, step, features)
-    for feature, edges in zip(features, getattr(step, "bin_edges_", ()), strict=False):
-        note_values(graph, feature, edges)
     return list_features(Numbers(graph.cast(matrix, np.float64), len(step.get_feature_names_out())))
 
 

@@ -36,7 +36,7 @@ def read_columns(rows: pd.DataFrame, contract: Contract) -> Columns:
 
 
 def build_probes(contract: Contract, data: Columns, conversion: Conversion) -> Columns:
-    """Rows of the data with one odd value each, and rows of which half is at a learned value."""
+    """Rows of the data with one odd value each, rows half of learned values, and empty rows."""
     random, columns = np.random.default_rng(0), contract.input.columns
     odd = [(column.name, value) for column in columns for value in _list_odd(column)]
     chosen = random.permutation(len(odd))[: _MAX_ODD_CELLS // len(columns)]
@@ -51,6 +51,7 @@ def build_probes(contract: Contract, data: Columns, conversion: Conversion) -> C
             probes[column.name][changed] = random.choice(learned, len(changed))
         if column.nullable:
             probes[column.name][changed[::10]] = _to_array(column, [None])
+        probes[column.name][:2] = _list_empty(column, probes[column.name][:2])
     return probes
 
 
@@ -65,6 +66,13 @@ def build_check_rows(contract: Contract, conversion: Conversion) -> Columns:
         if column.nullable:
             columns[column.name][-1:] = _to_array(column, [None])
     return columns
+
+
+def _list_empty(column: Column, usual: Array) -> Array:
+    """For a row of zeros and a row of missing values, as far as the column allows them."""
+    is_number = column.type not in {ColumnType.STRING, ColumnType.TIMESTAMP}
+    zero = _fit_numbers(column, np.zeros(1)) if is_number else usual[:1]
+    return np.append(zero, _to_array(column, [None]) if column.nullable else usual[1:])
 
 
 def _list_plain(column: Column) -> Array:

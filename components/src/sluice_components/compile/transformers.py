@@ -42,7 +42,17 @@ def convert_transformer(graph: Graph, step: Any, features: Features) -> Features
         raise NotCompiledError("`features.function` is Python code, which has no converter")
     if type(step).__module__.startswith("sklearn.feature_selection."):
         return [features[place] for place in step.get_support(indices=True)]
+    _check_options(step)
     return _CONVERTERS.get(type(step), convert_other_transformer)(graph, step, features)
+
+
+def _check_options(step: Any) -> None:
+    """These may change so few answers that the comparison meets none."""
+    name = type(step).__name__
+    if getattr(step, "transformer_weights", None):
+        raise NotCompiledError(f"{name} with `transformer_weights` has no converter")
+    if isinstance(step, CountVectorizer) and np.dtype(step.dtype).name not in {"int64", "float64"}:
+        raise NotCompiledError(f"{name} with a `dtype` of less than 64 bits has no converter")
 
 
 def _convert_pipeline(graph: Graph, pipeline: Any, features: Features) -> Features:
@@ -62,7 +72,9 @@ def _convert_columns(graph: Graph, step: Any, features: Features) -> Features:
 
 def _convert_union(graph: Graph, step: Any, features: Features) -> Features:
     parts = (convert_transformer(graph, part, features) for _, part in step.transformer_list)
-    return [one for part in parts for one in part]
+    joined = [one for part in parts for one in part]
+    is_sparse = any(one.is_sparse for one in joined)
+    return [replace(one, is_sparse=is_sparse) for one in joined]
 
 
 def _convert_imputer(graph: Graph, step: Any, features: Features) -> Features:
@@ -94,13 +106,23 @@ def _convert_robust_scaler(graph: Graph, step: Any, features: Features) -> Featu
     return _standardize(graph, features, step.center_, step.scale_)
 
 
+def _convert_max_abs_scaler(graph: Graph, step: Any, features: Features) -> Features:
+    if getattr(step, "clip", False):
+        raise NotCompiledError("MaxAbsScaler with `clip` has no converter")
+    return _standardize(graph, features, None, step.scale_)
+
+
 def _standardize(
     graph: Graph, features: Features, center: Array | None, scale: Array | None
 ) -> Features:
     center = np.zeros(len(features)) if center is None else center.astype(float)
-    scale = np.ones(len(features)) if scale is None else scale.astype(float)
-    matrix = graph.add("Div", graph.add("Sub", build_matrix(graph, features), center), scale)
-    return move_features(_rescale(features, center, scale), matrix)
+    scale = np.ones(len(features)) if scale is None else scale
+    centered = graph.add("Sub", build_matrix(graph, features), center)
+    if any(one.is_sparse for one in features):  # as scikit-learn does: the last bit differs
+        matrix = graph.add("Mul", centered, (1 / scale).astype(float))
+    else:
+        matrix = graph.add("Div", centered, scale.astype(float))
+    return move_features(_rescale(features, center, scale.astype(float)), matrix)
 
 
 def _convert_min_max_scaler(graph: Graph, step: Any, features: Features) -> Features:
@@ -149,6 +171,7 @@ _CONVERTERS: Final[dict[type, Callable[[Graph, Any, Features], Features]]] = {
     SimpleImputer: _convert_imputer,
     preprocessing.StandardScaler: _convert_standard_scaler,
     preprocessing.RobustScaler: _convert_robust_scaler,
+    preprocessing.MaxAbsScaler: _convert_max_abs_scaler,
     preprocessing.MinMaxScaler: _convert_min_max_scaler,
     preprocessing.OneHotEncoder: convert_one_hot,
     preprocessing.OrdinalEncoder: convert_codes,
