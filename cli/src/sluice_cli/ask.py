@@ -238,13 +238,19 @@ def _print_answers(results: Sequence[Result]) -> None:
     certainty = "interval" if has_interval else "confidence"
     rows = [("line", "prediction", certainty, "revision", "request_id")]
     for line, answer in answers:
-        cells = (line, _format_value(answer.outputs.get("prediction")), _format_certainty(answer))
+        cells = (line, _format_prediction(answer), _format_certainty(answer))
         source = f"fallback:{answer.fallback}" if answer.fallback else answer.revision
         rows.append((*cells, source, answer.id))
     # not fitted to the terminal: a label needs the whole id
     widths = [max(map(cell_len, column)) for column in zip(*rows, strict=True)]
     lines = ("  ".join(map(set_cell_size, row, widths)).rstrip() for row in rows)
     console.print("\n".join(lines), markup=False, soft_wrap=True)
+
+
+def _format_prediction(answer: Answer) -> str:
+    """With the mark that `spec.outputs` gave it."""
+    marks = (f" ({mark})" for mark in ("replaced", "flagged") if answer.outputs.get(mark))
+    return _format_value(answer.outputs.get("prediction")) + next(marks, "")
 
 
 def _format_certainty(answer: Answer) -> str:

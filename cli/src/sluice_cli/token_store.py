@@ -1,7 +1,9 @@
 """Where a token file is kept: in a home, or in a Secret. No edit undoes one made meanwhile."""
 
 import base64
+import errno
 import fcntl
+import os
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -39,8 +41,21 @@ class FileStore:
         self.path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         with self.path.with_name(".lock").open("a") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
-            content = edit(self.read())
-            write_atomically(self.path.resolve(), content)
+            before = self.read()
+            content = edit(before)
+            try:
+                write_atomically(self.path.resolve(), content)
+            except OSError as failed:
+                if failed.errno not in {errno.ENOSPC, errno.EDQUOT} or len(content) > len(before):
+                    raise
+                self._overwrite(content)
+
+    def _overwrite(self, content: bytes) -> None:
+        """In the room that the file has: a full disk must not keep a token valid."""
+        with self.path.open("r+b") as file:
+            file.write(content)
+            file.truncate()
+            os.fsync(file.fileno())
 
 
 @dataclass(frozen=True, slots=True)

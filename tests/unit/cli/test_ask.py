@@ -1,6 +1,7 @@
 """What `sluice ask` knows of a model's inputs before it reads a table."""
 
-from sluice_cli.ask import describe_columns
+from sluice_cli.ask import Result, Row, _print_answers, describe_columns
+from sluice_cli.served_model import Answer
 from sluice_components.project.load import load_project
 from sluice_components.project.template import commented_template
 from sluice_package.schema import ColumnType
@@ -12,3 +13,11 @@ def test_the_project_tells_times_from_texts_and_the_model_all_other_types(tmp_pa
     datatypes = {"signed_up": "BYTES", "city": "BYTES", "age": "FP64"}
     types = [column.type for column in describe_columns(datatypes, project)]
     assert types == [ColumnType.TIMESTAMP, ColumnType.STRING, ColumnType.FLOAT]
+
+
+def test_an_answer_that_was_refused_is_not_shown_as_a_good_one(capsys):
+    marks = ({"flagged": False}, {"flagged": True}, {"flagged": True, "replaced": True})
+    answers = (Answer(id="a", revision="r", outputs={"prediction": 1} | one) for one in marks)
+    _print_answers([Result(row=Row(line="2", inputs=[]), answer=one) for one in answers])
+    lines = capsys.readouterr().out.splitlines()[1:]
+    assert [line.split()[2] for line in lines] == ["r", "(flagged)", "(replaced)"]

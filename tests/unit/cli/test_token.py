@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import os
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
@@ -10,7 +11,7 @@ from command_line import sluice
 from laptop_simulated import wanted
 from sluice_cli.commands.options import Output, Target
 from sluice_cli.served_model import find_router
-from sluice_cli.tokens import complete_clients, create_token
+from sluice_cli.tokens import complete_clients, create_token, revoke_tokens
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
 
@@ -107,3 +108,15 @@ def test_what_is_not_one_token_is_neither_sent_nor_shown(run):
     told = run("ask", "churn", SLUICE_TOKEN="Bearer hush")
     assert "SLUICE_TOKEN does not hold one token" in told.stderr
     assert "hush" not in told.stderr
+
+
+def test_on_a_full_disk_a_token_is_revoked_and_none_is_made(run, home):
+    for client in ("shop", "crm"):
+        run("token", "create", "churn", client)
+    fresh = home.locate_tokens("sluice-tokens", "churn").with_name(f".churn.{os.getpid()}.new")
+    fresh.symlink_to("/dev/full")
+    revoke_tokens(Target(home=home.root), "churn", "shop", None, Output.JSON)
+    fresh.symlink_to("/dev/full")
+    with pytest.raises(OSError, match="No space"):
+        create_token(Target(home=home.root), "churn", "web", Output.JSON)
+    assert [one["client"] for one in list_tokens(run)] == ["crm"]
