@@ -59,7 +59,7 @@ class ServedModel:
         """Connects at the first request."""
         self.name = name
         self.has_token = bool(token)
-        self._has_waited = False
+        self._warnings: set[str] = set()
         self.url = f"{router.rstrip('/')}/v2/models/{name}"
         proxy = find_proxy(self.url, os.environ)
         self._shown = f"{self.url}{format_proxy(proxy)}"
@@ -87,7 +87,7 @@ class ServedModel:
         document, _ = self._request("GET", self.url)
         try:
             datatypes = {one["name"]: one["datatype"] for one in document["inputs"]}
-            return ModelInputs(datatypes=datatypes, revision=_read_revision(document))
+            return ModelInputs(datatypes=datatypes, revision=_read_parameter(document, "revision"))
         except (KeyError, TypeError) as odd:
             raise self._odd_answer() from odd
 
@@ -99,10 +99,12 @@ class ServedModel:
             ExternalError: Nothing answers there, or something else than a model.
         """
         document, headers = self._request("POST", f"{self.url}/infer", {"inputs": inputs})
+        if problem := _read_parameter(document, "outputs_problem"):
+            self._warn_once(problem)
         try:
             return Answer(
                 id=str(document.get("id", "")),
-                revision=_read_revision(document),
+                revision=_read_parameter(document, "revision"),
                 outputs={one["name"]: one["data"][0] for one in document["outputs"]},
                 fallback=headers.get(FALLBACK_HEADER, ""),
             )
@@ -140,11 +142,14 @@ class ServedModel:
             is_limited = answer.status_code == httpx.codes.TOO_MANY_REQUESTS
             if not (is_limited and wait.isdecimal() and int(wait) <= MAX_WAIT_SECONDS):
                 return answer
-            if not self._has_waited:
-                print_warning(f"{self.name} limits its requests; asking more slowly")
-            self._has_waited = True
+            self._warn_once(f"{self.name} limits its requests; asking more slowly")
             time.sleep(int(wait))
         return self._client.request(method, url, json=body)
+
+    def _warn_once(self, text: str) -> None:
+        if text not in self._warnings:
+            print_warning(text)
+        self._warnings.add(text)
 
     def _odd_answer(self) -> ExternalError:
         return ExternalError(f"{self._shown} answers, but not as a model does; correct the address")
@@ -183,5 +188,5 @@ def read_token(file: Path | None) -> str:
     return token
 
 
-def _read_revision(document: Mapping[str, Any]) -> str:
-    return str((document.get("parameters") or {}).get("revision", ""))
+def _read_parameter(document: Mapping[str, Any], name: str) -> str:
+    return str((document.get("parameters") or {}).get(name, ""))

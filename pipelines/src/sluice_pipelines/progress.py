@@ -104,11 +104,12 @@ class _PlainLines:
 
     def show(self, steps: tuple[Step, ...]) -> None:
         """Print what is new."""
+        width = max([10, *(len(step.name) for step in steps)])
         for step in steps:
             ended = step.state not in {StepState.WAITING, StepState.RUNNING}
             if ended and self._told.get(step.name) is not step.state:
                 self._told[step.name] = step.state
-                self._console.print(f"{step.name:<10} {step.state:<8} {step.seconds:6.1f} s")
+                self._console.print(f"{step.name:<{width}} {step.state:<8} {step.seconds:6.1f} s")
             if (
                 step.note
                 and step.state is not StepState.RUNNING

@@ -7,6 +7,7 @@ from uuid import UUID
 import pytest
 from packages import LOAN_COLUMNS, loans
 from sluice_cli.main import app
+from sluice_cli.served_model import ServedModel
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
 from typer.testing import CliRunner
@@ -97,3 +98,12 @@ def test_an_example_is_like_the_training_data_where_the_package_is_here(shared_s
 def test_who_asks_while_nothing_is_up_is_told_what_to_do(tmp_path):
     told = ask("--home", str(tmp_path))
     assert "nothing is up; run `sluice up`, or say with --url" in str(told.exception)
+
+
+def test_outputs_that_do_not_fit_the_model_are_reported_once(url, table, capsys):
+    asked = json.loads(ask("loans.csv", "--url", url, "-o", "json").output)
+    with ServedModel(f"http://{url}", "loans") as served:
+        served._client.headers["x-sluice-outputs"] = '{"minimum": 0}'  # as the gateway adds it
+        for one in asked:
+            served.infer(one["request"]["inputs"])
+    assert capsys.readouterr().err.count("remove minimum and maximum") == 1

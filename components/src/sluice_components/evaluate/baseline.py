@@ -104,6 +104,7 @@ def check_baseline(
     constant: ConstantAnswer,
     metrics: Mapping[str, float],
     rule: BaselineCheck | None = None,
+    way_out: str = "change features or estimator",
 ) -> CheckResult:
     """Whether the model is better than a constant answer, by paired intervals on the same rows."""
     if rule is not None and (shortfall := _find_shortfall(said, constant, rule)):
@@ -123,7 +124,7 @@ def check_baseline(
         f"{name} {format_value(metrics[name])} against {format_value(baseline[name])}"
         for name in names
     )
-    advice = "" if state is CheckState.PASSED else "; change features or estimator"
+    advice = "" if state is CheckState.PASSED else f"; {way_out}"
     reason = f"this model {relation} a constant answer ({constant.text}): {values}{advice}"
     return CheckResult(name="baseline", state=state, reason=reason)
 

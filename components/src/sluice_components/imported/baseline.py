@@ -1,6 +1,6 @@
 """What a monitor compares traffic with: the profile of the sample, and the quality on it."""
 
-from typing import Any
+from typing import Any, Final
 
 import numpy as np
 import pandas as pd
@@ -10,6 +10,7 @@ from sluice_package.imported.model import ImportedModel
 from sluice_package.predictor import Predictions
 from sluice_package.profile import Profile, profile_frame
 
+from sluice_components.evaluate.baseline import build_constant, check_baseline
 from sluice_components.evaluate.metrics import measure_all
 from sluice_components.evaluate.performance import measure_performance
 from sluice_components.evaluate.predictions import (
@@ -19,11 +20,16 @@ from sluice_components.evaluate.predictions import (
     predict_holdout,
     predict_numbers,
 )
-from sluice_components.evaluation_report import round_metrics
+from sluice_components.evaluation_report import CheckState, round_metrics
 from sluice_components.imported.request import ModelImportError
 from sluice_components.imported.sample import format_names
 from sluice_components.model_inputs import class_text
 from sluice_components.package.stage import hide_texts
+
+_WAY_OUT: Final = (
+    "check that its scalers and encoders were saved with it, in one pipeline, and the order of "
+    "--features and --classes"
+)
 
 
 def build_profile(
@@ -57,9 +63,14 @@ def measure_quality(
         )
         said = predict_holdout(model, rows, truth, find_classes(model, truth))
     found: AnyPredictions = said or predict_numbers(model, rows, rows[target].to_numpy())
+    metrics = measure_all(found)
+    if constant := build_constant(truth if contract.classes else found.truth, found):
+        check = check_baseline(found, constant, metrics, way_out=_WAY_OUT)
+        if check.state is not CheckState.PASSED:
+            warnings.append(check.reason)
     return {
         "rows": len(rows),
-        "metrics": round_metrics(measure_all(found)),
+        "metrics": round_metrics(metrics),
         "performance": measure_performance(found).model_dump(mode="json"),
     }
 

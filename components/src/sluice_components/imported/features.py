@@ -68,6 +68,18 @@ def list_steps(model: Any) -> list[Any]:
     return [inner for _, step in model.steps for inner in list_steps(step)]
 
 
+def list_dropped(model: Any, names: Sequence[str]) -> list[str]:
+    """The inputs that a `ColumnTransformer` at the model's start gives to none of its parts."""
+    first = list_steps(model)[0]
+    # the public `transformers_` has the columns in whatever form the user chose them
+    places = getattr(first, "_transformer_to_input_indices", None)
+    if places is None:
+        return []
+    parts = (name for name, part, _ in first.transformers_ if part != "drop")
+    used = {place for name in parts for place in places[name]}
+    return [name for place, name in enumerate(names) if place not in used]
+
+
 def restore_names(names: Sequence[str], known: Sequence[str]) -> tuple[str, ...]:
     """LightGBM writes `_` for the blanks in a name, skl2onnx for all signs."""
     spelled = {re.sub(signs, "_", name): name for signs in (r"\W", " ") for name in known}

@@ -38,13 +38,13 @@ from sluice_components.imported.baseline import build_profile, measure_quality
 from sluice_components.imported.card import build_card
 from sluice_components.imported.comparison import ask_model, require_same_answers
 from sluice_components.imported.download import download_model
-from sluice_components.imported.features import Features, read_features
+from sluice_components.imported.features import Features, list_dropped, read_features
 from sluice_components.imported.files import StoredModel, copy_model
 from sluice_components.imported.lineage import REQUIREMENTS, build_lineage, compare_versions
 from sluice_components.imported.onnx_graph import wrap_graph
 from sluice_components.imported.outputs import find_outputs
 from sluice_components.imported.request import ImportRequest, ModelImportError
-from sluice_components.imported.sample import SampleTable
+from sluice_components.imported.sample import SampleTable, format_names
 from sluice_components.imported.schema import widen_features, with_inputs
 from sluice_components.model_inputs import class_text
 
@@ -116,6 +116,11 @@ def _import(
         notes.append(
             f"the sample has only {sample.rows} rows, so monitoring will see only large drift; "
             "give some thousands"
+        )
+    if dropped := list_dropped(source.native, [one.column.name for one in sample.features]):
+        notes.append(
+            f"the pipeline drops {format_names(dropped)}, but every request must have all inputs "
+            "that it was fitted on; fit it on the other columns alone"
         )
 
     on_step("asking the model")

@@ -137,6 +137,18 @@ def test_a_column_of_another_shape_is_refused(bundle, carrier, said):
         Model(bundle.folder).predict({"distance": [1], "hour": [2], "carrier": carrier})
 
 
+@pytest.mark.parametrize("gap", [np.nan, pd.NA])
+@pytest.mark.parametrize("name", ROW)
+def test_the_gaps_of_pandas_are_missing_values(bundle, name, gap):
+    def answer(value):
+        try:
+            return Model(bundle.folder).predict(pd.DataFrame([ROW | {name: value}]))
+        except InvalidInputError as refused:
+            return str(refused)
+
+    assert answer(gap) == answer(None)
+
+
 def test_a_regression_on_times_and_truths_answers_arrays_and_tables_as_it_was_trained(tmp_path):
     rows = trips(200).assign(
         start=pd.date_range("2024-01-01", periods=200, freq="31h", unit="us"),

@@ -1,6 +1,7 @@
 """The model of a bundle: the model server's checks of input, then the compiled model."""
 
 import json
+import math
 from collections.abc import Mapping
 from datetime import date
 from functools import cache
@@ -49,7 +50,7 @@ class Model:
         """`prediction` and, as on the server, `confidence` or `lower` and `upper` of each row.
 
         Args:
-            columns: A list or an array for each input; None is a missing value.
+            columns: A list or an array for each input; None, NaN and pandas' NA are missing.
 
         Raises:
             InvalidInputError: With every problem of the input.
@@ -90,6 +91,8 @@ def _list_values(name: str, given: Any) -> list[Any]:
 
 def _to_plain(value: Any) -> Any:
     """As JSON would carry it."""
+    if type(value).__name__ == "NAType" or (isinstance(value, float) and math.isnan(value)):
+        return None  # how pandas marks a gap, among texts too
     if not isinstance(value, np.generic | date):
         return value
     if isinstance(value, np.datetime64 | date):

@@ -1,0 +1,45 @@
+"""Models that load and answer, but not as their authors mean them to."""
+
+import pickle
+
+import pytest
+from command_line import sluice
+from sklearn.compose import make_column_transformer
+from sklearn.datasets import load_diabetes
+from sklearn.linear_model import LogisticRegression, Ridge
+from sklearn.pipeline import make_pipeline
+from sklearn.preprocessing import StandardScaler
+
+ROWS = load_diabetes(as_frame=True, scaled=False).frame[["age", "bmi", "bp", "target"]]
+INPUTS = ROWS.drop(columns="target")
+
+
+def read_warnings(folder, model, *options, rows=ROWS):
+    (folder / "m.pkl").write_bytes(pickle.dumps(model))
+    rows.to_csv(folder / "sample.csv", index=False)
+    words = ("package", "--from", "m.pkl", "--data", "sample.csv", "--target", "target")
+    done = sluice(folder, *words, *options)
+    assert done.returncode == 0, done.stderr
+    return done.stderr
+
+
+def test_a_model_without_its_scaler_comes_with_a_warning(tmp_path):
+    model = make_pipeline(StandardScaler(), Ridge()).fit(INPUTS, ROWS["target"])
+    assert "constant answer" not in read_warnings(tmp_path, model)
+    assert "worse than a constant answer" in read_warnings(tmp_path, model[-1])
+
+
+@pytest.mark.parametrize(("classes", "warns"), [("low,high", False), ("high,low", True)])
+def test_classes_in_the_wrong_order_come_with_a_warning(tmp_path, classes, warns):
+    is_high = ROWS["target"].gt(140).astype(int)
+    model = LogisticRegression(max_iter=1000).fit(INPUTS, is_high)
+    rows = ROWS.assign(target=is_high.map({0: "low", 1: "high"}))
+    said = read_warnings(tmp_path, model, "--classes", classes, rows=rows)
+    assert ("constant answer" in said) == warns
+
+
+@pytest.mark.parametrize(("remainder", "named"), [("drop", "age, bp"), ("passthrough", "age")])
+def test_inputs_that_the_pipeline_drops_are_named(tmp_path, remainder, named):
+    first = make_column_transformer((StandardScaler(), ["bmi"]), ("drop", [0]), remainder=remainder)
+    model = make_pipeline(first, Ridge()).fit(INPUTS, ROWS["target"])
+    assert f"drops {named}, but" in read_warnings(tmp_path, model)
