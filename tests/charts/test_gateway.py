@@ -66,6 +66,8 @@ class ModelServer(BaseHTTPRequestHandler):
 
     def answer(self, *path: str) -> tuple[int, dict[str, str]]:
         """Status and headers."""
+        if path[0] == "headers":
+            return 200, {"received": " ".join(self.headers)}
         if path[0] == "killed":
             time.sleep(WORK_SECONDS)
             return AGENT[path[1]]
@@ -282,3 +284,9 @@ def test_in_production_a_node_can_be_drained_without_the_gateway_going() -> None
     budget = named(objects, "PodDisruptionBudget", "sluice-gateway")["spec"]
     labels = named(objects, "Service", "sluice-gateway")["spec"]["selector"]
     assert budget == {"maxUnavailable": 1, "selector": {"matchLabels": labels}}
+
+
+def test_a_caller_cannot_speak_for_the_gateway(urls: tuple[str, str]) -> None:
+    sent = dict.fromkeys(("x-sluice-deadline", "x-sluice-fallback", "x-sluice-outputs", "own"), "1")
+    answer = httpx.post(f"{urls[0]}/headers", content=b"{}", headers=sent, **CALL)
+    assert sent.keys() & set(answer.headers["received"].split()) == {"own"}

@@ -67,8 +67,9 @@ class Container:
         except httpx.TransportError:
             return False
 
-    def infer(self, body):
-        return httpx.post(f"http://127.0.0.1:{self.http}/v2/models/model/infer", json=body)
+    def infer(self, body, headers=None):
+        url = f"http://127.0.0.1:{self.http}/v2/models/model/infer"
+        return httpx.post(url, json=body, headers=headers)
 
 
 @pytest.fixture
@@ -97,6 +98,15 @@ def test_a_package_is_served_as_the_graph_names_it(container_of, tmp_path, with_
     assert answer["parameters"] == {"revision": "loans-4f2a91c3", "digest": digest}
     found = eventually(lambda: answers_to(ledger, "a"), within=30)
     assert found == [("loans", "loans-4f2a91c3", False)]
+
+
+def test_a_caller_cannot_speak_for_a_gateway(container_of, tmp_path):
+    digest = loan_package(tmp_path / "models")
+    container = container_of(tmp_path / "models")
+    eventually(container.is_ready, within=START_SECONDS)
+    headers = {"x-sluice-deadline": "1", "x-sluice-fallback": "error"}
+    answer = container.infer(one_loan(), headers).raise_for_status().json()
+    assert answer["parameters"] == {"revision": "loans-4f2a91c3", "digest": digest}
 
 
 def test_a_package_of_another_digest_ends_the_container_and_its_log_says_why(

@@ -28,6 +28,9 @@ spec:
   # and is taken back if it fails or delays more of them than the version in charge. Other types
   # are Shadow, BlueGreen, ABTest and Immediate; `sluice rollout plan -f {file}` shows the steps.
   strategy: {{type: Canary}}
+  # access: {{tokens: {{}}}}  # demand a token: sluice token create {name} CLIENT
+  # outputs: {{}}           # flag answers outside of what training has seen
+  # fallback: {{}}          # when a version fails, the one before it answers
 """
 
 

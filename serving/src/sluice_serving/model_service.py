@@ -32,7 +32,13 @@ from sluice_serving.predictor import (
     predict_columns,
 )
 from sluice_serving.recorder import AnsweredRequest, PredictionRecorder
-from sluice_serving.request_id import REQUEST_ID_HEADER, RequestIdentity, identify_request
+from sluice_serving.request_id import (
+    DEADLINE_HEADER,
+    FALLBACK_HEADER,
+    REQUEST_ID_HEADER,
+    RequestIdentity,
+    identify_request,
+)
 from sluice_serving.request_parser import RequestParser
 from sluice_serving.response import build_output, build_parameters, build_response
 from sluice_serving.settings import RuntimeSettings
@@ -263,6 +269,13 @@ def read_headers(request: InferenceRequest) -> Mapping[str, Any]:
     headers: Mapping[str, Any] = (request.parameters and request.parameters.headers) or {}
     sent = headers.get(REQUEST_ID_HEADER)
     return headers if sent is None else {**headers, REQUEST_ID_HEADER: _decode_utf_8(str(sent))}
+
+
+def drop_gateway_headers(request: InferenceRequest) -> None:
+    """Without a gateway they are the caller's, who must not make a model fail or go uncounted."""
+    if request.parameters and request.parameters.headers:
+        for name in (DEADLINE_HEADER, FALLBACK_HEADER, OUTPUTS_HEADER):
+            request.parameters.headers.pop(name, None)
 
 
 def _decode_utf_8(text: str) -> str:

@@ -29,13 +29,19 @@ from sluice_serving.errors import (
 from sluice_serving.metrics import Outcome
 from sluice_serving.middleware import ARRIVED_AT
 from sluice_serving.mlserver_patches import is_standalone, patch_mlserver
-from sluice_serving.model_service import ModelService, read_headers, read_identity
+from sluice_serving.model_service import (
+    ModelService,
+    drop_gateway_headers,
+    read_headers,
+    read_identity,
+)
 from sluice_serving.request_id import FALLBACK_HEADER
 from sluice_serving.response import build_parameters, describe_inputs, describe_outputs
 from sluice_serving.scheduler import Scheduler
 from sluice_serving.settings import (
     OnRefusedPackage,
     check_mlserver_settings,
+    is_under_seldon_v1,
     load_settings,
     read_on_refused_package,
 )
@@ -61,6 +67,7 @@ class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
         self.refused = ""
         """Why the package is refused for good, if it is."""
         self._trace = TraceLog(logger)
+        self._lacks_gateway = is_under_seldon_v1(os.environ)
 
     @property
     def is_stuck(self) -> bool:
@@ -93,6 +100,8 @@ class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
         assert self._service is not None, "MLServer asks no model that is not ready"
         service, started = self._service, time.perf_counter()
         outcome, late = Outcome.FAILED, 0.0
+        if self._lacks_gateway:
+            drop_gateway_headers(payload)
         try:
             response = await self._handle(service, payload)
             outcome = Outcome.OK

@@ -63,6 +63,11 @@ def read_environment(environ: Mapping[str, str]) -> dict[str, str]:
     return stated | _parse_parameters(environ.get(PARAMETERS) or "[]")
 
 
+def is_under_seldon_v1(environ: Mapping[str, str]) -> bool:
+    """Whether this is a Pod of a SeldonDeployment."""
+    return bool(environ.get("SELDON_DEPLOYMENT_ID"))
+
+
 def _parse_parameters(text: str) -> dict[str, str]:
     try:
         given = {item["name"]: str(item["value"]) for item in json.loads(text)}

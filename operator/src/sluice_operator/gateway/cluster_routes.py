@@ -7,6 +7,7 @@ from http import HTTPStatus
 from sluice_operator.gateway.access import protect_route
 from sluice_operator.gateway.cluster_names import DOMAIN_HEADER, SERVER_API, list_domains
 from sluice_operator.gateway.envoy_api import Json, build_typed
+from sluice_operator.gateway.fallback import GATEWAY_HEADERS
 from sluice_operator.gateway.policy import AccessPolicy
 
 SELDON_CLUSTER = "seldon"
@@ -56,6 +57,7 @@ def build_plain_routes() -> Json:
     """Passes everything on, with retries."""
     return {
         "name": ROUTE_TABLE,
+        "request_headers_to_remove": list(GATEWAY_HEADERS),
         "response_headers_to_remove": list(_NO_SERVER_ANSWERED),
         "virtual_hosts": [_build_host("", ["*"])],
     }
