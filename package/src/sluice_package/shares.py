@@ -5,7 +5,6 @@ whatever the share. Source: Cohen, Statistical Power Analysis (1988), chapter 6.
 """
 
 from dataclasses import dataclass
-from functools import cache
 from typing import Any, Final, NamedTuple, Self, TypeAlias
 
 import numpy as np
@@ -57,7 +56,7 @@ class Shares:
                 *named,
                 *["of some rare categories"] * bins.groups,
             )
-            return cls(names=names, scores=_build_identity(len(names)))
+            return cls(names=names, scores=np.eye(len(names)))
         names, scores = zip(*_score_numbers(bins), strict=True)
         return cls(names=names, scores=np.array(scores, dtype=np.float64).T)
 
@@ -91,14 +90,6 @@ def to_angle(shares: Floats) -> Floats:
     """From 0 to pi."""
     angles: Floats = 2 * np.arcsin(np.sqrt(np.minimum(np.maximum(shares, 0), 1)))
     return angles
-
-
-@cache
-def _build_identity(size: int) -> Floats:
-    """One for all columns of a size: a monitor holds tens of thousands of them."""
-    identity = np.eye(size)
-    identity.flags.writeable = False
-    return identity
 
 
 def _score_numbers(bins: NumberBins) -> list[tuple[str, NDArray[Any]]]:
