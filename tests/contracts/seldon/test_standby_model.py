@@ -36,6 +36,7 @@ def test_the_standby_answers_when_candidate_and_stable_fail(world: SeldonWorld, 
         return headers.get("x-sluice-failed"), headers.get("x-sluice-fallback")
 
     with closing(driven.report), running_envoy(config, tmp_path / "envoy.json"):
+        driven.settle(DesiredTraffic(stable=stable, standby=standby))  # no rollout loads one
         driven.settle(routing)
         eventually(lambda: ask() == (candidate.name, standby.name), SETTLE_SECONDS)
     assert standby.name not in driven.experiment()
