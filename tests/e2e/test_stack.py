@@ -121,16 +121,18 @@ def runner_may(verb: str) -> bool:
 
 @contextmanager
 def connect_gateway(stack: Stack) -> Iterator[httpx.Client]:
-    """A client of the gateway, through `kubectl port-forward`."""
-    where = ("--kubeconfig", stack.kubeconfig, "-n", NAMESPACE, "service/sluice-gateway", ":80")
-    command = [programs() / "kubectl", "port-forward", *where]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as way:
-        try:
-            address = way.stdout.readline().split()[2]  # Forwarding from ADDRESS -> 9000
-            with httpx.Client(base_url=f"http://{address}", trust_env=False, timeout=30) as client:
-                yield client
-        finally:
-            way.terminate()
+    """Through a NodePort: `kubectl port-forward` may end when Envoy closes after a refusal."""
+    name, service = "gateway-outside", stack.get("service", "sluice-gateway")["spec"]
+    spec = {"type": "NodePort", "selector": service["selector"], "ports": service["ports"]}
+    stack.apply({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec})
+    port = stack.get("service", name)["spec"]["ports"][0]["nodePort"]
+    host = stack.get("pod", "sluice-0")["status"]["hostIP"]
+    transport = httpx.HTTPTransport(retries=6)  # of connecting, until kube-proxy knows the port
+    try:
+        with httpx.Client(base_url=f"http://{host}:{port}", transport=transport, timeout=30) as one:
+            yield one
+    finally:
+        kubectl("delete", "service", name, "-n", NAMESPACE)
 
 
 def is_scraped(query: str) -> bool:
@@ -312,6 +314,7 @@ def test_the_gateway_demands_tokens_limits_clients_and_falls_back(stack, trainer
             'envoy_http_lua_sluice_fallbacks{deployment="guarded",answer="default"}',
         ):
             eventually(partial(is_scraped, query), every=1.0)
+        eventually(lambda: "x-seldon-route" in ask(shop).headers, within=120, every=0.5)
         kubectl("delete", "modeldeployment", "guarded", *where)
 
 
