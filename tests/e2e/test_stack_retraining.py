@@ -109,13 +109,13 @@ def test_a_retrained_model_takes_over_although_the_monitor_restarts(stack, deplo
     kubectl(
         "delete", "pod", "-n", NAMESPACE, "-l", "app.kubernetes.io/name=monitor", "--wait=false"
     )
-    for stage, phase in {
-        "shadow": "Shadowing",
-        "canary": "Progressing",
-        "promotion": "Healthy",
-    }.items():
+    # by events: a phase may be over between two looks
+    events = ("get", "events", "-n", NAMESPACE, f"--field-selector=involvedObject.name={MODEL}")
+    for stage, step in {"shadow": "mirror 100", "canary": "weight 50"}.items():
         with stack.timed(f"loop: until the {stage}"):
-            deployment.await_phase(phase, BETTER)
+            eventually(lambda step=step: step in kubectl(*events), within=300, every=1.0)
+    with stack.timed("loop: until the promotion"):
+        deployment.await_phase("Healthy", BETTER)
     with stack.timed("loop: until the incident is closed"):
         await_status("incidents", 1, state="Closed", resolution="Replaced")
     assert {"TrainingStarted", "TrainingSucceeded", "Promoted"} <= set(list_reasons(1))
