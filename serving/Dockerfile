@@ -41,6 +41,7 @@ ENV PATH=/opt/sluice/bin:$PATH \
     MLSERVER_METRICS_PORT=8082 \
     MLSERVER_MODEL_REPOSITORY_IMPLEMENTATION=sluice_serving.repository.PackageRepository \
     MLSERVER_PARALLEL_WORKERS=0 \
+    SLUICE_LINGER_SECONDS=60 \
     SLUICE_SPOOL=/var/lib/sluice/spool
 WORKDIR /tmp
 USER 65532:65532

@@ -13,7 +13,8 @@
 {{- end }}
 {{- $database := "" }}
 {{- with .Values.database }}
-{{- $database = printf "postgresql+psycopg://%s@%s:%d/%s?sslmode=%s" .user (required "mlflow: database.host: name the PostgreSQL server" (tpl .host $)) (int .port) .name .sslMode }}
+{{- /* a primary that has failed over is silent, and Linux would wait for it a quarter of an hour */}}
+{{- $database = printf "postgresql+psycopg://%s@%s:%d/%s?sslmode=%s&connect_timeout=10&tcp_user_timeout=5000&keepalives_idle=10&keepalives_interval=2" .user (required "mlflow: database.host: name the PostgreSQL server" (tpl .host $)) (int .port) .name .sslMode }}
 {{- end }}
 {{- $artifacts := printf "s3://%s/%s" .Values.artifacts.bucket .Values.artifacts.path }}
 {{- $password := printf "{secretKeyRef: {name: %s, key: %s}}" (required "mlflow: database.existingSecret: name the Secret with the password" (tpl .Values.database.existingSecret .)) .Values.database.key }}

@@ -6,6 +6,7 @@ it again, which the ledger does not notice; so every prediction arrives once in 
 
 import logging
 import threading
+import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -20,6 +21,7 @@ from sluice_ledger.spool import BLOCKS, DAMAGED, BlockContent, SegmentContent, S
 POLL_SECONDS = 0.2
 FIRST_WAIT_SECONDS = 0.1
 MAX_WAIT_SECONDS = 5.0
+MAX_DRAIN_WAIT_SECONDS = 1.0
 MAX_ASKED_SECONDS = 60.0
 """What a ledger asks for beyond that is no rest but an outage, and worth a question."""
 logger = logging.getLogger(__name__)
@@ -97,6 +99,21 @@ class Shipper:
         if self._thread.ident is not None:
             self._thread.join(timeout)
         return not self._thread.is_alive()
+
+    def drain(self, seconds: float) -> bool:
+        """In place of `start`: ship in this thread until the spool is empty; whether it became so.
+
+        No attempt begins after so many seconds.
+        """
+        end, failures_in_a_row = time.monotonic() + seconds, 0
+        while not (is_empty := self._try_to_ship()):
+            failures_in_a_row += 1
+            wait = min(backoff_seconds(failures_in_a_row), MAX_DRAIN_WAIT_SECONDS)
+            if time.monotonic() + wait > end:
+                break
+            time.sleep(wait)
+        self._disconnect()
+        return is_empty
 
     def _run(self) -> None:
         failures_in_a_row = 0

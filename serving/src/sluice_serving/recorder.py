@@ -8,9 +8,11 @@ recorded is in the spool FLUSH_SECONDS and one write later, which bounds what SI
 import atexit
 import logging
 import threading
+import time
 from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import cache
 from itertools import islice
 from pathlib import Path
 from typing import NamedTuple, Protocol
@@ -218,7 +220,9 @@ class PredictionRecorder:
     def __init__(self, settings: RuntimeSettings, target: Target) -> None:
         self._metrics = LedgerMetrics(settings.deployment, settings.revision)
         labels = RevisionLabels(deployment=settings.deployment, revision=settings.revision)
-        spool = Spool(Path(settings.spool))
+        self._spool = spool = Spool(Path(settings.spool))
+        self._target = target
+        self._linger_seconds = settings.linger_seconds
         self._url = settings.ledger
         self._writer = SpoolWriter(spool, labels, self._metrics)
         self._shipper = Shipper(spool, self._open_ledger, [target], self._metrics.dropped.inc)
@@ -232,6 +236,8 @@ class PredictionRecorder:
         self._writer.start()
         self._shipper.start()
         self._metrics.add(self._gauges)
+        if self._linger_seconds:
+            atexit.register(self._linger)  # what is registered first runs last
         atexit.register(self.close)
 
     def record(self, answered: AnsweredRequest) -> None:
@@ -242,8 +248,27 @@ class PredictionRecorder:
         """Spool what is queued, ship once more; what cannot be shipped stays in the spool."""
         atexit.unregister(self.close)
         self._writer.close(within=CLOSE_SECONDS)
-        self._shipper.stop(timeout=CLOSE_SECONDS)
+        if self._shipper.stop(timeout=CLOSE_SECONDS) and not self._shipper.state.last_error:
+            atexit.unregister(self._linger)
         self._metrics.remove(self._gauges)
+
+    def _linger(self) -> None:
+        """Keep the process alive for a spool that ends with it, as that of a Pod does."""
+        left = _find_deadline(self._linger_seconds) - time.monotonic()
+        if left <= 0 or not self._spool.segments():
+            return
+        shipper = Shipper(self._spool, self._open_ledger, [self._target])
+        if not shipper.drain(left):
+            logger.error(
+                "The server ends with predictions in its spool, which a Pod takes with it: %s",
+                shipper.state.last_error,
+            )
 
     def _open_ledger(self) -> Ledger:
         return open_ledger(self._url)
+
+
+@cache
+def _find_deadline(seconds: float) -> float:
+    """The models of a process wait together."""
+    return time.monotonic() + seconds

@@ -31,6 +31,7 @@ _VARIABLES = {
     "SLUICE_REVISION": "revision",
     "SLUICE_LEDGER": "ledger",
     "SLUICE_SPOOL": "spool",
+    "SLUICE_LINGER_SECONDS": "linger_seconds",
     "SLUICE_COMPILED": "compiled",
     "SLUICE_TIMEOUT_SECONDS": "timeout_seconds",
 }
@@ -100,6 +101,8 @@ class RuntimeSettings(BaseModel):
     """URL of the ledger; empty to record no predictions."""
     spool: str = ""
     """Folder for predictions on their way to the ledger; each ledger needs one."""
+    linger_seconds: float = Field(default=0.0, ge=0, le=86_400)
+    """How long a process that ends waits for the ledger to take what is in the spool."""
     mirrored: bool = False
     """Whether every request is a copy whose answer is dropped: where copies bear no mark."""
     refusal: OnRefusedPackage = OnRefusedPackage.FAIL

@@ -2,6 +2,7 @@ import os
 import subprocess
 import sys
 import textwrap
+import threading
 from functools import partial
 from pathlib import Path
 
@@ -146,6 +147,18 @@ def test_a_full_disk_under_the_ledger_is_over_when_there_is_space(tmp_path):
     assert "ledger.db: cannot write" in message
     assert stopped == "True"
     assert arrived(tmp_path / "ledger.db") == 2000
+
+
+def test_draining_waits_for_a_ledger_that_comes_back_and_no_longer_than_it_may(world):
+    spool, place, shipper = world
+    place.parent.write_text("a file where the folder of the ledger should be")
+    spool.write([answered("r1")])
+    assert not shipper.drain(0.3)
+    assert len(spool.segments()) == 1
+
+    threading.Timer(0.3, place.parent.unlink).start()
+    assert shipper.drain(30)
+    assert (arrived(place), spool.segments()) == (1, ())
 
 
 def test_a_shipper_that_was_never_started_can_be_stopped(world):

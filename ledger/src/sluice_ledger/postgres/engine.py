@@ -23,7 +23,10 @@ next transaction to another one."""
 _CONNECT = {
     "connect_timeout": 5,
     "prepare_threshold": None,  # a plan made for an empty partition must not outlive it
+    # a primary that has failed over is silent, and Linux would wait for it a quarter of an hour
     "keepalives_idle": 10,
+    "keepalives_interval": 2,
+    "tcp_user_timeout": 5_000,
 }
 
 

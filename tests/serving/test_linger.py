@@ -1,0 +1,33 @@
+"""A server whose spool ends with it waits for a ledger that is away."""
+
+import signal
+import subprocess
+
+import pytest
+from loan_requests import one_loan
+from packages import loan_package
+from serving_process import Server, running
+from sluice_ledger.sqlite.store import SqliteLedger
+
+
+def test_what_an_unloaded_model_has_left_is_shipped_once_the_ledger_is_back(tmp_path):
+    place = tmp_path / "away" / "ledger.db"
+    place.parent.write_text("a file where the folder of the ledger should be")
+    server = Server(
+        folder=tmp_path / "server",
+        package=tmp_path / "package",
+        digest=loan_package(tmp_path / "package"),
+        ledger=f"sqlite:///{place}",
+        spool=str(tmp_path / "spool"),
+        limits=["env", "SLUICE_LINGER_SECONDS=60"],
+    )
+    with running(server):
+        server.infer(one_loan()).raise_for_status()
+        server.client.post("/v2/repository/models/loans/unload").raise_for_status()
+        server.process.send_signal(signal.SIGTERM)
+        with pytest.raises(subprocess.TimeoutExpired):
+            server.process.wait(3)
+        place.parent.unlink()
+        server.process.wait(30)
+    with SqliteLedger(place) as ledger:
+        assert ledger.arm_outcomes("loans", server.revision, 0).cursor == 1
