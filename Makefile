@@ -6,7 +6,7 @@ SOURCES := package/src ledger/src kube/src operator/src components/src pipelines
 
 .DEFAULT_GOAL := help
 .PHONY: help init fmt lint type test generate verify demo bench e2e clean control-plane helm kind-up kind-down \
-	node-up node-down images oracles parts stack wheel test-serving
+	node-up node-down images oracles parts production stack wheel test-serving
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -91,6 +91,10 @@ e2e: stack ## All end-to-end tests: the stack on the node, then wheel and demo a
 stack: init node-up parts ## The images and the whole stack on the node of this machine (needs root and Debian)
 	$(RUN) pytest tests/images --timeout 900
 	$(RUN) pytest tests/e2e/test_node.py tests/e2e/test_stack.py tests/e2e/test_stack_retraining.py --timeout 900
+
+production: init node-up parts ## The examples of docs/production.md on the node; needs traefik and redis-server, too
+	nice tools/node/node build add-ons
+	$(RUN) pytest tests/e2e/production
 
 parts: ## Programs of the node and images of the stack, which `make stack` runs
 	nice tools/node/node build all

@@ -45,6 +45,12 @@ def pytest_collection_finish() -> None:
     gc.freeze()
 
 
+def pytest_sessionfinish() -> None:
+    """xdist kills a worker that is slow to exit, which would leave a gigabyte of databases."""
+    if ledgers := sys.modules.get("ledger_world"):
+        ledgers.SHARED.close()
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--rewrite",

@@ -28,15 +28,15 @@ sys.path.insert(0, str(Path(__file__).parents[2] / "tests" / "support"))
 
 import pandas as pd
 import yaml
+from claims import write_result
 from eventually import eventually  # type: ignore[import-not-found]
-from gateway_users import (
+from gateway_users import (  # type: ignore[import-not-found]
     HEAD,
     Answer,
     Users,
     describe_failures,
     install_stack,
     upload_model,
-    write_result,
 )
 from house import ROOT, version  # type: ignore[import-not-found]
 from image_pod import STRICT, kubectl  # type: ignore[import-not-found]

@@ -28,15 +28,14 @@ sys.path.insert(0, str(Path(__file__).parents[2] / "tests" / "support"))
 
 import httpx
 import pandas as pd
+from claims import print_claims, write_result
 from eventually import eventually  # type: ignore[import-not-found]
-from gateway_users import (
+from gateway_users import (  # type: ignore[import-not-found]
     HEAD,
     Users,
     describe_failures,
     install_stack,
-    print_claims,
     upload_model,
-    write_result,
 )
 from house import version  # type: ignore[import-not-found]
 from identity_provider import IdentityProvider  # type: ignore[import-not-found]

@@ -196,14 +196,7 @@ def killed(stack: Stack) -> None:
 def evicted(stack: Stack) -> None:
     """Every Pod, as a drain of its node asks for it, and no faster than the budget allows."""
     for number in range(SERVERS):
-        name = f"sluice-{number}"
-        body = {
-            "apiVersion": "policy/v1",
-            "kind": "Eviction",
-            "metadata": {"name": name, "namespace": NAMESPACE},
-        }
-        path = f"/api/v1/namespaces/{NAMESPACE}/pods/{name}/eviction"
-        kubectl("create", "--raw", path, "-f", "-", stdin=json.dumps(body))
+        stack.evict(f"sluice-{number}")
         time.sleep(2)
         stack.await_rolled_out("statefulset/sluice")
 

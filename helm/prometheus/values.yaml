@@ -53,6 +53,9 @@ image:
 discovery: pods
 # Namespaces whose Pods are scraped; the release's own if empty.
 namespaces: []
+# An operator in another namespace that serves this one, as `SERVICE.NAMESPACE`. Of its series about
+# deployments, only those of this namespace are kept.
+sharedOperator: ''
 # Between two scrapes: 5s where rollouts should be fast, never more than 60s.
 scrapeInterval: 5s
 # The longest scrape: below the interval, and never more than 10s.

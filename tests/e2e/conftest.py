@@ -11,7 +11,10 @@ SECONDS: dict[str, float] = {}
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Print how long each stage of the stack took."""
+    """Print how long each stage of the stack took, and what tests have measured."""
+    for report in (*terminalreporter.getreports("passed"), *terminalreporter.getreports("failed")):
+        if report.user_properties:
+            terminalreporter.write_line(f"{report.head_line}: {dict(report.user_properties)}")
     for stage, seconds in SECONDS.items():
         terminalreporter.write_line(f"{stage:<46} {seconds:5.0f} s")
 

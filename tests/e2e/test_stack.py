@@ -245,10 +245,7 @@ def test_every_prediction_of_the_users_is_in_the_ledger(stack, users) -> None:
     seen = sum(count for (_, status), count in users.totals().items() if status == 200)
     users.stop()
     query = "SELECT count(DISTINCT request_id) FROM prediction WHERE NOT mirrored"
-    command = ("psql", "-h", "/var/run/postgresql", "-U", "postgres", "-d", "ledger", "-Atc", query)
-    where = ("-n", NAMESPACE, "sluice-postgresql-0", "-c", "postgresql", "--")
-    kept = lambda: int(kubectl("exec", *where, *command))  # noqa: E731
-    eventually(lambda: kept() >= seen, within=60, every=1.0)
+    eventually(lambda: int(*stack.query_ledger(query)) >= seen, within=60, every=1.0)
 
 
 def test_the_model_is_asked_from_outside_as_the_page_says(stack, users, tmp_path) -> None:

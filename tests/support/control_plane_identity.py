@@ -61,6 +61,11 @@ class Authority:
         """What those who trust this authority hold; PEM."""
         return self._certificate.public_bytes(Encoding.PEM)
 
+    @property
+    def credential(self) -> Credential:
+        """For another program that signs in its name."""
+        return Credential(key=_pem(self._key), certificate=self.certificate)
+
     def server(self, address: str) -> Credential:
         """For a server that is reached under an IP address."""
         names = x509.SubjectAlternativeName([x509.IPAddress(ip_address(address))])

@@ -57,13 +57,18 @@ def build_certificate(name: str, days_left: float = 60, days: float = 90) -> Cre
 
 
 @contextmanager
-def resolving(ports: Mapping[int, int], provider: int = 0) -> Iterator[None]:
-    """In this process every name is loopback; ports are replaced, and the provider has its own."""
+def resolving(
+    ports: Mapping[int, int], provider: int = 0, address: str = "127.0.0.1"
+) -> Iterator[None]:
+    """In this process every name has one address, and ports are replaced; not so the provider."""
     resolve = socket.getaddrinfo
 
     def resolve_here(host: str, port: int, *rest: Any, **options: Any) -> Any:
-        moved = provider if host == PROVIDER else ports.get(port, port)
-        return resolve("127.0.0.1", moved, *rest, **options)
+        if host == PROVIDER:
+            return resolve("127.0.0.1", provider, *rest, **options)
+        if host == "127.0.0.1":
+            return resolve(host, port, *rest, **options)
+        return resolve(address, ports.get(port, port), *rest, **options)
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(socket, "getaddrinfo", resolve_here)

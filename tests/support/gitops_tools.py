@@ -1,7 +1,7 @@
 """What Argo CD and Flux do with the examples of docs/gitops.md, by the parts that they use.
 
-Neither tool runs. helm renders, the API server applies, Lua 5.1 runs Argo CD's health check, and
-the API server's cel-go, the library that Flux uses too, evaluates Flux's.
+Neither tool runs here. helm renders, the API server applies, Lua 5.1 runs Argo CD's health check,
+and the API server's cel-go, the library that Flux uses too, evaluates Flux's.
 """
 
 import json
@@ -66,7 +66,7 @@ def build_like_flux(release: Plain, folder: Path) -> Path:
     (chart / "Chart.yaml").write_text(yaml.safe_dump(described))
     values: Plain = {}
     for file in spec["valuesFiles"]:
-        values = _merge(values, yaml.safe_load((ROOT / file).read_text()))
+        values = merge_values(values, yaml.safe_load((ROOT / file).read_text()))
     (chart / "values.yaml").write_text(yaml.safe_dump(values))
     return chart
 
@@ -75,9 +75,10 @@ def _list_links(folder: str, names: list[str]) -> list[str]:
     return [name for name in names if Path(folder, name).is_symlink()]
 
 
-def _merge(base: Plain, more: Mapping[str, Any]) -> Plain:
+def merge_values(base: Plain, more: Mapping[str, Any]) -> Plain:
+    """As helm lays one file over another."""
     return base | {
-        key: _merge(base.get(key, {}), value) if isinstance(value, dict) else value
+        key: merge_values(base.get(key, {}), value) if isinstance(value, dict) else value
         for key, value in more.items()
     }
 

@@ -51,12 +51,15 @@ class LedgerWorld:
     """Predictions and labels that it holds, counted past it."""
 
 
+SHARED = ExitStack()
+"""What ends with the run."""
+
+
 @functools.cache
 def shared_postgres() -> PostgresServer:
     """One server for the whole run of the tests; each test takes a database of its own."""
-    stack = ExitStack()
-    atexit.register(stack.close)
-    return stack.enter_context(postgres())
+    atexit.register(SHARED.close)
+    return SHARED.enter_context(postgres())
 
 
 @functools.cache

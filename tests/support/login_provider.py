@@ -23,6 +23,7 @@ class LoginProvider(IdentityProvider):
 
     def __init__(self) -> None:
         super().__init__()
+        self.client_id = CLIENT_ID
         self.claims: dict[str, Any] = {}
         self.sends_id_token = True
         self.refreshes = 0
@@ -31,7 +32,7 @@ class LoginProvider(IdentityProvider):
 
     def authorize(self, query: dict[str, str]) -> str:
         """Where the browser goes next."""
-        assert query["client_id"] == CLIENT_ID
+        assert query["client_id"] == self.client_id
         assert "openid" in query["scope"].split()
         code = secrets.token_hex()
         self._codes[code] = query
@@ -39,7 +40,7 @@ class LoginProvider(IdentityProvider):
 
     def exchange(self, authorization: str, form: dict[str, str]) -> dict[str, Any] | None:
         """Tokens for a code or a refresh token, each of which works once; None if refused."""
-        client = base64.b64encode(f"{CLIENT_ID}:{CLIENT_SECRET}".encode()).decode()
+        client = base64.b64encode(f"{self.client_id}:{CLIENT_SECRET}".encode()).decode()
         if authorization != f"Basic {client}" or not self._redeem(form):
             return None
         self._refresh_tokens.add(refresh_token := secrets.token_hex())
@@ -47,7 +48,11 @@ class LoginProvider(IdentityProvider):
             "token_type": "Bearer",
             "access_token": "opaque",
             "expires_in": 300,
-            **({"id_token": self.sign(CLIENT_ID, **self.claims)} if self.sends_id_token else {}),
+            **(
+                {"id_token": self.sign(self.client_id, **self.claims)}
+                if self.sends_id_token
+                else {}
+            ),
             "refresh_token": refresh_token,
         }
 
@@ -63,12 +68,14 @@ class LoginProvider(IdentityProvider):
         )
 
     @contextmanager
-    def serve_login(self, certificate: Path, key: Path) -> Iterator[int]:
-        """The port of `/authorize`, `/token` and `/keys` on loopback."""
+    def serve_login(
+        self, certificate: Path, key: Path, address: str = "127.0.0.1"
+    ) -> Iterator[int]:
+        """The port of `/authorize`, `/token` and `/keys`."""
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(certificate, key)
         handler = type("Handler", (_Handler,), {"provider": self})
-        with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
+        with ThreadingHTTPServer((address, 0), handler) as server:
             server.socket = tls.wrap_socket(server.socket, server_side=True)
             Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
             try:

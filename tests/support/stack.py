@@ -8,6 +8,8 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -42,6 +44,7 @@ class Stack:
     """What runs, and how long each part took."""
 
     kubeconfig: Path
+    namespace: str = NAMESPACE
     seconds: dict[str, float] = field(default_factory=dict)
 
     @contextmanager
@@ -56,7 +59,7 @@ class Stack:
 
     def helm(self, *arguments: str) -> str:
         """What helm prints."""
-        return helm(*arguments, "--namespace", NAMESPACE, "--kubeconfig", str(self.kubeconfig))
+        return helm(*arguments, "--namespace", self.namespace, "--kubeconfig", str(self.kubeconfig))
 
     def sluice(self, *arguments: str) -> "subprocess.CompletedProcess[str]":
         """What our own command says about the cluster."""
@@ -87,11 +90,11 @@ class Stack:
 
     def await_rolled_out(self, name: str) -> None:
         """Until all replicas of one part answer; with the reason if they do not."""
-        exists = lambda: kubectl("get", name, "-n", NAMESPACE, "-o", "name")  # noqa: E731
+        exists = lambda: kubectl("get", name, "-n", self.namespace, "-o", "name")  # noqa: E731
         eventually(lambda: _quietly(exists), within=READY_SECONDS, every=1.0)
         timeout = f"--timeout={READY_SECONDS:.0f}s"
         try:
-            kubectl("rollout", "status", name, "-n", NAMESPACE, timeout)
+            kubectl("rollout", "status", name, "-n", self.namespace, timeout)
         except KubectlError as late:
             raise AssertionError(f"{late}\n{self.pods()}") from late
 
@@ -101,17 +104,28 @@ class Stack:
 
     def get(self, kind: str, name: str) -> Object:
         """An object of the namespace."""
-        found: Object = json.loads(kubectl("get", kind, name, "-n", NAMESPACE, "-o", "json"))
+        found: Object = json.loads(kubectl("get", kind, name, "-n", self.namespace, "-o", "json"))
         return found
 
-    def apply(self, body: Object, namespace: str = NAMESPACE) -> None:
+    def apply(self, body: Object, namespace: str = "") -> None:
         """As a user would, from a file."""
-        kubectl("apply", "-n", namespace, "-f", "-", stdin=json.dumps(body))
+        kubectl("apply", "-n", namespace or self.namespace, "-f", "-", stdin=json.dumps(body))
 
     def kill(self, name: str) -> None:
         """Take Pods away without asking their processes; `-l LABEL` or a name."""
         words = (*name.split(), "--grace-period=0", "--force")
-        kubectl("delete", "pod", "-n", NAMESPACE, *words)
+        kubectl("delete", "pod", "-n", self.namespace, *words)
+
+    def evict(self, name: str) -> None:
+        """Ask for a Pod as a drain of its node does; a budget may refuse."""
+        body = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
+        path = f"/api/v1/namespaces/{self.namespace}/pods/{name}/eviction"
+        kubectl("create", "--raw", path, "-f", "-", stdin=json.dumps(body))
+
+    def query_ledger(self, query: str, pod: str = "sluice-postgresql-0") -> list[str]:
+        """The rows, past the service."""
+        psql = ("psql", "-U", "postgres", "-d", "ledger", "-Atc", query)
+        return kubectl("exec", "-n", self.namespace, pod, "--", *psql).splitlines()
 
     def secret(self, name: str) -> dict[str, str]:
         """What a Secret holds, still encoded."""
@@ -119,7 +133,7 @@ class Stack:
         return data
 
     def _buckets_are_made(self) -> bool:
-        jobs = json.loads(kubectl("get", "jobs", "-n", NAMESPACE, "-o", "json"))["items"]
+        jobs = json.loads(kubectl("get", "jobs", "-n", self.namespace, "-o", "json"))["items"]
         return bool(jobs) and all(job["status"].get("succeeded") for job in jobs)
 
 
@@ -151,30 +165,35 @@ def make_room() -> None:
         body = {"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}
         kubectl("create", "-f", "-", stdin=json.dumps(body))
     if not real:
-        for folder in SELDON_CRDS:
-            kubectl("apply", "--server-side", "-f", str(folder))
-        kubectl("apply", "-n", NAMESPACE, "-f", str(FILES / "seldon.yaml"))
+        install_double(NAMESPACE)
 
 
-def take_away() -> None:
+def install_double(namespace: str) -> None:
+    """Seldon's kinds, and its double for one namespace."""
+    kubectl("apply", "--server-side", *(f"--filename={folder}" for folder in SELDON_CRDS))
+    kubectl("apply", "-n", namespace, "-f", str(FILES / "seldon.yaml"))
+
+
+def take_away(*more: str) -> None:
     """The namespaces, and what in them waits for somebody who may be gone already."""
-    names = (RUNS,) if REAL_SELDON in os.environ else (NAMESPACE, RUNS)
+    names = (RUNS, *more) if REAL_SELDON in os.environ else (NAMESPACE, RUNS, *more)
     kubectl("delete", "namespace", *names, "--ignore-not-found", "--wait=false")
     eventually(lambda: not _left(names), within=300, every=2.0)
 
 
 def _left(names: tuple[str, ...]) -> list[str]:
     """Namespaces that are still there; whoever would have let go of their objects may be gone."""
-    for kind in ("modeldeployments", "experiments", "models") if NAMESPACE in names else ():
-        _quietly(lambda kind=kind: _let_go(kind))
     found = kubectl("get", "namespace", *names, "--ignore-not-found", "-o", "name")
-    return found.split()
+    left = [one.removeprefix("namespace/") for one in found.split()]
+    for name, kind in product(set(left) - {RUNS}, ("modeldeployments", "experiments", "models")):
+        _quietly(partial(_let_go, name, kind))
+    return left
 
 
-def _let_go(kind: str) -> None:
-    for name in kubectl("get", kind, "-n", NAMESPACE, "-o", "name").split():
+def _let_go(namespace: str, kind: str) -> None:
+    for name in kubectl("get", kind, "-n", namespace, "-o", "name").split():
         none = json.dumps({"metadata": {"finalizers": None}})
-        kubectl("patch", name, "-n", NAMESPACE, "--type=merge", "-p", none)
+        kubectl("patch", name, "-n", namespace, "--type=merge", "-p", none)
 
 
 def _quietly(check: Any) -> bool:

@@ -34,6 +34,7 @@ class Trainer:
 
     stack: Stack
     folder: Path
+    store_secret: str = STORE
 
     def prepare(self) -> None:
         """Copy the raw data to the store, and let steps reach store and registry."""
@@ -99,7 +100,7 @@ class Trainer:
         return f"s3://{BUCKET}/copies/{name}"
 
     def _keep_settings(self) -> None:
-        keys = self.stack.secret(STORE)
+        keys = self.stack.secret(self.store_secret)
         endpoint = f"http://{STORE}.{NAMESPACE}:8333"
         head = {"apiVersion": "v1", "metadata": {"name": "sluice-pipeline"}}
         secret = {
@@ -132,8 +133,8 @@ class Trainer:
 
     @contextmanager
     def store(self) -> Iterator[Any]:
-        keys = self.stack.secret(STORE)
-        with forwarded(f"service/{STORE}", 8333) as port:
+        keys = self.stack.secret(self.store_secret)
+        with forwarded(f"service/{STORE}", 8333, self.stack.namespace) as port:
             yield boto3.client(
                 "s3",
                 endpoint_url=f"http://127.0.0.1:{port}",
@@ -149,12 +150,12 @@ def numeric_names() -> list[str]:
 
 
 @contextmanager
-def forwarded(what: str, port: int) -> Iterator[int]:
+def forwarded(what: str, port: int, namespace: str = NAMESPACE) -> Iterator[int]:
     """A port of this machine that leads to one of the cluster, until the block ends."""
     log = ROOT / "build" / "e2e" / "forward.log"
     log.parent.mkdir(parents=True, exist_ok=True)
     with log.open("w+") as output:
-        command = [NODE, "kubectl", "port-forward", "-n", NAMESPACE, what, f":{port}"]
+        command = [NODE, "kubectl", "port-forward", "-n", namespace, what, f":{port}"]
         child = subprocess.Popen(command, stdout=output, stderr=subprocess.STDOUT)
         try:
             said = eventually(lambda: log.read_text().partition("127.0.0.1:")[2], within=30)
@@ -164,28 +165,55 @@ def forwarded(what: str, port: int) -> Iterator[int]:
             child.wait()
 
 
-def versions(name: str) -> list[dict[str, Any]]:
+def versions(name: str, namespace: str = NAMESPACE) -> list[dict[str, Any]]:
     """What the registry knows of a model, the newest first."""
-    return list(_ask_registry("model-versions/search", filter=f"name='{name}'")["model_versions"])
+    found = ask_registry("model-versions/search", namespace, filter=f"name='{name}'")
+    return list(found.get("model_versions", ()))
 
 
-def read_aliases(name: str) -> dict[str, str]:
+def read_aliases(name: str, namespace: str = NAMESPACE) -> dict[str, str]:
     """The version of each alias of a model."""
-    model = _ask_registry("registered-models/get", name=name)["registered_model"]
+    model = ask_registry("registered-models/get", namespace, name=name)["registered_model"]
     return {one["alias"]: one["version"] for one in model.get("aliases", ())}
 
 
-def _ask_registry(path: str, **query: str) -> Any:
+def register(name: str, source: str, namespace: str = NAMESPACE) -> str:
+    """The number of a new version, for a package in the store."""
+    if not versions(name, namespace):
+        ask_registry("registered-models/create", namespace, {"name": name})
+    made = ask_registry("model-versions/create", namespace, {"name": name, "source": source})
+    return str(made["model_version"]["version"])
+
+
+def ask_registry(path: str, namespace: str = NAMESPACE, body: Any = None, **query: str) -> Any:
+    """MLflow's answer; with a body, to a POST."""
     service = "sluice-mlflow"
-    with forwarded(f"service/{service}", 5000) as port:
-        answer = httpx.get(
+    with forwarded(f"service/{service}", 5000, namespace) as port:
+        answer = httpx.request(
+            "POST" if body else "GET",
             f"http://127.0.0.1:{port}/api/2.0/mlflow/{path}",
             params=query,
+            json=body,
             headers={"Host": f"{service}:5000"},  # MLflow answers to its own names alone
             timeout=30,
         )
     answer.raise_for_status()
     return answer.json()
+
+
+def claim_folder(stack: Stack, claim: str, folder: Path) -> None:
+    """A claim on a folder of this machine, which outlives it."""
+    folder.mkdir(exist_ok=True)
+    folder.chmod(0o777)
+    volume, size = f"{stack.namespace}-{claim}", {"storage": "1Gi"}
+    kubectl("delete", "pv", volume, "--ignore-not-found")
+    both = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
+    for kind, name, spec in (
+        ("PersistentVolume", volume, {"capacity": size, "hostPath": {"path": str(folder)}}),
+        ("PersistentVolumeClaim", claim, {"resources": {"requests": size}, "volumeName": volume}),
+    ):
+        head = {"apiVersion": "v1", "kind": kind, "metadata": {"name": name}}
+        stack.apply(head | {"spec": both | spec})
 
 
 def left_behind() -> list[str]:

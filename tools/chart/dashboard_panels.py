@@ -50,6 +50,8 @@ _HERE = 'namespace=~"$release_namespace"'
 _BY = "namespace, deployment"
 _NAME = "{{namespace}}/{{deployment}}"
 _REVISION = "{{namespace}}/{{revision}}"
+_GATE = _NAME + " {{gate}}"
+_GATE_SAMPLES = f"sluice_deployment_gate_samples{{{_OF}}}"
 _MODEL = "{{namespace}}/{{model_internal}}"
 _OF_MODEL = 'namespace=~"$namespace",model_internal=~"($deployment)-[0-9a-f]{8}_[0-9]+"'
 _OF_PREDICTOR = (
@@ -100,6 +102,19 @@ ROLLOUTS = (
         },
         unit="percent",
         style=Style.STEPS,
+    ),
+    Panel(
+        title="What the gates have proven",
+        about="`Harm` takes a candidate back; a step waits while its gates are `Inconclusive`.",
+        queries={_GATE + " {{verdict}}": f"group by ({_BY}, gate, verdict) ({_GATE_SAMPLES})"},
+        style=Style.STATES,
+        if_empty="No gate has counted",
+    ),
+    Panel(
+        title="Samples that the gates have counted",
+        about="Requests of the candidate, or labelled pairs. A flat line in a trial: no evidence.",
+        queries={_GATE: f"max by ({_BY}, gate) ({_GATE_SAMPLES})"},
+        if_empty="No gate has counted",
     ),
     Panel(
         title="Requests by revision",

@@ -78,6 +78,9 @@ class PrometheusValues(Chart):
     `extraScrapeConfigs`, for builds of Prometheus that know no Kubernetes."""
     namespaces: tuple[Name, ...] = ()
     """Namespaces whose Pods are scraped; the release's own if empty."""
+    shared_operator: Annotated[str, Field(pattern=r"^([a-z0-9-]+\.[a-z0-9-]+)?$")] = ""
+    """An operator in another namespace that serves this one, as `SERVICE.NAMESPACE`. Of its series
+    about deployments, only those of this namespace are kept."""
     scrape_interval: Seconds = "5s"
     """Between two scrapes: 5s where rollouts should be fast, never more than 60s."""
     scrape_timeout: Seconds = "4s"

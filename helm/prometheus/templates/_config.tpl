@@ -34,9 +34,27 @@ scrape_configs:
   {{- if eq .Values.discovery "pods" }}
   {{- include "prometheus.jobs" . | nindent 2 }}
   {{- end }}
+  {{- if .Values.sharedOperator }}
+  {{- include "prometheus.sharedOperator" . | nindent 2 }}
+  {{- end }}
   {{- with .Values.extraScrapeConfigs }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
+{{- end }}
+
+{{- /* Found by DNS, which needs no right in the operator's namespace. */ -}}
+{{- define "prometheus.sharedOperator" -}}
+{{- $operator := split "." .Values.sharedOperator -}}
+- job_name: sluice-shared-operator
+  honor_labels: true
+  dns_sd_configs:
+    - {names: ["_metrics._tcp.{{ $operator._0 }}-replicas.{{ $operator._1 }}.svc"], refresh_interval: 10s}
+  relabel_configs:
+    - {target_label: namespace, replacement: {{ quote $operator._1 }}}
+    - {source_labels: [__meta_dns_srv_record_target], regex: '([^.]+).*', target_label: pod}
+    - {target_label: container, replacement: operator}
+  metric_relabel_configs:
+    - {source_labels: [deployment, namespace], regex: ";.*|.*;{{ .Release.Namespace }}", action: keep}
 {{- end }}
 
 {{- define "prometheus.jobs" -}}

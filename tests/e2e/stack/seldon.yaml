@@ -64,7 +64,8 @@ spec:
   strategy: {type: Recreate}
   selector: {matchLabels: {app: seldon}}
   template:
-    metadata: {labels: {app: seldon}}
+    # by the second label, NetworkPolicies know Seldon's Envoy
+    metadata: {labels: {app: seldon, app.kubernetes.io/name: seldon-envoy}}
     spec:
       serviceAccountName: seldon
       enableServiceLinks: false

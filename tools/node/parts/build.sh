@@ -6,13 +6,17 @@ CONTROL_PLANE=(etcd kube-apiserver kubectl)
 NODE_PROGRAMS=("${CONTROL_PLANE[@]}" kube-controller-manager kube-scheduler kubelet kube-proxy
   coredns local-path-provisioner pause)
 ALL_PROGRAMS=("${NODE_PROGRAMS[@]}" helm)
+# what a platform team runs beside Sluice; only `make production` needs them
+ADD_ONS=(network-policies cloudnative-pg cert-manager source-controller kustomize-controller
+  helm-controller argo-cd)
 
-build() { # build control-plane|node|all|PROGRAM...
+build() { # build control-plane|node|all|add-ons|PROGRAM...
   local program programs=("$@")
   case $1 in
     control-plane) programs=("${CONTROL_PLANE[@]}") ;;
     node) programs=("${NODE_PROGRAMS[@]}") ;;
     all) programs=("${ALL_PROGRAMS[@]}") ;;
+    add-ons) programs=("${ADD_ONS[@]}") ;;
   esac
   for program in "${programs[@]}"; do
     refuse_unknown "$program"
@@ -25,8 +29,8 @@ build() { # build control-plane|node|all|PROGRAM...
 }
 
 refuse_unknown() { # refuse_unknown PROGRAM
-  [[ " ${ALL_PROGRAMS[*]} " == *" $1 "* ]] ||
-    fail "there is no program '$1'; there are: ${ALL_PROGRAMS[*]}"
+  [[ " ${ALL_PROGRAMS[*]} ${ADD_ONS[*]} " == *" $1 "* ]] ||
+    fail "there is no program '$1'; there are: ${ALL_PROGRAMS[*]} ${ADD_ONS[*]}"
 }
 
 GO_FOLDER=/usr/local/go/bin # where Go's own archive is unpacked to
@@ -47,6 +51,9 @@ module_of() { # module_of PROGRAM: folder and package
     helm) echo helm helm.sh/helm/v3/cmd/helm ;;
     local-path-provisioner) echo storage github.com/rancher/local-path-provisioner ;;
     pause) echo pause . ;;
+    cloudnative-pg) echo add-ons github.com/cloudnative-pg/cloudnative-pg/cmd/manager ;;
+    *-controller) echo add-ons "github.com/fluxcd/$1" ;;
+    argo-cd | cert-manager | network-policies) echo add-ons "./$1" ;;
   esac
 }
 
@@ -72,13 +79,22 @@ build_program() { # build_program PROGRAM
   exec 8>&-
 }
 
+enter_module() { # enter_module MODULE
+  cd "$MODULES/$1" || exit
+  if [ "$1" = add-ons ]; then
+    # they need a newer Go, which the go command fetches; not optimised, they are built sooner
+    GOTOOLCHAIN=go$(sed -n 's/^go //p' go.mod)
+    export GOTOOLCHAIN GOFLAGS="'-gcflags=all=-N -l -dwarf=false'"
+  fi
+}
+
 build_key() { # build_key MODULE: changes with whatever makes another program
   (
     shopt -s nullglob
-    cd "$MODULES/$1"
+    enter_module "$1"
     go version
     linker_flags "$1"
-    cat go.* ./*.go
+    cat go.* ./*.go ./*/*.go
   ) | sha256sum | cut -c1-64
 }
 
@@ -90,7 +106,7 @@ compile() { # compile PROGRAM MODULE PACKAGE KEY: whole or not at all
   local unfinished=$BIN/.$1.unfinished
   say "building $1"
   # GOGC: the compiler takes more memory, and less time
-  (cd "$MODULES/$2" && CGO_ENABLED=0 GOGC=400 go build -mod=readonly -trimpath -buildvcs=false \
+  (enter_module "$2" && CGO_ENABLED=0 GOGC=400 go build -mod=readonly -trimpath -buildvcs=false \
     -ldflags "$(linker_flags "$2")" -o "$unfinished" "$3") ||
     fail "$1 could not be built from $MODULES/$2: see above"
   rm -f "$BIN/.$1.key"

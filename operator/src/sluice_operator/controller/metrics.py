@@ -48,6 +48,11 @@ class Deployments(Collector):
             "When the last attempt ended (Unix time), and how.",
             labels=(*_WHO, "outcome"),
         )
+        gates = GaugeMetricFamily(
+            "sluice_deployment_gate_samples",
+            "Samples that a gate has counted in this attempt, and its verdict on them.",
+            labels=(*_WHO, "gate", "verdict"),
+        )
         for key, state in islice(sorted(self.known().items()), MOST_DEPLOYMENTS):
             status = state.status
             phase.add_metric((*key, state.phase or status.shown_phase), 1)
@@ -57,7 +62,9 @@ class Deployments(Collector):
             if status.history:
                 last = status.history[-1]
                 ended.add_metric((*key, last.outcome.value), last.ended_at.timestamp())
-        yield from (phase, wanted, observed, ended)
+            for name, gate in status.gates.items():
+                gates.add_metric((*key, name, gate.evidence.verdict.value), gate.evidence.samples)
+        yield from (phase, wanted, observed, ended, gates)
         yield from collect_autoscaling(
             (key, state.wanted.spec, state.status)
             for key, state in sorted(self.known().items())

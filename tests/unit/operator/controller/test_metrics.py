@@ -64,6 +64,21 @@ def test_what_was_taken_back_says_so_by_its_name(operator):
     assert 'outcome="RolledBack"' in ended
 
 
+def test_a_gate_shows_its_verdict_and_what_it_has_counted(operator):
+    operator.apply(V1)
+    operator.run(20)
+    operator.apply(V2)
+    operator.run(30)
+    gates = operator.reconciler.states_by_key[KEY].status.gates
+    counted = {name: value for name, value in series(operator).items() if "gate_samples" in name}
+    assert counted == {
+        f'sluice_deployment_gate_samples{{deployment="{NAME}",gate="{name}",namespace="{NAMESPACE}"'
+        f',verdict="{gate.evidence.verdict}"}}': gate.evidence.samples
+        for name, gate in gates.items()
+    }
+    assert max(counted.values()) > 0
+
+
 def test_the_series_go_with_the_deployment_and_with_the_lease(operator):
     operator.apply(V1)
     operator.run(20)

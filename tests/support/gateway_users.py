@@ -1,6 +1,5 @@
 """Users outside of the node, who ask its gateway and keep each answer; packages for them to ask."""
 
-import json
 import threading
 import time
 from collections import Counter
@@ -10,23 +9,21 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
 
 import cloudpickle  # type: ignore[import-untyped]
 import httpx
 import pandas as pd
-from house import ROOT  # type: ignore[import-not-found]
-from image_pod import kubectl  # type: ignore[import-not-found]
-from laptop_packages import COMMON, CONTRACT, REGION, asking  # type: ignore[import-not-found]
-from packages import TARGET, write_model  # type: ignore[import-not-found]
+from image_pod import kubectl
+from laptop_packages import COMMON, CONTRACT, REGION, asking
+from packages import TARGET, write_model
 from sklearn.dummy import DummyClassifier
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer
 from sluice_package.profile import profile_frame
 from sluice_package.seal import seal
-from stack import NAMESPACE, OF_SELDON_V2, Stack  # type: ignore[import-not-found]
-from stack_packages import TRUTH, Shelf  # type: ignore[import-not-found]
-from stack_training import BUCKET, Trainer  # type: ignore[import-not-found]
+from stack import NAMESPACE, OF_SELDON_V2, Stack
+from stack_packages import TRUTH, Shelf
+from stack_training import BUCKET, Trainer
 
 PATIENCE_SECONDS = 20.0
 VALUES = (
@@ -131,6 +128,11 @@ def install_stack(stack: Stack, *values: str, files: Iterable[Path] = ()) -> htt
     for part in ("deployment/sluice-operator", "statefulset/sluice-prometheus", *OF_SELDON_V2):
         stack.await_rolled_out(part)
     kubectl("wait", "jobs", "--all", "-n", NAMESPACE, "--for=condition=Complete", "--timeout=5m")
+    return open_gateway(stack)
+
+
+def open_gateway(stack: Stack) -> httpx.Client:
+    """A client of its NodePort."""
     host = stack.get("pod", "sluice-0")["status"]["hostIP"]
     port = stack.get("service", "sluice-gateway")["spec"]["ports"][0]["nodePort"]
     return httpx.Client(
@@ -158,19 +160,3 @@ def upload_model(trainer: Trainer, name: str, hook: Callable[[pd.DataFrame], pd.
     )
     Shelf(trainer=trainer).copy(folder, name)
     return f"s3://{BUCKET}/{name}"
-
-
-def print_claims(claims: Iterable[tuple[str, bool]]) -> Iterator[tuple[str, bool]]:
-    """Each as soon as it is known."""
-    for claim, holds in claims:
-        print(f"{'holds' if holds else 'FAILS'}: {claim}", flush=True)
-        yield claim, holds
-
-
-def write_result(name: str, claims: Mapping[str, bool], **more: Any) -> int:
-    """Write build/bench/NAME.json; 1 if one of the claims does not hold."""
-    said = [{"claim": claim, "holds": holds} for claim, holds in claims.items()]
-    target = ROOT / "build" / "bench" / f"{name}.json"
-    target.parent.mkdir(parents=True, exist_ok=True)
-    target.write_text(json.dumps({**more, "claims": said}, indent=2) + "\n")
-    return 0 if all(claims.values()) else 1

@@ -1,0 +1,17 @@
+"""Each file begins with an empty cluster, and leaves one."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from add_ons import empty_cluster
+from stack import kubeconfig_in
+
+
+@pytest.fixture(scope="module")
+def kubeconfig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    """The administrator's."""
+    file = kubeconfig_in(tmp_path_factory.mktemp("node"))
+    empty_cluster()
+    yield file
+    empty_cluster()

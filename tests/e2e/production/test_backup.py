@@ -1,0 +1,131 @@
+"""The examples of docs/backup.md: a backup under load, the loss of all, and the restore."""
+
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from add_ons import empty_cluster
+from eventually import eventually
+from house import ROOT
+from image_pod import kubectl
+from stack import NAMESPACE, Stack, make_room, take_away
+from stack_packages import Shelf
+from stack_rollout import Deployment
+from stack_training import Trainer, claim_folder, read_aliases, register, versions
+from stack_users import Plan, Users
+
+MODEL = "saved"
+EXAMPLES = ROOT / "examples" / "production" / "backup"
+VOLUME, S3, RESTORE = (
+    f"--values={EXAMPLES / name}.values.yaml" for name in ("volume", "s3", "restore")
+)
+VAULT = "--set=backup.s3.endpoint=http://vault-object-store.vault:8333"
+pytestmark = pytest.mark.timeout(1800)
+
+
+@pytest.fixture
+def vault(kubeconfig) -> Iterator[Stack]:
+    """An object store that outlives the installation."""
+    found = Stack(kubeconfig=kubeconfig, namespace="vault")
+    chart, bucket = str(ROOT / "helm" / "object-store"), "--set=buckets.names={backups}"
+    found.helm("install", "vault", chart, bucket, "--create-namespace")
+    yield found
+    take_away("vault")
+
+
+def install(stack: Stack, vault: Stack, disk: Path, *options: str) -> None:
+    """Into an empty cluster, after the claim and the Secret that the examples name."""
+    make_room()
+    claim_folder(stack, "backups", disk)
+    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "backup-store"}}
+    stack.apply(secret | {"data": vault.secret("vault-object-store")})
+    stack.install(*options)
+    stack.await_ready()
+
+
+def run_job(stack: Stack, verb: str, outcome: str = "Complete") -> str:
+    """The log of a Job that is made from the chart's CronJob, and ends so."""
+    name = f"{verb}-{time.time_ns()}"
+    kubectl("create", "job", name, f"--from=cronjob/sluice-{verb}", "-n", NAMESPACE)
+
+    def read_outcome() -> set[str]:
+        conditions = stack.get("job", name)["status"].get("conditions", ())
+        return {one["type"] for one in conditions} & {"Complete", "Failed"}
+
+    ended = eventually(read_outcome, within=400, every=0.5)
+    selection = ("-n", NAMESPACE, "-l", f"job-name={name}", "--all-containers", "--tail=100")
+    log = kubectl("logs", *selection, "--ignore-errors")
+    assert ended == {outcome}, f"{log}\n{stack.pods()}"
+    return log
+
+
+def count_rows(stack: Stack, table: str) -> int:
+    return int(*stack.query_ledger(f"SELECT count(*) FROM {table}"))
+
+
+def count_failures(users: Users) -> int:
+    return sum(count for (_, status), count in users.totals().items() if status != 200)
+
+
+def list_runs() -> set[str]:
+    selection = ("-n", NAMESPACE, "-l", f"sluice.dev/deployment={MODEL}")
+    return set(kubectl("get", "rolloutruns", *selection, "-o", "name").split())
+
+
+def start_canary(stack: Stack, folder: Path) -> tuple[Users, str]:
+    """Users who hand in labels, and the URI of the candidate that answers half of them."""
+    shelf = Shelf(trainer=Trainer(stack=stack, folder=folder))
+    first, second = (f"models:/{MODEL}/{register(MODEL, shelf.lay(name))}" for name in "ab")
+    deployment = Deployment(stack=stack, name=MODEL, slo="0.1")
+    deployment.apply(first)
+    deployment.await_phase("Healthy", first)
+    users = Users(stack=stack, plan=Plan(model=MODEL, unknown=0.0, labels=True, light=True))
+    users.start()
+    deployment.apply(second, trial="9m")
+    candidate = deployment.await_phase("Progressing", second)["candidate"]["name"]
+    eventually(lambda: users.totals()[candidate, 200] > 100, within=120, every=1.0)
+    eventually(lambda: count_rows(stack, "label") and len(list_runs()) == 2, 60, 1.0)
+    return users, second
+
+
+def test_everything_is_back_after_all_was_lost(kubeconfig, vault, tmp_path, record_property):
+    stack, disk = Stack(kubeconfig=kubeconfig), tmp_path / "disk"
+    install(stack, vault, disk, VOLUME)
+    kubectl("apply", "-n", NAMESPACE, "--validate=strict", "-f", str(EXAMPLES / "alerts.yaml"))
+    users, tried = start_canary(stack, tmp_path)
+    deployment = Deployment(stack=stack, name=MODEL)
+    stable = deployment.status()["stable"]["name"]
+    predictions, labels = count_rows(stack, "prediction"), count_rows(stack, "label")
+    records = versions(MODEL), read_aliases(MODEL), list_runs()
+    assert "is complete" in run_job(stack, "backup")
+    stack.install(S3, VAULT)
+    began = time.monotonic()
+    assert "is complete" in run_job(stack, "backup")
+    record_property("seconds of the backup", round(time.monotonic() - began))
+    assert count_failures(users) == 0
+    written = count_rows(stack, "prediction")
+    users.stop()
+    empty_cluster()
+
+    began = time.monotonic()
+    install(stack, vault, disk, S3, VAULT, RESTORE)
+    record_property("seconds until installed", round(time.monotonic() - began))
+    assert f"sluice rollout retry {MODEL}" in run_job(stack, "restore")
+    record_property("until restored", round(time.monotonic() - began))
+    kept = count_rows(stack, "prediction")
+    assert (kept >= predictions > 0, count_rows(stack, "label") >= labels) == (True, True)
+    users.start()
+    eventually(lambda: users.totals()[stable, 200], within=300, every=0.5)
+    record_property("until the first answer", round(time.monotonic() - began))
+    record_property("predictions restored, lost", (kept, written - kept))
+    status = deployment.await_phase("RolledBack", tried)
+    assert "Restored from backup" in status["history"][-1]["cause"]
+    assert (versions(MODEL), read_aliases(MODEL), list_runs()) == records
+    eventually(lambda: count_rows(stack, "prediction") > kept + 100, within=120, every=1.0)
+
+    failures = count_failures(users)
+    stack.install(VOLUME, RESTORE)
+    assert "Cannot restore over live data" in run_job(stack, "restore", "Failed")
+    assert count_failures(users) == failures
+    assert {revision for revision, status in users.totals() if status == 200} == {stable}

@@ -1,0 +1,143 @@
+"""The example of docs/front.md for the team shop, behind Traefik, while NetworkPolicies hold."""
+
+import json
+from base64 import b64decode
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import dataclass
+
+import httpx
+import pytest
+from add_ons import enforcing_policies
+from eventually import eventually
+from front_site import EXAMPLES, build_certificate
+from image_pod import kubectl
+from laptop_packages import COMMON, asking
+from login_provider import CLIENT_SECRET
+from mlflow import MlflowClient
+from sluice_cli.doctor.checks import run_checks_with_login
+from sluice_cli.doctor.group import Group
+from sluice_cli.doctor.suggested_commands import SuggestedCommands
+from sluice_ledger.http_client import HttpLedger
+from sluice_ledger.records import Label
+from stack_front import Platform, running_platform
+from stack_teams import MODEL, Team, install_services, install_teams
+
+MLFLOW, LEDGER = "https://mlflow.shop.example.com", "https://ledger.shop.example.com"
+INFER = f"https://models.shop.example.com/v2/models/{MODEL}/infer"
+CLIENT = "sluice-shop"
+MEMBER = {"email": "ann@example.com", "groups": ["shop"]}
+pytestmark = pytest.mark.timeout(900)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Site:
+    platform: Platform
+    team: Team
+    token: str
+
+    def expose(self, example: str) -> None:
+        files = (EXAMPLES / name for name in ("values.yaml", "team.yaml", example))
+        values = (f"--values={file}" for file in (*files, self.platform.values))
+        install_services(self.team.stack, *values)
+        self.team.stack.await_rolled_out("deployment/sluice-front")
+        eventually(lambda: self.ask(INFER, self.token) == "200", within=120, every=1.0)
+
+    def ask(self, url: str, token: str = "") -> str:
+        """The status, or why there is none."""
+        headers = {"authorization": f"Bearer {token}"} if token else {}
+        with self.platform.open_client(**headers) as client:
+            try:
+                return str(client.post(url, json=asking(COMMON)).status_code)
+            except httpx.TransportError as error:
+                return str(error)
+
+    def run_doctor(self) -> list[str]:
+        """As a member."""
+        where = SuggestedCommands(namespace="shop", release="sluice", kubeconfig=self.team.member)
+        found = run_checks_with_login(where, [Group.FRONT])
+        return [f"{one.status} {one.object}: {one.message}" for one in found]
+
+
+@pytest.fixture(scope="module")
+def site(kubeconfig, tmp_path_factory) -> Iterator[Site]:
+    folder = tmp_path_factory.mktemp("platform")
+    with enforcing_policies(kubeconfig):
+        (team,) = install_teams(kubeconfig, "shop")
+        token = team.serve_first_model()
+        secrets = (f"client-secret={CLIENT_SECRET}", f"cookie-secret={'0123456789abcdef' * 4}")
+        literals = (f"--from-literal={one}" for one in secrets)
+        kubectl("create", "secret", "generic", "sluice-login", "-n", "shop", *literals)
+        with running_platform(kubeconfig, folder) as platform:
+            platform.provider.client_id = CLIENT
+            yield Site(platform=platform, team=team, token=token)
+
+
+@pytest.fixture(scope="module", params=["ingress.yaml", "gateway-api.yaml"])
+def example(request, site) -> str:
+    if request.param == "gateway-api.yaml":
+        kubectl("delete", "ingress", "--all", "-n", "shop")
+        eventually(lambda: site.ask(INFER, site.token) != "200", every=1.0)
+    site.expose(request.param)
+    return request.param
+
+
+def test_a_prediction_needs_tls_and_a_token(site, example):
+    assert site.ask(INFER) == site.ask(INFER, "wrong") == "401"
+    assert site.ask(INFER.replace("https:", "http:"), site.token) in {"403", "404"}
+
+
+def test_a_member_logs_in_to_the_pages_of_mlflow_and_another_team_does_not(site, example):
+    search = f"{MLFLOW}/ajax-api/2.0/mlflow/experiments/search"
+    assert site.ask(search) == "401"
+    site.platform.provider.claims = MEMBER
+    with site.platform.open_client(accept="text/html") as browser:
+        assert "<title>MLflow" in browser.get(MLFLOW).text
+        found = browser.post(search, json={"max_results": 1}, headers={"origin": MLFLOW})
+    assert found.raise_for_status().json()["experiments"]
+    site.platform.provider.claims = MEMBER | {"groups": ["bank"]}
+    with site.platform.open_client(accept="text/html") as browser:
+        assert browser.get(MLFLOW).status_code == 403
+
+
+def test_the_client_of_mlflow_works_with_a_token_of_the_provider(site, example, monkeypatch):
+    monkeypatch.setenv("MLFLOW_DISABLE_TELEMETRY", "true")
+    monkeypatch.setenv("MLFLOW_TRACKING_TOKEN", site.platform.provider.sign(CLIENT, **MEMBER))
+    monkeypatch.setenv("MLFLOW_TRACKING_SERVER_CERT_PATH", str(site.platform.trust))
+    client = MlflowClient(MLFLOW, MLFLOW)
+    client.set_registered_model_tag(MODEL, "through", example)
+    assert client.get_registered_model(MODEL).tags["through"] == example
+
+
+def test_the_ledger_takes_labels_with_its_token_and_shows_nothing_else(site, example, monkeypatch):
+    monkeypatch.setenv("SSL_CERT_FILE", str(site.platform.trust))
+    token = b64decode(site.team.stack.secret("sluice-ledger")["label-token"]).decode()
+    with closing(HttpLedger(LEDGER, lambda: token)) as ledger:
+        assert ledger.append_labels([Label(request_id=example, row=0, label="1", at=1.0)]) == 1
+    assert (site.ask(f"{LEDGER}/v1/labels"), site.ask(f"{LEDGER}/metrics")) == ("401", "404")
+
+
+def test_an_expired_certificate_is_named_and_costs_nobody_inside(site, example):
+    namespace, name = {
+        "ingress.yaml": ("shop", "sluice-front-tls"),
+        "gateway-api.yaml": ("traefik", "public"),
+    }[example]
+    told = site.run_doctor()
+    assert (sum(one.startswith("ok host") for one in told), "failure" in str(told)) == (3, False)
+    before, issuer = site.team.deployment.status()["traffic"], ("clusterissuer", "letsencrypt")
+
+    def sign_with(secret: str, state: str) -> None:
+        patch = json.dumps({"spec": {"ca": {"secretName": secret}}})
+        kubectl("patch", *issuer, "--type=merge", "--patch", patch)
+        kubectl("wait", *issuer, f"--for=condition=Ready={state}")
+
+    sign_with("lost", "False")
+    old = build_certificate("*.shop.example.com", days_left=-1)
+    pair = {"stringData": {"tls.crt": old.certificate.decode(), "tls.key": old.key.decode()}}
+    kubectl("patch", "secret", name, "-n", namespace, "--type=merge", "--patch", json.dumps(pair))
+    eventually(lambda: "VERIFY" in site.ask(INFER, site.token), every=1.0)
+    assert sum("its certificate expired on" in one for one in site.run_doctor()) == 3
+    assert site.team.ask(site.token).is_success
+    assert site.team.deployment.status()["traffic"] == before
+    sign_with("authority", "True")
+    eventually(lambda: site.ask(INFER, site.token) == "200", within=120, every=1.0)

@@ -1,0 +1,228 @@
+"""The example of docs/replicas.md, with CloudNativePG: what trouble costs users who keep asking.
+
+One node cannot be drained, for its Pods would have no place to go. So one Pod of each part is
+evicted, all at once, as a drain of the node that holds them asks for it.
+"""
+
+import json
+import time
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+
+import pytest
+import yaml
+from add_ons import BASE, build_image, find_source
+from eventually import eventually
+from gateway_users import HEAD, Users, describe_failures, install_stack, upload_model
+from house import ROOT, version
+from image_pod import Container, KubectlError, Pod, kubectl
+from laptop_packages import COMMON, asking
+from stack import NAMESPACE, Stack, make_room
+from stack_rollout import Deployment
+from stack_training import Trainer, ask_registry
+
+NAME = "drained"
+RATE = 10.0
+CALM_SECONDS = 5
+EXAMPLES = ROOT / "examples" / "production" / "replicas"
+VALUES = (EXAMPLES / "values.yaml", EXAMPLES / "cloudnative-pg.values.yaml")
+PARTS = ("operator", "ledger", "mlflow")
+DATABASES = ("ledger-database", "mlflow-database")
+SMALL = tuple(f"{part}.resources.requests.cpu=50m" for part in PARTS)
+CLUSTER = "clusters.postgresql.cnpg.io"
+OPERATOR_IMAGE, DATABASE_IMAGE = "docker.io/library/cloudnative-pg:1", "postgres:15.14-cnpg"
+CALL = """
+import time, urllib.request
+while True:
+    for name, url in (
+        ("ledger", "http://sluice-ledger:8080/readyz"),
+        ("mlflow", "http://sluice-mlflow:5000/api/2.0/mlflow/registered-models/search"),
+    ):
+        try:
+            print(name, urllib.request.urlopen(url, timeout=20).status, flush=True)
+        except OSError as failed:
+            print(name, failed, flush=True)
+    time.sleep(0.25)
+"""
+"""Each call has a connection of its own, and is not repeated."""
+pytestmark = pytest.mark.timeout(1200)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Site:
+    stack: Stack
+    users: Users
+    caller: Pod
+
+
+@pytest.fixture(scope="module")
+def cloudnative_pg(kubeconfig, tmp_path_factory) -> Iterator[None]:
+    """Its own manifest, with images that were made here."""
+    folder = tmp_path_factory.mktemp("images")
+    copy = "COPY cloudnative-pg /operator/manager_amd64\nRUN ln -s operator/manager_amd64 /manager"
+    build_image(OPERATOR_IMAGE, folder / "operator", f"FROM {BASE}\n{copy}", "cloudnative-pg")
+    user = "USER 0\nRUN /usr/sbin/usermod --uid 26 postgres\nUSER 26"
+    build_image(DATABASE_IMAGE, folder / "database", f"FROM postgres:15.14-bookworm\n{user}")
+    source = find_source("github.com/cloudnative-pg/cloudnative-pg")
+    release = source / "releases" / f"cnpg-{source.name.rpartition('@v')[2]}.yaml"
+    objects = list(yaml.load_all(release.read_text(), yaml.CSafeLoader))
+    (deployment,) = (one for one in objects if one["kind"] == "Deployment")
+    (manager,) = deployment["spec"]["template"]["spec"]["containers"]
+    manager |= {"image": OPERATOR_IMAGE, "imagePullPolicy": "Never", "resources": {}}
+    images = {"OPERATOR_IMAGE_NAME": OPERATOR_IMAGE, "POSTGRES_IMAGE_NAME": DATABASE_IMAGE}
+    manager["env"] = [one for one in manager["env"] if one["name"] not in images]
+    manager["env"] += [{"name": name, "value": value} for name, value in images.items()]
+    text = "\n".join(map(json.dumps, objects))
+    kubectl("apply", "--server-side", "-f", "-", stdin=text)
+    kubectl("rollout", "status", "deployment", "-n", "cnpg-system", "--timeout=3m")
+    yield
+    kubectl("delete", CLUSTER, "--all", "-n", NAMESPACE)
+    kubectl("delete", "-f", "-", stdin=text)
+
+
+@pytest.fixture(scope="module")
+def site(kubeconfig, cloudnative_pg, tmp_path_factory) -> Iterator[Site]:
+    stack = Stack(kubeconfig=kubeconfig)
+    make_room()
+    eventually(create_databases, within=60, every=1.0)
+    await_databases(stack)
+    with install_stack(stack, *SMALL, files=VALUES) as client:
+        await_parts(stack)
+        trainer = Trainer(stack=stack, folder=tmp_path_factory.mktemp("models"))
+        uri = upload_model(trainer, NAME, lambda rows: rows)
+        model = {"uri": uri, "requirements": ["sluice"], "replicas": 2}
+        spec = {"model": model, "strategy": {"type": "Immediate"}}
+        stack.apply(HEAD | {"metadata": {"name": NAME}, "spec": spec})
+        Deployment(stack=stack, name=NAME).await_phase("Healthy", uri)
+        path = f"/v2/models/{NAME}/infer"
+        eventually(lambda: client.post(path, json=asking(COMMON)).is_success, 60, 0.5)
+        program = Container(image=f"sluice-operator:{version()}", command=("python", "-c", CALL))
+        caller = Pod(namespace=NAMESPACE, name="caller", main=program)
+        caller.start()
+        eventually(lambda: "mlflow 200" in caller.tail(), within=120, every=1.0)
+        users = Users(client=client, deployment=NAME, rate=RATE)
+        yield Site(stack=stack, users=users, caller=caller)
+    kubectl("delete", "pod,configmap", caller.name, "-n", NAMESPACE, "--wait=false")
+    kubectl("delete", "modeldeployment", NAME, "-n", NAMESPACE)
+
+
+def create_databases() -> str:
+    """Refused until the Service of the operator's webhook leads to it."""
+    with suppress(KubectlError):
+        return kubectl("apply", "-n", NAMESPACE, "-f", str(EXAMPLES / "cloudnative-pg.yaml"))
+    return ""
+
+
+def await_databases(stack: Stack) -> None:
+    def is_whole(name: str) -> bool:
+        status = stack.get(CLUSTER, name).get("status", {})
+        assert status.get("readyInstances") == 3, f"{status.get('phase')}\n{stack.pods()}"
+        return status["phase"] == "Cluster in healthy state"
+
+    eventually(lambda: all(map(is_whole, DATABASES)), within=420, every=2.0)
+
+
+def await_parts(stack: Stack) -> None:
+    """Until all replicas are back, and the Pods before them have gone."""
+    for part in (*PARTS, "gateway"):
+        stack.await_rolled_out(f"deployment/sluice-{part}")
+    leaving = ("get", "pods", "-n", NAMESPACE, "-o", "jsonpath={..deletionTimestamp}")
+    eventually(lambda: not kubectl(*leaving), within=300, every=2.0)
+    stack.await_rolled_out("statefulset/sluice")
+    await_databases(stack)
+
+
+def find_primary(stack: Stack, database: str) -> str:
+    return stack.get(CLUSTER, database)["status"]["currentPrimary"]
+
+
+def find_standby(stack: Stack, database: str) -> str:
+    status = stack.get(CLUSTER, database)["status"]
+    return min(set(status["instanceNames"]) - {status["currentPrimary"]})
+
+
+def find_loaded_server() -> str:
+    """A Pod that has answered users."""
+    for name in ("sluice-0", "sluice-1", "sluice-2"):
+        path = f"/api/v1/namespaces/{NAMESPACE}/pods/{name}:8082/proxy/metrics"
+        lines = kubectl("get", "--raw", path).splitlines()
+        counts = (line for line in lines if line.startswith("sluice_requests_total"))
+        if sum(float(line.split()[-1]) for line in counts) > RATE:
+            return name
+    raise AssertionError("no model server has answered")
+
+
+def evict_one_of_each(stack: Stack) -> None:
+    pods = kubectl("get", "pods", "-n", NAMESPACE, "-o", "jsonpath={.items[*].metadata.name}")
+    ours = [
+        next(pod for pod in pods.split() if pod.startswith(f"sluice-{part}-"))
+        for part in (*PARTS, "gateway")
+    ]
+    for name in (*ours, find_loaded_server(), *(find_standby(stack, one) for one in DATABASES)):
+        stack.evict(name)
+
+
+@contextmanager
+def losing_nothing(site: Site, record, *staying: str) -> Iterator[None]:
+    """Users are answered and recorded meanwhile, and so is who calls the services that stay."""
+    before = Counter(site.caller.log().splitlines())
+    with site.users.running():
+        time.sleep(CALM_SECONDS)
+        yield
+        await_parts(site.stack)
+        time.sleep(CALM_SECONDS)
+    answers, calls = site.users.take_answers(), Counter(site.caller.log().splitlines()) - before
+    answered = {json.loads(one.text)["id"] for one in answers if one.status == 200}
+    primary, query = find_primary(site.stack, DATABASES[0]), "SELECT request_id FROM prediction"
+    find_lost = lambda: answered - set(site.stack.query_ledger(query, primary))  # noqa: E731
+    with suppress(AssertionError):
+        eventually(lambda: not find_lost(), within=90, every=2.0)
+    record("requests", len(answers))
+    record("failed", describe_failures(answers))
+    record("slowest, seconds", round(max(one.seconds for one in answers), 1))
+    record("lost predictions", lost := len(find_lost()))
+    record("calls", dict(calls))
+    assert (len(answered), lost) == (len(answers), 0), describe_failures(answers)
+    assert "mlflow timed out" not in calls, "it waits for a database that is gone"
+    for name in staying:
+        assert {call for call in calls if call.startswith(name)} == {f"{name} 200"}
+
+
+def test_a_drain_costs_no_request_and_no_prediction(site, record_property):
+    with losing_nothing(site, record_property, "ledger", "mlflow"):
+        evict_one_of_each(site.stack)
+
+
+def test_nor_does_a_drain_of_the_node_with_the_primaries(site, record_property):
+    """CloudNativePG then promotes standbys first, by the field that is set here."""
+    stack = site.stack
+    with losing_nothing(site, record_property):
+        successors = {name: find_standby(stack, name) for name in DATABASES}
+        for name, successor in successors.items():
+            patch = ("--subresource=status", "--type=merge", "--patch")
+            status = {"targetPrimary": successor, "phase": "Switchover in progress"}
+            kubectl("patch", CLUSTER, name, "-n", NAMESPACE, *patch, json.dumps({"status": status}))
+        eventually(lambda: {n: find_primary(stack, n) for n in DATABASES} == successors, 180, 1.0)
+        await_databases(stack)
+        evict_one_of_each(stack)
+
+
+def test_nor_does_the_loss_of_both_primaries(site, record_property):
+    stack = site.stack
+    ask_registry("registered-models/create", body={"name": "before"})
+    with losing_nothing(site, record_property):
+        lost = {find_primary(stack, name) for name in DATABASES}
+        stack.kill(" ".join(lost))
+        eventually(lambda: not lost & {find_primary(stack, n) for n in DATABASES}, 180, 1.0)
+    ask_registry("registered-models/create", body={"name": "after"})
+    found = ask_registry("registered-models/search")["registered_models"]
+    assert {one["name"] for one in found} == {"before", "after"}
+
+
+def test_nor_does_an_upgrade(site, record_property):
+    """MLflow's Pods are all ended before the new ones start."""
+    replaced = (f"{part}.pod.annotations.release=next" for part in PARTS)
+    with losing_nothing(site, record_property, "ledger"):
+        install_stack(site.stack, *SMALL, *replaced, files=VALUES).close()

@@ -1,0 +1,18 @@
+// The two programs of Argo CD that sync Applications, without its pages, its CLI and the rest.
+package main
+
+import (
+	"os"
+
+	controller "github.com/argoproj/argo-cd/v3/cmd/argocd-application-controller/commands"
+	repositories "github.com/argoproj/argo-cd/v3/cmd/argocd-repo-server/commands"
+	"github.com/spf13/cobra"
+)
+
+func main() {
+	root := &cobra.Command{Use: "argo-cd"}
+	root.AddCommand(controller.NewCommand(), repositories.NewCommand())
+	if root.Execute() != nil {
+		os.Exit(1)
+	}
+}
