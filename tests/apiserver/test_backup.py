@@ -31,6 +31,7 @@ from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import UnavailableError
 from sluice_kube.login import login
 from sluice_kube.resources import (
+    CLUSTER_GATE_TEMPLATE,
     GATE_TEMPLATE,
     INCIDENT,
     MODEL_DEPLOYMENT,
@@ -307,6 +308,21 @@ def test_a_deployment_that_exists_or_a_missing_right_stops_the_restore(story):
     }
 
 
+def test_a_team_is_told_of_templates_of_the_cluster_that_it_may_not_restore(stage, tmp_path):
+    template = {"metadata": {"name": "shared"}, "spec": {"gates": CANARY["gates"]}}
+    stage.cluster.post(CLUSTER_GATE_TEMPLATE, template)
+    options = (*ONLY_CLUSTER, "--kubeconfig", stage.plane.kubeconfig)
+    made = sluice(tmp_path, "backup", "create", tmp_path, "-n", "mistyped", *options)
+    assert "The namespace mistyped has nothing of Sluice" in made.stderr
+    stage.plane.kubectl("delete", "clustergatetemplate", "shared")
+    account = grant(stage, render(RESTORE, **{"operator.policy.roles": False}), "create")
+    client = KubernetesClient(login(account))
+    eventually(lambda: not client.allowed("create", CLUSTER_GATE_TEMPLATE, ""), every=0.2)
+    options = (*ONLY_CLUSTER, "--kubeconfig", account)
+    done = sluice(tmp_path, "backup", "restore", tmp_path, "latest", *options)
+    assert (done.returncode, "ClusterGateTemplate shared is missing" in done.stderr) == (0, True)
+
+
 class CutOffClient(KubernetesClient):
     """Loses the answer to one write, and the connection with it."""
 
@@ -328,7 +344,7 @@ def test_no_interruption_lets_the_operator_take_a_candidate_for_a_first_model(st
     for writes in count(1, 4):
         client.writes_left = writes
         with suppress(UnavailableError):
-            ClusterStore(client).restore(backup, backup.manifest.files[0])
+            ClusterStore(client, (), print).restore(backup, backup.manifest.files[0])
             break
         if writes == 1:  # one deployment is there, without its status
             stage.serving("witness")

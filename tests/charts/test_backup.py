@@ -72,6 +72,21 @@ def test_only_a_restore_brings_rights_to_write_and_it_suspends_backups():
         assert named(objects, "CronJob", "sluice-backup")["spec"]["suspend"] is restores
 
 
+def test_a_team_copies_its_own_namespace_and_restores_nothing_of_the_whole_cluster():
+    files = (EXAMPLES.parent / "teams" / "services.yaml", *EXAMPLES.glob("[rs]*.values.yaml"))
+    own = 'backup.s3.url="s3://backups/{{.Release.Namespace}}"'
+    objects = ours(ChartValues(chart="sluice", files=tuple(map(str, files)), sets=(own,)), "shop")
+    words = pod_of(named(objects, "CronJob", "sluice-backup"))["containers"][0]["args"]
+    assert {"s3://backups/shop", "--namespace=shop"} <= set(words)
+    (rule,) = named(objects, "ClusterRole", "sluice-backup-shop")["rules"]
+    assert rule["verbs"] == ["get", "list"]
+
+
+def test_a_restore_without_the_values_of_the_backup_is_refused():
+    with pytest.raises(HelmError, match="add the values with which the backup was made"):
+        rendered(example("kind", "restore"))
+
+
 def test_parts_that_are_left_out_are_skipped_and_images_come_from_the_mirror():
     left_out = ("mlflow.enabled=false", 'operator.settings.mlflowUrl=""')
     values = profile("kind", "backup.enabled=true", 'global.imageRegistry="mirror.test"', *left_out)

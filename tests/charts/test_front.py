@@ -42,6 +42,7 @@ REFUSED = {
     "front.login.groups=[],front.login.users=[]": "would be open to every account",
     'front.hosts.ledger="mlflow.example.com"': "is already the host of ledger",
     'front.ledgerPaths=["/metrics"]': "/front/ledgerPaths/0",
+    'front.hosts={"mlflow":"","pipelines":"","ledger":"","predictions":""}': "name a host for",
     "kfp.enabled=false": "front.hosts.pipelines: this release does not install kfp",
     "operator.gateway.requireAccess=false": "models without spec.access would answer every caller",
     "operator.gateway.enabled=false": "the operator does not configure the gateway in sluice",

@@ -1,4 +1,4 @@
-"""The example of docs/replicas.md; `bench/stack/drain.py` drains it on the node."""
+"""The example of docs/replicas.md; tests/e2e/production drains it on the node."""
 
 import subprocess
 import sys
@@ -33,6 +33,13 @@ def test_the_values_name_what_cloudnative_pg_makes_of_the_clusters():
         pod = str(pod_of(made["database"]))
         assert f"//{made['owner']}@{name}-rw:5432/{made['database']}?" in pod
         assert str({"name": f"{name}-app", "key": "password"}) in pod
+
+
+def test_backups_have_the_clients_for_the_version_of_the_clusters():
+    clients = yaml.safe_load((ROOT / "helm" / "sluice" / "values.yaml").read_text())["backup"]
+    for cluster in yaml.safe_load_all((EXAMPLE / "cloudnative-pg.yaml").read_text()):
+        major = cluster["spec"]["imageName"].rpartition(":")[2]
+        assert clients["postgresqlImage"]["tag"].startswith(f"{major}.")
 
 
 def test_two_mlflows_that_start_at_once_make_the_tables_once(tmp_path):

@@ -13,7 +13,6 @@ from pathlib import Path
 import cloudpickle  # type: ignore[import-untyped]
 import httpx
 import pandas as pd
-from image_pod import kubectl
 from laptop_packages import COMMON, CONTRACT, REGION, asking
 from packages import TARGET, write_model
 from sklearn.dummy import DummyClassifier
@@ -21,7 +20,7 @@ from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer
 from sluice_package.profile import profile_frame
 from sluice_package.seal import seal
-from stack import NAMESPACE, OF_SELDON_V2, Stack
+from stack import OF_SELDON_V2, Stack
 from stack_packages import TRUTH, Shelf
 from stack_training import BUCKET, Trainer
 
@@ -127,7 +126,7 @@ def install_stack(stack: Stack, *values: str, files: Iterable[Path] = ()) -> htt
     stack.install(*(f"--values={file}" for file in files), "--set", ",".join((*VALUES, *values)))
     for part in ("deployment/sluice-operator", "statefulset/sluice-prometheus", *OF_SELDON_V2):
         stack.await_rolled_out(part)
-    kubectl("wait", "jobs", "--all", "-n", NAMESPACE, "--for=condition=Complete", "--timeout=5m")
+    stack.await_jobs()
     return open_gateway(stack)
 
 

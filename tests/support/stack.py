@@ -86,6 +86,10 @@ class Stack:
             self.await_rolled_out(f"statefulset/{name}")
         for name in () if is_seldon_v1() else OF_SELDON_V2:
             self.await_rolled_out(name)
+        self.await_jobs()
+
+    def await_jobs(self) -> None:
+        """Until the buckets are made."""
         eventually(self._buckets_are_made, within=READY_SECONDS, every=1.0)
 
     def await_rolled_out(self, name: str) -> None:
@@ -126,6 +130,21 @@ class Stack:
         """The rows, past the service."""
         psql = ("psql", "-U", "postgres", "-d", "ledger", "-Atc", query)
         return kubectl("exec", "-n", self.namespace, pod, "--", *psql).splitlines()
+
+    def run_job(self, verb: str, outcome: str = "Complete") -> str:
+        """The log of a Job that is made from one of the chart's CronJobs, and ends so."""
+        name = f"{verb}-{time.time_ns()}"
+        kubectl("create", "job", name, f"--from=cronjob/sluice-{verb}", "-n", self.namespace)
+
+        def read_outcome() -> set[str]:
+            conditions = self.get("job", name)["status"].get("conditions", ())
+            return {one["type"] for one in conditions} & {"Complete", "Failed"}
+
+        ended = eventually(read_outcome, within=400, every=0.5)
+        selection = ("-n", self.namespace, "-l", f"job-name={name}", "--all-containers")
+        log = kubectl("logs", *selection, "--tail=100", "--ignore-errors")
+        assert ended == {outcome}, f"{log}\n{self.pods()}"
+        return log
 
     def secret(self, name: str) -> dict[str, str]:
         """What a Secret holds, still encoded."""

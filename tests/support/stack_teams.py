@@ -111,7 +111,7 @@ def install_teams(kubeconfig: Path, *names: str) -> list[Team]:
             kubectl("rollout", "status", kind, "-n", name, "--timeout=8m")
     for team in teams:
         team.stack.await_rolled_out("statefulset/sluice")
-        kubectl("wait", "jobs", "--all", "-n", team.stack.namespace, "--for=condition=Complete")
+        team.stack.await_jobs()
     return teams
 
 

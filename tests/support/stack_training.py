@@ -203,7 +203,7 @@ def ask_registry(path: str, namespace: str = NAMESPACE, body: Any = None, **quer
 
 def claim_folder(stack: Stack, claim: str, folder: Path) -> None:
     """A claim on a folder of this machine, which outlives it."""
-    folder.mkdir(exist_ok=True)
+    folder.mkdir(parents=True, exist_ok=True)
     folder.chmod(0o777)
     volume, size = f"{stack.namespace}-{claim}", {"storage": "1Gi"}
     kubectl("delete", "pv", volume, "--ignore-not-found")

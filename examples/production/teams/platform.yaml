@@ -10,3 +10,8 @@ ledgerToken:
   existingSecret: sluice-ledger   # read in each team's namespace
 gateway:
   requireAccess: true
+networkPolicy:
+  sources:
+    - podSelector: {}
+    - namespaceSelector: {matchExpressions: [{key: kubernetes.io/metadata.name, operator: In, values: [shop]}]}
+      podSelector: {matchLabels: {app.kubernetes.io/name: prometheus}}

@@ -199,7 +199,7 @@ typed_per_filter_config: {{ index . 2 | toJson }}
 {{- /* Says what to do, where Envoy's own words do not. */ -}}
 {{- define "front.refusals" -}}
 {{- $messages := dict
-  "rbac_access_denied" "This account is in neither front.login.groups nor front.login.users. To use another, open /oauth2/signout."
+  "rbac_access_denied" "This account is in neither front.login.groups nor front.login.users, or its ID token lacks that claim. To use another, log out at the provider and open /oauth2/signout."
   "Jwt_is_missing" "The provider sent no ID token. Open /oauth2/signout; if this recurs, set front.login.refresh to false."
   "not allowed" "Not logged in. Open this address in a browser, or send the header Authorization: Bearer TOKEN."
 -}}

@@ -1,12 +1,16 @@
 {{- /* Part of the umbrella, which alone knows where databases and buckets are. */ -}}
+{{- if and ((.Values.backup).restore).name (not .Values.backup.enabled) }}
+{{- fail "sluice: backup.restore.name: add the values with which the backup was made, backup.enabled among them" }}
+{{- end }}
 {{- if (.Values.backup).enabled }}
 {{- $values := merge (dict "global" .Values.global "imagePullSecrets" list) .Values.backup }}
 {{- $about := dict "Name" "backup" "Version" .Chart.Version "AppVersion" .Chart.AppVersion }}
 {{- $chart := dict "Values" $values "Release" .Release "Chart" $about }}
 {{- $name := include "sluice.fullname" $chart }}
 {{- $labels := include "sluice.labels" $chart }}
-{{- $location := default "/backups" $values.s3.url }}
-{{- $namespaces := dig "settings" "namespaces" list .Values.operator }}
+{{- $location := default "/backups" (tpl $values.s3.url .) }}
+{{- $namespaces := list }}
+{{- range dig "settings" "namespaces" list .Values.operator }}{{ $namespaces = append $namespaces (tpl . $) }}{{ end }}
 {{- if not (or $values.s3.url $values.persistence.enabled) }}
 {{- fail "sluice: backup.s3.url: name the bucket for backups, or set backup.persistence.enabled" }}
 {{- end }}
@@ -49,6 +53,7 @@ spec:
       template: {{- include "backup.pod" (list . $chart $create) | nindent 8 }}
 {{- with $values.restore.name }}
 {{- $restore := list "restore" $location . }}
+{{- range $create }}{{ if hasPrefix "--skip=" . }}{{ $restore = append $restore . }}{{ end }}{{ end }}
 {{- range $values.restore.skip }}{{ $restore = append $restore (printf "--skip=%s" .) }}{{ end }}
 ---
 apiVersion: batch/v1
@@ -93,7 +98,8 @@ metadata:
 rules:
   - apiGroups: [sluice.dev]
     resources: [clustergatetemplates]
-    verbs: [get, list{{ if $values.restore.name }}, create{{ end }}]
+    {{- /* a team's release, which has not the roles, makes nothing for the whole cluster: members can use its accounts */}}
+    verbs: [get, list{{ if and $values.restore.name (dig "policy" "roles" true .Values.operator) }}, create{{ end }}]
   {{- if not $namespaces }}
   {{- include "backup.rules" . | nindent 2 }}
   {{- end }}

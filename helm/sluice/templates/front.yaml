@@ -1,5 +1,8 @@
 {{- /* Part of the umbrella, which alone knows whether the gateway asks for tokens. */ -}}
 {{- $exposed := include "front.exposed" . | fromJson }}
+{{- if and (not $exposed) (or ((.Values.front).ingress).className ((.Values.front).httpRoute).gateway ((.Values.front).tls).issuer) }}
+{{- fail "sluice: front.hosts: name a host for the route that front.ingress, front.httpRoute or front.tls describes" }}
+{{- end }}
 {{- if $exposed }}
 {{- include "front.check" (list . $exposed) }}
 {{- $budget := dict "enabled" true "maxUnavailable" 1 }}

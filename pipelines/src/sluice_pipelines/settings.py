@@ -103,7 +103,7 @@ class ClusterSettings(Section):
     claims: dict[MountPath, Name] = Field(default_factory=dict)
     """PersistentVolumeClaims by the path at which every step finds them."""
     outputs_claim: str = ""
-    """For `sluice train --pods`: claim that is mounted at the workspace where that command runs."""
+    """For `sluice train --pods`: claim that is mounted at `outputs` of that command's workspace."""
     pull_secrets: tuple[Name, ...] = ()
     """Secrets with logins to the registry of the image."""
     notify: Notification | None = Notification()

@@ -44,22 +44,6 @@ def install(stack: Stack, vault: Stack, disk: Path, *options: str) -> None:
     stack.await_ready()
 
 
-def run_job(stack: Stack, verb: str, outcome: str = "Complete") -> str:
-    """The log of a Job that is made from the chart's CronJob, and ends so."""
-    name = f"{verb}-{time.time_ns()}"
-    kubectl("create", "job", name, f"--from=cronjob/sluice-{verb}", "-n", NAMESPACE)
-
-    def read_outcome() -> set[str]:
-        conditions = stack.get("job", name)["status"].get("conditions", ())
-        return {one["type"] for one in conditions} & {"Complete", "Failed"}
-
-    ended = eventually(read_outcome, within=400, every=0.5)
-    selection = ("-n", NAMESPACE, "-l", f"job-name={name}", "--all-containers", "--tail=100")
-    log = kubectl("logs", *selection, "--ignore-errors")
-    assert ended == {outcome}, f"{log}\n{stack.pods()}"
-    return log
-
-
 def count_rows(stack: Stack, table: str) -> int:
     return int(*stack.query_ledger(f"SELECT count(*) FROM {table}"))
 
@@ -98,10 +82,10 @@ def test_everything_is_back_after_all_was_lost(kubeconfig, vault, tmp_path, reco
     stable = deployment.status()["stable"]["name"]
     predictions, labels = count_rows(stack, "prediction"), count_rows(stack, "label")
     records = versions(MODEL), read_aliases(MODEL), list_runs()
-    assert "is complete" in run_job(stack, "backup")
+    assert "is complete" in stack.run_job("backup")
     stack.install(S3, VAULT)
     began = time.monotonic()
-    assert "is complete" in run_job(stack, "backup")
+    assert "is complete" in stack.run_job("backup")
     record_property("seconds of the backup", round(time.monotonic() - began))
     assert count_failures(users) == 0
     written = count_rows(stack, "prediction")
@@ -111,7 +95,7 @@ def test_everything_is_back_after_all_was_lost(kubeconfig, vault, tmp_path, reco
     began = time.monotonic()
     install(stack, vault, disk, S3, VAULT, RESTORE)
     record_property("seconds until installed", round(time.monotonic() - began))
-    assert f"sluice rollout retry {MODEL}" in run_job(stack, "restore")
+    assert f"sluice rollout retry {MODEL}" in stack.run_job("restore")
     record_property("until restored", round(time.monotonic() - began))
     kept = count_rows(stack, "prediction")
     assert (kept >= predictions > 0, count_rows(stack, "label") >= labels) == (True, True)
@@ -126,6 +110,6 @@ def test_everything_is_back_after_all_was_lost(kubeconfig, vault, tmp_path, reco
 
     failures = count_failures(users)
     stack.install(VOLUME, RESTORE)
-    assert "Cannot restore over live data" in run_job(stack, "restore", "Failed")
+    assert "Cannot restore over live data" in stack.run_job("restore", "Failed")
     assert count_failures(users) == failures
     assert {revision for revision, status in users.totals() if status == 200} == {stable}

@@ -41,7 +41,14 @@ class Site:
         values = (f"--values={file}" for file in (*files, self.platform.values))
         install_services(self.team.stack, *values)
         self.team.stack.await_rolled_out("deployment/sluice-front")
-        eventually(lambda: self.ask(INFER, self.token) == "200", within=120, every=1.0)
+        self.await_answer()
+
+    def await_answer(self) -> None:
+        def is_answered() -> bool:
+            assert self.ask(INFER, self.token) == "200"
+            return True
+
+        eventually(is_answered, within=60, every=1.0)
 
     def ask(self, url: str, token: str = "") -> str:
         """The status, or why there is none."""
@@ -140,4 +147,4 @@ def test_an_expired_certificate_is_named_and_costs_nobody_inside(site, example):
     assert site.team.ask(site.token).is_success
     assert site.team.deployment.status()["traffic"] == before
     sign_with("authority", "True")
-    eventually(lambda: site.ask(INFER, site.token) == "200", within=120, every=1.0)
+    site.await_answer()

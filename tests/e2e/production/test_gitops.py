@@ -108,7 +108,7 @@ def read_installation() -> dict[str, object]:
 
 def test_a_first_model_is_healthy_once_it_serves(site):
     site.stack.await_rolled_out("statefulset/sluice")
-    kubectl("wait", "jobs", "--all", "-n", NAMESPACE, "--for=condition=Complete", "--timeout=5m")
+    site.stack.await_jobs()
     eventually(lambda: kubectl("get", "modeldeployments", "-n", NAMESPACE, "-o=name"), 240, 1.0)
     assert site.tool.read_opinion("models").health != GOOD
     site.move_alias(site.add_version("first", COMMON, RARE))

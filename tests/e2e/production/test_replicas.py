@@ -32,7 +32,7 @@ PARTS = ("operator", "ledger", "mlflow")
 DATABASES = ("ledger-database", "mlflow-database")
 SMALL = tuple(f"{part}.resources.requests.cpu=50m" for part in PARTS)
 CLUSTER = "clusters.postgresql.cnpg.io"
-OPERATOR_IMAGE, DATABASE_IMAGE = "docker.io/library/cloudnative-pg:1", "postgres:15.14-cnpg"
+OPERATOR_IMAGE = "docker.io/library/cloudnative-pg:1"
 CALL = """
 import time, urllib.request
 while True:
@@ -64,16 +64,17 @@ def cloudnative_pg(kubeconfig, tmp_path_factory) -> Iterator[None]:
     copy = "COPY cloudnative-pg /operator/manager_amd64\nRUN ln -s operator/manager_amd64 /manager"
     build_image(OPERATOR_IMAGE, folder / "operator", f"FROM {BASE}\n{copy}", "cloudnative-pg")
     user = "USER 0\nRUN /usr/sbin/usermod --uid 26 postgres\nUSER 26"
-    build_image(DATABASE_IMAGE, folder / "database", f"FROM postgres:15.14-bookworm\n{user}")
+    clusters = yaml.safe_load_all((EXAMPLES / "cloudnative-pg.yaml").read_text())
+    (image,) = {one["spec"]["imageName"] for one in clusters}
+    build_image(image, folder / "database", f"FROM postgres:15.14-bookworm\n{user}")
     source = find_source("github.com/cloudnative-pg/cloudnative-pg")
     release = source / "releases" / f"cnpg-{source.name.rpartition('@v')[2]}.yaml"
     objects = list(yaml.load_all(release.read_text(), yaml.CSafeLoader))
     (deployment,) = (one for one in objects if one["kind"] == "Deployment")
     (manager,) = deployment["spec"]["template"]["spec"]["containers"]
     manager |= {"image": OPERATOR_IMAGE, "imagePullPolicy": "Never", "resources": {}}
-    images = {"OPERATOR_IMAGE_NAME": OPERATOR_IMAGE, "POSTGRES_IMAGE_NAME": DATABASE_IMAGE}
-    manager["env"] = [one for one in manager["env"] if one["name"] not in images]
-    manager["env"] += [{"name": name, "value": value} for name, value in images.items()]
+    (variable,) = (one for one in manager["env"] if one["name"] == "OPERATOR_IMAGE_NAME")
+    variable["value"] = OPERATOR_IMAGE
     text = "\n".join(map(json.dumps, objects))
     kubectl("apply", "--server-side", "-f", "-", stdin=text)
     kubectl("rollout", "status", "deployment", "-n", "cnpg-system", "--timeout=3m")

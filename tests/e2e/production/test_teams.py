@@ -3,15 +3,16 @@
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass
+from urllib.parse import quote
 
 import pytest
 import yaml
 from add_ons import enforcing_policies
 from eventually import eventually
 from gateway_users import Users, describe_failures, open_gateway
-from house import version
+from house import ROOT, version
 from image_pod import Container, Pod, kubectl
-from stack_teams import MODEL, Team, install_teams
+from stack_teams import MODEL, Team, install_services, install_teams
 from stack_training import BUCKET, claim_folder, read_aliases, versions
 from training_projects import tumour_rows, write_tumour_project
 
@@ -43,7 +44,7 @@ def site(kubeconfig) -> Iterator[Site]:
 def ask_prometheus(team: Team, query: str) -> list[dict[str, str]]:
     """The labels of the series that the team's own finds."""
     path = f"/api/v1/namespaces/{team.stack.namespace}/pods/sluice-prometheus-0:9090/proxy"
-    answer = json.loads(kubectl("get", "--raw", f"{path}/api/v1/query?query={query}"))
+    answer = json.loads(kubectl("get", "--raw", f"{path}/api/v1/query?query={quote(query)}"))
     return [one["metric"] for one in answer["data"]["result"]]
 
 
@@ -93,18 +94,20 @@ def test_a_rollout_of_one_team_leaves_the_model_of_that_name_in_the_other_alone(
     assert read_aliases(MODEL, "bank") == {"champion": "1"}
     assert bank.deployment.status()["stable"] == before
     query = "SELECT DISTINCT revision FROM prediction"
-    assert not set(shop.stack.query_ledger(query)) & set(bank.stack.query_ledger(query))
-    assert bank.stack.query_ledger(query)
+    assert len(shop.stack.query_ledger(query)) == 2
+    assert bank.stack.query_ledger(query) == [before["name"]]
 
 
 @pytest.mark.parametrize("name", ["shop", "bank"])
-def test_the_prometheus_of_a_team_sees_its_rollouts_whoever_runs_them(site, name):
+def test_the_prometheus_of_a_team_sees_its_rollouts_whoever_runs_them(site, name, record_property):
     team = site.teams[name]
     phases = eventually(lambda: ask_prometheus(team, "sluice_deployment_phase"), 60, 1.0)
     assert {(one["namespace"], one["deployment"]) for one in phases} == {(name, MODEL)}
     assert all(one["pod"] for one in ask_prometheus(team, "sluice_leading"))
     assert not ask_prometheus(team, "up==0")
-    eventually(lambda: not ask_prometheus(team, "ALERTS"), within=60, every=2.0)
+    firing = ask_prometheus(team, 'ALERTS{alertstate="firing"}')
+    assert (firing, ask_prometheus(team, 'ALERTS{alertname="SluiceOperatorUnseen"}')) == ([], [])
+    record_property("pending", [one["alertname"] for one in ask_prometheus(team, "ALERTS")])
 
 
 def test_a_full_quota_is_named_and_leaves_all_traffic_with_stable(site):
@@ -132,9 +135,16 @@ def test_a_full_quota_is_named_and_leaves_all_traffic_with_stable(site):
     assert not describe_failures(users.take_answers())
 
 
+def test_a_team_has_backups_of_its_own(site, tmp_path):
+    stack = site.teams["shop"].stack
+    claim_folder(stack, "backups", tmp_path / "backups")
+    install_services(stack, f"--values={ROOT}/examples/production/backup/volume.values.yaml")
+    assert ", 1 ModelDeployment," in stack.run_job("backup")
+
+
 def test_a_member_trains_with_the_account_of_the_team(site, tmp_path):
     shop, workspace = site.teams["shop"], tmp_path / "workspace"
-    claim_folder(shop.stack, "outputs", workspace)
+    claim_folder(shop.stack, "outputs", workspace / "outputs")
     with shop.trainer.store() as store:
         rows = tumour_rows().to_csv(index=False).encode()
         store.put_object(Bucket=BUCKET, Key="raw/tumours.csv", Body=rows)

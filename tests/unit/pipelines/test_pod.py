@@ -1,5 +1,6 @@
 """The Pod of a step, and the sentences on what is wrong with one."""
 
+import json
 from concurrent.futures import CancelledError, ThreadPoolExecutor
 from threading import Barrier
 
@@ -13,7 +14,7 @@ from sluice_pipelines.errors import find_error_in_log
 from sluice_pipelines.manifest import compile_pipeline
 from sluice_pipelines.pod.executor import PodExecutor, PodTimeouts
 from sluice_pipelines.pod.failure_reason import find_problem
-from sluice_pipelines.pod.handler import StepConfigs, find_step, make_pod_name
+from sluice_pipelines.pod.handler import PodTaskHandler, StepConfigs, find_step, make_pod_name
 from sluice_pipelines.pod.spec import RunConfig, StepAttempt, build_pod
 from sluice_pipelines.settings import ClusterSettings
 from sluice_pipelines.train import ClusterTarget
@@ -113,6 +114,21 @@ def test_the_step_is_known_by_the_folder_that_it_has_to_write_to():
     assert (
         find_step(["sh", "-c", "…", "--executor_input", given, "--function", "ingest"]) == "ingest"
     )
+
+
+def test_outputs_that_this_machine_does_not_see_are_named(known, tmp_path):
+    class Succeeding:
+        def run_step(self, attempt, show):
+            return True
+
+    given = json.dumps({"outputs": {"outputFile": f"{tmp_path}/ingest/executor_output.json"}})
+    handler = PodTaskHandler(
+        Succeeding(), known, image="", full_command=["--executor_input", given]
+    )
+    with pytest.raises(ProjectError, match=r"which is not here; mount the claim `outputs_claim`"):
+        handler.run()
+    (tmp_path / "ingest").mkdir()
+    assert handler.run().name == "SUCCESS"
 
 
 def test_names_of_pods_fit_and_differ():

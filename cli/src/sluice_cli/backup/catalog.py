@@ -22,7 +22,7 @@ _LONGEST_MANIFEST: Final = 16 << 20
 
 
 class State(StrEnum):
-    """What the manifest alone tells of a backup."""
+    """What the manifest and the sizes of its files tell of a backup."""
 
     COMPLETE = "complete"
     INCOMPLETE = "incomplete"
@@ -109,6 +109,8 @@ def open_backup(repository: Repository, name: str, report: Report) -> Backup:
         raise BackupError(f"There is no {wanted}; {known}")
     if found[0].manifest is None:
         raise BackupError(found[0].problem)
+    for later in entries[entries.index(found[0]) + 1 :] if name == LATEST else ():
+        report(f"Backup {later.name} is newer, but incomplete; {found[0].name} is taken")
     return Backup(repository=repository, manifest=found[0].manifest, report=report)
 
 
@@ -134,4 +136,11 @@ def _read_entry(repository: Repository, name: str) -> Entry:
         return Entry(name=name, state=State.NEWER, problem=str(newer))
     except DamagedError as damaged:
         return Entry(name=name, state=State.DAMAGED, problem=str(damaged))
+    sizes = repository.list_sizes(name)
+    for file in manifest.files:
+        if (size := sizes.get(file.name)) != file.size:
+            wrong = "is missing" if size is None else f"has {size} bytes, not {file.size}"
+            problem = str(DamagedError(name, f"{file.name} {wrong}"))
+            # with its manifest: the other parts can still be restored
+            return Entry(name=name, state=State.DAMAGED, manifest=manifest, problem=problem)
     return Entry(name=name, state=State.COMPLETE, manifest=manifest)

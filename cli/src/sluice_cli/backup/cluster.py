@@ -36,6 +36,7 @@ from sluice_cli.backup.part import Part
 from sluice_cli.backup.restored_status import build_deployment_status, build_training_status
 from sluice_cli.backup.saved_objects import KINDS, RECORDS, format_name, read_objects, send
 from sluice_cli.backup.store import Restored
+from sluice_cli.backup.streams import Report
 
 RESTORED_ANNOTATION: Final = "sluice.dev/restored-from"
 """Names the backup; by it a second run knows the deployments of the first."""
@@ -50,16 +51,20 @@ class ClusterStore:
     part = Part.KUBERNETES
     file_name = "kubernetes.jsonl.gz"
 
-    def __init__(self, cluster: KubernetesClient, namespaces: Sequence[str] = ()) -> None:
-        self._cluster, self._namespaces = cluster, namespaces
+    def __init__(self, cluster: KubernetesClient, namespaces: Sequence[str], warn: Report) -> None:
+        self._cluster, self._namespaces, self._warn = cluster, namespaces, warn
 
     def dump(self, target: IO[bytes]) -> Contents:
         """See `Store`."""
         counts: Counter[str] = Counter()
+        empty = set(self._namespaces)
         with gzip.GzipFile(fileobj=target, mode="wb", compresslevel=6) as lines:
             for body in read_objects(self._cluster, self._namespaces):
                 lines.write(json.dumps(body).encode() + b"\n")
                 counts[body["kind"]] += 1
+                empty.discard(namespace_of(body))
+        for name in sorted(empty):
+            self._warn(f"The namespace {name} has nothing of Sluice, or does not exist")
         return Contents(counts=counts)
 
     def check(self, backup: Backup, file: File) -> None:
@@ -70,10 +75,10 @@ class ClusterStore:
             if group in tried and KINDS[saved["kind"]] in RECORDS:
                 continue
             present = self._get(saved)
-            if present is None:
+            if present is None and not self._is_platforms(saved):
                 self._try_to_create(saved, backup)
                 tried.add(group)
-            elif _is_deployment(saved) and _read_origin(present) != backup.name:
+            elif present and _is_deployment(saved) and _read_origin(present) != backup.name:
                 raise LiveDataError(f"ModelDeployment {format_name(saved)} exists", self.part)
 
     def restore(self, backup: Backup, file: File) -> Restored:
@@ -99,6 +104,11 @@ class ClusterStore:
 
     def _get(self, saved: Object) -> Object | None:
         return self._cluster.get(KINDS[saved["kind"]], namespace_of(saved), name_of(saved))
+
+    def _is_platforms(self, saved: Object) -> bool:
+        """Whether it is of the whole cluster, where the account of a team may create nothing."""
+        kind = KINDS[saved["kind"]]
+        return not namespace_of(saved) and not self._cluster.allowed("create", kind, "")
 
     def _try_to_create(self, saved: Object, backup: Backup) -> None:
         kind, namespace = KINDS[saved["kind"]], namespace_of(saved)
@@ -144,6 +154,12 @@ class ClusterStore:
     def _restore_setting(self, saved: Object, backup: Backup, notes: list[str]) -> bool:
         """A template or a Secret that is there may be newer, and stays."""
         present = self._get(saved)
+        if present is None and self._is_platforms(saved):
+            notes.append(
+                f"{saved['kind']} {format_name(saved)} is missing, and this account may not create"
+                " it; have the platform's team apply it"
+            )
+            return False
         if present is None:
             self._cluster.post(KINDS[saved["kind"]], self._build_object(saved, backup))
         elif any(present.get(key) != saved.get(key) for key in ("spec", "data")):

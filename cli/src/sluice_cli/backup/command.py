@@ -15,7 +15,7 @@ from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.login import login
 
 from sluice_cli.backup.buckets import BucketStore
-from sluice_cli.backup.catalog import Backup, Entry, list_backups, open_backup
+from sluice_cli.backup.catalog import Backup, Entry, State, list_backups, open_backup
 from sluice_cli.backup.cluster import ClusterStore
 from sluice_cli.backup.database import DatabaseStore
 from sluice_cli.backup.errors import BackupError
@@ -46,13 +46,16 @@ class Installation:
         if part is Part.KUBERNETES:
             options = ClientOptions(field_manager="sluice-restore", read_seconds=60, role=ROLE)
             cluster = KubernetesClient(login(self.kubeconfig, self.context), options)
-            return ClusterStore(cluster, self.namespaces)
+            return ClusterStore(cluster, self.namespaces, print_warning)
         if part is Part.BUCKETS:
             if not bucket:
                 raise BackupError("Name the buckets with --bucket, or say --skip buckets")
             return BucketStore(bucket)
         if not self.databases[part]:
             raise BackupError(f"Name the database with --{part} URL, or say --skip {part}")
+        named = [url for one, url in self.databases.items() if one not in self.skipped]
+        if named.count(self.databases[part]) > 1:
+            raise BackupError("--ledger and --mlflow name one database; each has its own")
         return DatabaseStore(part, self.databases[part])
 
 
@@ -95,7 +98,8 @@ def show(location: str, max_age_hours: float | None, output: Output) -> None:
         print_line(escape(f"There are no backups at {location}"))
     if max_age_hours is not None:
         limit = _now() - timedelta(hours=max_age_hours)
-        if not any(one.manifest and one.manifest.started_at >= limit for one in entries):
+        whole = (one.manifest for one in entries if one.state is State.COMPLETE)
+        if not any(one and one.started_at >= limit for one in whole):
             raise BackupError(f"No complete backup is younger than {max_age_hours:g} hours")
 
 
@@ -111,7 +115,7 @@ def verify(location: str, name: str, output: Output) -> None:
 
 
 def restore(location: str, name: str, installation: Installation, output: Output) -> None:
-    """Put back all parts that the backup has, but those that are skipped."""
+    """Put back all parts but those that are skipped."""
     backup = open_backup(open_repository(location), name, _report)
     plan: list[tuple[File, Store]] = [
         (file, installation.open_store(file.part, file.bucket))
@@ -120,6 +124,12 @@ def restore(location: str, name: str, installation: Installation, output: Output
     ]
     if not plan:
         raise BackupError(f"All parts of backup {backup.name} are skipped; nothing is restored")
+    present = {file.part for file in backup.manifest.files}
+    if absent := [part for part in Part if part not in {*present, *installation.skipped}]:
+        raise BackupError(
+            f"Backup {backup.name} was made without {', '.join(absent)}; choose another, or say"
+            f" {' '.join(f'--skip {part}' for part in absent)}"
+        )
     with _exit_on_sigterm():
         results = restore_backup(backup, plan)
     if output is Output.JSON:
@@ -167,7 +177,8 @@ def _describe(manifest: Manifest) -> dict[str, Any]:
 
 
 def _describe_entry(entry: Entry) -> dict[str, Any]:
-    details = _describe(entry.manifest) if entry.manifest else {"problem": entry.problem}
+    details = _describe(entry.manifest) if entry.manifest else {}
+    details |= {"problem": entry.problem} if entry.problem else {}
     return {"name": entry.name, "state": entry.state.value} | details
 
 

@@ -9,7 +9,7 @@ import math
 import os
 import subprocess
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import IO, Any, Final
 
@@ -33,8 +33,10 @@ SPARE_LOCKS: Final = 1500
 """For the empty tables that a restore drops, and for other sessions."""
 _RELATIONS: Final = "SELECT count(*) FROM pg_class WHERE oid >= 16384"
 """Tables, indexes and their TOAST relations; lower OIDs are PostgreSQL's own."""
-_MARK: Final = "Sluice is restoring backup {}"
-"""The comment of a database from the commit of its restore until the other parts are back."""
+_MARK: Final = "Sluice is restoring backup "
+"""Begins the comment of a database from the commit of its restore until all parts are back."""
+_CONNECT: Final = "connect_timeout=10 keepalives_idle=30 keepalives_interval=5"
+"""A primary that has failed over is silent, and Linux would wait for it two hours."""
 _OWN: Final = """
 NOT EXISTS (SELECT FROM pg_depend WHERE objid = o.oid AND deptype = 'e')
 AND n.nspname <> 'information_schema' AND n.nspname !~ '^pg_'
@@ -85,18 +87,16 @@ class DatabaseStore:
         """The password is in the URL, in `SLUICE_BACKUP_PART_PASSWORD`, or where libpq looks."""
         self.part, self.file_name, self._layout = part, f"{part}.dump", LAYOUTS[part]
         self._variable = f"SLUICE_BACKUP_{part.upper()}_PASSWORD"
-        try:
-            settings = conninfo_to_dict(url.replace("postgresql+psycopg://", "postgresql://", 1))
-        except psycopg.Error:
-            # without the cause, which may repeat a password
-            raise BackupError(f"--{part}: write postgresql://USER@HOST:PORT/DATABASE") from None
+        settings = _parse_url(part, url)
         self._password = str(settings.pop("password", "") or os.environ.get(self._variable, ""))
-        self._address = make_conninfo("connect_timeout=10", **settings)
+        self._address = make_conninfo(_CONNECT, **settings)
         self._title = f"Database {settings.get('dbname', part)} at {settings.get('host', 'PGHOST')}"
 
     def dump(self, target: IO[bytes]) -> Contents:
         """One snapshot; readers and writers go on."""
         with self._connect() as connection:
+            if mark := _read_mark(connection):
+                raise BackupError(f"{self._title}: {mark}; finish the restore first")
             server, tables = _read_major_version(connection), _list(connection, _TABLES)
             version = self._read_schema_version(connection)
             ((relations,),) = connection.execute(_RELATIONS).fetchall()
@@ -124,7 +124,7 @@ class DatabaseStore:
     def check(self, backup: Backup, file: File) -> None:
         """See `Store`."""
         with self._connect() as connection:
-            if _is_marked(connection, backup):
+            if self._is_restored(connection, backup):
                 return
             self._check_programs(file, _read_major_version(connection))
             version, tables = self._read_schema_version(connection), _list(connection, _TABLES)
@@ -144,7 +144,7 @@ class DatabaseStore:
     def restore(self, backup: Backup, file: File) -> Restored:
         """COMMIT is sent only after the whole archive has passed, with the right checksum."""
         with self._connect() as connection:
-            if _is_marked(connection, backup):
+            if self._is_restored(connection, backup):
                 return Restored(summary="restored by an earlier run")
             prelude = self._build_prelude(connection, backup).as_bytes(connection)
         options = ("--no-psqlrc", "--quiet", "--no-password", "--set=ON_ERROR_STOP=1")
@@ -183,6 +183,15 @@ class DatabaseStore:
             said = " ".join(str(failed).split())
             advice = f"check --{self.part} and {self._variable}"
             raise BackupError(f"{self._title}: {said}; {advice}") from failed
+
+    def _build_mark(self, backup: Backup) -> str:
+        return f"{_MARK}{backup.name}, part {self.part}"
+
+    def _is_restored(self, connection: Connection, backup: Backup) -> bool:
+        mark = _read_mark(connection)
+        if mark and not mark.endswith(f" {self.part}"):
+            raise BackupError(f"{self._title}: {mark}, so it is not that of {self.part}")
+        return mark == self._build_mark(backup)
 
     def _read_schema_version(self, connection: Connection) -> str:
         table, column = self._layout.version_table, self._layout.version_column
@@ -258,7 +267,7 @@ class DatabaseStore:
         for kind, names in (("TABLE", tables), ("FUNCTION", _list(connection, _FUNCTIONS))):
             drop = SQL("DROP {} {} CASCADE")
             statements += [drop.format(SQL(kind), Identifier(*name)) for name in names]
-        statements.append(_build_comment(connection, _MARK.format(backup.name)))
+        statements.append(_build_comment(connection, self._build_mark(backup)))
         return SQL(";\n").join(statements) + SQL(";\n")
 
 
@@ -275,10 +284,22 @@ def _build_comment(connection: Connection, text: str | None) -> Composed:
     return SQL("COMMENT ON DATABASE {} IS {}").format(database, Literal(text))
 
 
-def _is_marked(connection: Connection, backup: Backup) -> bool:
+def _read_mark(connection: Connection) -> str:
     query = "SELECT shobj_description(oid, 'pg_database') FROM pg_database WHERE datname = %s"
-    found = connection.execute(query, (connection.info.dbname,)).fetchone()
-    return found == (_MARK.format(backup.name),)
+    ((comment,),) = connection.execute(query, (connection.info.dbname,)).fetchall()
+    return str(comment) if str(comment).startswith(_MARK) else ""
+
+
+def _parse_url(part: Part, url: str) -> dict[str, Any]:
+    """The message repeats nothing of a wrong URL, whose password may have slipped anywhere."""
+    with suppress(psycopg.Error):
+        settings = conninfo_to_dict(url.replace("postgresql+psycopg://", "postgresql://", 1))
+        if not any("@" in str(settings.get(key)) for key in ("host", "port", "dbname")):
+            return settings
+    raise BackupError(
+        f"--{part}: write postgresql://HOST:PORT/DATABASE with USER@ before the host, and put the"
+        f" password into SLUICE_BACKUP_{part.upper()}_PASSWORD, or percent-encode it"
+    )
 
 
 def _has_failed(process: "subprocess.Popen[bytes]") -> bool:

@@ -14,6 +14,8 @@ from sluice_cli.version import read_version
 
 FORMAT: Final = 1
 """Grows when an earlier program would misread a backup."""
+_VITAL: Final = ("ModelDeployment", "objects")
+"""Counts that fall to none where an installation was lost, or a name is mistyped."""
 
 
 class NewerError(BackupError):
@@ -62,6 +64,17 @@ class Manifest(BaseModel):
     def size(self) -> int:
         """Bytes of all files."""
         return sum(file.size for file in self.files)
+
+    def list_lacks(self, older: "Manifest") -> list[str]:
+        """Files, deployments and objects of which the older backup has some, and this one none."""
+        counts = {file.name: file.counts for file in self.files}
+        lacks = [file.name for file in older.files if file.name not in counts]
+        return lacks + [
+            f"{what} in {file.name}"
+            for file in older.files
+            for what in _VITAL
+            if file.name in counts and file.counts.get(what) and not counts[file.name].get(what)
+        ]
 
 
 def dump_manifest(manifest: Manifest) -> bytes:

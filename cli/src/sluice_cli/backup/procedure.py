@@ -41,9 +41,17 @@ def create_backup(
 
 
 def expire_backups(backup: Backup, keep: int, now: datetime) -> list[str]:
-    """Delete older backups, once the new one has been read back; their names."""
-    names = list_expired(list_backups(backup.repository), keep, now)
-    expired = [name for name in names if name != backup.name]  # even if the clock was set back
+    """Delete older backups that the new one replaces, once it has been read back; their names."""
+    entries, expired = list_backups(backup.repository), []
+    due = set(list_expired(entries, keep, now)) - {backup.name}  # even if the clock was set back
+    for entry in (one for one in entries if one.name in due):
+        if lacks := entry.manifest and backup.manifest.list_lacks(entry.manifest):
+            backup.report(
+                f"Backup {entry.name} is kept, for the new one has no {', '.join(lacks)};"
+                " if that is meant, delete it by hand"
+            )
+        else:
+            expired.append(entry.name)
     for file in backup.manifest.files if expired else ():
         backup.verify(file)
     for name in expired:

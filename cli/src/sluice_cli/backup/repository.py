@@ -3,7 +3,7 @@
 import os
 import shutil
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Protocol
@@ -22,6 +22,10 @@ class Repository(Protocol):
 
     def list_folders(self) -> list[str]:
         """Their names, also of those that are no backups."""
+        ...
+
+    def list_sizes(self, backup: str) -> dict[str, int]:
+        """Bytes of each file of a backup."""
         ...
 
     def read(self, backup: str, file: str) -> AbstractContextManager[Readable]:
@@ -46,6 +50,14 @@ class FolderRepository:
     def list_folders(self) -> list[str]:
         """See `Repository`."""
         return [path.name for path in self.root.iterdir() if path.is_dir()]
+
+    def list_sizes(self, backup: str) -> dict[str, int]:
+        """See `Repository`."""
+        sizes = {}
+        with suppress(FileNotFoundError):  # it expires meanwhile
+            for path in (self.root / backup).iterdir():
+                sizes[path.name] = path.stat().st_size
+        return sizes
 
     def read(self, backup: str, file: str) -> AbstractContextManager[Readable]:
         """See `Repository`."""
@@ -86,6 +98,10 @@ class BucketRepository:
         """See `Repository`."""
         return list(self.bucket.list_folders(self.prefix))
 
+    def list_sizes(self, backup: str) -> dict[str, int]:
+        """See `Repository`."""
+        return self.bucket.list_sizes(f"{self.prefix}{backup}/")
+
     def read(self, backup: str, file: str) -> AbstractContextManager[Readable]:
         """See `Repository`."""
         return self.bucket.read(f"{self.prefix}{backup}/{file}")
@@ -107,7 +123,7 @@ def open_repository(location: str) -> Repository:
     Raises:
         BackupError: It is neither.
     """
-    if location and "://" not in location:
+    if location and "://" not in location and not location.lower().startswith("s3:"):
         return FolderRepository(Path(location))
     bucket, _, prefix = location.removeprefix("s3://").partition("/")
     if not location.startswith("s3://") or not bucket:

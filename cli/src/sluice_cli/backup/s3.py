@@ -68,6 +68,11 @@ class Bucket:
         for page in self._list_pages(Prefix=prefix):
             yield from (one["Key"] for one in page.get("Contents", ()))
 
+    def list_sizes(self, prefix: str) -> dict[str, int]:
+        """Bytes of each object, by what follows the prefix."""
+        objects = (o for page in self._list_pages(Prefix=prefix) for o in page.get("Contents", ()))
+        return {one["Key"].removeprefix(prefix): one["Size"] for one in objects}
+
     def list_folders(self, prefix: str) -> Iterator[str]:
         """Names that follow the prefix, up to the next slash."""
         for page in self._list_pages(Prefix=prefix, Delimiter="/"):

@@ -23,7 +23,8 @@ next transaction to another one."""
 _CONNECT = {
     "connect_timeout": 5,
     "prepare_threshold": None,  # a plan made for an empty partition must not outlive it
-    # a primary that has failed over is silent, and Linux would wait for it a quarter of an hour
+    # a primary that has failed over is silent, and Linux would wait for it a quarter of an hour;
+    # this also ends a large write that a lock holds up for 5 s, which its sender repeats
     "keepalives_idle": 10,
     "keepalives_interval": 2,
     "tcp_user_timeout": 5_000,

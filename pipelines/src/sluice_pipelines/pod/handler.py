@@ -16,6 +16,7 @@ from uuid import uuid4
 
 import yaml
 from kfp.local import status, task_dispatcher
+from sluice_components.errors import ProjectError
 
 from sluice_pipelines.pod.executor import PodExecutor
 from sluice_pipelines.pod.spec import StepAttempt
@@ -76,8 +77,19 @@ class PodTaskHandler:
         )
 
     def run(self) -> status.Status:
-        """Carry the task out; it prints what the step prints."""
+        """Carry the task out; it prints what the step prints.
+
+        Raises:
+            ProjectError: The Pods and this machine do not share the outputs.
+        """
         done = self._executor.run_step(self._attempt, print)
+        folder = _find_folder(self._attempt.command)
+        if done and not folder.exists():
+            raise ProjectError(
+                f"{self._attempt.step}: its Pod has written to {folder}, which is not here; mount"
+                " the claim `outputs_claim` of cluster.yaml at `outputs` in the workspace, or run"
+                " the command on the node"
+            )
         return status.Status.SUCCESS if done else status.Status.FAILURE
 
 
@@ -98,8 +110,12 @@ def run_steps_as_pods(executor: PodExecutor, compiled: StepConfigs) -> Iterator[
 
 def find_step(command: Sequence[str]) -> str:
     """The step that a command is for: the folder that it has to leave its output file in."""
+    return _find_folder(command).name
+
+
+def _find_folder(command: Sequence[str]) -> Path:
     given = json.loads(command[list(command).index(_INPUT) + 1])
-    return Path(given["outputs"]["outputFile"]).parent.name
+    return Path(given["outputs"]["outputFile"]).parent
 
 
 def make_pod_name(pipeline: str, step: str) -> str:

@@ -40,7 +40,7 @@ class PodRun:
     api: KubernetesClient
     workspace: Path
     claim: str = ""
-    """PersistentVolumeClaim that is mounted at the workspace; empty for a folder of the node."""
+    """PersistentVolumeClaim that is mounted at its `outputs`; empty for a folder of the node."""
     timeouts: PodTimeouts = field(default_factory=PodTimeouts)
 
 

@@ -190,7 +190,7 @@ def test_a_backup_under_load_is_of_one_moment(server, target, tmp_path):
         written = ledger.last_arrival()
     assert done.returncode == 0, done.stderr
     with new_site(server, tmp_path / "without-tables") as other:
-        assert restore(other, tmp_path / "backups").returncode == 0
+        assert restore(other, tmp_path / "backups", "--skip", "mlflow").returncode == 0
         rows = other.read_rows(other.ledger)
         with other.open_ledger() as ledger:
             assert 0 < ledger.last_arrival() < written
@@ -259,7 +259,7 @@ def test_rows_that_arrive_after_the_check_are_not_dropped(made, target):
     assert target.read_rows(target.ledger).keys() == {"arrival", "erased", "ledger_version"}
 
 
-def test_a_restore_that_was_killed_is_completed_by_the_next(source, made, target):
+def test_a_restore_that_was_killed_is_completed_by_the_next(source, made, target, tmp_path):
     words = ("backup", "restore", made, "latest", *target.options, *NO_CLUSTER)
     with target.connect(target.mlflow) as reader:
         reader.execute("BEGIN; SELECT FROM experiments")
@@ -274,6 +274,9 @@ def test_a_restore_that_was_killed_is_completed_by_the_next(source, made, target
             os.killpg(first.pid, signal.SIGKILL)
             first.wait()
     assert "registered_models" not in target.read_rows(target.mlflow)
+    assert "finish the restore first" in create(target, tmp_path / "of-half").stderr
+    swapped = ("--mlflow", target.url(target.ledger), "--skip", "ledger")
+    assert "so it is not that of mlflow" in refused(target, made, *swapped)
     (target.store.root / BUCKET / PACKAGE).unlink()
     done = restore(target, made)
     assert "ledger.dump: restored by an earlier run" in done.stdout
@@ -298,6 +301,7 @@ def test_a_load_that_breaks_off_leaves_the_database_as_it_was(saved, untouched):
         (("--bucket", "absent"), {}, "/absent does not exist"),
         (("--ledger", ""), {}, "Name the database with --ledger URL, or say --skip ledger"),
         (("--ledger", f"mysql://jo:{PASSWORD}@db/x"), {}, "--ledger: write postgresql://"),
+        (("--ledger", f"postgresql://jo:{PASSWORD}@127.0.0.1/x"), {}, "or percent-encode it"),
     ],
 )
 def test_a_backup_that_fails_leaves_nothing_and_deletes_nothing(
@@ -312,7 +316,9 @@ def test_a_backup_that_fails_leaves_nothing_and_deletes_nothing(
 
 def test_the_tables_of_another_service_are_not_dropped(made, untouched):
     other = untouched.url(untouched.mlflow)
-    assert "so it is not that of ledger" in refused(untouched, made, "--ledger", other)
+    assert "name one database" in refused(untouched, made, "--ledger", other)
+    told = refused(untouched, made, "--ledger", other, "--skip", "mlflow")
+    assert "so it is not that of ledger" in told
 
 
 def test_another_database_or_another_pg_dump_is_refused(server, source, tmp_path):
@@ -344,6 +350,27 @@ def test_old_and_abandoned_backups_expire_and_nothing_else(source, target, is_bu
     ]
     assert (folder / "notes" / "ledger.dump").exists()
     assert f"{told[2]['name']} is intact" in backup(source, "verify", location, **variables).stdout
+
+
+def test_a_backup_of_less_replaces_no_backup_and_is_not_restored_as_whole(target, saved):
+    done = create(target, saved.parent, *ONLY_BUCKETS, "--keep", "1")
+    lacks = "mlflow.dump, ledger.dump, objects in bucket-mlflow.tar"
+    assert f"{saved.name} is kept, for the new one has no {lacks}" in done.stderr
+    assert saved.exists()
+    assert "say --skip mlflow --skip ledger" in refused(target, saved.parent)
+
+
+def test_half_a_copy_is_no_complete_backup_but_its_other_parts_are_restored(target, saved):
+    (saved / "mlflow.dump").unlink()
+    listed = backup(target, "list", saved.parent, "--max-age", "1")
+    assert (listed.returncode, "damaged" in listed.stdout) == (1, True)
+    (saved.parent / "29990101-000000-000").mkdir()
+    done = restore(target, saved.parent, "--skip", "mlflow")
+    assert (done.returncode, "is newer, but incomplete" in done.stderr) == (0, True)
+
+
+def test_a_bucket_with_one_slash_is_no_folder(source):
+    assert "name a folder or s3://BUCKET/PATH" in create(source, "s3:/safe/prod").stderr
 
 
 def test_backups_are_not_kept_in_a_bucket_that_is_copied(source):
