@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from control_plane import programs
+from eventually import eventually
 from house import ROOT
 from image_pod import NODE, kubectl
 from sluice_operator.local.process import Process
@@ -38,7 +39,9 @@ def find_source(module: str) -> Path:
 def install_kinds(*files: Path) -> None:
     """From files or folders of CustomResourceDefinitions."""
     kubectl("apply", "--server-side", "--force-conflicts", *(f"--filename={one}" for one in files))
-    kubectl("wait", "--for=condition=Established", "crd", "--all")
+    # `kubectl wait` fails on a kind that has no conditions yet
+    states = ("--no-headers", "-o=custom-columns=:.status.acceptedNames.kind")
+    eventually(lambda: "<none>" not in kubectl("get", "crd", *states), every=0.5)
 
 
 def build_image(reference: str, folder: Path, dockerfile: str, *copied: str) -> None:

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -40,7 +41,10 @@ class ArgoCd:
     @contextmanager
     def run(self, kubeconfig: Path, folder: Path) -> Iterator[None]:
         """With what its own manifests and its API server would have made."""
-        install_kinds(*(find_source("github.com/argoproj/argo-cd/v3") / "manifests").glob(CRDS))
+        source = find_source("github.com/argoproj/argo-cd/v3")
+        install_kinds(*source.glob("manifests/crds/*-crd.yaml"))
+        for script in source.glob("hack/*-wrapper.sh"):
+            Path(shutil.copy(script, folder)).chmod(0o755)
         kubectl("apply", "-n", self.namespace, "-f", "-", stdin=json.dumps(listed(ARGO_OBJECTS)))
         own = folder / "kubeconfig"
         own.write_bytes(kubeconfig.read_bytes())
@@ -49,7 +53,7 @@ class ArgoCd:
         env = {
             "KUBECONFIG": str(own),
             "TMPDIR": str(folder),
-            "PATH": os.pathsep.join((str(programs()), os.environ["PATH"])),
+            "PATH": os.pathsep.join((str(programs()), str(folder), os.environ["PATH"])),
             "ARGOCD_FAKE_IN_CLUSTER": "true",
             "ARGOCD_GPG_ENABLED": "false",
             "REDIS_SERVER": f"127.0.0.1:{redis}",
@@ -130,7 +134,6 @@ class Flux:
         )
 
 
-CRDS = "crds/*-crd.yaml"
 FLUX_KINDS = "helmreleases,kustomizations,helmcharts,gitrepositories"
 _OF_ARGO = {"labels": {"app.kubernetes.io/part-of": "argocd"}}
 ARGO_OBJECTS = (

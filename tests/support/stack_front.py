@@ -9,7 +9,7 @@ from pathlib import Path
 
 import httpx
 import yaml
-from add_ons import build_image, find_program, find_source, install_kinds, running
+from add_ons import BASE, build_image, find_program, find_source, install_kinds, running
 from control_plane_identity import Authority
 from front_site import PROVIDER, build_certificate, resolving
 from image_pod import kubectl
@@ -66,7 +66,7 @@ def running_platform(kubeconfig: Path, folder: Path) -> Iterator[Platform]:
 
 
 def _install_platform(folder: Path, authority: Authority, login_port: int) -> None:
-    dockerfile = 'FROM scratch\nCOPY traefik /\nUSER 65532\nENTRYPOINT ["/traefik"]'
+    dockerfile = f'FROM {BASE}\nCOPY traefik /\nUSER 65532\nENTRYPOINT ["/traefik"]'
     build_image("docker.io/library/traefik:3", folder / "traefik", dockerfile, "traefik")
     gateway_api = find_source("sigs.k8s.io/gateway-api") / "config" / "crd" / "standard"
     cert_manager = find_source("github.com/cert-manager/cert-manager") / "deploy" / "crds"

@@ -111,7 +111,7 @@ def test_a_first_model_is_healthy_once_it_serves(site):
     site.stack.await_jobs()
     eventually(lambda: kubectl("get", "modeldeployments", "-n", NAMESPACE, "-o=name"), 240, 1.0)
     assert site.tool.read_opinion("models").health != GOOD
-    site.move_alias(site.add_version("first", COMMON, RARE))
+    site.move_alias(site.add_version("first", COMMON, "b", RARE))
     Deployment(stack=site.stack, name=MODEL).await_phase("Healthy", f"models:/{MODEL}/1")
     site.tool.refresh()
     site.await_opinion("models", GOOD)
