@@ -74,8 +74,7 @@ def test_only_a_restore_brings_rights_to_write_and_it_suspends_backups():
 
 def test_a_team_copies_its_own_namespace_and_restores_nothing_of_the_whole_cluster():
     files = (EXAMPLES.parent / "teams" / "services.yaml", *EXAMPLES.glob("[rs]*.values.yaml"))
-    own = 'backup.s3.url="s3://backups/{{.Release.Namespace}}"'
-    objects = ours(ChartValues(chart="sluice", files=tuple(map(str, files)), sets=(own,)), "shop")
+    objects = ours(ChartValues(chart="sluice", files=tuple(map(str, files))), "shop")
     words = pod_of(named(objects, "CronJob", "sluice-backup"))["containers"][0]["args"]
     assert {"s3://backups/shop", "--namespace=shop"} <= set(words)
     (rule,) = named(objects, "ClusterRole", "sluice-backup-shop")["rules"]

@@ -5,8 +5,8 @@ from contextlib import chdir
 
 import pytest
 import yaml
-from gitops_tools import build_like_flux, read_example, render_like_argo, sync
-from helm_charts import HelmError, alone, pods, rendered, run
+from gitops_tools import EXAMPLES, build_like_flux, read_example, render_like_argo, sync
+from helm_charts import ChartValues, HelmError, alone, pods, rendered, run
 from house import ROOT
 from sluice_operator.seldon.secrets import find_secrets
 from team_cluster import kubectl, list_commands
@@ -91,3 +91,11 @@ def test_both_tools_take_the_same_models_to_the_same_namespace():
     assert (
         {"ModelDeployment"} <= kinds <= {o["kind"] for o in project["namespaceResourceWhitelist"]}
     )
+
+
+def test_tokens_of_ones_own_may_have_the_name_that_a_shared_operator_reads():
+    readers = ("operator.ledgerToken", "seldon.ledgerToken", "ledger.tokens")
+    sets = tuple(f'{one}.existingSecret="sluice-ledger"' for one in readers)
+    objects = rendered(ChartValues(chart="sluice", files=(f"{EXAMPLES}/values.yaml",), sets=sets))
+    assert "sluice-ledger" not in {o["metadata"]["name"] for o in objects if o["kind"] == "Secret"}
+    assert "passwords-ledger" not in str(objects)

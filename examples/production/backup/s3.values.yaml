@@ -5,6 +5,6 @@ backup:
   schedule: "30 2,8,14,20 * * *"
   keep: 28
   s3:
-    url: s3://backups/sluice
+    url: "s3://backups/{{.Release.Namespace}}"
     endpoint: https://s3.backup.example.com
     credentials: {name: backup-store}

@@ -1,4 +1,5 @@
 # The databases of cloudnative-pg.yaml in place of ours. For a managed PostgreSQL, name its host and your Secret.
+# Give this file after ../gitops/values.yaml, which names other Secrets.
 postgresql:
   enabled: false
 ledger:

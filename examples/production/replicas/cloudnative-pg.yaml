@@ -10,6 +10,7 @@ spec:
   # a model server forgets a prediction once the ledger has committed it, so a standby must have it by then
   postgresql:
     synchronous: {method: any, number: 1}
+    parameters: {max_locks_per_transaction: "256"}   # a restore locks the tables of every day at once
   primaryUpdateMethod: switchover
   bootstrap:
     initdb: {database: ledger, owner: ledger}

@@ -6,7 +6,8 @@
 {{- $storeValues := index .Values "object-store" }}
 {{- $postgresql := .Values.postgresql.enabled }}
 {{- $keys := and $storeValues.enabled (not (dig "credentials" "name" "" $storeValues)) }}
-{{- $tokens := and .Values.ledger.enabled (not (dig "tokens" "existingSecret" "" .Values.ledger)) }}
+{{- /* a Secret of somebody else may have the usual name, under which a shared operator looks for it */ -}}
+{{- $tokens := and .Values.ledger.enabled (has (dig "tokens" "existingSecret" "" .Values.ledger) (list "" (printf "%s-ledger" $name))) }}
 {{- $prometheus := and .Values.prometheus.enabled .Values.prometheus.server }}
 {{- $passwords := list }}
 {{- range ternary .Values.postgresql.databases list $postgresql }}

@@ -57,6 +57,12 @@ def list_runs() -> set[str]:
     return set(kubectl("get", "rolloutruns", *selection, "-o", "name").split())
 
 
+def read_records() -> tuple[object, ...]:
+    """Without the tags of versions, where the operator writes its verdicts."""
+    registered = [one | {"tags": None} for one in versions(MODEL)]
+    return registered, read_aliases(MODEL), list_runs()
+
+
 def start_canary(stack: Stack, folder: Path) -> tuple[Users, str]:
     """Users who hand in labels, and the URI of the candidate that answers half of them."""
     shelf = Shelf(trainer=Trainer(stack=stack, folder=folder))
@@ -81,7 +87,7 @@ def test_everything_is_back_after_all_was_lost(kubeconfig, vault, tmp_path, reco
     deployment = Deployment(stack=stack, name=MODEL)
     stable = deployment.status()["stable"]["name"]
     predictions, labels = count_rows(stack, "prediction"), count_rows(stack, "label")
-    records = versions(MODEL), read_aliases(MODEL), list_runs()
+    records = read_records()
     assert "is complete" in stack.run_job("backup")
     stack.install(S3, VAULT)
     began = time.monotonic()
@@ -105,7 +111,7 @@ def test_everything_is_back_after_all_was_lost(kubeconfig, vault, tmp_path, reco
     record_property("predictions restored, lost", (kept, written - kept))
     status = deployment.await_phase("RolledBack", tried)
     assert "Restored from backup" in status["history"][-1]["cause"]
-    assert (versions(MODEL), read_aliases(MODEL), list_runs()) == records
+    assert read_records() == records
     eventually(lambda: count_rows(stack, "prediction") > kept + 100, within=120, every=1.0)
 
     failures = count_failures(users)

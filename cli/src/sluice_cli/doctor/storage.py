@@ -29,13 +29,13 @@ def check(installation: Installation) -> Iterator[CheckResult]:
     if isinstance(installation.workloads, Unknown):
         yield RESULT.unknown("secrets", installation.workloads, installation.commands)
         return
-    for name, key in sorted(
+    for name, keys in sorted(
         find_required_secrets([*installation.workloads, *installation.model_servers]).items()
     ):
         found = installation.reader.one(
             f"{collection_path('v1', 'secrets', installation.namespace)}/{name}", metadata=True
         )
-        yield check_secret(name, key, found, installation.commands)
+        yield check_secret(name, keys, found, installation.commands)
 
 
 def check_storage_classes(
@@ -86,25 +86,26 @@ def check_claims(
             yield RESULT.failure(subject, f"{_phase(claim)}: {_why_unbound(claim, known)}", step)
 
 
-def find_required_secrets(workloads: Iterable[Plain]) -> dict[str, str]:
-    """The Secrets that Pods cannot start without, each with one of the keys they read."""
-    found: dict[str, str] = {}
+def find_required_secrets(workloads: Iterable[Plain]) -> dict[str, list[str]]:
+    """The Secrets that Pods cannot start without, each with the keys that they read."""
+    found: dict[str, list[str]] = {}
     for workload in workloads:
         for name, key in _secret_references(get_pod_spec(workload)):
-            found.setdefault(name, key)
+            found[name] = list(dict.fromkeys((*found.get(name, ()), key)))
     return found
 
 
 def check_secret(
-    name: str, key: str, found: Plain | Unknown | None, commands: SuggestedCommands
+    name: str, keys: list[str], found: Plain | Unknown | None, commands: SuggestedCommands
 ) -> CheckResult:
     """Whether a Secret is there; what it holds is not read."""
     subject = f"secret {name}"
     if isinstance(found, Unknown):
         return RESULT.unknown(subject, found, commands)
     if found is None:
-        message = f"not there, and Pods of the release read its key {key!r}"
-        return RESULT.failure(subject, message, commands.secret(name, key))
+        named = f"key{'s' * (len(keys) > 1)} {', '.join(map(repr, keys))}"
+        message = f"not there, and Pods of the release read its {named}"
+        return RESULT.failure(subject, message, commands.secret(name, keys))
     return RESULT.ok(subject, "there")
 
 
@@ -120,18 +121,17 @@ def _secret_references(pod: Plain) -> Iterator[tuple[str, str]]:
                 yield reference["name"], "KEY"
     for volume in pod.get("volumes") or ():
         parts = [volume, *(volume.get("projected") or {}).get("sources", ())]
-        yield from (
-            _mounted_secret(part["secret"]) for part in parts if _is_required(part.get("secret"))
-        )
+        for part in (part for part in parts if _is_required(part.get("secret"))):
+            yield from _list_mounted_keys(part["secret"])
 
 
 def _is_required(source: Any) -> bool:
     return bool(source) and not source.get("optional")
 
 
-def _mounted_secret(source: Plain) -> tuple[str, str]:
-    items = source.get("items") or [{"key": "KEY"}]
-    return source.get("secretName") or source["name"], items[0]["key"]
+def _list_mounted_keys(source: Plain) -> Iterator[tuple[str, str]]:
+    for item in source.get("items") or [{"key": "KEY"}]:
+        yield source.get("secretName") or source["name"], item["key"]
 
 
 def _why_unbound(claim: Plain, known: set[str] | None) -> str:

@@ -72,9 +72,10 @@ class SuggestedCommands:
             "port-forward", f"service/{service}", f"{port}", namespace=namespace
         )
 
-    def secret(self, name: str, key: str) -> str:
-        """A Secret with one key, read from a file of that name."""
-        return self._kubectl_in_namespace("create", "secret", "generic", name, f"--from-file={key}")
+    def secret(self, name: str, keys: list[str]) -> str:
+        """A Secret whose keys are read from files of their names."""
+        files = (f"--from-file={key}" for key in keys)
+        return self._kubectl_in_namespace("create", "secret", "generic", name, *files)
 
     def apply_crds(self) -> str:
         """Our kinds from the files of this version."""

@@ -82,7 +82,7 @@ def test_every_way_to_read_a_secret_is_found_but_for_optional_ones():
         ],
         "envFrom": [{"secretRef": {"name": "all"}}, {"configMapRef": {"name": "map"}}],
     }
-    mounted = {"secretName": "token", "items": [{"key": "token", "path": "token"}]}
+    mounted = {"secretName": "token", "items": [{"key": one, "path": one} for one in "ab"]}
     pod = {
         "initContainers": [container],
         "containers": [],
@@ -93,11 +93,11 @@ def test_every_way_to_read_a_secret_is_found_but_for_optional_ones():
         ],
     }
     found = find_required_secrets([{"spec": {"template": {"spec": pod}}}])
-    assert found == {"database": "password", "all": "KEY", "token": "token", "part": "KEY"}
+    assert found == {"database": ["password"], "all": ["KEY"], "token": ["a", "b"], "part": ["KEY"]}
 
 
 def test_a_secret_that_is_missing_is_made_with_the_key_that_is_read():
-    found = check_secret("ledger-database", "password", None, REMEDY)
+    found = check_secret("ledger-database", ["password"], None, REMEDY)
     assert (found.status, found.object) == (CheckStatus.FAILURE, "secret ledger-database")
     assert found.next_command == (
         "kubectl create secret generic ledger-database --from-file=password --namespace sluice"
