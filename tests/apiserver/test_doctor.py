@@ -386,7 +386,7 @@ SAMPLES = {
     "of": "deployment/x",
     "service": "x",
     "port": 80,
-    "key": "password",
+    "keys": ["password"],
     "chart": "sluice",
 }
 COMMANDS = [

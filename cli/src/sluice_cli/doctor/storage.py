@@ -1,7 +1,7 @@
 """Is there a place for data, and are the Secrets there that Pods are told to read?"""
 
 from collections.abc import Iterable, Iterator
-from typing import Any
+from typing import Any, Final
 
 from sluice_cli.doctor.group import Group
 from sluice_cli.doctor.installation import (
@@ -18,6 +18,8 @@ from sluice_cli.doctor.suggested_commands import SuggestedCommands
 RESULT = ResultFactory(Group.STORAGE)
 CLASSES_PATH = collection_path("storage.k8s.io/v1", "storageclasses")
 DEFAULT_ANNOTATION = "storageclass.kubernetes.io/is-default-class"
+ANY_KEY: Final = "KEY"
+"""Stands for the keys of a Secret that is read as a whole."""
 
 
 def check(installation: Installation) -> Iterator[CheckResult]:
@@ -92,7 +94,7 @@ def find_required_secrets(workloads: Iterable[Plain]) -> dict[str, list[str]]:
     for workload in workloads:
         for name, key in _secret_references(get_pod_spec(workload)):
             found[name] = list(dict.fromkeys((*found.get(name, ()), key)))
-    return found
+    return {name: [k for k in keys if k != ANY_KEY] or keys for name, keys in found.items()}
 
 
 def check_secret(
@@ -118,7 +120,7 @@ def _secret_references(pod: Plain) -> Iterator[tuple[str, str]]:
         for source in container.get("envFrom") or ():
             reference = source.get("secretRef")
             if reference and not reference.get("optional"):
-                yield reference["name"], "KEY"
+                yield reference["name"], ANY_KEY
     for volume in pod.get("volumes") or ():
         parts = [volume, *(volume.get("projected") or {}).get("sources", ())]
         for part in (part for part in parts if _is_required(part.get("secret"))):
@@ -130,7 +132,7 @@ def _is_required(source: Any) -> bool:
 
 
 def _list_mounted_keys(source: Plain) -> Iterator[tuple[str, str]]:
-    for item in source.get("items") or [{"key": "KEY"}]:
+    for item in source.get("items") or [{"key": ANY_KEY}]:
         yield source.get("secretName") or source["name"], item["key"]
 
 
