@@ -12,6 +12,7 @@ from typing import Any, ClassVar
 
 from add_ons import find_program, find_source, install_kinds, running
 from control_plane import programs
+from eventually import eventually
 from house import ROOT
 from image_pod import kubectl, listed
 from serving_process import free_ports
@@ -73,6 +74,9 @@ class ArgoCd:
         """As a webhook would, and without cached manifests."""
         note = "argocd.argoproj.io/refresh=hard"
         kubectl("annotate", "applications", "--all", "-n", self.namespace, "--overwrite", note)
+        # it takes the note away when it is done, and would overlook another until then
+        notes = ("get", "applications", "-n", self.namespace, "-o=jsonpath={..annotations}")
+        eventually(lambda: "refresh" not in kubectl(*notes), within=120, every=0.5)
 
     def read_opinion(self, name: str) -> Opinion:
         """Of the Application."""

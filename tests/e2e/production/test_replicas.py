@@ -80,6 +80,7 @@ def cloudnative_pg(kubeconfig, tmp_path_factory) -> Iterator[None]:
     kubectl("rollout", "status", "deployment", "-n", "cnpg-system", "--timeout=3m")
     yield
     kubectl("delete", CLUSTER, "--all", "-n", NAMESPACE)
+    Stack(kubeconfig=kubeconfig).kill("-l cnpg.io/cluster")  # they would wait for their clients
     kubectl("delete", "-f", "-", stdin=text)
 
 
