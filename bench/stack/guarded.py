@@ -63,15 +63,6 @@ FALLBACK = {"timeout": "1s", "default": {"value": "0", "datatype": "INT64"}}
 LIMITS = {"clients": [{"name": "batch", "requests": 5, "per": "1h"}]}
 SERVER_PORTS = (9000, 9500, 9001, 9501, 9007, 5572)
 """MLServer and the agent, each over HTTP and gRPC; the agent's hook for draining; rclone."""
-CONNECT = """
-import socket, sys
-for address in sys.argv[1:]:
-    host, port = address.split(":")
-    with socket.socket() as probe:
-        probe.settimeout(2)
-        if probe.connect_ex((host, int(port))) == 0:
-            print(address)
-"""
 Claims = Iterator[tuple[str, bool]]
 
 
@@ -201,7 +192,7 @@ def check_network_policy(stack: Stack) -> Claims:
     others.add("seldon-mesh:80")
 
     def find_open() -> set[str]:
-        return set(stranger.run("python", "-c", CONNECT, gateway, *others).split())
+        return set(stranger.list_reachable(gateway, *others))
 
     idle = Container(image=f"sluice-operator:{version()}", command=("sleep", "600"))
     stranger = Pod(namespace=NAMESPACE, name="stranger", main=idle)

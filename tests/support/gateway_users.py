@@ -13,16 +13,14 @@ from pathlib import Path
 import cloudpickle  # type: ignore[import-untyped]
 import httpx
 import pandas as pd
-from laptop_packages import COMMON, CONTRACT, REGION, asking
+from laptop_packages import COMMON, REGION, asking
 from packages import TARGET, write_model
 from sklearn.dummy import DummyClassifier
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer
-from sluice_package.profile import profile_frame
-from sluice_package.seal import seal
 from stack import OF_SELDON_V2, Stack
 from stack_packages import TRUTH, Shelf
-from stack_training import BUCKET, Trainer
+from stack_training import Trainer
 
 PATIENCE_SECONDS = 20.0
 VALUES = (
@@ -149,13 +147,4 @@ def upload_model(trainer: Trainer, name: str, hook: Callable[[pd.DataFrame], pd.
     model = make_pipeline(FunctionTransformer(hook), DummyClassifier())
     write_model(folder, None)
     (folder / "model.pkl").write_bytes(cloudpickle.dumps(model.fit(frame[[REGION]], frame[TARGET])))
-    seal(
-        folder,
-        contract=CONTRACT,
-        profile=profile_frame(frame, CONTRACT.profiled),
-        lineage={"data": "sha256:00", "code": name},
-        metrics={"accepted": True},
-        card=f"# {name}\n",
-    )
-    Shelf(trainer=trainer).copy(folder, name)
-    return f"s3://{BUCKET}/{name}"
+    return Shelf(trainer=trainer).publish(folder, frame, name)

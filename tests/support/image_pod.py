@@ -24,6 +24,15 @@ url, body = sys.argv[1:]
 asked = urllib.request.Request(url, body.encode(), {"Content-Type": "application/json"})
 print(urllib.request.urlopen(asked).read().decode())
 """
+CONNECT = """
+import socket, sys
+for address in sys.argv[1:]:
+    host, port = address.split(":")
+    with socket.socket() as probe:
+        probe.settimeout(2)
+        if probe.connect_ex((host, int(port))) == 0:
+            print(address)
+"""
 
 
 class KubectlError(Exception):
@@ -129,6 +138,10 @@ class Pod:
     def run(self, *command: str) -> str:
         """What a program prints in the running container."""
         return kubectl("exec", "-n", self.namespace, self.name, "-c", "main", "--", *command)
+
+    def list_reachable(self, *addresses: str) -> list[str]:
+        """Those `HOST:PORT` to which the running container can connect."""
+        return self.run("python", "-c", CONNECT, *addresses).split()
 
     def ask(self, port: int, path: str) -> str:
         """The body of a good answer over HTTP, by way of the API server."""

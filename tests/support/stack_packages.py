@@ -40,16 +40,20 @@ class Shelf:
             [("encode", OneHotEncoder(handle_unknown="error")), ("estimator", estimator)]
         )
         write_model(folder, model.fit(frame[[REGION]], frame[TARGET]))
+        return self.publish(folder, frame, f"light/{name}")
+
+    def publish(self, folder: Path, frame: pd.DataFrame, target: str) -> str:
+        """URI of a package of the model in the folder, which was fitted on these rows."""
         seal(
             folder,
             contract=CONTRACT,
             profile=profile_frame(frame, CONTRACT.profiled),
-            lineage={"data": "sha256:00", "code": name},
+            lineage={"data": "sha256:00", "code": folder.name},
             metrics={"accepted": True},
-            card=f"# {name}\n",
+            card=f"# {folder.name}\n",
         )
-        self.copy(folder, f"light/{name}")
-        return f"s3://{BUCKET}/light/{name}"
+        self.copy(folder, target)
+        return f"s3://{BUCKET}/{target}"
 
     def copy(self, folder: Path, target: str) -> None:
         """Copy a folder into the store."""

@@ -16,15 +16,6 @@ from stack_teams import MODEL, Team, install_services, install_teams
 from stack_training import BUCKET, claim_folder, read_aliases, versions
 from training_projects import tumour_rows, write_tumour_project
 
-CONNECT = """
-import socket, sys
-for address in sys.argv[1:]:
-    host, port = address.split(":")
-    with socket.socket() as probe:
-        probe.settimeout(1)
-        if probe.connect_ex((host, int(port))) == 0:
-            print(address)
-"""
 pytestmark = pytest.mark.timeout(1200)
 
 
@@ -74,8 +65,8 @@ def test_a_pod_reaches_nothing_of_another_team_but_its_gateway(site, name, other
     pod = Pod(namespace=name, name="visitor", main=idle)
     pod.start()
     eventually(lambda: pod.phase() == "Running", within=60, every=1.0)
-    eventually(lambda: set(pod.run("python", "-c", CONNECT, *own).split()) == own, every=1.0)
-    reached = pod.run("python", "-c", CONNECT, *foreign).split()
+    eventually(lambda: set(pod.list_reachable(*own)) == own, every=1.0)
+    reached = pod.list_reachable(*foreign)
     kubectl("delete", "pod", pod.name, "-n", name, "--wait=false")
     record_property("ports tried", len(foreign))
     assert reached == [f"sluice-gateway.{other}:80"]
