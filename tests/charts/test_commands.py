@@ -260,7 +260,7 @@ GIVEN = {
     "of": "deployment/sluice-ledger",
     "service": "sluice-ledger",
     "port": 8080,
-    "key": "password",
+    "keys": ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"],
     "chart": "sluice",
 }
 WIDE = {"kind": "namespace", "name": SPACE}

@@ -4,13 +4,10 @@ No controller runs beside them: nobody collects garbage by owner, and a namespac
 stays `Terminating`. Both processes end with the process that started them, even if it is killed.
 """
 
-import itertools
 import json
 import os
-import random
 import re
 import signal
-import socket
 import ssl
 import subprocess
 from collections.abc import Iterator, Sequence
@@ -23,13 +20,13 @@ from urllib.parse import quote
 import httpx
 from control_plane_identity import Authority, kubeconfig, signing_key
 from eventually import eventually
+from sluice_operator.local.free_ports import PortPool
 from sluice_operator.local.process import Process
 
 ROOT = Path(__file__).resolve().parents[2]
 KUBERNETES_MODULE = ROOT / "tools" / "node" / "modules" / "kubernetes" / "go.mod"
 PROGRAMS = ("etcd", "kube-apiserver", "kubectl")
 START_SECONDS = 60.0
-LOWEST_PORT = 10_000
 ADMIN = "admin"
 GO_SETTINGS = ("GOGC=400", "GOMAXPROCS=1")
 """More memory for less CPU: fewer collections, and no thread that spins in search of work."""
@@ -102,7 +99,9 @@ class ControlPlane:
         self.folder = folder
         self._programs = programs()
         self._authority = Authority.fresh()
-        self._etcd_port, self._peer_port, self._port = _ports(3)
+        # a killed API server comes back at its port, which no outgoing connection may get meanwhile
+        pool = PortPool()
+        self._etcd_port, self._peer_port, self._port = (pool.acquire() for _ in range(3))
         # the leash is tied to the thread that forks, and tests call us from threads that end
         self._forker = ThreadPoolExecutor(max_workers=1, thread_name_prefix="control-plane")
         self._processes: dict[str, Process] = {}
@@ -305,27 +304,6 @@ class ControlPlane:
             f"--audit-log-path={file('audit.log')}",
             f"--cert-dir={file('generated')}",
         ]
-
-
-def _ports(count: int) -> list[int]:
-    """Ports of loopback that nobody listens on, and that no outgoing connection is given.
-
-    An API server that is killed comes back at its port; from the range of outgoing connections a
-    client that tries it in the meantime might be given that very port, and talk to itself.
-    """
-    first_outgoing = int(Path("/proc/sys/net/ipv4/ip_local_port_range").read_text().split()[0])
-    candidates = range(LOWEST_PORT, max(first_outgoing, LOWEST_PORT + 1000))
-    free = filter(_is_free, random.sample(candidates, len(candidates)))
-    return list(itertools.islice(free, count))
-
-
-def _is_free(port: int) -> bool:
-    with socket.socket() as one:
-        try:
-            one.bind(("127.0.0.1", port))
-        except OSError:
-            return False
-    return True
 
 
 def _thread_states(pid: int) -> Iterator[str]:

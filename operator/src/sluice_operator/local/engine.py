@@ -60,7 +60,7 @@ class LocalEngine:
         self, config: LocalEngineConfig, runtime: Runtime, resolve: Resolve = resolve_path
     ) -> None:
         """Starts nothing yet."""
-        pool = PortPool()
+        pool = PortPool(without=filter(None, (config.port, config.admin_port)))
         server_config = _server_config(config, runtime, resolve, pool)
         self._layout = _envoy_layout(config, pool)
         self._servers = server_config.folder / "servers"

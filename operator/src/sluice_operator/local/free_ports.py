@@ -1,9 +1,11 @@
 """Ports of the loopback address: who has them, and which are free."""
 
 import errno
+import itertools
 import random
 import socket
 import threading
+from collections.abc import Iterable
 from ipaddress import ip_address
 
 from sluice_operator.errors import PortTakenError, ServingEngineError
@@ -12,6 +14,7 @@ LOOPBACK = "127.0.0.1"
 PORTS = range(20_000, 30_000)
 """Below the ports that Linux lends to outgoing connections: one of those may take a port between
 the moment it was found free and the moment a server binds it."""
+_RESERVE_SECONDS = 1.0
 
 
 def format_url(host: str, port: int) -> str:
@@ -56,23 +59,45 @@ def _try_bind(host: str, port: int) -> OSError | None:
     return None
 
 
-class PortPool:
-    """Hands out free ports, none twice, to servers of this process."""
+def _reserve(port: int) -> bool:
+    """Keep a port from the pools of all processes while its server starts; False if it is not ours.
 
-    def __init__(self, ports: range = PORTS) -> None:
+    A connection that the port's side closes first stays in TIME_WAIT for a minute or so. Until
+    then only a socket with SO_REUSEADDR can bind the port: every server has it, this probe not.
+    Source: socket(7), ip(7).
+    """
+    try:
+        with socket.socket() as door:
+            door.bind((LOOPBACK, port))
+            door.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            door.settimeout(_RESERVE_SECONDS)
+            door.listen()
+            with socket.create_connection((LOOPBACK, port), _RESERVE_SECONDS):
+                door.accept()[0].close()
+    except OSError:
+        return False
+    return True
+
+
+class PortPool:
+    """Hands out free ports, none twice, and none that another pool has just handed out."""
+
+    def __init__(self, ports: range = PORTS, *, without: Iterable[int] = ()) -> None:
+        """`without` are ports at which somebody is about to listen."""
         self._ports = ports
-        self._acquired: set[int] = set()
+        self._acquired = set(without)
         self._lock = threading.Lock()
 
     def acquire(self) -> int:
-        """A free port.
+        """A free port; one that was in use a moment ago only if there is no other.
 
         Raises:
             ServingEngineError: None is left.
         """
         with self._lock:
-            for port in random.sample(self._ports, len(self._ports)):
-                if port not in self._acquired and is_free(port):
+            shuffled = random.sample(self._ports, len(self._ports))
+            for take, port in itertools.product((_reserve, is_free), shuffled):
+                if port not in self._acquired and take(port):
                     self._acquired.add(port)
                     return port
         raise ServingEngineError(

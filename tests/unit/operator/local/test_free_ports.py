@@ -16,6 +16,23 @@ def test_a_pool_lends_no_port_twice_until_it_is_given_back():
     assert pool.acquire() == 7_501
 
 
+def test_pools_that_do_not_know_each_other_lend_different_ports_before_anybody_listens():
+    """By chance alone, 150 ports of 1,000 all differ once in 100,000 times."""
+    ports = range(15_000, 16_000)
+    lent = [PortPool(ports).acquire() for _ in range(150)]
+    assert len(set(lent)) == len(lent)
+    for port in lent:
+        assert is_free(port)
+        socket.create_server(("127.0.0.1", port)).close()
+
+
+def test_a_pool_does_not_lend_the_port_that_the_user_chose():
+    pool = PortPool(range(7_510, 7_512), without=[7_510])
+    assert pool.acquire() == 7_511
+    with pytest.raises(ServingEngineError):
+        pool.acquire()
+
+
 def test_a_pool_does_not_lend_a_port_on_which_somebody_listens():
     with socket.create_server(("127.0.0.1", 0)) as other:
         taken = other.getsockname()[1]
