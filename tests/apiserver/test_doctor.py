@@ -200,6 +200,15 @@ def test_a_secret_that_pods_read_and_nobody_made_is_named(ward: Ward) -> None:
     assert "secret sluice-postgresql-ledger" not in ward.ill(Group.STORAGE)
 
 
+def test_the_secret_of_a_backup_is_missed_before_its_first_run(ward: Ward) -> None:
+    example = ROOT / "examples" / "production" / "backup" / "s3.values.yaml"
+    ward.carry_out(ward.remedy.upgrade(), "--values", str(example))
+    told = ward.ill(Group.STORAGE)["secret backup-store"]
+    assert "--from-file=accesskey --from-file=secretkey" in told.next_command
+    ward.carry_out(ward.remedy.upgrade(), "--set", "backup.enabled=false")
+    assert "secret backup-store" not in ward.ill(Group.STORAGE)
+
+
 def test_a_secret_is_looked_at_without_what_it_holds(ward: Ward) -> None:
     reader = Reader(KubernetesClient(login(ward.plane.kubeconfig)))
     found = reader.one(f"{ward.path('v1', 'secrets')}/sluice-postgresql-ledger", metadata=True)

@@ -26,6 +26,7 @@ APPS = "/apis/apps/v1/namespaces/sluice"
 NO_WORKLOADS: Answers = {
     f"{APPS}/deployments": {"items": []},
     f"{APPS}/statefulsets": {"items": []},
+    "/apis/batch/v1/namespaces/sluice/cronjobs": {"items": []},
     "/apis/batch/v1/namespaces/sluice/jobs": {"items": []},
 }
 

@@ -44,6 +44,7 @@ REQUIRED_PERMISSIONS = (
     RequiredPermission(verb="list", resource="deployments", group="apps"),
     RequiredPermission(verb="list", resource="statefulsets", group="apps"),
     RequiredPermission(verb="list", resource="jobs", group="batch"),
+    RequiredPermission(verb="list", resource="cronjobs", group="batch"),
     RequiredPermission(verb="get", resource="leases", group="coordination.k8s.io"),
     RequiredPermission(
         verb="get",

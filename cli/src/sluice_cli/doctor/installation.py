@@ -96,6 +96,14 @@ class Installation:
         ]
 
     @cached_property
+    def job_templates(self) -> Listed:
+        """The Jobs that the CronJobs of the release will make."""
+        listed = self.listed("batch/v1", "cronjobs", self.selector)
+        if isinstance(listed, Unknown):
+            return listed
+        return [one["spec"]["jobTemplate"] for one in listed]
+
+    @cached_property
     def server_pods(self) -> list[Plain]:
         """Pods that Seldon made of Servers in the namespace; none if they cannot be seen."""
         listed = self.listed("v1", "pods", SERVER_NAME)

@@ -31,9 +31,12 @@ def check(installation: Installation) -> Iterator[CheckResult]:
     if isinstance(installation.workloads, Unknown):
         yield RESULT.unknown("secrets", installation.workloads, installation.commands)
         return
-    for name, keys in sorted(
-        find_required_secrets([*installation.workloads, *installation.model_servers]).items()
-    ):
+    workloads = [*installation.workloads, *installation.model_servers]
+    if isinstance(jobs := installation.job_templates, Unknown):
+        yield RESULT.unknown("secrets of cronjobs", jobs, installation.commands)
+    else:
+        workloads += jobs
+    for name, keys in sorted(find_required_secrets(workloads).items()):
         found = installation.reader.one(
             f"{collection_path('v1', 'secrets', installation.namespace)}/{name}", metadata=True
         )

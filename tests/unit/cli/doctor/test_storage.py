@@ -114,3 +114,16 @@ def test_secrets_of_model_servers_are_looked_for_too():
     with site_of({servers: {"items": [server]}}) as site:
         found = {one.object: one for one in check(site)}
     assert found["secret ledger-tokens"].status is CheckStatus.FAILURE
+
+
+def test_cronjobs_that_cannot_be_seen_hide_no_other_secret():
+    pod = {"volumes": [{"name": "token", "secret": {"secretName": "ledger-tokens"}}]}
+    ledger = {"metadata": {"name": "sluice-ledger"}, "spec": {"template": {"spec": pod}}}
+    answers = {
+        "/apis/apps/v1/namespaces/sluice/deployments": {"items": [ledger]},
+        "/apis/batch/v1/namespaces/sluice/cronjobs": (403, {"message": "forbidden"}),
+    }
+    with site_of(answers) as site:
+        found = {one.object: one.status for one in check(site)}
+    assert found["secrets of cronjobs"] is CheckStatus.NOT_ASKED
+    assert found["secret ledger-tokens"] is CheckStatus.FAILURE
