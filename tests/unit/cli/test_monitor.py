@@ -12,9 +12,11 @@ from monitor_objects import PLAN, hours_ago, measure, write_incident, write_moni
 from monitored_model import MonitoredModel
 from sluice_cli.monitor.command import follow_changes
 from sluice_cli.monitor.view import MonitorView
+from sluice_cli.monitor.wording import COLUMN_HEAD, format_inputs
 from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import MODEL_MONITOR
 from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_operator.api.modelmonitor import ColumnStatus
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
 from sluice_operator.rollout.status import Phase
@@ -60,6 +62,15 @@ def test_one_screen_has_all_that_the_on_call_needs(home):
         "next: sluice incidents get churn-1",
     ]
     assert sorted(in_order, key=said.index) == in_order
+
+
+@pytest.mark.parametrize(
+    ("importances", "shown"),
+    [((0.5, 0.5), ["-", "-"]), ((0.75, 0.25), ["75 %", "25 %"]), ((1.0,), ["100 %"])],
+)
+def test_inputs_that_all_weigh_alike_have_no_known_importance(importances, shown):
+    rows = format_inputs(ColumnStatus(rows=100, importance=one) for one in importances)
+    assert [row[COLUMN_HEAD.index("importance")] for row in rows] == shown
 
 
 @pytest.mark.parametrize(
