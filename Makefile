@@ -6,7 +6,7 @@ SOURCES := package/src ledger/src kube/src operator/src components/src pipelines
 
 .DEFAULT_GOAL := help
 .PHONY: help init fmt lint type test generate verify demo bench e2e clean control-plane helm kind-up kind-down \
-	node-up node-down images oracles parts production stack wheel test-serving
+	e2e-laptop node-up node-down images oracles parts production stack wheel test-serving
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -82,11 +82,16 @@ oracles: $(UV) ## The judge beside confseq, savvi, scipy, statsmodels; needs a C
 	cd tests/oracles && ../../$(UV) sync --frozen --quiet --no-install-package confseq && ../../$(UV) sync --frozen --quiet
 	cd tests/oracles && PYTHONPATH=../../operator/src:../../kube/src .venv/bin/pytest -q -c pyproject.toml --rootdir .
 
-e2e: stack ## All end-to-end tests: the stack on the node, then wheel and demo as a user has them
-	$(RUN) pytest tests/e2e/test_demo.py --timeout 900
+e2e: init node-up ## All end-to-end tests: wheel and demo as a user has them, then the stack on the node
+	@# images are built on one core, which leaves the other to the tests that need none
+	$(MAKE) --jobs 2 --output-sync --no-print-directory parts e2e-laptop
+	$(MAKE) --no-print-directory --assume-old parts --assume-old node-up stack
+
+e2e-laptop: init ## The end-to-end tests that need no node
 	@# these mostly wait, for what they started and for what ends
 	$(RUN) pytest -n 3 --maxschedchunk 1 tests/e2e/test_closed_loop.py tests/e2e/test_wheel.py \
 		tests/e2e/test_demo_broken_off.py --timeout 900
+	$(RUN) pytest tests/e2e/test_demo.py --timeout 900
 
 stack: init node-up parts ## The images and the whole stack on the node of this machine (needs root and Debian)
 	$(RUN) pytest tests/images --timeout 900
