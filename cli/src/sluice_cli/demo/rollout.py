@@ -15,6 +15,8 @@ from sluice_operator.rollout.status import IDLE_PHASES, Attempt
 from sluice_cli.demo.scenario import ScenarioRollout
 
 POLL_SECONDS = 0.2
+RECORD_SECONDS = 10.0
+"""How long the record may lag behind the status, which is written first."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,5 +62,24 @@ def run_rollout(
         attempt=mine[-1],
         began=began,
         ended=time.time(),
-        replay=tuple(home.replay(name, mine[-1].number)),
+        replay=await_record(home, name, mine[-1].number),
     )
+
+
+def await_record(home: Home, name: str, attempt: int) -> Sequence[ReplayedDecision]:
+    """Every decision of an attempt that is over, the last one included.
+
+    Raises:
+        ExternalError: The last one is not recorded in time.
+    """
+    deadline = time.monotonic() + RECORD_SECONDS
+    while True:
+        replay = tuple(home.replay(name, attempt))
+        if replay and replay[-1].decision.status.phase in IDLE_PHASES:
+            return replay
+        if time.monotonic() > deadline:
+            raise ExternalError(
+                f"{name}: attempt {attempt} is over, but its record has no end after "
+                f"{RECORD_SECONDS:.0f} s; see {home.root / 'logs'}"
+            )
+        time.sleep(POLL_SECONDS)

@@ -1,0 +1,26 @@
+"""The demo reads a record only once it is whole."""
+
+import pytest
+from laptop_simulated import FAILING, NAME, SimulatedLaptop
+from sluice_cli.demo import rollout
+from sluice_kube.errors import ExternalError
+from sluice_operator.rollout.status import Phase
+
+
+@pytest.fixture
+def laptop(tmp_path):
+    """The record of its second attempt has no end yet."""
+    healthy = SimulatedLaptop.at(tmp_path).wants("v1").until(Phase.HEALTHY)
+    return healthy.wants("v2", FAILING).until(Phase.PROGRESSING)
+
+
+def test_the_last_decision_is_waited_for(laptop, monkeypatch):
+    monkeypatch.setattr(rollout.time, "sleep", lambda _: laptop.until(Phase.ROLLED_BACK))
+    replay = rollout.await_record(laptop.home, NAME, 2)
+    assert replay[-1].decision.status.phase is Phase.ROLLED_BACK
+
+
+def test_a_record_that_gets_no_end_is_told(laptop, monkeypatch):
+    monkeypatch.setattr(rollout, "RECORD_SECONDS", 0)
+    with pytest.raises(ExternalError, match="attempt 2 is over, but its record has no end"):
+        rollout.await_record(laptop.home, NAME, 2)
