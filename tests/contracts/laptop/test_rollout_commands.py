@@ -147,9 +147,13 @@ def test_ctrl_c_ends_the_watching_and_not_the_rollout(laptop):
 
 
 def told(laptop, reason):
-    """The last event of a kind in the present attempt."""
-    replay = laptop.home.replay("loans", laptop.view()["attempt"])
-    return [e for replayed in replay for e in replayed.decision.events if e.reason == reason][-1]
+    """The last event of a kind in the present attempt; the record is written after the status."""
+
+    def list_events():
+        replay = laptop.home.replay("loans", laptop.view()["attempt"])
+        return [e for replayed in replay for e in replayed.decision.events if e.reason == reason]
+
+    return eventually(list_events)[-1]
 
 
 def test_every_decision_of_an_attempt_can_be_replayed(laptop):
