@@ -3,7 +3,7 @@
 import json
 import socket
 import ssl
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -39,15 +39,18 @@ def build_values(*sets: str, files: tuple[str, ...] = ("ingress.yaml",)) -> Char
     return ChartValues(chart="sluice", files=paths, sets=sets)
 
 
-def build_certificate(name: str, days_left: float = 60, days: float = 90) -> Credential:
-    """Self-signed, for a DNS name."""
+def build_certificate(
+    name: str, days_left: float = 60, days: float = 90, also: Sequence[str] = ()
+) -> Credential:
+    """Self-signed, for DNS names."""
+    names = x509.SubjectAlternativeName(map(x509.DNSName, (name, *also)))
     key, end = generate_private_key(SECP256R1()), datetime.now(UTC) + timedelta(days=days_left)
     subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
     certificate = (
         x509.CertificateBuilder(subject, subject, key.public_key(), x509.random_serial_number())
         .not_valid_before(end - timedelta(days=days))
         .not_valid_after(end)
-        .add_extension(x509.SubjectAlternativeName([x509.DNSName(name)]), critical=False)
+        .add_extension(names, critical=False)
         .sign(key, SHA256())
     )
     return Credential(

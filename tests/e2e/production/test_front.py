@@ -125,9 +125,11 @@ def test_the_ledger_takes_labels_with_its_token_and_shows_nothing_else(site, exa
 
 
 def test_an_expired_certificate_is_named_and_costs_nobody_inside(site, example):
-    namespace, name = {
-        "ingress.yaml": ("shop", "sluice-front-tls"),
-        "gateway-api.yaml": ("traefik", "public"),
+    # each keeps its own names: of two certificates for the same names, Traefik shows either
+    hosts = [httpx.URL(url).host for url in (MLFLOW, LEDGER, INFER)]
+    namespace, name, (first, *others) = {
+        "ingress.yaml": ("shop", "sluice-front-tls", hosts),
+        "gateway-api.yaml": ("traefik", "public", ["*.shop.example.com"]),
     }[example]
     told = site.run_doctor()
     assert (sum(one.startswith("ok host") for one in told), "failure" in str(told)) == (3, False)
@@ -139,7 +141,7 @@ def test_an_expired_certificate_is_named_and_costs_nobody_inside(site, example):
         kubectl("wait", *issuer, f"--for=condition=Ready={state}")
 
     sign_with("lost", "False")
-    old = build_certificate("*.shop.example.com", days_left=-1)
+    old = build_certificate(first, days_left=-1, also=others)
     pair = {"stringData": {"tls.crt": old.certificate.decode(), "tls.key": old.key.decode()}}
     kubectl("patch", "secret", name, "-n", namespace, "--type=merge", "--patch", json.dumps(pair))
     eventually(lambda: "VERIFY" in site.ask(INFER, site.token), every=1.0)
