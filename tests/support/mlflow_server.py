@@ -1,13 +1,13 @@
 """A real MLflow tracking server on loopback: SQLite for its store, and files that it hands over."""
 
-import socket
 import sys
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 
 import httpx
 from eventually import eventually
+from serving_process import free_ports
 from sluice_operator.local.process import Process
 
 
@@ -15,7 +15,7 @@ from sluice_operator.local.process import Process
 def mlflow_server(folder: Path) -> Iterator[str]:
     """The URI of a server on the folder, until the block ends."""
     folder.mkdir(parents=True, exist_ok=True)
-    port = _free_port()
+    (port,) = free_ports(1)
     options = {
         "--host": "127.0.0.1",
         "--port": str(port),
@@ -41,9 +41,3 @@ def _answers(uri: str, process: Process) -> bool:
         return httpx.get(f"{uri}/health").is_success
     except httpx.TransportError:
         return False
-
-
-def _free_port() -> int:
-    with closing(socket.socket()) as one:
-        one.bind(("127.0.0.1", 0))
-        return int(one.getsockname()[1])

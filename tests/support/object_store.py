@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from eventually import eventually
+from serving_process import free_ports
 from sluice_operator.local.process import Process
 
 RCLONE = Path(sys.executable).with_name("rclone")
@@ -43,7 +44,7 @@ class ObjectStore:
 @contextmanager
 def object_store(folder: Path) -> Iterator[ObjectStore]:
     """A server on the folder, until the block ends."""
-    root, port = folder / "buckets", _free_port()
+    root, port = folder / "buckets", free_ports(1)[0]
     root.mkdir(parents=True)
     address = f"127.0.0.1:{port}"
     # a test that changes a file in place is seen at once; with no time at all rclone would clean
@@ -56,12 +57,6 @@ def object_store(folder: Path) -> Iterator[ObjectStore]:
         yield ObjectStore(root=root, endpoint=f"http://{address}")
     finally:
         process.close()
-
-
-def _free_port() -> int:
-    with closing(socket.socket()) as one:
-        one.bind(("127.0.0.1", 0))
-        return int(one.getsockname()[1])
 
 
 def _listens(port: int) -> bool:

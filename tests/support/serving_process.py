@@ -19,14 +19,19 @@ START_SECONDS = 60.0
 
 
 def free_ports(count: int) -> list[int]:
-    """Ports of loopback that nobody listens on now."""
-    sockets = [socket.socket() for _ in range(count)]
-    for one in sockets:
-        one.bind(("127.0.0.1", 0))
-    ports = [one.getsockname()[1] for one in sockets]
-    for one in sockets:
-        one.close()
-    return ports
+    """Ports of loopback that nobody listens on now, and that the kernel lends to nobody else.
+
+    Each is left in TIME_WAIT for the minute in which its server starts, as `PortPool` does, which
+    the environments of the serving runtimes lack.
+    """
+    return [_reserve_port() for _ in range(count)]
+
+
+def _reserve_port() -> int:
+    with socket.create_server(("127.0.0.1", 0)) as door:
+        with socket.create_connection(door.getsockname()):
+            door.accept()[0].close()
+        return int(door.getsockname()[1])
 
 
 @dataclass(kw_only=True)
