@@ -9,7 +9,6 @@ import tempfile
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from inspect import getmembers, isfunction, signature
 from pathlib import Path
 from typing import Any
 from uuid import uuid4
@@ -19,6 +18,7 @@ import pytest
 import yaml
 from control_plane import ControlPlane
 from control_plane_namespace import MERGE
+from doctor_commands import commands_of_doctor
 from doctor_ward import Ward, painted
 from eventually import eventually
 from house import ROOT
@@ -387,30 +387,17 @@ def test_the_doctor_changes_nothing(ward: Ward) -> None:
     assert [r for r in made if r.verb not in {"get", "list"} and r.resource not in reviews] == []
 
 
-SAMPLES = {
-    "kind": "pods",
-    "name": "x",
-    "verb": "get",
-    "resource": "pods",
-    "of": "deployment/x",
-    "service": "x",
-    "port": 80,
-    "keys": ["password"],
-    "chart": "sluice",
-}
 COMMANDS = [
-    name for name, _ in getmembers(SuggestedCommands, isfunction) if not name.startswith("_")
+    command
+    for context in ("", "production")
+    for command in commands_of_doctor(
+        SuggestedCommands(
+            namespace="ml", release="sluice", kubeconfig=Path("my config"), context=context
+        )
+    )
 ]
 
 
-@pytest.mark.parametrize("name", COMMANDS)
-@pytest.mark.parametrize("context", ["", "production"])
-def test_every_command_that_the_doctor_knows_can_be_typed(name: str, context: str) -> None:
-    remedy = SuggestedCommands(
-        namespace="ml", release="sluice", kubeconfig=Path("my config"), context=context
-    )
-    method = getattr(remedy, name)
-    wanted = [key for key, one in signature(method).parameters.items() if one.default is one.empty]
-    given = {key: SAMPLES[key] for key in wanted if key != "options"}
-    line = method(**given)
-    assert fault_of(line) == "", line
+@pytest.mark.parametrize("command", COMMANDS, ids=str)
+def test_every_command_that_the_doctor_knows_can_be_typed(command) -> None:
+    assert fault_of(command.text) == "", command.text

@@ -12,7 +12,6 @@ import threading
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from inspect import getmembers, isfunction, signature
 from pathlib import Path
 from textwrap import dedent
 
@@ -21,6 +20,7 @@ import pytest
 import yaml
 from command_terminal import Done, PlayedControllers, Terminal
 from control_plane import ControlPlane
+from doctor_commands import commands_of_doctor
 from house import ROOT
 from operator_stage import Stage
 from page_command import Command, commands_of_notes, commands_of_page
@@ -184,6 +184,8 @@ def the_operator_went_first(life: Life) -> None:
     life.do("uninstalled by force", f"{UNINSTALL} --no-hooks")
     life.do("deleted without operator", f"kubectl delete mdep --all -n {SPACE} --wait=false")
     life.do("hangs", "kubectl delete crd modeldeployments.sluice.dev --timeout=2s")
+    life.do("examined while it hangs", f"sluice doctor --namespace {SPACE}")
+    life.do("installed while it hangs", f"{AS_DOCUMENTED} --dry-run=server")
 
 
 SCENES: dict[str, Callable[[Life], None]] = {
@@ -252,35 +254,7 @@ def life(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Life]:
             patch.undo()
 
 
-GIVEN = {
-    "kind": "deployments",
-    "name": "sluice-ledger",
-    "verb": "get",
-    "resource": "pods",
-    "of": "deployment/sluice-ledger",
-    "service": "sluice-ledger",
-    "port": 8080,
-    "keys": ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"],
-    "chart": "sluice",
-}
-WIDE = {"kind": "namespace", "name": SPACE}
-"""For commands about what has no namespace."""
-
-
-def commands_of_doctor() -> Iterator[Command]:
-    """Every command that a finding may name, for objects that are there."""
-    remedy = SuggestedCommands(namespace=SPACE, release="sluice")
-    for name, method in getmembers(SuggestedCommands, isfunction):
-        if not name.startswith("_"):
-            parameters = signature(method).parameters.items()
-            wanted = [key for key, one in parameters if one.default is one.empty]
-            values = GIVEN | (WIDE if name.endswith("_cluster_scoped") else {})
-            values |= {"name": "new-secret"} if name == "secret" else {}
-            given = {key: values[key] for key in wanted if key not in {"self", "options"}}
-            yield Command(source=f"doctor, {name}", text=getattr(remedy, name)(**given))
-
-
-DOCTOR = tuple(commands_of_doctor())
+DOCTOR = tuple(commands_of_doctor(SuggestedCommands(namespace=SPACE, release="sluice")))
 
 
 def fault_in(command: Command, life: Life) -> str:
@@ -340,6 +314,15 @@ def test_what_hangs_can_be_released_and_a_new_installation_works(life: Life) -> 
     assert life.marks["hangs"].code != 0
     assert life.marks["installed after all"].code == 0
     assert life.marks["accepted again"].said.strip().endswith("churn created")
+
+
+def test_helm_and_the_doctor_tell_of_a_kind_that_is_being_deleted(life: Life) -> None:
+    warned = re.findall(
+        r"the kind (\S+) is being deleted", life.marks["installed while it hangs"].said
+    )
+    assert warned == ["modeldeployments.sluice.dev"]
+    assert "is being deleted" not in life.marks["installed after all"].said
+    assert "being deleted, and takes no new objects" in life.marks["examined while it hangs"].said
 
 
 def test_a_release_of_the_charts_before_is_upgraded_and_keeps_its_passwords(life: Life) -> None:

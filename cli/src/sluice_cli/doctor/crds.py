@@ -85,6 +85,8 @@ def update_command(seen: Plain, installation: Installation) -> str:
 
 def not_served_reason(seen: Plain) -> str:
     """Why a definition that is there is of no use; empty if it is."""
+    if seen["metadata"].get("deletionTimestamp"):
+        return 'being deleted, and takes no new objects: "If deleting hangs" in docs/install.md'
     states = {c["type"]: c for c in seen.get("status", {}).get("conditions") or ()}
     for name in ("NamesAccepted", "Established"):
         state = states.get(name, {})
