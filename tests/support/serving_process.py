@@ -28,7 +28,8 @@ def free_ports(count: int) -> list[int]:
 
 
 def _reserve_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as door:
+    # Seldon's wrapper binds its gRPC port with SO_REUSEPORT alone
+    with socket.create_server(("127.0.0.1", 0), reuse_port=True) as door:
         with socket.create_connection(door.getsockname()):
             door.accept()[0].close()
         return int(door.getsockname()[1])
