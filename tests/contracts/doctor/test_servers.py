@@ -81,16 +81,21 @@ def watched(site: Installation) -> dict[str, CheckResult]:
     return {one.object: one for one in prometheus.check(site)}
 
 
+def watched_with(name: str, site: Installation) -> dict[str, CheckResult]:
+    """The first examination that has such a result: a scrape or a request may be too late."""
+    return eventually(lambda: found if name in (found := watched(site)) else None)
+
+
 def test_a_real_prometheus_tells_its_targets_and_what_it_counts(
     watching: Installation, agent: Exporter
 ) -> None:
-    before = watched(watching)
+    before = watched_with("targets seldon-agents", watching)
     assert before["targets seldon-agents"].message == "1 up"
     assert before["series"].status is CheckStatus.NOT_INSTALLED
     agent.serve("churn-1", good=3)
 
     def counted() -> bool:
-        found = watched(watching)["series"]
+        found = watched_with("series", watching)["series"]
         return (found.status, found.message) == (CheckStatus.OK, "seldon_model_infer_total")
 
     eventually(counted, within=20)
@@ -118,9 +123,11 @@ def test_only_series_with_the_labels_of_the_operator_are_its_own(
 ) -> None:
     agent.serve("churn-1", good=3)
     with site_before(PROMETHEUS, server.url, prometheus_labels="cluster=eu") as ours:
-        eventually(lambda: watched(ours)["series"].status is CheckStatus.OK, within=20)
+        eventually(
+            lambda: watched_with("series", ours)["series"].status is CheckStatus.OK, within=20
+        )
     with site_before(PROMETHEUS, server.url, prometheus_labels="cluster=us") as others:
-        found = watched(others)["series"]
+        found = watched_with("series", others)["series"]
     assert found.status is CheckStatus.NOT_INSTALLED
     assert 'with cluster="us": no model was asked yet' in found.message
 
@@ -132,7 +139,9 @@ def test_a_store_with_tenants_is_asked_about_that_of_the_operator(
     headers = "X-Scope-OrgID: shop, X-Api-Key: LowTide"
     with gate_before(server, tenant="shop") as gate:
         with site_before(PROMETHEUS, gate.url, prometheus_headers=headers) as site:
-            eventually(lambda: watched(site)["series"].status is CheckStatus.OK, within=20)
+            eventually(
+                lambda: watched_with("series", site)["series"].status is CheckStatus.OK, within=20
+            )
             assert "no list of targets" in watched(site)["service sluice-prometheus"].message
         with site_before(PROMETHEUS, gate.url) as site:
             (refused,) = prometheus.check(site)

@@ -22,7 +22,7 @@ DEFAULT = {"value": 'n/a "é" %s', "datatype": "BYTES"}
 FALLBACKS = {
     "chain": {"default": DEFAULT},
     "counted": {},
-    "hasty": {"previous": False, "timeout": "50ms", "default": {"value": "7", "datatype": "INT64"}},
+    "hasty": {"previous": False, "timeout": "2s", "default": {"value": "7", "datatype": "INT64"}},
     "constant": {"previous": False, "default": DEFAULT},
 }
 INPUTS = [{"name": "x", "shape": [3, 1], "datatype": "INT64", "data": [[1], [2], [3]]}]

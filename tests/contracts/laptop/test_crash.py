@@ -2,6 +2,7 @@
 
 import os
 import signal
+import time
 from contextlib import suppress
 
 from eventually import eventually
@@ -95,7 +96,7 @@ def test_a_candidate_that_is_killed_under_traffic_goes_home(laptop):
         cause = seen["history"][-1]["cause"]
         assert cause.startswith("Gate errors") or "was not ready for 10 s" in cause
         assert seen["observed"]["weights"] == {stable: 100}
-        moment = max(answer.at for answer in users.of(candidate))
+        moment = time.monotonic()
         eventually(lambda: len(users.of(stable, sent_after=moment)) > 20)
         assert not users.failures(sent_after=moment)
     users.check_only_fails(candidate)

@@ -29,7 +29,7 @@ def test_a_dead_stable_is_named_and_holds_back_no_replacement(laptop):
     candidate = laptop.apply(laptop.package(), **WATCHED_HALF)
 
     eventually(lambda: laptop.ask().status_code == httpx.codes.OK, within=START_SECONDS)
-    seen = laptop.until(lambda seen: seen["observed"]["weights"] == {candidate: 100})
+    seen = laptop.until(lambda seen: (seen["observed"] or {}).get("weights") == {candidate: 100})
     assert seen["stable"] != candidate
     assert "promote --full" in seen["message"]
     laptop.sluice("rollout", "promote", "--full", "loans")

@@ -1,10 +1,11 @@
 """What people can do with a rollout, by the commands that they type."""
 
 import json
+import time
 
 import httpx
 from eventually import eventually
-from laptop_world import ERRORS, WATCHED_HALF, canary, is_alive
+from laptop_world import ERRORS, START_SECONDS, WATCHED_HALF, canary, is_alive
 from sluice_kube.resources import ROLLOUT_RUN
 from sluice_operator.controller.journal import compress, decompress
 from terminal import Screen
@@ -26,7 +27,7 @@ WATCHED_THEN_REST = {
 
 
 def routes(laptop):
-    return laptop.view()["observed"]["weights"]
+    return laptop.until(lambda seen: seen["observed"])["observed"]["weights"]
 
 
 def test_get_tells_in_json_what_the_router_does(laptop):
@@ -96,7 +97,7 @@ def test_a_step_that_was_skipped_is_remembered_with_what_was_not_proven(laptop):
     stable = laptop.view()["stable"]
     candidate = laptop.apply(laptop.package(), **WATCHED_THEN_REST)
     laptop.until(lambda seen: seen["step"] and seen["step"]["title"] == "analysis")
-    laptop.until(lambda seen: seen["observed"]["weights"] == {stable: 80, candidate: 20})
+    eventually(lambda: routes(laptop) == {stable: 80, candidate: 20}, within=START_SECONDS)
 
     said = laptop.sluice("rollout", "skip", "loans", "-m", "seen enough")
 
@@ -178,15 +179,15 @@ def journal_of(record):
 
 
 def test_a_candidate_that_fails_requests_goes_home_by_itself(laptop):
-    stable = laptop.view()["stable"]
+    stable, attempt = laptop.view()["stable"], laptop.view()["attempt"]
     with laptop.users(per_second=40, region="rare") as users:
         candidate = laptop.apply(laptop.package(knows_rare=False), **WATCHED_HALF)
-        laptop.until(lambda seen: seen["peakWeight"] == 50)
+        laptop.until(lambda seen: seen["attempt"] > attempt and seen["peakWeight"] == 50)
         users.come_anew()  # those who came while it started stay with stable
         seen = laptop.until(lambda seen: seen["history"][-1]["revision"] == candidate)
         assert seen["phase"] == "RolledBack"
         assert seen["history"][-1]["cause"].startswith("Gate errors")
-        moment = max(answer.at for answer in users.of(candidate))
+        moment = time.monotonic()
         eventually(lambda: len(users.of(stable, sent_after=moment)) > 20)
         assert not users.of(candidate, sent_after=moment)
     users.check_only_fails(candidate)

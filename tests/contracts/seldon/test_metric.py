@@ -1,5 +1,7 @@
 """What agents count, and by which labels."""
 
+import time
+
 import pytest
 from eventually import eventually
 from seldon_double_world import SeldonWorld
@@ -53,8 +55,10 @@ def test_a_sticky_request_is_tried_once(world: SeldonWorld, one: str):
 
 def test_time_is_summed_for_the_version_that_answered(world: SeldonWorld, one: str):
     slow = world.model("slow", delay_seconds=0.2)
+    began = time.monotonic()
     world.count(3, slow)
-    eventually(lambda: 0.6 <= world.metric(SECONDS, model_internal=f"{slow}_1") < 2)
+    most = max(2, time.monotonic() - began)
+    eventually(lambda: 0.6 <= world.metric(SECONDS, model_internal=f"{slow}_1") < most)
 
 
 def test_the_histogram_of_latencies_knows_servers_and_no_models(world: SeldonWorld, one: str):

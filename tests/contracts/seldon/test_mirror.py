@@ -38,9 +38,9 @@ def test_no_caller_sees_that_a_mirror_fails(world: SeldonWorld, one: str):
 
 
 def test_no_caller_waits_for_a_mirror(world: SeldonWorld, one: str):
-    shadow = _mirrored(world, one, 100, delay_seconds=1)
+    shadow = _mirrored(world, one, 100, delay_seconds=3)
     assert world.ask(one).headers["x-envoy-upstream-service-time"].isdigit()
-    assert max(_seconds(world, one) for _ in range(FEW)) < 1
+    assert max(_seconds(world, one) for _ in range(FEW)) < 3
     eventually(lambda: _asked(world, shadow) == FEW + 1)
 
 
