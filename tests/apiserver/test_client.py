@@ -81,7 +81,10 @@ def operator(control_plane: ControlPlane, cluster: KubernetesApi, namespace: str
     here = {"apiGroup": RBAC, "kind": "Role", "name": own["metadata"]["name"]}
     metadata = {"name": OPERATOR, "namespace": namespace}
     cluster.apply(BINDING, {"metadata": metadata, "roleRef": here, **binding})
-    return KubernetesClient(login(control_plane.kubeconfig_for(name)))
+    client = KubernetesClient(login(control_plane.kubeconfig_for(name)))
+    eventually(lambda: client.allowed("patch", SELDON_EXPERIMENT))
+    eventually(lambda: client.allowed("create", LEASE, namespace))
+    return client
 
 
 @pytest.fixture
@@ -244,7 +247,8 @@ def test_one_right_too_few_is_named(
         if "experiments" in rule["resources"]:
             rule["verbs"].remove("patch")
     cluster.apply(CLUSTER_ROLE, role)
-    missing = eventually(lambda: missing_permissions(operator, lease_namespace=namespace))
+    eventually(lambda: not operator.allowed("patch", SELDON_EXPERIMENT))
+    missing = missing_permissions(operator, lease_namespace=namespace)
     assert [said.split(";")[0] for said in missing] == [
         f"cannot patch {kind}.mlops.seldon.io" for kind in ("models", "experiments", "servers")
     ]

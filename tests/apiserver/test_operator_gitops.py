@@ -8,10 +8,12 @@ import json
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import groupby
 from wsgiref.simple_server import WSGIRequestHandler, make_server
 
+import httpx
 import pytest
 from control_plane import ControlPlane
 from eventually import eventually
@@ -26,6 +28,7 @@ from sluice_kube.resources import (
     SELDON_SERVER,
     STATEFUL_SET,
     name_of,
+    resource_version,
 )
 from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.rollout.revision import build_revision
@@ -219,15 +222,28 @@ def git(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Git]:
 
 @pytest.fixture(scope="module")
 def versions(git: Git) -> list[Plain]:
-    """Of the stage's deployments, as the API server's watch replays them after all stories."""
-    began = git.stage.cluster.list(MODEL_DEPLOYMENT, NAMESPACE).version
+    """Of the stage's deployments, as a watch has seen them during all stories."""
+    cluster, events = git.stage.cluster, []
+    began = cluster.list(MODEL_DEPLOYMENT, NAMESPACE).version
+    threading.Thread(target=watch, args=(git.stage.plane, began, events), daemon=True).start()
     stories = (promote_and_roll_back, follow_the_alias, supersede, come_second, lack_a_pod)
     with ThreadPoolExecutor(len(stories)) as pool:
         list(pool.map(lambda story: story(git), stories))
-    query = {"watch": "true", "resourceVersion": str(began), "timeoutSeconds": "1"}
-    with git.stage.plane.client() as client:
-        lines = client.get(PATH.format(NAMESPACE), params=query).text.splitlines()
-    return [json.loads(line)["object"] for line in lines]
+    last = max(map(resource_version, cluster.list(MODEL_DEPLOYMENT, NAMESPACE)))
+    eventually(lambda: events and resource_version(events[-1]["object"]) >= last)
+    return [event["object"] for event in events]
+
+
+def watch(plane: ControlPlane, since: int, events: list[Plain]) -> None:
+    """Until the API server ends; it could replay only the last hundred events."""
+    path, query = PATH.format(NAMESPACE), {"watch": "true", "resourceVersion": str(since)}
+    with (
+        suppress(httpx.TransportError),
+        plane.client() as client,
+        client.stream("GET", path, params=query, timeout=None) as answer,
+    ):
+        for line in answer.iter_lines():
+            events.append(json.loads(line))  # noqa: PERF401 - they are read meanwhile
 
 
 def list_healths(versions: list[Plain], name: str) -> list[str]:

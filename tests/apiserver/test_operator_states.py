@@ -175,10 +175,10 @@ def test_an_action_that_means_another_revision_is_ignored_with_what_there_is(tol
 
 
 def test_what_is_skipped_by_hand_is_told_as_such(told):
+    assert eventually(lambda: told.stage.run_of("skipped", 2).get("outcome")) == "Promoted"
     entries = told.stage.run_of("skipped", 2)["decisions"]
     (skipped,) = [entry for entry in entries if "action" in entry]
     assert skipped["action"]["verb"] == "SkipStep"
-    assert told.stage.run_of("skipped", 2)["outcome"] == "Promoted"
 
 
 def test_an_undo_at_rest_goes_back_by_the_steps(told):

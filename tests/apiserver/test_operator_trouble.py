@@ -59,7 +59,7 @@ def test_a_standby_finishes_what_a_killed_leader_began(stage):
     leader.kill()
     stage.until("handed-over", promoted)
     assert "Leading as replica-1" in stage.log_of(1)
-    assert stage.run_of("handed-over", 2)["outcome"] == "Promoted"
+    assert eventually(lambda: stage.run_of("handed-over", 2).get("outcome")) == "Promoted"
 
 
 def test_a_rollout_survives_the_death_of_the_api_server(stage):

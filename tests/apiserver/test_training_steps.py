@@ -43,7 +43,9 @@ def runner(plane: ControlPlane, namespace: str) -> KubernetesClient:
     texts = yaml.safe_dump_all(pipeline_runner_objects(namespace))
     applied = plane.kubectl("apply", "-f", "-", stdin=texts)
     assert applied.returncode == 0, applied.stderr
-    return connect(plane.kubeconfig_for_service_account(namespace, SERVICE_ACCOUNT))
+    client = connect(plane.kubeconfig_for_service_account(namespace, SERVICE_ACCOUNT))
+    eventually(lambda: client.allowed("get", MODEL_DEPLOYMENT, namespace))
+    return client
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import json
 import sys
 import threading
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -125,9 +125,9 @@ class Stage:
         self._grant()
         backfill(self.prometheus.folder, history())
         self.prometheus.start()
-        self._lists = WatchedLists(
-            self.plane, self.cluster, NAMESPACE, (*SELDON_KINDS, MODEL_DEPLOYMENT)
-        )
+        kinds = (*SELDON_KINDS, MODEL_DEPLOYMENT)
+        self._await_caches(kinds)
+        self._lists = WatchedLists(self.plane, self.cluster, NAMESPACE, kinds)
         self._threads = [
             threading.Thread(target=run, daemon=True)
             for run in (self._play, self.envoy.serve_forever)
@@ -182,6 +182,12 @@ class Stage:
         """As a node that is drained ends it: it lets go of its Lease."""
         operator.close(10)
         self.operators.remove(operator)
+
+    def _await_caches(self, kinds: Sequence[Kind]) -> None:
+        """The first list of a kind may get 429, after which our client asks nothing for a while."""
+        paths = [f"/apis/{kind.api_version}/{kind.plural}" for kind in kinds]
+        with self.plane.client() as client:
+            eventually(lambda: {client.get(path).status_code for path in paths} == {httpx.codes.OK})
 
     def _grant(self) -> None:
         """Bind the operator's account to the roles that the charts give it, and nothing else."""
