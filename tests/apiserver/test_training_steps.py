@@ -43,9 +43,10 @@ def runner(plane: ControlPlane, namespace: str) -> KubernetesClient:
     texts = yaml.safe_dump_all(pipeline_runner_objects(namespace))
     applied = plane.kubectl("apply", "-f", "-", stdin=texts)
     assert applied.returncode == 0, applied.stderr
-    client = connect(plane.kubeconfig_for_service_account(namespace, SERVICE_ACCOUNT))
-    eventually(lambda: client.allowed("get", MODEL_DEPLOYMENT, namespace))
-    return client
+    account = f"--as=system:serviceaccount:{namespace}:{SERVICE_ACCOUNT}"
+    can_i = ("auth", "can-i", "get", "modeldeployments.sluice.dev", account, "-n", namespace)
+    eventually(lambda: plane.kubectl(*can_i).returncode == 0)
+    return connect(plane.kubeconfig_for_service_account(namespace, SERVICE_ACCOUNT))
 
 
 @pytest.fixture
