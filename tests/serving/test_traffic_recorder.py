@@ -25,11 +25,12 @@ from sluice_package.reference import Reference
 from sluice_package.schema import Column, Schema
 from sluice_package.seal import seal
 from sluice_package.summary import Summary
+from sluice_serving import traffic_recorder
 from sluice_serving.errors import RejectedRequestError
 from sluice_serving.model_service import ModelService
 from sluice_serving.predictor import Predictions
 from sluice_serving.recorder import AnsweredRequest
-from sluice_serving.review_sampler import BURST_ROWS
+from sluice_serving.review_sampler import BURST_ROWS, ReviewSampler
 from sluice_serving.settings import RuntimeSettings
 from sluice_serving.summary_queue import MAX_SUMMARIES, SummaryQueue
 from sluice_serving.traffic_recorder import TrafficRecorder
@@ -169,6 +170,30 @@ def test_the_first_rows_and_many_rows_go_at_once_and_few_wait(world):
     assert sent == [1, 1, 201, 201, 203]
 
 
+def test_a_portion_of_rows_is_counted_before_the_tick(world, monkeypatch):
+    monkeypatch.setattr(traffic_recorder, "TICK_SECONDS", DAY)
+    monkeypatch.setattr(traffic_recorder, "PORTION_ROWS", 200)
+    recorder = world.build_recorder()
+    counted = threading.Event()
+    monkeypatch.setattr(ReviewSampler, "sample", lambda *_: counted.set())
+    recorder.start()
+    with closing(recorder):
+        record(recorder, 199, 1)
+        assert not counted.wait(0.1)
+        record(recorder, 1, 2)
+        assert counted.wait(30)
+    assert world.total().rows == 200
+
+
+def test_the_portions_of_one_second_reach_the_ledger_as_one_summary(world):
+    recorder = world.build_recorder()
+    for now in (100, 100.3, 100.6, 101.2):
+        record(recorder, 200, now)
+        recorder.count(now)
+    tick(recorder, 102)
+    assert [one.rows for one in world.summaries()] == [600, 200]
+
+
 def test_a_day_without_the_ledger_loses_no_row_and_keeps_its_hours(world):
     recorder = world.build_recorder()
     world.file.mkdir()
@@ -186,8 +211,8 @@ def test_a_summary_whose_delivery_is_in_doubt_goes_again_as_it_was():
     queue = SummaryQueue()
     queue.add(Summary(start=1, end=1, rows=1))
     in_doubt = queue.peek()
-    for _ in range(2 * MAX_SUMMARIES):
-        queue.add(Summary(start=1, end=1, rows=1))
+    for at in range(1, 2 * MAX_SUMMARIES + 1):
+        queue.add(Summary(start=at, end=at, rows=1))
     assert queue.peek() == in_doubt
     queue.acknowledge()
     assert queue.peek().summary_id != in_doubt.summary_id

@@ -9,6 +9,8 @@ from sluice_package.summary import Summary
 
 MAX_SUMMARIES = 256
 """After a day without the ledger, each covers about six minutes."""
+MERGE_SECONDS = 1.0
+"""Summaries that wait, and span less together, become one."""
 
 
 class OutgoingSummary(NamedTuple):
@@ -34,6 +36,8 @@ class SummaryQueue:
         """Append one; no count is lost."""
         with self._lock:
             waiting = self._waiting
+            if waiting and abs(summary.end - waiting[-1].start) < MERGE_SECONDS:
+                summary = waiting.pop().merge(summary)
             waiting.append(summary)
             if len(waiting) > MAX_SUMMARIES:
                 spans = [abs(later.end - earlier.start) for earlier, later in pairwise(waiting)]

@@ -28,6 +28,8 @@ from sluice_serving.traffic_batch import TrafficBatch
 TICK_SECONDS = 1.0
 BATCH_ROWS = 200
 """Are counted at the next tick."""
+PORTION_ROWS = 30_000
+"""Are counted at once: all rows of a busy second together would hold up the request beside them."""
 SUMMARY_SECONDS = 55.0
 """Fewer rows wait until the last summary is so old; the first after a pause do not wait."""
 LOCAL_SUMMARY_SECONDS = 3.0
@@ -54,6 +56,7 @@ class TrafficRecorder:
         self._due = 0.0
         self._batch = TrafficBatch()
         self._lock = threading.Lock()
+        self._wake = threading.Event()
         self._closing = threading.Event()
         self._counting = threading.Thread(target=self._run_counter, name="counter", daemon=True)
         self._shipping = threading.Thread(target=self._run_shipper, name="summaries", daemon=True)
@@ -71,6 +74,8 @@ class TrafficRecorder:
                 self._metrics.dropped.inc(len(answered.answer.predictions))
             else:
                 self._batch.add_answered(answered, columns)
+                if self._batch.rows >= PORTION_ROWS:
+                    self._wake.set()
 
     def record_refusal(self, rows: int, fields: Iterable[str], at: float) -> None:
         """Count a refused request; names that its caller has made up are left out."""
@@ -102,13 +107,16 @@ class TrafficRecorder:
         """Count and ship once more; what the ledger does not take then is counted as dropped."""
         atexit.unregister(self.close)
         self._closing.set()
+        self._wake.set()
         self._shipping.join(CLOSE_SECONDS)
         if lost := self._summaries.clear():
             self._metrics.dropped.inc(lost)
             logger.error("Dropped the summaries of %d rows: the ledger did not take them", lost)
 
     def _run_counter(self) -> None:
-        while not self._closing.wait(TICK_SECONDS):
+        while not self._closing.is_set():
+            self._wake.wait(TICK_SECONDS)
+            self._wake.clear()
             self.count(time.monotonic())
         self.count(time.monotonic())
 
