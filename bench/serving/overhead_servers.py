@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import httpx
+from sluice_operator.local.free_ports import PortPool
 
 MLSERVER = Path(__file__).parents[2] / "serving" / ".venv" / "bin" / "mlserver"
 LOOPBACK = "127.0.0.1"
@@ -128,7 +129,8 @@ def describe_mlserver(package: Path) -> dict[str, Any]:
 @contextmanager
 def serve(folder: Path, model: dict[str, Any], ledger: Path | None = None) -> Generator[Server]:
     """A server that is ready, without workers and with one thread for its libraries."""
-    http, grpc, metrics = _find_free_ports(3)
+    pool = PortPool()
+    http, grpc, metrics = (pool.acquire() for _ in range(3))
     ports = {"http_port": http, "grpc_port": grpc, "metrics_port": metrics}
     settings = {"host": LOOPBACK, "parallel_workers": 0, "debug": False, "gzip_enabled": False}
     folder.mkdir()
@@ -144,14 +146,6 @@ def serve(folder: Path, model: dict[str, Any], ledger: Path | None = None) -> Ge
     finally:
         process.terminate()
         process.wait()
-
-
-def _find_free_ports(count: int) -> list[int]:
-    sockets = [socket.create_server((LOOPBACK, 0)) for _ in range(count)]
-    ports: list[int] = [one.getsockname()[1] for one in sockets]
-    for one in sockets:
-        one.close()
-    return ports
 
 
 def _wait_ready(server: Server, log: Path) -> float:

@@ -1,9 +1,9 @@
 import os
-import socket
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 
 import pytest
+from serving_process import free_ports
 from sluice_components.credentials import find_passwords, hide_passwords, read_secret_files
 from sluice_components.errors import RegistrationError, RegistryUnavailableError, SecretError
 from sluice_components.registry import connect
@@ -76,6 +76,4 @@ def test_a_registry_that_refuses_the_login_is_not_taken_for_one_that_is_away() -
 @pytest.fixture
 def free_port() -> int:
     """A port on which nothing listens."""
-    with socket.socket() as taken:
-        taken.bind(("127.0.0.1", 0))
-        return taken.getsockname()[1]
+    return free_ports(1)[0]
