@@ -47,7 +47,7 @@ def pytest_collection_finish() -> None:
 
 def pytest_sessionfinish() -> None:
     """xdist kills a worker that is slow to exit, which would leave a gigabyte of databases."""
-    if ledgers := sys.modules.get("ledger_world"):
+    if ledgers := sys.modules.get("support.ledger.world"):
         ledgers.SHARED.close()
 
 

@@ -15,10 +15,10 @@ from types import FrameType
 from typing import Any
 
 ROOT = Path(__file__).parents[2]
-sys.path.insert(0, str(ROOT / "tests" / "support"))
+sys.path.insert(0, str(ROOT / "tests"))
 
-from operator_storm import Storm, Weather  # type: ignore[import-not-found]  # noqa: E402
-from operator_story import STORIES  # type: ignore[import-not-found]  # noqa: E402
+from support.operator.storm import Storm, Weather  # type: ignore[import-not-found]  # noqa: E402
+from support.operator.story import STORIES  # type: ignore[import-not-found]  # noqa: E402
 
 SOURCE = f"{ROOT}/operator/src/sluice_operator/"
 ONCE = (

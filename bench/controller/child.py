@@ -33,7 +33,7 @@ def world(module: str, log: Path, *arguments: str) -> Process:
     No script of its own: what can be run by itself counts as a benchmark.
     """
     code = f"import sys, {module}; {module}.serve(*sys.argv[1:])"
-    variables = {"PYTHONPATH": f"{HERE}:{SUPPORT}", "PYTHONSAFEPATH": ""}
+    variables = {"PYTHONPATH": f"{HERE}:{SUPPORT.parent}", "PYTHONSAFEPATH": ""}
     return program([sys.executable, "-c", code, *arguments], log, variables)
 
 

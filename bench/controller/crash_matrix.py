@@ -28,12 +28,12 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-sys.path.insert(0, str(ROOT / "tests" / "support"))
+sys.path.insert(0, str(ROOT / "tests"))
 
-from kube_faults import FaultPlan, Strike  # type: ignore[import-not-found]  # noqa: E402
-from kube_watch import WatchFaults  # type: ignore[import-not-found]  # noqa: E402
-from operator_storm import Storm, Weather  # type: ignore[import-not-found]  # noqa: E402
-from operator_story import STORIES  # type: ignore[import-not-found]  # noqa: E402
+from support.kube.faults import FaultPlan, Strike  # type: ignore[import-not-found]  # noqa: E402
+from support.kube.watch import WatchFaults  # type: ignore[import-not-found]  # noqa: E402
+from support.operator.storm import Storm, Weather  # type: ignore[import-not-found]  # noqa: E402
+from support.operator.story import STORIES  # type: ignore[import-not-found]  # noqa: E402
 
 VERSIONS = ("2.6.0", "2.10.2", "1.17.1")
 """Of Seldon; the last is Seldon Core 1, with one object for models and traffic."""

@@ -20,9 +20,9 @@ from itertools import count
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-sys.path.insert(0, str(ROOT / "tests" / "support"))
+sys.path.insert(0, str(ROOT / "tests"))
 
-from laptop_killed import Ending, Strike, play  # type: ignore[import-not-found]  # noqa: E402
+from support.local.killed import Ending, Strike, play  # type: ignore[import-not-found]  # noqa: E402
 
 Case = tuple[bool, int, str, int]
 """Whether the candidate is good, the write, when it strikes, and the seed of the world."""

@@ -27,11 +27,11 @@ from dataclasses import asdict, replace
 from pathlib import Path
 
 from child import SUPPORT
-from control_plane_namespace import make  # type: ignore[import-not-found]
 from rest import client_of
 from rig import Rig, rig
-from rig_judgement import JUDGED, Journal  # type: ignore[import-not-found]
 from sluice import Sluice
+from support.kube.control_plane_namespace import make  # type: ignore[import-not-found]
+from support.operator.rig_judgement import JUDGED, Journal  # type: ignore[import-not-found]
 from user import User
 from victim import Victim
 from watcher import Watcher

@@ -18,15 +18,15 @@ import httpx
 import yaml
 from account import RequestLog, Usage, usage_of
 from child import world
-from control_plane import ControlPlane  # type: ignore[import-not-found]
-from control_plane_namespace import make  # type: ignore[import-not-found]
-from eventually import eventually  # type: ignore[import-not-found]
 from recorder import Recorder
 from rest import client_of, create, patch, path_of
-from serving_process import free_ports  # type: ignore[import-not-found]
 from sluice_kube.resources import CRD, Kind
 from sluice_operator.local.process import Process
 from subject import NAMESPACE, Body, Ground, Subject
+from support.eventually import eventually  # type: ignore[import-not-found]
+from support.kube.control_plane import ControlPlane  # type: ignore[import-not-found]
+from support.kube.control_plane_namespace import make  # type: ignore[import-not-found]
+from support.serving.process import free_ports  # type: ignore[import-not-found]
 
 REPLICAS = ("replica-0", "replica-1", "replica-2")
 """Users, one for each replica of the subject."""

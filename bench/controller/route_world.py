@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qs, urlsplit
 
-from route_text import dump, masked  # type: ignore[import-not-found]
+from support.seldon.route_text import dump, masked  # type: ignore[import-not-found]
 from typing_extensions import override
 
 

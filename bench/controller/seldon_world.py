@@ -12,15 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from rest import client_of
-from route_text import data_routes, mirror_routes  # type: ignore[import-not-found]
 from route_world import Routes, admin
-from seldon_painter import FINALIZERS  # type: ignore[import-not-found]
-from seldon_states import (  # type: ignore[import-not-found]
-    Manner,
-    experiment_status,
-    is_able,
-    model_status,
-)
 from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.errors import ClusterError, ConflictError, NotFoundError
 from sluice_kube.interface import KubernetesApi
@@ -36,6 +28,14 @@ from sluice_kube.resources import (
 )
 from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.kube.cache import ObjectCache
+from support.seldon.painter import FINALIZERS  # type: ignore[import-not-found]
+from support.seldon.route_text import data_routes, mirror_routes  # type: ignore[import-not-found]
+from support.seldon.states import (  # type: ignore[import-not-found]
+    Manner,
+    experiment_status,
+    is_able,
+    model_status,
+)
 from watcher import Watcher
 
 THREADS = 3

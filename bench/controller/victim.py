@@ -9,13 +9,13 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from eventually import eventually  # type: ignore[import-not-found]
 from rest import path_of
 from rig import Rig
-from rig_judgement import Journal  # type: ignore[import-not-found]
 from sluice import Sluice
 from sluice_kube.resources import LEASE
 from sluice_operator.local.process import Process
+from support.eventually import eventually  # type: ignore[import-not-found]
+from support.operator.rig_judgement import Journal  # type: ignore[import-not-found]
 from user import User
 
 LEASE_NAME = "sluice-operator"

@@ -12,11 +12,11 @@ from itertools import pairwise
 from typing import Any
 
 from account import Asked, by_resource
-from eventually import eventually  # type: ignore[import-not-found]
 from phase import measured, quiet
 from recorder import Write
 from rig import REPLICAS, Rig
 from subject import HELD_PERCENT
+from support.eventually import eventually  # type: ignore[import-not-found]
 
 Row = dict[str, Any]
 BREACHED_AT_ONCE = 20

@@ -27,10 +27,10 @@ from sluice_cli.local import child_server
 from trial import LONGEST_SECONDS, Bench, Trial, admin_of, said
 
 ROOT = Path(__file__).parents[2]
-sys.path.insert(0, str(ROOT / "tests" / "support"))
+sys.path.insert(0, str(ROOT / "tests"))
 
-from laptop_users import Users  # type: ignore[import-not-found]  # noqa: E402
-from laptop_world import Laptop  # type: ignore[import-not-found]  # noqa: E402
+from support.local.users import Users  # type: ignore[import-not-found]  # noqa: E402
+from support.local.world import Laptop  # type: ignore[import-not-found]  # noqa: E402
 
 TARGET_SECONDS = 15.0
 CONTROL_SECONDS = 20.0

@@ -36,17 +36,17 @@ from sluice_operator.types import Routes
 from trial import admin_of
 
 ROOT = Path(__file__).parents[2]
-sys.path.insert(0, str(ROOT / "tests" / "support"))
+sys.path.insert(0, str(ROOT / "tests"))
 
-from eventually import eventually  # type: ignore[import-not-found]  # noqa: E402
-from laptop_packages import (  # type: ignore[import-not-found]  # noqa: E402
+from support.eventually import eventually  # type: ignore[import-not-found]  # noqa: E402
+from support.local.packages import (  # type: ignore[import-not-found]  # noqa: E402
     COMMON,
     RARE,
     UNHEARD,
     asking,
 )
-from laptop_users import Users  # type: ignore[import-not-found]  # noqa: E402
-from laptop_world import ERRORS, NAME, Laptop, canary  # type: ignore[import-not-found]  # noqa: E402
+from support.local.users import Users  # type: ignore[import-not-found]  # noqa: E402
+from support.local.world import ERRORS, NAME, Laptop, canary  # type: ignore[import-not-found]  # noqa: E402
 
 PER_SECOND, WEIGHT = 60.0, 50
 STABLE_FAILS = 0.1

@@ -18,17 +18,17 @@ from sluice_operator.local.envoy_admin import EnvoyAdmin
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.types import Routes
 
-sys.path.insert(0, str(Path(__file__).parents[2] / "tests" / "support"))
+sys.path.insert(0, str(Path(__file__).parents[2] / "tests"))
 
-from eventually import eventually  # type: ignore[import-not-found]
-from laptop_packages import (  # type: ignore[import-not-found]
+from support.eventually import eventually  # type: ignore[import-not-found]
+from support.local.packages import (  # type: ignore[import-not-found]
     COMMON,
     RARE,
     UNHEARD,
     asking,
 )
-from laptop_users import Users  # type: ignore[import-not-found]
-from laptop_world import NAME, Laptop, watched  # type: ignore[import-not-found]
+from support.local.users import Users  # type: ignore[import-not-found]
+from support.local.world import NAME, Laptop, watched  # type: ignore[import-not-found]
 
 STABLE_FAILS = 0.005
 CANDIDATE_FAILS = 0.05

@@ -18,15 +18,15 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-sys.path.insert(0, str(ROOT / "tests" / "support"))
+sys.path.insert(0, str(ROOT / "tests"))
 
-from engine_world import (  # type: ignore[import-not-found]  # noqa: E402
+from support.eventually import eventually  # type: ignore[import-not-found]  # noqa: E402
+from support.local.engine_world import (  # type: ignore[import-not-found]  # noqa: E402
     EngineWorld,
     Load,
     mlserver_world,
     standin_world,
 )
-from eventually import eventually  # type: ignore[import-not-found]  # noqa: E402
 
 WORLDS = {"mlserver": mlserver_world, "stand-in": standin_world}
 TARGET_SECONDS = 0.1

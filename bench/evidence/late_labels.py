@@ -30,11 +30,11 @@ from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.simulation.world import START
 
 ROOT = Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(Path(__file__).parent), str(ROOT / "tests" / "support")]
+sys.path[:0] = [str(Path(__file__).parent), str(ROOT / "tests")]
 
 from late_rollout import LOOK, PLANS, Arrival, Rollout, story  # noqa: E402
 from late_store import Store, postgres_store, sqlite_store  # noqa: E402
-from postgres_server import postgres  # type: ignore[import-not-found]  # noqa: E402
+from support.ledger.postgres_server import postgres  # type: ignore[import-not-found]  # noqa: E402
 
 RESULT = ROOT / "build" / "bench" / "late_labels.json"
 UPGRADE_AFTER = timedelta(hours=48)

@@ -13,9 +13,9 @@ from sluice_ledger.interface import Ledger
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.sqlite.store import SqliteLedger
 
-sys.path[:0] = [str(Path(__file__).resolve().parents[2] / "tests" / "support")]
+sys.path[:0] = [str(Path(__file__).resolve().parents[2] / "tests")]
 
-from ledger_version_1 import VERSION_1  # type: ignore[import-not-found]  # noqa: E402
+from support.ledger.version_1 import VERSION_1  # type: ignore[import-not-found]  # noqa: E402
 
 
 @dataclass(kw_only=True)

@@ -29,15 +29,15 @@ from sluice_operator.local.process import Process
 
 ROOT = Path(__file__).resolve().parents[2]
 RESULT = ROOT / "build" / "bench" / "front-controller.json"
-sys.path.insert(0, str(ROOT / "tests" / "support"))
+sys.path.insert(0, str(ROOT / "tests"))
 front, charts, planes, ledgers, databases, waiting = map(
     importlib.import_module,
     (
-        "front_site",
-        "helm_charts",
-        "control_plane",
-        "ledger_service",
-        "postgres_server",
+        "support.gateway.front_site",
+        "support.charts.helm",
+        "support.kube.control_plane",
+        "support.ledger.service",
+        "support.ledger.postgres_server",
         "eventually",
     ),
 )

@@ -34,10 +34,10 @@ from sluice_ledger.records import Prediction
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
-sys.path[:0] = [str(HERE), str(ROOT / "tests" / "support")]
+sys.path[:0] = [str(HERE), str(ROOT / "tests")]
 
-from ledger_service import ServiceProcess, token_of  # type: ignore[import-not-found]  # noqa: E402
-from postgres_server import PostgresServer, postgres  # type: ignore[import-not-found]  # noqa: E402
+from support.ledger.postgres_server import PostgresServer, postgres  # type: ignore[import-not-found]  # noqa: E402
+from support.ledger.service import ServiceProcess, token_of  # type: ignore[import-not-found]  # noqa: E402
 from writer import CANDIDATE, DEPLOYMENT, STABLE, Tally  # noqa: E402
 
 RESULTS = ROOT / "build" / "bench"

@@ -25,10 +25,10 @@ from sluice_ledger.records import Label
 from sluice_ledger.url import open_ledger
 from sluice_operator.laptop.home import Home
 
-sys.path.insert(0, str(ROOT / "tests" / "support"))
-import stack_flights as flights  # type: ignore[import-not-found]
-from alerting import alerting  # type: ignore[import-not-found]
-from serving_process import free_ports  # type: ignore[import-not-found]
+sys.path.insert(0, str(ROOT / "tests"))
+from support.prometheus.alerting import alerting  # type: ignore[import-not-found]
+from support.serving.process import free_ports  # type: ignore[import-not-found]
+from support.stack import flights  # type: ignore[import-not-found]
 
 REQUESTS_PER_SECOND: Final = 40
 STAGE_SECONDS: Final = 300

@@ -27,9 +27,9 @@ from sluice_package.reference import Reference
 from sluice_package.shares import Floats
 from sluice_package.variation import DAY
 
-sys.path.insert(0, str(ROOT / "tests" / "support"))
+sys.path.insert(0, str(ROOT / "tests"))
 
-from labelled_traffic import (  # type: ignore[import-not-found]
+from support.monitor.labelled_traffic import (  # type: ignore[import-not-found]
     START,
     Watch,
     build_reference,

@@ -30,11 +30,11 @@ from sluice_monitor.tracker import Tracker, build_state_key
 from sluice_package.summary import summarize
 from tables import build_reference, draw_wide
 
-sys.path.insert(0, str(ROOT / "tests" / "support"))
-from control_plane import ControlPlane  # type: ignore[import-not-found]
-from ledger_service import ServiceProcess  # type: ignore[import-not-found]
-from postgres_server import postgres  # type: ignore[import-not-found]
-from sluice_kinds import install_kinds  # type: ignore[import-not-found]
+sys.path.insert(0, str(ROOT / "tests"))
+from support.kube.control_plane import ControlPlane  # type: ignore[import-not-found]
+from support.kube.sluice_kinds import install_kinds  # type: ignore[import-not-found]
+from support.ledger.postgres_server import postgres  # type: ignore[import-not-found]
+from support.ledger.service import ServiceProcess  # type: ignore[import-not-found]
 
 POLL: Final = timedelta(seconds=30)
 PASSES: Final = 30

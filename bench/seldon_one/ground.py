@@ -23,17 +23,17 @@ from sluice_kube.login import login
 from sluice_kube.resources import CRD, MODEL_DEPLOYMENT, Kind
 
 ROOT = Path(__file__).parents[2]
-sys.path.insert(0, str(ROOT / "tests" / "support"))
+sys.path.insert(0, str(ROOT / "tests"))
 
-from control_plane import ControlPlane, programs  # type: ignore[import-not-found]  # noqa: E402
 from envoy import get_envoy_path  # type: ignore[import-untyped]  # noqa: E402
-from eventually import eventually  # type: ignore[import-not-found]  # noqa: E402
-from prometheus_server import PrometheusServer  # type: ignore[import-not-found]  # noqa: E402
-from seldon_one.ingress import Ingress  # type: ignore[import-not-found]  # noqa: E402
-from seldon_one.kubelet import Kubelet  # type: ignore[import-not-found]  # noqa: E402
-from seldon_one.launch import METRICS_PATH  # type: ignore[import-not-found]  # noqa: E402
-from seldon_one.world import double  # type: ignore[import-not-found]  # noqa: E402
-from serving_process import free_ports  # type: ignore[import-not-found]  # noqa: E402
+from support.eventually import eventually  # type: ignore[import-not-found]  # noqa: E402
+from support.kube.control_plane import ControlPlane, programs  # type: ignore[import-not-found]  # noqa: E402
+from support.prometheus.server import PrometheusServer  # type: ignore[import-not-found]  # noqa: E402
+from support.seldon_one.ingress import Ingress  # type: ignore[import-not-found]  # noqa: E402
+from support.seldon_one.kubelet import Kubelet  # type: ignore[import-not-found]  # noqa: E402
+from support.seldon_one.launch import METRICS_PATH  # type: ignore[import-not-found]  # noqa: E402
+from support.seldon_one.world import double  # type: ignore[import-not-found]  # noqa: E402
+from support.serving.process import free_ports  # type: ignore[import-not-found]  # noqa: E402
 
 NAMESPACE = Kind(group="", version="v1", kind="Namespace", plural="namespaces", namespaced=False)
 OURS = ROOT / "manifests" / "crd"

@@ -33,8 +33,8 @@ from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_ledger.records import Label
 from sluice_ledger.url import open_ledger
 
-from eventually import eventually  # type: ignore[import-not-found]  # isort: skip
-from laptop_packages import (  # type: ignore[import-not-found]  # isort: skip
+from support.eventually import eventually  # type: ignore[import-not-found]  # isort: skip
+from support.local.packages import (  # type: ignore[import-not-found]  # isort: skip
     COMMON,
     RARE,
     UNHEARD,
@@ -42,7 +42,7 @@ from laptop_packages import (  # type: ignore[import-not-found]  # isort: skip
     copy_of,
     region_package,
 )
-from laptop_users import Users  # type: ignore[import-not-found]  # isort: skip
+from support.local.users import Users  # type: ignore[import-not-found]  # isort: skip
 
 NAME = "churn"
 PER_SECOND = 40.0

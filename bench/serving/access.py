@@ -36,21 +36,21 @@ from sluice_operator.local.mlserver import MlServerRuntime
 from sluice_operator.types import DesiredTraffic, Revision
 
 ROOT = Path(__file__).parents[2]
-sys.path.insert(0, str(ROOT / "tests" / "support"))
+sys.path.insert(0, str(ROOT / "tests"))
 
-from access_world import (  # type: ignore[import-not-found]  # noqa: E402
+from support.gateway.access_world import (  # type: ignore[import-not-found]  # noqa: E402
     AccessWorld,
     list_bad_credentials,
     list_requests,
 )
-from engine_world import (  # type: ignore[import-not-found]  # noqa: E402
+from support.gateway.identity_provider import (  # type: ignore[import-not-found]  # noqa: E402
+    IdentityProvider,
+)
+from support.local.engine_world import (  # type: ignore[import-not-found]  # noqa: E402
     LOAN,
     local_engine,
 )
-from identity_provider import (  # type: ignore[import-not-found]  # noqa: E402
-    IdentityProvider,
-)
-from packages import (  # type: ignore[import-not-found]  # noqa: E402
+from support.models.packages import (  # type: ignore[import-not-found]  # noqa: E402
     LOAN_CONTRACT,
     loan_model,
     loan_package,

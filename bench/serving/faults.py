@@ -28,12 +28,12 @@ from sluice_operator.evidence.envoy import EnvoyEvidence
 from sluice_operator.types import GateQuery
 
 ROOT = Path(__file__).parents[2]
-sys.path.insert(0, str(ROOT / "tests" / "support"))
+sys.path.insert(0, str(ROOT / "tests"))
 
-from eventually import eventually  # type: ignore[import-not-found]  # noqa: E402
-from laptop_world import WATCHED_HALF, Laptop, laptop_in  # type: ignore[import-not-found]  # noqa: E402
-from loan_requests import one_loan  # type: ignore[import-not-found]  # noqa: E402
-from packages import seal_loans, write_model  # type: ignore[import-not-found]  # noqa: E402
+from support.eventually import eventually  # type: ignore[import-not-found]  # noqa: E402
+from support.local.world import WATCHED_HALF, Laptop, laptop_in  # type: ignore[import-not-found]  # noqa: E402
+from support.models.packages import seal_loans, write_model  # type: ignore[import-not-found]  # noqa: E402
+from support.serving.loan_requests import one_loan  # type: ignore[import-not-found]  # noqa: E402
 
 FAULTS = ("raises", "hangs", "eats memory", "is killed")
 FALLBACK = {"timeout": "1s"}

@@ -3,7 +3,7 @@
 `SLUICE_STACK_SELDON=2.6.0 python bench/stack/autoscaling.py [--quick]`
 
 Needs what `seldon.py` needs. Where the cluster has no external metrics API,
-`tests/support/metrics_api.py` stands in for prometheus-adapter. The model sleeps instead of
+`tests/support/stack/metrics_api.py` stands in for prometheus-adapter. The model sleeps instead of
 computing, so that a small node can hold several busy replicas.
 
 A deployment that is serving gets `spec.autoscaling`; the load rises; a candidate gets half of it
@@ -24,13 +24,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-sys.path.insert(0, str(Path(__file__).parents[2] / "tests" / "support"))
+sys.path.insert(0, str(Path(__file__).parents[2] / "tests"))
 
 import pandas as pd
 import yaml
 from claims import write_result
-from eventually import eventually  # type: ignore[import-not-found]
-from gateway_users import (  # type: ignore[import-not-found]
+from support.eventually import eventually  # type: ignore[import-not-found]
+from support.gateway.users import (  # type: ignore[import-not-found]
     HEAD,
     Answer,
     Users,
@@ -38,10 +38,9 @@ from gateway_users import (  # type: ignore[import-not-found]
     install_stack,
     upload_model,
 )
-from house import ROOT, version  # type: ignore[import-not-found]
-from image_pod import STRICT, kubectl  # type: ignore[import-not-found]
-from metrics_api import API, PORT  # type: ignore[import-not-found]
-from stack import (  # type: ignore[import-not-found]
+from support.house import ROOT, version  # type: ignore[import-not-found]
+from support.stack.image_pod import STRICT, kubectl  # type: ignore[import-not-found]
+from support.stack.installation import (  # type: ignore[import-not-found]
     NAMESPACE,
     REAL_SELDON,
     Stack,
@@ -49,7 +48,8 @@ from stack import (  # type: ignore[import-not-found]
     make_room,
     take_away,
 )
-from stack_training import Trainer  # type: ignore[import-not-found]
+from support.stack.metrics_api import API, PORT  # type: ignore[import-not-found]
+from support.stack.training import Trainer  # type: ignore[import-not-found]
 
 NAME = "scaled"
 MODEL_SECONDS = 0.15
@@ -193,7 +193,9 @@ def serve_metrics(stack: Stack) -> Iterator[None]:
     files = {
         "values.json": json.dumps(values),
         "tls.pem": subprocess.run(command, capture_output=True, text=True, check=True).stdout,
-        "main.py": (ROOT / "tests" / "support" / "metrics_api.py").read_text(encoding="utf-8"),
+        "main.py": (ROOT / "tests" / "support" / "stack" / "metrics_api.py").read_text(
+            encoding="utf-8"
+        ),
     }
     container = {
         "name": name,

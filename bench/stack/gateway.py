@@ -24,23 +24,23 @@ from typing import Any
 import httpx
 
 ROOT = Path(__file__).parents[2]
-sys.path.insert(0, str(ROOT / "tests" / "support"))
+sys.path.insert(0, str(ROOT / "tests"))
 
-from eventually import eventually  # type: ignore[import-not-found]  # noqa: E402
-from laptop_users import Users  # type: ignore[import-not-found]  # noqa: E402
-from seldon_double.release import RELEASES  # type: ignore[import-not-found]  # noqa: E402
-from seldon_double_real import real_world  # type: ignore[import-not-found]  # noqa: E402
-from seldon_double_world import (  # type: ignore[import-not-found]  # noqa: E402
+from sluice_kube.resources import SELDON_MODEL  # noqa: E402
+from sluice_operator.local.free_ports import PortPool  # noqa: E402
+from support.eventually import eventually  # type: ignore[import-not-found]  # noqa: E402
+from support.local.users import Users  # type: ignore[import-not-found]  # noqa: E402
+from support.seldon.double_real import real_world  # type: ignore[import-not-found]  # noqa: E402
+from support.seldon.double_world import (  # type: ignore[import-not-found]  # noqa: E402
     INPUT,
     SeldonWorld,
     shell,
 )
-from seldon_gateway import (  # type: ignore[import-not-found]  # noqa: E402
+from support.seldon.gateway import (  # type: ignore[import-not-found]  # noqa: E402
     gateway_config,
     running_envoy,
 )
-from sluice_kube.resources import SELDON_MODEL  # noqa: E402
-from sluice_operator.local.free_ports import PortPool  # noqa: E402
+from support.seldon_double.release import RELEASES  # type: ignore[import-not-found]  # noqa: E402
 
 PODS = 3
 RATE = 40.0

@@ -24,24 +24,24 @@ from itertools import product
 from pathlib import Path
 from typing import Any
 
-sys.path.insert(0, str(Path(__file__).parents[2] / "tests" / "support"))
+sys.path.insert(0, str(Path(__file__).parents[2] / "tests"))
 
 import httpx
 import pandas as pd
 from claims import print_claims, write_result
-from eventually import eventually  # type: ignore[import-not-found]
-from gateway_users import (  # type: ignore[import-not-found]
+from support.eventually import eventually  # type: ignore[import-not-found]
+from support.gateway.identity_provider import IdentityProvider  # type: ignore[import-not-found]
+from support.gateway.users import (  # type: ignore[import-not-found]
     HEAD,
     Users,
     describe_failures,
     install_stack,
     upload_model,
 )
-from house import version  # type: ignore[import-not-found]
-from identity_provider import IdentityProvider  # type: ignore[import-not-found]
-from image_pod import Container, Pod, kubectl  # type: ignore[import-not-found]
-from laptop_packages import COMMON, REGION, asking  # type: ignore[import-not-found]
-from stack import (  # type: ignore[import-not-found]
+from support.house import version  # type: ignore[import-not-found]
+from support.local.packages import COMMON, REGION, asking  # type: ignore[import-not-found]
+from support.stack.image_pod import Container, Pod, kubectl  # type: ignore[import-not-found]
+from support.stack.installation import (  # type: ignore[import-not-found]
     NAMESPACE,
     REAL_SELDON,
     Stack,
@@ -49,8 +49,8 @@ from stack import (  # type: ignore[import-not-found]
     make_room,
     take_away,
 )
-from stack_rollout import ERRORS, SLO, Deployment, canary  # type: ignore[import-not-found]
-from stack_training import Trainer  # type: ignore[import-not-found]
+from support.stack.rollout import ERRORS, SLO, Deployment, canary  # type: ignore[import-not-found]
+from support.stack.training import Trainer  # type: ignore[import-not-found]
 from typing_extensions import override
 
 NAME = "guarded"

@@ -27,19 +27,19 @@ from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).parents[2]
-sys.path.insert(0, str(ROOT / "tests" / "support"))
+sys.path.insert(0, str(ROOT / "tests"))
 
-from eventually import eventually  # type: ignore[import-not-found]  # noqa: E402
-from image_pod import KubectlError  # type: ignore[import-not-found]  # noqa: E402
-from stack import (  # type: ignore[import-not-found]  # noqa: E402
+from support.eventually import eventually  # type: ignore[import-not-found]  # noqa: E402
+from support.stack.image_pod import KubectlError  # type: ignore[import-not-found]  # noqa: E402
+from support.stack.installation import (  # type: ignore[import-not-found]  # noqa: E402
     Stack,
     kubeconfig_in,
     make_room,
     take_away,
 )
-from stack_rollout import Deployment  # type: ignore[import-not-found]  # noqa: E402
-from stack_training import Trainer  # type: ignore[import-not-found]  # noqa: E402
-from stack_users import Plan, Users  # type: ignore[import-not-found]  # noqa: E402
+from support.stack.rollout import Deployment  # type: ignore[import-not-found]  # noqa: E402
+from support.stack.training import Trainer  # type: ignore[import-not-found]  # noqa: E402
+from support.stack.users import Plan, Users  # type: ignore[import-not-found]  # noqa: E402
 
 MODEL = "tumours"
 TICK_SECONDS = 0.2

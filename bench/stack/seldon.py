@@ -30,11 +30,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-sys.path.insert(0, str(Path(__file__).parents[2] / "tests" / "support"))
+sys.path.insert(0, str(Path(__file__).parents[2] / "tests"))
 
-from eventually import eventually  # type: ignore[import-not-found]
-from image_pod import kubectl  # type: ignore[import-not-found]
-from laptop_packages import COMMON  # type: ignore[import-not-found]
 from rollouts import (
     CANDIDATE_FAILS,
     MODEL,
@@ -44,7 +41,10 @@ from rollouts import (
     Site,
     shown,
 )
-from stack import (  # type: ignore[import-not-found]
+from support.eventually import eventually  # type: ignore[import-not-found]
+from support.local.packages import COMMON  # type: ignore[import-not-found]
+from support.stack.image_pod import kubectl  # type: ignore[import-not-found]
+from support.stack.installation import (  # type: ignore[import-not-found]
     NAMESPACE,
     REAL_SELDON,
     Stack,
@@ -52,10 +52,10 @@ from stack import (  # type: ignore[import-not-found]
     make_room,
     take_away,
 )
-from stack_packages import Shelf  # type: ignore[import-not-found]
-from stack_rollout import Deployment  # type: ignore[import-not-found]
-from stack_training import Trainer  # type: ignore[import-not-found]
-from stack_users import Plan, Users  # type: ignore[import-not-found]
+from support.stack.packages import Shelf  # type: ignore[import-not-found]
+from support.stack.rollout import Deployment  # type: ignore[import-not-found]
+from support.stack.training import Trainer  # type: ignore[import-not-found]
+from support.stack.users import Plan, Users  # type: ignore[import-not-found]
 
 SERVERS = 3
 """Pods of model servers: one more than the replicas of a model."""

@@ -30,14 +30,14 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).parents[2] / "tests" / "support"))
+sys.path.insert(0, str(Path(__file__).parents[2] / "tests"))
 
-from eventually import eventually  # type: ignore[import-not-found]
-from image_pod import KubectlError, kubectl  # type: ignore[import-not-found]
-from laptop_packages import COMMON  # type: ignore[import-not-found]
 from rollouts import MODEL, ROOT, Site, Trial
 from seldon import FLAWLESS, HONEST, LATE_SECONDS, clock
-from stack import (  # type: ignore[import-not-found]
+from support.eventually import eventually  # type: ignore[import-not-found]
+from support.local.packages import COMMON  # type: ignore[import-not-found]
+from support.stack.image_pod import KubectlError, kubectl  # type: ignore[import-not-found]
+from support.stack.installation import (  # type: ignore[import-not-found]
     FILES,
     NAMESPACE,
     REAL_SELDON,
@@ -45,10 +45,10 @@ from stack import (  # type: ignore[import-not-found]
     is_seldon_v1,
     kubeconfig_in,
 )
-from stack_packages import Shelf  # type: ignore[import-not-found]
-from stack_rollout import Deployment  # type: ignore[import-not-found]
-from stack_training import Trainer  # type: ignore[import-not-found]
-from stack_users import Plan, Users  # type: ignore[import-not-found]
+from support.stack.packages import Shelf  # type: ignore[import-not-found]
+from support.stack.rollout import Deployment  # type: ignore[import-not-found]
+from support.stack.training import Trainer  # type: ignore[import-not-found]
+from support.stack.users import Plan, Users  # type: ignore[import-not-found]
 
 URL = f"http://ingress/seldon/{NAMESPACE}/{{model}}/v2/models/model/infer"
 PACKAGES_SECRET = "sluice-object-store-rclone"

@@ -17,8 +17,10 @@ RESULT = ROOT / "build" / "bench" / "teams-access.json"
 def main() -> int:
     """The exit status is 1 if an account of one team is allowed anything in the other."""
     argparse.ArgumentParser(description=__doc__).parse_args()
-    sys.path.insert(0, str(ROOT / "tests" / "support"))
-    control_plane, teams = map(importlib.import_module, ("control_plane", "team_cluster"))
+    sys.path.insert(0, str(ROOT / "tests"))
+    control_plane, teams = map(
+        importlib.import_module, ("support.kube.control_plane", "support.charts.team_cluster")
+    )
     with tempfile.TemporaryDirectory(prefix="sluice-teams-") as folder:
         plane = control_plane.ControlPlane.start(Path(folder))
         try:

@@ -6,8 +6,8 @@ from pathlib import Path
 from uuid import uuid4
 
 import pytest
-from control_plane import ControlPlane
-from control_plane_namespace import empty, make
+from support.kube.control_plane import ControlPlane
+from support.kube.control_plane_namespace import empty, make
 
 
 @pytest.fixture(scope="package")

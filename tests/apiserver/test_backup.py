@@ -15,14 +15,6 @@ from pathlib import Path
 
 import pytest
 import yaml
-from backup_site import BUCKET, PASSWORD, Site, database_server, new_site, write_answers
-from command_line import sluice
-from control_plane import ControlPlane
-from eventually import eventually
-from helm_charts import ChartValues, containers, named, profile, rendered
-from object_store import KEY, SECRET, object_store
-from operator_stage import BETTER, BROKEN, CANARY, GOOD, NAMESPACE, ROOT, Stage, stage_on
-from postgres_server import _environment, programs
 from sluice_cli.backup.catalog import open_backup
 from sluice_cli.backup.cluster import ClusterStore
 from sluice_cli.backup.repository import open_repository
@@ -42,6 +34,14 @@ from sluice_kube.resources import (
 )
 from sluice_kube.resources import SECRET as SECRET_KIND
 from sluice_monitor.retraining.runs import build_owner
+from support.charts.helm import ChartValues, containers, named, profile, rendered
+from support.cli.backup_site import BUCKET, PASSWORD, Site, database_server, new_site, write_answers
+from support.cli.command_line import sluice
+from support.eventually import eventually
+from support.kube.control_plane import ControlPlane
+from support.ledger.postgres_server import _environment, programs
+from support.operator.stage import BETTER, BROKEN, CANARY, GOOD, NAMESPACE, ROOT, Stage, stage_on
+from support.servers.object_store import KEY, SECRET, object_store
 
 EXAMPLES = "../../examples/production/backup"
 RESTORE = f"{EXAMPLES}/restore.values.yaml"
@@ -70,7 +70,9 @@ def stage(tmp_path_factory):
             pytest.MonkeyPatch.context() as patch,
             stage_on(plane, tmp_path_factory.mktemp("stage")) as stage,
         ):
-            patch.setattr("operator_stage.PASS_SECONDS", 0.4)  # users and Seldon cost the most
+            patch.setattr(
+                "support.operator.stage.PASS_SECONDS", 0.4
+            )  # users and Seldon cost the most
             stage.start_operator(POLL_SECONDS="1")
             yield stage
     finally:

@@ -7,9 +7,6 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from control_plane import ControlPlane
-from eventually import eventually
-from kube_world import THING, definition
 from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.errors import (
     ClusterError,
@@ -29,6 +26,9 @@ from sluice_operator.seldon.object_writer import ObjectWriter
 from sluice_operator.seldon.objects import DesiredObject
 from sluice_operator.seldon.target import DeploymentTarget
 from sluice_operator.seldon.version import V2
+from support.eventually import eventually
+from support.kube.control_plane import ControlPlane
+from support.kube.world import THING, definition
 
 RBAC = "rbac.authorization.k8s.io"
 CLUSTER_ROLE = Kind(

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import httpx
 import pytest
-from control_plane import ControlPlane, ControlPlaneError, Request, programs
-from control_plane_namespace import empty, make
-from eventually import eventually
+from support.eventually import eventually
+from support.kube.control_plane import ControlPlane, ControlPlaneError, Request, programs
+from support.kube.control_plane_namespace import empty, make
 
-SUPPORT = Path(__file__).parents[1] / "support"
+TESTS = Path(__file__).parents[1]
 CONFIG_MAPS = "/api/v1/namespaces/{}/configmaps"
 WIDGET = {
     "apiVersion": "apiextensions.k8s.io/v1",
@@ -37,7 +37,7 @@ WIDGET = {
 HOLD_ONE = """
 import sys, time
 from pathlib import Path
-from control_plane import ControlPlane
+from support.kube.control_plane import ControlPlane
 
 plane = ControlPlane.start(Path(sys.argv[1]))
 print(plane.etcd_pid, plane.api_server_pid, flush=True)
@@ -172,7 +172,7 @@ def test_a_control_plane_dies_with_a_test_run_that_is_killed(tmp_path):
     holder = subprocess.Popen(
         [sys.executable, "-c", HOLD_ONE, str(tmp_path)],
         stdout=subprocess.PIPE,
-        env=os.environ | {"PYTHONPATH": str(SUPPORT)},
+        env=os.environ | {"PYTHONPATH": str(TESTS)},
         text=True,
     )
     assert holder.stdout is not None

@@ -4,8 +4,13 @@ from collections.abc import Iterator
 from copy import deepcopy
 
 import pytest
-from admission_corpus import CASES
-from admission_objects import (
+from hypothesis import HealthCheck, example, given, settings
+from hypothesis import strategies as st
+from sluice_operator.api.crd import MODEL_DEPLOYMENT, build_schema
+from sluice_operator.api.load import parse
+from sluice_operator.errors import SpecError
+from support.admission.corpus import CASES
+from support.admission.objects import (
     BEST,
     COUNTERS,
     ERRORS,
@@ -22,14 +27,9 @@ from admission_objects import (
     Document,
     deployment,
 )
-from control_plane import ControlPlane
-from hypothesis import HealthCheck, example, given, settings
-from hypothesis import strategies as st
-from schema_mutation import Mutation, fields, mutations, places, put, shape
-from sluice_kinds import Admission, install_kinds
-from sluice_operator.api.crd import MODEL_DEPLOYMENT, build_schema
-from sluice_operator.api.load import parse
-from sluice_operator.errors import SpecError
+from support.admission.schema_mutation import Mutation, fields, mutations, places, put, shape
+from support.kube.control_plane import ControlPlane
+from support.kube.sluice_kinds import Admission, install_kinds
 
 SCHEMA = build_schema(MODEL_DEPLOYMENT)["properties"]["spec"]
 MODEL = {

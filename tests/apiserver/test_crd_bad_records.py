@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 
 import pytest
-from admission_objects import Document, action, run
-from control_plane import ControlPlane
-from schema_mutation import Mutation, fields, mutations, places, shape
-from sluice_kinds import Admission, install_kinds
 from sluice_operator.api.crd import ROLLOUT_ACTION, ROLLOUT_RUN, Resource, build_schema
+from support.admission.objects import Document, action, run
+from support.admission.schema_mutation import Mutation, fields, mutations, places, shape
+from support.kube.control_plane import ControlPlane
+from support.kube.sluice_kinds import Admission, install_kinds
 
 
 def more(document: Document, **spec: object) -> Document:

@@ -1,12 +1,12 @@
 """No gated rollout with a fallback relies on a comparison with stable alone."""
 
 import pytest
-from admission_objects import BEST, ERRORS, EXPERIMENT, FAST, SLO, deployment, template
-from sluice_kinds import Admission, install_kinds
 from sluice_operator.api.gate_templates import index_templates, resolve_spec
 from sluice_operator.api.v1alpha1 import GateTemplate, Spec
 from sluice_operator.api.validation.validate import validate_spec
 from sluice_operator.errors import SpecError
+from support.admission.objects import BEST, ERRORS, EXPERIMENT, FAST, SLO, deployment, template
+from support.kube.sluice_kinds import Admission, install_kinds
 
 REFUSAL = "fallbacks can overload stable"
 CANARY, TRIAL = {"type": "Canary"}, {"type": "ABTest", "experiment": EXPERIMENT}

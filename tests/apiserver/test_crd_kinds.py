@@ -8,10 +8,6 @@ from pathlib import Path
 import httpx
 import pytest
 import yaml
-from admission_objects import action, deployment, run
-from control_plane import ControlPlane
-from house import Snippet, snippets
-from sluice_kinds import MANIFESTS, Admission, install_kinds, resource
 from sluice_operator.api.crd import RESOURCES, Resource
 from sluice_operator.api.load import parse, parse_template
 from sluice_operator.api.status import (
@@ -23,6 +19,10 @@ from sluice_operator.api.status import (
     TrafficStatus,
 )
 from sluice_operator.api.v1alpha1 import Spec
+from support.admission.objects import action, deployment, run
+from support.house import Snippet, snippets
+from support.kube.control_plane import ControlPlane
+from support.kube.sluice_kinds import MANIFESTS, Admission, install_kinds, resource
 
 SAMPLES = sorted((MANIFESTS / "samples").glob("*.yaml"))
 ACTIONS = [s for s in snippets("yaml") if "kind: RolloutAction" in s.text]

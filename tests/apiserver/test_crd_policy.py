@@ -4,15 +4,15 @@ from collections.abc import Callable, Iterator
 
 import httpx
 import pytest
-from admission_objects import action, incident, training_run
-from control_plane import ControlPlane
-from eventually import eventually
-from sluice_kinds import Admission, install_kinds, policy_in_force, resource
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import ROLLOUT_ACTION, TRAINING_RUN
 from sluice_operator.api.access_policy import get_rbac_verb
 from sluice_operator.types import ActionVerb
+from support.admission.objects import action, incident, training_run
+from support.eventually import eventually
+from support.kube.control_plane import ControlPlane
+from support.kube.sluice_kinds import Admission, install_kinds, policy_in_force, resource
 
 Asks = Callable[..., str]
 

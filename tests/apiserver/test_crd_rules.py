@@ -3,12 +3,12 @@
 from collections.abc import Iterator
 
 import pytest
-from admission_corpus import CASES, Case
-from admission_objects import Document, deployment
-from control_plane import ControlPlane
-from eventually import eventually
-from sluice_kinds import Admission, install_kinds, without_rules
 from sluice_operator.api.validation.validate import RULES
+from support.admission.corpus import CASES, Case
+from support.admission.objects import Document, deployment
+from support.eventually import eventually
+from support.kube.control_plane import ControlPlane
+from support.kube.sluice_kinds import Admission, install_kinds, without_rules
 
 KNOWN = {rule.name: rule for rule in RULES}
 PLURALS = {

@@ -3,12 +3,12 @@
 from collections.abc import Iterator
 
 import pytest
-from admission_corpus import CASES, Case
-from admission_objects import ERRORS, PAIRS, deployment, template
-from control_plane import ControlPlane
-from sluice_kinds import Admission, install_kinds, resource
 from sluice_operator.api.validation.rule import WITH_GATES
 from sluice_operator.api.validation.validate import RULES
+from support.admission.corpus import CASES, Case
+from support.admission.objects import ERRORS, PAIRS, deployment, template
+from support.kube.control_plane import ControlPlane
+from support.kube.sluice_kinds import Admission, install_kinds, resource
 
 KINDS = ("GateTemplate", "ClusterGateTemplate")
 PLURAL = {kind: f"{kind.lower()}s" for kind in KINDS}

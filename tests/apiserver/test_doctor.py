@@ -16,13 +16,6 @@ from uuid import uuid4
 import httpx
 import pytest
 import yaml
-from control_plane import ControlPlane
-from control_plane_namespace import MERGE
-from doctor_commands import commands_of_doctor
-from doctor_ward import Ward, painted
-from eventually import eventually
-from house import ROOT
-from real_commands import fault_of
 from sluice_cli.doctor.checks import run_checks_with_login
 from sluice_cli.doctor.crds import SELDON_2
 from sluice_cli.doctor.reader import Reader
@@ -32,6 +25,13 @@ from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_operator.kube.rbac import PERMISSIONS
+from support.cli.doctor_commands import commands_of_doctor
+from support.cli.doctor_ward import Ward, painted
+from support.cli.real_commands import fault_of
+from support.eventually import eventually
+from support.house import ROOT
+from support.kube.control_plane import ControlPlane
+from support.kube.control_plane_namespace import MERGE
 
 KINDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 FOREIGN = (ROOT / "tests" / "support" / "crds", ROOT / "tests" / "support" / "crds_of_charts")

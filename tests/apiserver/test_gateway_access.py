@@ -14,18 +14,8 @@ from typing import Any
 import httpx
 import pytest
 import yaml
-from control_plane import ControlPlane
 from envoy import get_envoy_path
-from eventually import eventually
-from gateway_pod import GatewayProcess, Kubelet, read_archive
-from helm_charts import alone, rendered
-from house import ROOT
 from prometheus_client.parser import text_string_to_metric_families
-from seldon_double.double import Ground, SeldonDouble
-from seldon_double.floor import Workshop
-from seldon_double.mesh import Site
-from seldon_double.release import RELEASES
-from seldon_double_world import INPUT
 from sluice_cli.doctor.checks import run_checks_with_login
 from sluice_cli.doctor.result import Group
 from sluice_cli.doctor.suggested_commands import SuggestedCommands
@@ -41,6 +31,16 @@ from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import GATEWAY_SECRET
 from sluice_operator.local.free_ports import PortPool
 from sluice_operator.local.process import Process
+from support.charts.helm import alone, rendered
+from support.eventually import eventually
+from support.gateway.pod import GatewayProcess, Kubelet, read_archive
+from support.house import ROOT
+from support.kube.control_plane import ControlPlane
+from support.seldon.double_world import INPUT
+from support.seldon_double.double import Ground, SeldonDouble
+from support.seldon_double.floor import Workshop
+from support.seldon_double.mesh import Site
+from support.seldon_double.release import RELEASES
 
 HOME = "sluice"
 SHOP, SHOP_RECORD = build_token("shop", bytes(range(36)))

@@ -3,15 +3,15 @@
 import json
 
 import pytest
-from command_line import sluice
-from eventually import eventually
-from laptop_simulated import wanted
-from monitor_objects import hours_ago, write_incident, write_monitor
-from sluice_kinds import install_kinds, policy_in_force
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT
-from training_projects import write_wine_project
+from support.cli.command_line import sluice
+from support.data.training_projects import write_wine_project
+from support.eventually import eventually
+from support.kube.sluice_kinds import install_kinds, policy_in_force
+from support.local.simulated import wanted
+from support.monitor.objects import hours_ago, write_incident, write_monitor
 
 
 @pytest.fixture

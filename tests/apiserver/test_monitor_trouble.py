@@ -1,12 +1,12 @@
 """The monitor on a real API server and the ledger's real service."""
 
 import pytest
-from ledger_service import ServiceProcess
-from monitored_model import MonitoredModel
-from postgres_server import postgres
-from sluice_kinds import install_kinds
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
+from support.kube.sluice_kinds import install_kinds
+from support.ledger.postgres_server import postgres
+from support.ledger.service import ServiceProcess
+from support.monitor.monitored_model import MonitoredModel
 
 
 @pytest.fixture

@@ -8,10 +8,6 @@ from collections.abc import Iterator
 
 import httpx
 import pytest
-from control_plane import ControlPlane
-from eventually import eventually
-from operator_stage import BAD, BETTER, BROKEN, GOOD, NAMESPACE, Stage, stage_on
-from serving_process import free_ports
 from sluice_kube.resources import (
     LEASE,
     MODEL_DEPLOYMENT,
@@ -21,6 +17,10 @@ from sluice_kube.resources import (
     name_of,
 )
 from sluice_operator.api.status import ModelDeploymentStatus
+from support.eventually import eventually
+from support.kube.control_plane import ControlPlane
+from support.operator.stage import BAD, BETTER, BROKEN, GOOD, NAMESPACE, Stage, stage_on
+from support.serving.process import free_ports
 
 GRACEFUL_SECONDS = 2.0
 

@@ -15,11 +15,6 @@ from wsgiref.simple_server import WSGIRequestHandler, make_server
 
 import httpx
 import pytest
-from control_plane import ControlPlane
-from eventually import eventually
-from gitops_tools import ARGO, EXAMPLES, Plain, judge_like_argo, judge_like_flux, sync
-from mlflow_app import Mlflow, mlflow_in_process
-from operator_stage import BAD, BETTER, CANARY, GOOD, NAMESPACE, Stage, stage_on
 from sluice_kube.resources import (
     EVENT,
     MODEL_DEPLOYMENT,
@@ -32,7 +27,19 @@ from sluice_kube.resources import (
 )
 from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.rollout.revision import build_revision
-from team_cluster import count_quota, kubectl
+from support.charts.gitops_tools import (
+    ARGO,
+    EXAMPLES,
+    Plain,
+    judge_like_argo,
+    judge_like_flux,
+    sync,
+)
+from support.charts.team_cluster import count_quota, kubectl
+from support.eventually import eventually
+from support.kube.control_plane import ControlPlane
+from support.models.mlflow_app import Mlflow, mlflow_in_process
+from support.operator.stage import BAD, BETTER, CANARY, GOOD, NAMESPACE, Stage, stage_on
 
 pytestmark = pytest.mark.timeout(600)
 OTHER = "other"

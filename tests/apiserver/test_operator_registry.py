@@ -5,14 +5,14 @@ from collections.abc import Iterator
 from wsgiref.simple_server import make_server
 
 import pytest
-from control_plane import ControlPlane
-from eventually import eventually
-from mlflow_app import Mlflow, mlflow_in_process
-from operator_stage import BAD, BETTER, GOOD, NAMESPACE, Stage, stage_on
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import MODEL_DEPLOYMENT, MODEL_MONITOR
 from sluice_operator.controller.monitor_states import MonitorState, MonitorStates, MonitorWatch
+from support.eventually import eventually
+from support.kube.control_plane import ControlPlane
+from support.models.mlflow_app import Mlflow, mlflow_in_process
+from support.operator.stage import BAD, BETTER, GOOD, NAMESPACE, Stage, stage_on
 
 pytestmark = pytest.mark.timeout(600)
 

@@ -4,9 +4,6 @@ from collections.abc import Iterator
 
 import httpx
 import pytest
-from control_plane import ControlPlane
-from eventually import eventually
-from operator_stage import BETTER, BROKEN, GOOD, NAMESPACE, Stage, stage_on
 from sluice_kube.resources import (
     AUTOSCALER,
     MODEL_DEPLOYMENT,
@@ -16,6 +13,9 @@ from sluice_kube.resources import (
     Kind,
 )
 from sluice_operator.kube.rbac import PERMISSIONS
+from support.eventually import eventually
+from support.kube.control_plane import ControlPlane
+from support.operator.stage import BETTER, BROKEN, GOOD, NAMESPACE, Stage, stage_on
 
 Right = tuple[str, str, str]
 

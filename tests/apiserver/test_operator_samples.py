@@ -10,9 +10,6 @@ from typing import Any
 
 import pytest
 import yaml
-from control_plane import ControlPlane
-from eventually import eventually
-from operator_stage import BAD, BETTER, GOOD, NAMESPACE, SLOW, WRONG, Stage, stage_on
 from sluice_kube.resources import (
     ROLLOUT_ACTION,
     SELDON_DEPLOYMENT,
@@ -23,6 +20,9 @@ from sluice_kube.resources import (
     Kind,
     name_of,
 )
+from support.eventually import eventually
+from support.kube.control_plane import ControlPlane
+from support.operator.stage import BAD, BETTER, GOOD, NAMESPACE, SLOW, WRONG, Stage, stage_on
 
 pytestmark = pytest.mark.timeout(600)
 """One story for all tests of the module; the first of them waits for it."""

@@ -10,10 +10,10 @@ from typing import Any
 
 import httpx
 import pytest
-from control_plane import ControlPlane
-from eventually import eventually
-from operator_stage import BAD, BETTER, BROKEN, CANARY, GOOD, NAMESPACE, Stage, stage_on
 from sluice_kube.resources import FIELD_MANAGER, MODEL_DEPLOYMENT, ROLLOUT_ACTION
+from support.eventually import eventually
+from support.kube.control_plane import ControlPlane
+from support.operator.stage import BAD, BETTER, BROKEN, CANARY, GOOD, NAMESPACE, Stage, stage_on
 
 pytestmark = pytest.mark.timeout(600)
 """One story for all tests of the module; the first of them waits for it."""

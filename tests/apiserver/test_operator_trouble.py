@@ -8,11 +8,11 @@ from typing import Any
 import httpx
 import pytest
 import yaml
-from control_plane import ControlPlane
-from eventually import eventually
-from operator_stage import BETTER, GOOD, NAMESPACE, Stage, stage_on
 from sluice_kube.resources import MODEL_DEPLOYMENT, Kind
 from sluice_operator.kube.rbac import cluster_role, lease_role
+from support.eventually import eventually
+from support.kube.control_plane import ControlPlane
+from support.operator.stage import BETTER, GOOD, NAMESPACE, Stage, stage_on
 
 RBAC = "rbac.authorization.k8s.io"
 CLUSTER_ROLE = Kind(

@@ -9,15 +9,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import command_line
 import pytest
 import yaml
-from control_plane import ControlPlane
-from eventually import eventually
-from operator_stage import BAD, BETTER, GOOD, NAMESPACE, Stage, stage_on
-from serving_process import free_ports
 from sluice_kube.resources import ROLLOUT_ACTION, ROLLOUT_RUN, name_of
 from sluice_operator.controller.journal import compress, decompress
+from support.cli import command_line
+from support.eventually import eventually
+from support.kube.control_plane import ControlPlane
+from support.operator.stage import BAD, BETTER, GOOD, NAMESPACE, Stage, stage_on
+from support.serving.process import free_ports
 
 pytestmark = pytest.mark.timeout(600)
 """One story for all tests of the module; the first of them waits for it."""

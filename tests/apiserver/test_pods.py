@@ -12,11 +12,6 @@ from typing import Any
 from uuid import uuid4
 
 import pytest
-from control_plane import ControlPlane
-from control_plane_namespace import empty, make
-from mlflow_server import mlflow_server
-from object_store import ObjectStore, object_store
-from pod_node import MERGE, Node, image_missing, killed_for_memory, pod_node
 from sluice_components.cluster import connect as connect_cluster
 from sluice_components.errors import ProjectError
 from sluice_components.registry import connect, folder_of, version_by_alias
@@ -30,7 +25,12 @@ from sluice_pipelines.progress import Step, StepState
 from sluice_pipelines.runner import TrainingResult
 from sluice_pipelines.settings import ClusterSettings
 from sluice_pipelines.train import ClusterTarget
-from training_projects import tumour_project
+from support.data.training_projects import tumour_project
+from support.kube.control_plane import ControlPlane
+from support.kube.control_plane_namespace import empty, make
+from support.kube.pod_node import MERGE, Node, image_missing, killed_for_memory, pod_node
+from support.models.mlflow_server import mlflow_server
+from support.servers.object_store import ObjectStore, object_store
 
 ORDER = [
     "fingerprint",

@@ -12,10 +12,6 @@ from pathlib import Path
 
 import pytest
 import yaml
-from eventually import eventually
-from house import ROOT
-from retraining_world import Deployed, RetrainingWorld
-from sluice_kinds import install_kinds
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import MODEL_DEPLOYMENT, POD, TRAINING_RUN, Kind
@@ -25,6 +21,10 @@ from sluice_monitor.retraining.process import ProcessLauncher
 from sluice_operator.api.retraining import Retraining
 from sluice_operator.api.trainingrun import Fingerprints, TrainingState
 from sluice_operator.laptop.home import Home
+from support.eventually import eventually
+from support.house import ROOT
+from support.kube.sluice_kinds import install_kinds
+from support.monitor.retraining_world import Deployed, RetrainingWorld
 
 DONE = Report(state=TrainingState.SUCCEEDED, model="models:/churn/2")
 ACCOUNT = Kind(group="", version="v1", kind="ServiceAccount", plural="serviceaccounts")

@@ -4,10 +4,10 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from command_line import sluice
 from sluice_cli.commands.options import Output, Target
 from sluice_cli.tokens import create_token
-from sluice_kinds import install_kinds
+from support.cli.command_line import sluice
+from support.kube.sluice_kinds import install_kinds
 
 
 def test_deployments_share_a_secret_and_no_edit_undoes_another(control_plane, namespace, tmp_path):

@@ -5,18 +5,18 @@ from pathlib import Path
 
 import pytest
 import yaml
-from control_plane import ControlPlane
-from eventually import eventually
 from sluice_components.cluster import connect
 from sluice_components.deploy.stage import ModelVersion, build_deployment, deploy
 from sluice_components.errors import DeployError
 from sluice_components.notify.stage import RunResult, create_event
 from sluice_components.rbac import PERMISSIONS, SERVICE_ACCOUNT, pipeline_runner_objects
-from sluice_kinds import install_kinds
 from sluice_kube.client import KubernetesClient, build_path
 from sluice_kube.error_response import RequestInfo
 from sluice_kube.errors import AlreadyExistsError, RefusedError
 from sluice_kube.resources import EVENT, MODEL_DEPLOYMENT, Kind
+from support.eventually import eventually
+from support.kube.control_plane import ControlPlane
+from support.kube.sluice_kinds import install_kinds
 
 SECOND = ModelVersion(name="tumours", number="2", digest=f"sha256:{'2' * 64}")
 MANIFEST = {

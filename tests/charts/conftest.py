@@ -6,9 +6,9 @@ from pathlib import Path
 from uuid import uuid4
 
 import pytest
-from control_plane import ControlPlane
-from control_plane_namespace import make
-from house import ROOT
+from support.house import ROOT
+from support.kube.control_plane import ControlPlane
+from support.kube.control_plane_namespace import make
 
 FOREIGN_KINDS = (
     ROOT / "tests" / "support" / "crds_of_charts",

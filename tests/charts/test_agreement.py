@@ -5,7 +5,6 @@ from collections.abc import Iterator
 
 import pytest
 import yaml
-from helm_charts import CHARTS, PROFILES, HelmError, Object, named, pods, profile, rendered
 from sluice_pipelines.kubernetes_config import (
     MLFLOW_SECRETS,
     REGISTRY_STEPS,
@@ -14,6 +13,7 @@ from sluice_pipelines.kubernetes_config import (
     secret_keys,
 )
 from sluice_pipelines.settings import STEPS, ClusterSettings
+from support.charts.helm import CHARTS, PROFILES, HelmError, Object, named, pods, profile, rendered
 
 ADDRESS = re.compile(r"://(?:[^@/\s]+@)?([a-z0-9][a-z0-9.-]*):(\d+)")
 HERE = {"127.0.0.1", "0.0.0.0", "localhost"}

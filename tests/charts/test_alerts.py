@@ -13,10 +13,10 @@ from typing import Any
 
 import pytest
 import yaml
-from alert_cases import CASES, STEP_SECONDS, Case, Series
-from alerting import FILES
-from house import ROOT
-from prometheus_server import programs
+from support.house import ROOT
+from support.prometheus.alert_cases import CASES, STEP_SECONDS, Case, Series
+from support.prometheus.alerting import FILES
+from support.prometheus.server import programs
 
 Json = dict[str, Any]
 MINUTE = 60 // STEP_SECONDS

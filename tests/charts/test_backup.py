@@ -5,9 +5,9 @@ import subprocess
 
 import pytest
 import yaml
-from helm_charts import ChartValues, HelmError, containers, named, profile, rendered
-from house import ROOT
-from prometheus_server import programs
+from support.charts.helm import ChartValues, HelmError, containers, named, profile, rendered
+from support.house import ROOT
+from support.prometheus.server import programs
 
 EXAMPLES = ROOT / "examples" / "production" / "backup"
 HOUR = 3600

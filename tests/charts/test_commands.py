@@ -15,18 +15,18 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from textwrap import dedent
 
-import operator_stage
 import pytest
 import yaml
-from command_terminal import Done, PlayedControllers, Terminal
-from control_plane import ControlPlane
-from doctor_commands import commands_of_doctor
-from house import ROOT
-from operator_stage import Stage
-from page_command import Command, commands_of_notes, commands_of_page
-from real_commands import fault_of
 from sluice_cli.doctor.suggested_commands import SuggestedCommands
 from sluice_pipelines.settings import parse_settings
+from support.cli.command_terminal import Done, PlayedControllers, Terminal
+from support.cli.doctor_commands import commands_of_doctor
+from support.cli.page_command import Command, commands_of_notes, commands_of_page
+from support.cli.real_commands import fault_of
+from support.house import ROOT
+from support.kube.control_plane import ControlPlane
+from support.operator import stage as operator_stage
+from support.operator.stage import Stage
 
 pytestmark = pytest.mark.timeout(1500)
 """One life for all tests of the module; the first of them waits for it."""

@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 import yaml
-from alert_cases import CASES
-from alerting import FILES
-from helm_charts import CHARTS
-from prometheus_server import programs
+from support.charts.helm import CHARTS
+from support.prometheus.alert_cases import CASES
+from support.prometheus.alerting import FILES
+from support.prometheus.server import programs
 
 Json = dict[str, Any]
 BOARDS = {

@@ -4,9 +4,9 @@ import re
 import subprocess
 import sys
 
-from control_plane import kubernetes_version
-from helm_charts import helm
-from house import ROOT
+from support.charts.helm import helm
+from support.house import ROOT
+from support.kube.control_plane import kubernetes_version
 
 
 def test_the_profile_fits_and_the_page_says_how_much() -> None:

@@ -7,8 +7,11 @@ from typing import Any
 
 import httpx
 import pytest
-from eventually import eventually
-from front_site import (
+from mlflow import MlflowClient
+from mlflow.exceptions import MlflowException
+from support.charts.helm import ChartValues, HelmError, Object, named, pods, rendered
+from support.eventually import eventually
+from support.gateway.front_site import (
     MEMBER,
     Site,
     build_certificate,
@@ -17,9 +20,6 @@ from front_site import (
     running_proxy,
     serving_echo,
 )
-from helm_charts import ChartValues, HelmError, Object, named, pods, rendered
-from mlflow import MlflowClient
-from mlflow.exceptions import MlflowException
 
 MLFLOW, PIPELINES = "https://mlflow.example.com", "https://pipelines.example.com"
 LEDGER, MODELS = "https://ledger.example.com", "https://models.example.com"

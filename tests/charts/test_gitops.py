@@ -5,11 +5,17 @@ from contextlib import chdir
 
 import pytest
 import yaml
-from gitops_tools import EXAMPLES, build_like_flux, read_example, render_like_argo, sync
-from helm_charts import ChartValues, HelmError, alone, pods, rendered, run
-from house import ROOT
 from sluice_operator.seldon.secrets import find_secrets
-from team_cluster import kubectl, list_commands
+from support.charts.gitops_tools import (
+    EXAMPLES,
+    build_like_flux,
+    read_example,
+    render_like_argo,
+    sync,
+)
+from support.charts.helm import ChartValues, HelmError, alone, pods, rendered, run
+from support.charts.team_cluster import kubectl, list_commands
+from support.house import ROOT
 
 PAGE = ROOT / "docs" / "gitops.md"
 APPLICATION = read_example("argocd/sluice.yaml", "Application")

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import yaml
 from envoy import get_envoy_path
-from helm_charts import Object, alone, named, profile, rendered
+from support.charts.helm import Object, alone, named, profile, rendered
 
 Objects = tuple[Object, ...]
 SERVICES = {

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 import yaml
-from control_plane import kubernetes_version
-from helm_charts import CHARTS, pods, profile, rendered
-from house import ROOT
+from support.charts.helm import CHARTS, pods, profile, rendered
+from support.house import ROOT
+from support.kube.control_plane import kubernetes_version
 
 SCRIPT = CHARTS / "kind" / "up.sh"
 OFFICIAL = CHARTS / "seldon" / "official"

@@ -14,9 +14,9 @@ from textwrap import dedent
 
 import pytest
 import yaml
-from control_plane import ControlPlane
-from helm_charts import CHARTS, Object, run
 from sluice_pipelines.settings import ClusterSettings, parse_settings
+from support.charts.helm import CHARTS, Object, run
+from support.kube.control_plane import ControlPlane
 
 RELEASE = "sluice"
 EARLIER = Path(__file__).with_name("earlier") / "sluice-0.1.0-3f53815.tgz"

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 import yaml
-from helm_charts import ChartValues, HelmError, Object, alone, named, profile, rendered
-from house import ROOT
-from prometheus_server import programs
 from sluice_monitor.server.settings import Settings
 from sluice_operator.api.modelmonitor import Signal
 from sluice_operator.controller.settings import read_settings
+from support.charts.helm import ChartValues, HelmError, Object, alone, named, profile, rendered
+from support.house import ROOT
+from support.prometheus.server import programs
 
 LEDGER = 'settings.ledger="http://ledger:8080"'
 HOOK = {"webhook_configs": [{"url": "http://hook.example.org"}]}

@@ -13,17 +13,17 @@ from pathlib import Path
 
 import pytest
 import yaml
-from alerting import Alerting, alerting
-from control_plane import ControlPlane
-from eventually import eventually
-from helm_charts import alone, named, rendered
-from serving_process import free_ports
 from sluice_cli.doctor.checks import run_checks_with_login
 from sluice_cli.doctor.result import CheckResult, CheckStatus, Group
 from sluice_cli.doctor.suggested_commands import SuggestedCommands
-from sluice_kinds import install_kinds
 from sluice_ledger.url import sqlite_url
 from sluice_operator.local.process import Process
+from support.charts.helm import alone, named, rendered
+from support.eventually import eventually
+from support.kube.control_plane import ControlPlane
+from support.kube.sluice_kinds import install_kinds
+from support.prometheus.alerting import Alerting, alerting
+from support.serving.process import free_ports
 
 MONITOR = (sys.executable, "-m", "sluice_monitor")
 OWNER = 'Zoë\'s "team" \\ {{ $value }}'

@@ -6,7 +6,7 @@ Source: SeaweedFS 4.34. Each bucket is a collection, and so is the filer's log; 
 """
 
 import pytest
-from helm_charts import alone, containers, named, profile, rendered
+from support.charts.helm import alone, containers, named, profile, rendered
 
 GROWTH = "WEED_MASTER_VOLUME_GROWTH_COPY_1"
 BUCKETS = 5

@@ -5,8 +5,7 @@ import re
 
 import pytest
 import yaml
-from control_plane import ControlPlane
-from helm_charts import (
+from support.charts.helm import (
     ALERTMANAGER,
     CHARTS,
     EVERYTHING,
@@ -20,7 +19,8 @@ from helm_charts import (
     rendered,
     run,
 )
-from house import ROOT
+from support.house import ROOT
+from support.kube.control_plane import ControlPlane
 
 MORE = (
     alone("operator", 'settings.namespaces=["shop","bank"]', "serviceMonitor.enabled=true"),

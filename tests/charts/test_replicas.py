@@ -5,9 +5,9 @@ import sys
 
 import psycopg
 import yaml
-from helm_charts import ChartValues, named, rendered
-from house import ROOT
-from postgres_server import postgres
+from support.charts.helm import ChartValues, named, rendered
+from support.house import ROOT
+from support.ledger.postgres_server import postgres
 
 EXAMPLE = ROOT / "examples" / "production" / "replicas"
 FILES = (EXAMPLE / "values.yaml", EXAMPLE / "cloudnative-pg.values.yaml")

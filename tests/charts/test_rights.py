@@ -4,14 +4,14 @@ import json
 from collections.abc import Iterable
 
 import pytest
-from control_plane import ControlPlane
-from eventually import eventually
-from helm_charts import Object, alone, named, profile, rendered
 from sluice_components.rbac import pipeline_runner_objects
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_operator.kube.rbac import PERMISSIONS, cluster_role, lease_role, missing_permissions
 from sluice_pipelines.settings import ClusterSettings
+from support.charts.helm import Object, alone, named, profile, rendered
+from support.eventually import eventually
+from support.kube.control_plane import ControlPlane
 
 PLACES = ("shop", "bank")
 GATEWAY_ROLE = "sluice-operator-gateway"

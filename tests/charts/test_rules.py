@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 import yaml
-from helm_charts import (
+from support.charts.helm import (
     ALERTMANAGER,
     CHARTS,
     EVERYTHING,

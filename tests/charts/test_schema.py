@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 import yaml
-from helm_charts import CHARTS, PARTS, ChartValues, HelmError, alone, profile, rendered
+from support.charts.helm import CHARTS, PARTS, ChartValues, HelmError, alone, profile, rendered
 
 WRONG = (
     ("operator", 'replicas="two"', "/replicas"),

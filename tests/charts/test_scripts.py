@@ -13,11 +13,11 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from eventually import eventually
-from helm_charts import CHARTS
-from object_store import object_store
-from postgres_server import UNPRIVILEGED, programs
-from serving_process import free_ports
+from support.charts.helm import CHARTS
+from support.eventually import eventually
+from support.ledger.postgres_server import UNPRIVILEGED, programs
+from support.servers.object_store import object_store
+from support.serving.process import free_ports
 
 PREPARE = CHARTS / "postgresql" / "files" / "prepare.sh"
 HBA = CHARTS / "postgresql" / "files" / "pg_hba.conf"

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 import yaml
-from control_plane import ControlPlane
-from helm_charts import ChartValues, alone, named, profile, rendered
-from seldon_server_pod import RELEASES, server_pod
+from support.charts.helm import ChartValues, alone, named, profile, rendered
+from support.charts.seldon_server_pod import RELEASES, server_pod
+from support.kube.control_plane import ControlPlane
 
 VALUES = (
     alone("seldon", 'imagePullSecrets=["ours"]', 'ledgerToken.existingSecret="tokens"'),

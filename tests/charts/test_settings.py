@@ -3,12 +3,12 @@
 import base64
 from pathlib import Path
 
-from helm_charts import Object, alone, named, profile, rendered
 from mlflow.server.security_utils import should_block_cors_request
 from sluice_ledger.server.auth import Scope, TokenStore
 from sluice_ledger.server.settings import settings_of as ledger_settings
 from sluice_operator.controller.settings import Settings
 from sluice_operator.controller.settings import settings_of as operator_settings
+from support.charts.helm import Object, alone, named, profile, rendered
 
 SET_ELSEWHERE = {"identity", "kubeconfig", "bind", "ledger_token_file", "lease_namespace"}
 

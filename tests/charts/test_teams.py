@@ -7,8 +7,6 @@ from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 import pytest
-from control_plane import ControlPlane
-from helm_charts import CHARTS, ChartValues, HelmError, alone, named, rendered, run
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import MODEL_DEPLOYMENT
@@ -22,7 +20,8 @@ from sluice_operator.controller.settings import read_settings, settings_of
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import missing_permissions
 from sluice_operator.types import GateQuery
-from team_cluster import (
+from support.charts.helm import CHARTS, ChartValues, HelmError, alone, named, rendered, run
+from support.charts.team_cluster import (
     PAGE,
     TEAMS,
     ask_api_server,
@@ -34,6 +33,7 @@ from team_cluster import (
     read_secret,
     team_ledgers,
 )
+from support.kube.control_plane import ControlPlane
 
 
 @pytest.fixture(scope="module")

@@ -9,15 +9,15 @@ from pathlib import Path
 
 import pytest
 import yaml
-from helm_charts import CHARTS, ChartValues, Object, alone, named, profile, rendered
-from house import ROOT
 from prometheus_client import CollectorRegistry
-from prometheus_server import programs
 from sluice_ledger.server.metrics import Metrics
 from sluice_monitor.server.metrics import MonitorCollector, build_registry
 from sluice_operator.controller.metrics import Metrics as OperatorMetrics
 from sluice_operator.controller.settings import Settings
 from sluice_operator.seldon.autoscaler import METRIC
+from support.charts.helm import CHARTS, ChartValues, Object, alone, named, profile, rendered
+from support.house import ROOT
+from support.prometheus.server import programs
 
 FILES = CHARTS / "prometheus" / "files"
 RULES = ("recording.yaml", "alerting.yaml", "monitor.yaml")

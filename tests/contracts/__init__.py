@@ -1,1 +1,1 @@
-"""A package, so that those below it do not take the names of helpers in tests/support."""
+"""Contract suites. Each double and the real system must pass the same cases."""

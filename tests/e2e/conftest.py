@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 
 import pytest
-from image_pod import KubectlError
-from stack import Stack, kubeconfig_in, make_room, take_away
-from stack_training import Trainer
+from support.stack.image_pod import KubectlError
+from support.stack.installation import Stack, kubeconfig_in, make_room, take_away
+from support.stack.training import Trainer
 
 SECONDS: dict[str, float] = {}
 

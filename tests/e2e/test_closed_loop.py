@@ -1,7 +1,7 @@
 import subprocess
 import sys
 
-from house import ROOT
+from support.house import ROOT
 
 
 def test_on_a_laptop_drift_ends_in_a_promotion_and_a_worse_model_is_taken_back():

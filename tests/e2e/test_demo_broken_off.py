@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterator
 
 import pytest
-from eventually import eventually
-from small_demo import Performance, write_small_demo
+from support.cli.small_demo import Performance, write_small_demo
+from support.eventually import eventually
 
 ENDED = "interrupted; everything that was started has ended"
 MOMENTS: dict[str, Callable[[Performance], object]] = {

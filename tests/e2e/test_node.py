@@ -8,9 +8,9 @@ import subprocess
 from uuid import uuid4
 
 import pytest
-from eventually import eventually
-from house import version
-from image_pod import NODE, Container, KubectlError, Pod, kubectl
+from support.eventually import eventually
+from support.house import version
+from support.stack.image_pod import NODE, Container, KubectlError, Pod, kubectl
 
 COUNTS = """
 import itertools, time

@@ -13,16 +13,16 @@ from functools import partial
 
 import httpx
 import pytest
-from control_plane import programs
-from eventually import eventually
-from helm_charts import HelmError
-from image_pod import KubectlError, kubectl
-from page_command import commands_of_page
-from stack import NAMESPACE, RUNS, Stack
-from stack_packages import Shelf
-from stack_rollout import Deployment
-from stack_training import WEAK, Trainer, left_behind, versions
-from stack_users import Plan, Users, request_of
+from support.charts.helm import HelmError
+from support.cli.page_command import commands_of_page
+from support.eventually import eventually
+from support.kube.control_plane import programs
+from support.stack.image_pod import KubectlError, kubectl
+from support.stack.installation import NAMESPACE, RUNS, Stack
+from support.stack.packages import Shelf
+from support.stack.rollout import Deployment
+from support.stack.training import WEAK, Trainer, left_behind, versions
+from support.stack.users import Plan, Users, request_of
 
 MODEL = "tumours"
 FIRST_PREDICTION_SECONDS = 600.0

@@ -8,10 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 import yaml
-from eventually import eventually
-from image_pod import kubectl
-from stack import NAMESPACE, RUNS, Object, Stack
-from stack_flights import (
+from support.eventually import eventually
+from support.stack.flights import (
     MINUTES,
     MODEL,
     SECONDS,
@@ -22,9 +20,11 @@ from stack_flights import (
     start_webhook,
     write_source,
 )
-from stack_rollout import Deployment
-from stack_training import BUCKET, Trainer, read_aliases
-from stack_users import Users
+from support.stack.image_pod import kubectl
+from support.stack.installation import NAMESPACE, RUNS, Object, Stack
+from support.stack.rollout import Deployment
+from support.stack.training import BUCKET, Trainer, read_aliases
+from support.stack.users import Users
 
 FIRST, BETTER, WORSE = (f"models:/{MODEL}/{number}" for number in (1, 2, 3))
 pytestmark = pytest.mark.timeout(1500)

@@ -7,9 +7,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from eventually import eventually
-from house import ROOT
-from serving_process import free_ports
+from support.eventually import eventually
+from support.house import ROOT
+from support.serving.process import free_ports
 
 UV = ROOT / ".uv" / "bin" / "uv"
 FILES = re.compile(r"`(\S+\.(?:py|yaml))`[^`]*?\n\n```(?:python|yaml)\n(.*?)```", re.DOTALL)

@@ -5,8 +5,8 @@ import secrets
 from collections.abc import Iterator
 
 import pytest
-from house import ROOT, version
-from image_pod import KubectlError, kubectl
+from support.house import ROOT, version
+from support.stack.image_pod import KubectlError, kubectl
 
 
 @pytest.fixture(scope="session", name="version")

@@ -3,17 +3,17 @@
 import json
 
 import pytest
-from eventually import eventually
-from image_pod import Container, KubectlError, Pod, support
 from sluice_components.validate.component import validate
+from support.eventually import eventually
+from support.stack.image_pod import Container, KubectlError, Pod, support
 
 SERVED = "late-trips"
 pytestmark = pytest.mark.timeout(900)
 MAKE = """
 from pathlib import Path
-from package_making import trip_package
+from support.models.package_making import trip_package
 from sluice_components.serving_test.stage import ModelPackage, ServingDemands, run_serving_test
-from training_rows import trips
+from support.data.training_rows import trips
 print(trip_package(Path("/made")))
 demands = ServingDemands(serving_test={"duration": "1s", "timeout": "1m"})
 report = run_serving_test(ModelPackage.open("/made/package"), trips(20), demands)
@@ -22,7 +22,7 @@ assert (report.engine, report.refusals) == ("onnx", ()), report
 TABLE = """
 from pathlib import Path
 from sluice_components.dataset import write_frame
-from training_rows import trips
+from support.data.training_rows import trips
 write_frame(trips(50), Path("/made/raw"))
 """
 WATCHED = """
@@ -89,7 +89,7 @@ def serving(namespace: str, version: str, starts: dict[str, float]) -> Pod:
         },
         mounts={"/made": "work", "/var/lib/sluice/spool": "tmp"},
     )
-    files = support("package_making.py", "training_rows.py")
+    files = support("models/package_making.py", "data/training_rows.py")
     pod = Pod(
         namespace=namespace,
         name="serving",
@@ -180,7 +180,7 @@ def test_a_step_runs_as_kubeflow_starts_it(
             args=["--executor_input", executor_input(), "--function_to_execute", "validate"],
             mounts=mounts,
         ),
-        files=support("training_rows.py"),
+        files=support("data/training_rows.py"),
     )
     pod.start()
     began, *_, ended, output = pod.succeeds().strip().split("\n")
@@ -210,7 +210,7 @@ def wrapper(namespace: str, version: str, starts: dict[str, float]) -> Pod:
             },
             mounts={"/made": "work", "/var/lib/sluice/spool": "tmp"},
         ),
-        files=support("package_making.py", "training_rows.py"),
+        files=support("models/package_making.py", "data/training_rows.py"),
     )
     pod.start()
     pod.answers(9000, "/health/status", within=300)

@@ -4,10 +4,10 @@ import json
 from datetime import datetime
 
 import pytest
-from eventually import eventually
-from helm_charts import run
-from house import ROOT
-from image_pod import KubectlError, kubectl
+from support.charts.helm import run
+from support.eventually import eventually
+from support.house import ROOT
+from support.stack.image_pod import KubectlError, kubectl
 
 pytestmark = pytest.mark.timeout(600)
 

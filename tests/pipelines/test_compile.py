@@ -14,7 +14,7 @@ from sluice_pipelines.manifest import (
 )
 from sluice_pipelines.settings import MOST_PARALLEL, ClusterSettings
 from sluice_pipelines.train import ClusterTarget
-from training_projects import tumour_project
+from support.data.training_projects import tumour_project
 
 FLIGHTS = Path(__file__).parents[2] / "examples" / "flights" / "sluice.yaml"
 STEPS = ["evaluate", "fingerprint", "ingest", "package", "register", "split", "train", "validate"]

@@ -9,9 +9,6 @@ import numpy as np
 import pandas as pd
 import pytest
 import yaml
-from command_line import sluice
-from laptop_simulated import wanted
-from mlflow_server import mlflow_server
 from sluice_cli.impact.completion import list_names
 from sluice_cli.impact.graph import build_graph, find_readers
 from sluice_cli.impact.models import read_registry
@@ -26,6 +23,9 @@ from sluice_pipelines.progress import StepState
 from sluice_pipelines.runner import run_local
 from sluice_pipelines.settings import parse_settings
 from sluice_pipelines.train import ClusterTarget
+from support.cli.command_line import sluice
+from support.local.simulated import wanted
+from support.models.mlflow_server import mlflow_server
 
 pytestmark = pytest.mark.timeout(600)
 PROJECT = """

@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pandas as pd
 import pytest
-from eventually import eventually
 from kfp import local
 from sluice_components.evaluation_report import Evaluation
 from sluice_components.notify.stage import WEBHOOK
@@ -25,8 +24,9 @@ from sluice_pipelines.progress import Step, StepState
 from sluice_pipelines.runner import TrainingResult, Workspace, run_local
 from sluice_pipelines.settings import STEPS, ClusterSettings
 from sluice_pipelines.train import ClusterTarget, training_pipeline
-from training_projects import tumour_project, tumour_rows
-from webhook import listener
+from support.data.training_projects import tumour_project, tumour_rows
+from support.eventually import eventually
+from support.servers.webhook import listener
 
 NAME = "tumours"
 

@@ -10,9 +10,6 @@ from pathlib import Path
 
 import pytest
 import yaml
-from eventually import eventually
-from kubeflow_double import kubeflow_double
-from retraining_world import Deployed
 from sluice_components.registry import connect, set_champion
 from sluice_monitor.retraining.kubeflow import train_in_kubeflow
 from sluice_monitor.retraining.launcher import REQUEST_VARIABLE, Report, Request
@@ -20,7 +17,10 @@ from sluice_monitor.retraining.process import WORKER, build_local_retrainer
 from sluice_monitor.retraining.training import TrainingOptions, carry_out
 from sluice_operator.laptop.home import Home
 from sluice_pipelines.settings import ClusterSettings
-from training_projects import tumour_project, write_tumour_project
+from support.data.training_projects import tumour_project, write_tumour_project
+from support.eventually import eventually
+from support.kubeflow.double import kubeflow_double
+from support.monitor.retraining_world import Deployed
 
 REQUEST = Request(
     name="one",

@@ -5,7 +5,6 @@ from contextlib import closing
 
 import pandas as pd
 import pytest
-from review_rows import enqueue, review_row
 from rich.console import Console
 from sluice_cli.training import print_result
 from sluice_ledger.records import Label
@@ -15,7 +14,8 @@ from sluice_pipelines.manifest import compile_pipeline
 from sluice_pipelines.module_runner import start_module_runner
 from sluice_pipelines.runner import run_local
 from sluice_pipelines.verification import make_again
-from training_projects import tumour_project, tumour_rows
+from support.data.training_projects import tumour_project, tumour_rows
+from support.ledger.review_rows import enqueue, review_row
 
 pytestmark = pytest.mark.timeout(900)
 

@@ -14,7 +14,7 @@ from sluice_pipelines.manifest import compile_pipeline
 from sluice_pipelines.module_runner import start_module_runner
 from sluice_pipelines.settings import ClusterSettings
 from sluice_pipelines.train import ClusterTarget, build_arguments
-from training_projects import tumour_project, write_tumour_project
+from support.data.training_projects import tumour_project, write_tumour_project
 
 
 def demand(milliseconds):

@@ -1,7 +1,6 @@
 """A search inside of the pipeline: on all cores, or in the steps of a cluster."""
 
 import pytest
-from package_making import trip_project
 from sluice_components.registry import connect, folder_at
 from sluice_package.package import ModelPackage
 from sluice_pipelines.forked_steps import run_steps_in_forks
@@ -17,7 +16,8 @@ from sluice_pipelines.runner import (
 )
 from sluice_pipelines.settings import ClusterSettings
 from sluice_pipelines.train import ClusterTarget, training_pipeline
-from training_rows import trips
+from support.data.training_rows import trips
+from support.models.package_making import trip_project
 
 pytestmark = pytest.mark.timeout(900)
 RANGES = {"C": {"low": 0.01, "high": 10.0, "log": True}, "max_iter": 321}

@@ -12,7 +12,7 @@ from sluice_package.seal import seal
 from sluice_pipelines.errors import RecordError
 from sluice_pipelines.runner import TrainingResult, Workspace, run_local
 from sluice_pipelines.verification import STEPS, make_again
-from training_projects import tumour_project, tumour_rows
+from support.data.training_projects import tumour_project, tumour_rows
 from typer.testing import CliRunner
 
 pytestmark = pytest.mark.timeout(900)

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from scenario import Story, blocks_of, rewritten
+from support.rollout.scenario import Story, blocks_of, rewritten
 
 STORIES = sorted(Path(__file__).parent.glob("*.txt"))
 

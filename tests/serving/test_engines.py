@@ -13,24 +13,24 @@ import grpc
 import httpx
 import numpy as np
 import pytest
-from bomb import Bomb
-from eventually import eventually
-from loan_requests import one_loan, request_of
 from mlserver.grpc import dataplane_pb2 as pb
-from packages import loan_model, loans, seal_loans, write_model
 from prometheus_client.parser import text_string_to_metric_families
-from seldon_agent import seldon_server
-from serving_process import Server, running
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_serving.binary_tensors import pack_tensor
+from support.eventually import eventually
+from support.models.bomb import Bomb
+from support.models.packages import loan_model, loans, seal_loans, write_model
+from support.seldon.agent import seldon_server
+from support.serving.loan_requests import one_loan, request_of
+from support.serving.process import Server, running
 
 ROOT = Path(__file__).parents[2]
 ENGINES = ("onnx", "original")
 COMPILE = """
 import pathlib, sys
-from packages import LOAN_CONTRACT, loan_model, loans
+from support.models.packages import LOAN_CONTRACT, loan_model, loans
 from sluice_components.compile import compile_model
 compile_model(loan_model(), LOAN_CONTRACT, loans(), pathlib.Path(sys.argv[1]))
 """
@@ -62,7 +62,7 @@ def compiled(tmp_path_factory):
     folder = tmp_path_factory.mktemp("compiled")
     write_model(folder, loan_model())
     command = [ROOT / ".venv" / "bin" / "python", "-E", "-c", COMPILE, folder]
-    subprocess.run(command, cwd=ROOT / "tests" / "support", check=True)
+    subprocess.run(command, cwd=ROOT / "tests", check=True)
     return folder
 
 

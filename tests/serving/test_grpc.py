@@ -4,15 +4,15 @@ import cloudpickle
 import grpc
 import numpy as np
 import pytest
-from loan_requests import one_loan, request_of
 from mlserver.grpc import dataplane_pb2 as pb
 from mlserver.grpc.converters import ModelInferRequestConverter
 from mlserver.grpc.dataplane_pb2_grpc import GRPCInferenceServiceStub
 from mlserver.types import InferenceRequest
-from packages import LOAN_COLUMNS, loan_model, loan_package, loans
-from serving_process import Server, running
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer
+from support.models.packages import LOAN_COLUMNS, loan_model, loan_package, loans
+from support.serving.loan_requests import one_loan, request_of
+from support.serving.process import Server, running
 
 FRAME = loans(200, seed=21)[[column.name for column in LOAN_COLUMNS.columns]]
 

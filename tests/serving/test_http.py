@@ -15,10 +15,10 @@ import httpx
 import numpy as np
 import pytest
 import tritonclient.http as triton
-from eventually import eventually
-from loan_requests import one_loan, request_of
-from packages import LOAN_COLUMNS, loan_model, loan_package, loans
-from serving_process import Server, running
+from support.eventually import eventually
+from support.models.packages import LOAN_COLUMNS, loan_model, loan_package, loans
+from support.serving.loan_requests import one_loan, request_of
+from support.serving.process import Server, running
 
 FRAME = loans(40, seed=8)[[column.name for column in LOAN_COLUMNS.columns]].dropna()
 INFER = "/v2/models/loans/infer"

@@ -4,10 +4,10 @@ import signal
 import subprocess
 
 import pytest
-from loan_requests import one_loan
-from packages import loan_package
-from serving_process import Server, running
 from sluice_ledger.sqlite.store import SqliteLedger
+from support.models.packages import loan_package
+from support.serving.loan_requests import one_loan
+from support.serving.process import Server, running
 
 
 def test_what_an_unloaded_model_has_left_is_shipped_once_the_ledger_is_back(tmp_path):

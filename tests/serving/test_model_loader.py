@@ -3,13 +3,20 @@ import sys
 
 import cloudpickle
 import pytest
-from packages import LOAN_COLUMNS, ML_MODEL, loan_model, loans, seal_loans, write_model
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer
 from sluice_package.model_code import import_text, name_module
 from sluice_package.package import ModelPackage
 from sluice_serving.errors import RefusedPackageError
 from sluice_serving.model_loader import load_model
+from support.models.packages import (
+    LOAN_COLUMNS,
+    ML_MODEL,
+    loan_model,
+    loans,
+    seal_loans,
+    write_model,
+)
 from xgboost import XGBClassifier
 
 FRAME = loans(50)[[column.name for column in LOAN_COLUMNS.columns]]

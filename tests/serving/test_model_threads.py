@@ -2,10 +2,10 @@ import asyncio
 import threading
 
 import pytest
-from eventually import eventually
 from sluice_serving import model_threads
 from sluice_serving.errors import FailedModelError, ModelTimeoutError, OverloadedModelError
 from sluice_serving.model_threads import MAX_THREADS, ModelThreads
+from support.eventually import eventually
 
 
 def test_an_endless_loop_is_ended_at_its_deadline():

@@ -7,18 +7,18 @@ from contextlib import closing
 import grpc
 import numpy as np
 import pytest
-from eventually import eventually
-from loan_requests import one_loan
 from mlserver.grpc.converters import ModelInferRequestConverter
 from mlserver.grpc.dataplane_pb2_grpc import GRPCInferenceServiceStub
 from mlserver.types import InferenceRequest
-from packages import LOAN_CONTRACT, amount_package, loan_package, loan_profile, loans
-from serving_process import Server, running
 from sluice_package.answer_profile import AnswerProfile
 from sluice_package.package import ModelPackage
 from sluice_package.predictor import Predictions, load_predictor
 from sluice_serving.output_guard import OutputGuard
 from sluice_serving.output_limits import OutputSpec, build_class_limits, choose_max_share
+from support.eventually import eventually
+from support.models.packages import LOAN_CONTRACT, amount_package, loan_package, loan_profile, loans
+from support.serving.loan_requests import one_loan
+from support.serving.process import Server, running
 
 LOWEST, HIGHEST = loans()["amount"].min(), loans()["amount"].max()
 ANSWERS = {

@@ -2,7 +2,6 @@ import sys
 
 import numpy as np
 import pytest
-from packages import LOAN_COLUMNS, LOAN_CONTRACT, loan_model, loans
 from sklearn.base import BaseEstimator, ClassifierMixin
 from sklearn.calibration import CalibratedClassifierCV
 from sklearn.dummy import DummyRegressor
@@ -23,6 +22,7 @@ from sklearn.tree import DecisionTreeClassifier
 from sluice_package.contract import Contract
 from sluice_serving.errors import FailedModelError, RefusedPackageError
 from sluice_serving.predictor import Predictor, predict_is_argmax
+from support.models.packages import LOAN_COLUMNS, LOAN_CONTRACT, loan_model, loans
 
 FRAME = loans(400, seed=9)[[column.name for column in LOAN_COLUMNS.columns]]
 

@@ -2,11 +2,11 @@ import itertools
 import threading
 
 import pytest
-from eventually import eventually
 from sluice_ledger.spool import Spool
 from sluice_serving.metrics import DROPPED, SPOOL_ERRORS, LedgerMetrics
 from sluice_serving.predictor import Predictions
 from sluice_serving.recorder import FLUSH_SECONDS, AnsweredRequest, RevisionLabels, SpoolWriter
+from support.eventually import eventually
 
 revisions = (f"r{number}" for number in itertools.count())
 

@@ -3,12 +3,12 @@ from typing import Any
 
 import pandas as pd
 import pytest
-from packages import LOAN_CONTRACT
 from sluice_package.contract import Contract
 from sluice_package.profile import profile_frame
 from sluice_package.schema import Column, ColumnType, Schema
 from sluice_serving.errors import RejectedRequestError
 from sluice_serving.request_parser import RequestParser
+from support.models.packages import LOAN_CONTRACT
 
 
 @dataclass

@@ -7,13 +7,18 @@ import pickle
 import numpy as np
 import pytest
 import sklearn
-from bomb import Bomb
-from loan_requests import one_loan, request_of
 from mlserver import ModelSettings
 from mlserver.errors import MLServerError
 from mlserver.settings import ModelParameters
 from mlserver.types import InferenceRequest
-from packages import (
+from sklearn.linear_model import LogisticRegression
+from sklearn.pipeline import make_pipeline
+from sklearn.preprocessing import OneHotEncoder
+from sluice_package.contract import Contract, PredictionInterval
+from sluice_package.schema import Column, ColumnType, Schema
+from sluice_serving.runtime import SluiceModel
+from support.models.bomb import Bomb
+from support.models.packages import (
     LOAN_COLUMNS,
     LOAN_CONTRACT,
     amount_package,
@@ -23,12 +28,7 @@ from packages import (
     seal_loans,
     write_model,
 )
-from sklearn.linear_model import LogisticRegression
-from sklearn.pipeline import make_pipeline
-from sklearn.preprocessing import OneHotEncoder
-from sluice_package.contract import Contract, PredictionInterval
-from sluice_package.schema import Column, ColumnType, Schema
-from sluice_serving.runtime import SluiceModel
+from support.serving.loan_requests import one_loan, request_of
 
 FRAME = loans(50, seed=4)[[column.name for column in LOAN_COLUMNS.columns]]
 

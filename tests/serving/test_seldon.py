@@ -7,13 +7,13 @@ from concurrent.futures import ThreadPoolExecutor
 import grpc
 import httpx
 import pytest
-from bomb import Bomb
-from eventually import eventually
-from ledger_content import answers_to
-from loan_requests import one_loan
 from mlserver.grpc import dataplane_pb2
-from packages import loan_package
-from seldon_agent import seldon_server
+from support.eventually import eventually
+from support.ledger.content import answers_to
+from support.models.bomb import Bomb
+from support.models.packages import loan_package
+from support.seldon.agent import seldon_server
+from support.serving.loan_requests import one_loan
 
 MODEL = "loans-4f2a91c3_1"
 numbers = itertools.count()

@@ -9,12 +9,12 @@ import subprocess
 
 import httpx
 import pytest
-from bomb import Bomb
-from eventually import eventually
-from ledger_content import answers_to
-from loan_requests import one_loan
-from packages import loan_package
-from serving_process import MLSERVER, free_ports
+from support.eventually import eventually
+from support.ledger.content import answers_to
+from support.models.bomb import Bomb
+from support.models.packages import loan_package
+from support.serving.loan_requests import one_loan
+from support.serving.process import MLSERVER, free_ports
 
 START_SECONDS = 240.0
 

@@ -11,9 +11,9 @@ import grpc
 import httpx
 import pytest
 from mlserver.grpc.dataplane_pb2 import ModelInferRequest, ModelInferResponse
-from seldon_one.executor import executor
-from serving_process import free_ports
 from sluice_serving.request_id import is_mirrored
+from support.seldon_one.executor import executor
+from support.serving.process import free_ports
 
 INFER = "/inference.GRPCInferenceService/ModelInfer"
 

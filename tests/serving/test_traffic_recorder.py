@@ -10,10 +10,7 @@ from uuid import uuid4
 import numpy as np
 import pandas as pd
 import pytest
-from eventually import eventually
-from loan_requests import one_loan, request_of
 from mlserver.types import InferenceRequest
-from packages import LOAN_CONTRACT, amount_package, loan_package, loans, seal_loans, write_model
 from prometheus_client import REGISTRY
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.url import open_ledger, sqlite_url
@@ -34,6 +31,16 @@ from sluice_serving.review_sampler import BURST_ROWS, ReviewSampler
 from sluice_serving.settings import RuntimeSettings
 from sluice_serving.summary_queue import MAX_SUMMARIES, SummaryQueue
 from sluice_serving.traffic_recorder import TrafficRecorder
+from support.eventually import eventually
+from support.models.packages import (
+    LOAN_CONTRACT,
+    amount_package,
+    loan_package,
+    loans,
+    seal_loans,
+    write_model,
+)
+from support.serving.loan_requests import one_loan, request_of
 
 DAY = 86_400
 LOANS = loans()

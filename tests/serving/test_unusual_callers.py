@@ -7,10 +7,10 @@ import socket
 from http.client import HTTPResponse
 
 import pytest
-from loan_requests import one_loan
-from packages import loan_package
-from serving_process import Server, running
 from sluice_serving.model_threads import shield_quietly
+from support.models.packages import loan_package
+from support.serving.loan_requests import one_loan
+from support.serving.process import Server, running
 
 BODY = json.dumps(one_loan()).encode()
 

@@ -12,13 +12,13 @@ import pytest
 HERE = find_spec("seldon_core") is not None
 collect_ignore_glob = [] if HERE else ["*"]
 if HERE:
-    from wrapper_process import TRAINING_PYTHON, made_by
+    from support.serving.wrapper_process import TRAINING_PYTHON, made_by
 
 TRIPS = """
 import json, sys
 from pathlib import Path
-from package_making import trip_package
-from training_rows import FEATURES, trips
+from support.models.package_making import trip_package
+from support.data.training_rows import FEATURES, trips
 from sluice_package.package import ModelPackage
 import pickle
 

@@ -7,9 +7,9 @@ import sqlite3
 from contextlib import closing
 
 import pytest
-from eventually import eventually
-from ledger_content import recorded
-from wrapper_process import Wrapper, running
+from support.eventually import eventually
+from support.ledger.content import recorded
+from support.serving.wrapper_process import Wrapper, running
 
 TRIP = {"data": {"names": ["distance", "hour", "carrier"], "ndarray": [[900.0, 20, "BB"]]}}
 

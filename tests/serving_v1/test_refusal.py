@@ -1,13 +1,13 @@
 """What must not be served is not unpickled, and nobody ever listens for it."""
 
 import pytest
-from wrapper_process import WORKER_PYTHON, Wrapper, made_by, running
+from support.serving.wrapper_process import WORKER_PYTHON, Wrapper, made_by, running
 
 BOMB = """
 import json
 from pathlib import Path
-from bomb import Bomb
-from packages import loan_package
+from support.models.bomb import Bomb
+from support.models.packages import loan_package
 
 folder = Path({folder!r})
 print(json.dumps(loan_package(folder / "package", Bomb(folder / "exploded"))))

@@ -5,11 +5,11 @@ import math
 import grpc
 import httpx
 import pytest
-from eventually import eventually
 from google.protobuf import json_format
-from ledger_content import answers_to
 from seldon_core.proto.prediction_pb2 import SeldonMessage
-from wrapper_process import Wrapper, running
+from support.eventually import eventually
+from support.ledger.content import answers_to
+from support.serving.wrapper_process import Wrapper, running
 
 REVISION = "trips-4f2a91c3"
 BODY_BYTES = 2_000_000

@@ -9,19 +9,19 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from canned_api import APPS, NAMESPACED, operator_deployment, site_of
-from eventually import eventually
-from ledger_service import service
-from mlflow_server import mlflow_server
-from postgres_server import PostgresServer, postgres
-from prometheus_exporter import Exporter, exporter
-from prometheus_gate import gate_before
-from prometheus_server import PrometheusServer
-from seldon_envoy import RouteEnvoy
 from sluice_cli.doctor import prometheus, seldon
 from sluice_cli.doctor.installation import Installation
 from sluice_cli.doctor.result import CheckResult, CheckStatus
 from sluice_cli.doctor.service import check_ledger, check_mlflow
+from support.eventually import eventually
+from support.kube.canned_api import APPS, NAMESPACED, operator_deployment, site_of
+from support.ledger.postgres_server import PostgresServer, postgres
+from support.ledger.service import service
+from support.models.mlflow_server import mlflow_server
+from support.prometheus.exporter import Exporter, exporter
+from support.prometheus.gate import gate_before
+from support.prometheus.server import PrometheusServer
+from support.seldon.envoy import RouteEnvoy
 
 SETTINGS = {
     "prometheus_url": "http://sluice-prometheus:9090",

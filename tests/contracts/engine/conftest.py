@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 import pytest
-from engine_world import EngineWorld, mlserver_world, standin_world
+from support.local.engine_world import EngineWorld, mlserver_world, standin_world
 
 MAKERS = {"stand-in": standin_world, "mlserver": mlserver_world}
 

@@ -7,15 +7,15 @@ from concurrent.futures import ThreadPoolExecutor
 
 import httpx
 import pytest
-from access_world import AccessWorld, list_bad_credentials, list_requests
-from control_plane_identity import Authority
-from engine_world import local_engine
-from eventually import eventually
-from identity_provider import IdentityProvider
-from laptop_specs import spec
 from sluice_operator.laptop.gateway_sync import GatewaySync
 from sluice_operator.types import DesiredTraffic
-from standin_runtime import StandInRuntime, received, standin
+from support.eventually import eventually
+from support.gateway.access_world import AccessWorld, list_bad_credentials, list_requests
+from support.gateway.identity_provider import IdentityProvider
+from support.kube.control_plane_identity import Authority
+from support.local.engine_world import local_engine
+from support.local.standin_runtime import StandInRuntime, received, standin
+from support.rollout.specs import spec
 
 PROVIDER = IdentityProvider()
 

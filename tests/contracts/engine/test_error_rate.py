@@ -4,11 +4,11 @@ import os
 import signal
 
 import pytest
-from engine_world import DEPLOYMENT, EngineWorld, standin_world
-from eventually import eventually
 from sluice_operator.evidence.envoy import EnvoyEvidence
 from sluice_operator.types import Arm, GateQuery, Window
-from standin_runtime import behave
+from support.eventually import eventually
+from support.local.engine_world import DEPLOYMENT, EngineWorld, standin_world
+from support.local.standin_runtime import behave
 
 
 @pytest.fixture

@@ -11,13 +11,13 @@ from pathlib import Path
 
 import httpx
 import pytest
-from engine_world import DEPLOYMENT, EngineWorld, local_engine, standin_world
-from eventually import eventually
 from sluice_operator.errors import PortTakenError, ServingEngineError
 from sluice_operator.local.engine import LocalEngine, LocalEngineConfig
 from sluice_operator.local.free_ports import PortPool
 from sluice_operator.types import DesiredTraffic, Revision, Routes
-from standin_runtime import StandInRuntime, behave, received, standin
+from support.eventually import eventually
+from support.local.engine_world import DEPLOYMENT, EngineWorld, local_engine, standin_world
+from support.local.standin_runtime import StandInRuntime, behave, received, standin
 
 
 @pytest.fixture
@@ -338,7 +338,7 @@ def test_an_engine_whose_envoy_cannot_start_says_why_and_leaves_nothing(tmp_path
 PARENT = """
     import sys, time
     from pathlib import Path
-    from engine_world import standin_world
+    from support.local.engine_world import standin_world
     with standin_world(Path(sys.argv[1])) as world:
         world.settle(world.both())
         print(world.url, flush=True)
@@ -353,7 +353,7 @@ def test_no_process_is_left_when_the_parent_ends(tmp_path, ending):
         stdout=subprocess.PIPE,
         stderr=subprocess.DEVNULL,
         text=True,
-        env={**os.environ, "PYTHONPATH": "tests/support"},
+        env={**os.environ, "PYTHONPATH": "tests"},
     )
     assert parent.stdout
     url = parent.stdout.readline().strip()

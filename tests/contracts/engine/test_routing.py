@@ -5,10 +5,10 @@ import time
 
 import httpx
 import pytest
-from engine_world import DEPLOYMENT, EngineWorld
-from eventually import eventually
 from sluice_operator.errors import UnsupportedRoutingError
 from sluice_operator.types import DesiredTraffic, Revision, Routes, ServingStatus
+from support.eventually import eventually
+from support.local.engine_world import DEPLOYMENT, EngineWorld
 
 
 def test_all_requests_go_to_stable_when_the_candidate_has_no_weight(world: EngineWorld):

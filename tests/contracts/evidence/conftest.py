@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 import pytest
-from evidence_world import (
+from support.rollout.evidence_world import (
     EvidenceWorld,
     Ledgered,
     envoy_world,

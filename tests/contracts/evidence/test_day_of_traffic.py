@@ -6,10 +6,10 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
-from prometheus_server import PrometheusServer, prometheus
 from sluice_cli.rehearse.prometheus_baseline import measure_baseline
 from sluice_operator.api.load import parse
 from sluice_operator.errors import SpecError
+from support.prometheus.server import PrometheusServer, prometheus
 
 STABLE, OLD, OTHER = "churn-0000000a", "churn-0000000b", "fraud-0000000c"
 MINUTES = 26 * 60

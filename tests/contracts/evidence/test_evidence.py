@@ -2,12 +2,12 @@
 
 from dataclasses import replace
 
-from eventually import eventually
-from evidence_world import Ledgered
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import update
 from sluice_operator.types import Arm, Verdict, Window
+from support.eventually import eventually
+from support.rollout.evidence_world import Ledgered
 
 NOTHING = Arm(total=0, bad=0)
 

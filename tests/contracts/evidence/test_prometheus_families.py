@@ -4,15 +4,15 @@ from collections.abc import Iterator
 from datetime import timedelta
 
 import pytest
-from eventually import eventually
-from prometheus_asking import CANDIDATE, STABLE, ask
-from prometheus_families import Families
-from prometheus_server import PrometheusServer, prometheus
 from sluice_operator.controller.factory import SERIES
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.metric_names import MetricNames
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
+from support.eventually import eventually
+from support.prometheus.asking import CANDIDATE, STABLE, ask
+from support.prometheus.families import Families
+from support.prometheus.server import PrometheusServer, prometheus
 
 GATES = {
     "ErrorRate": {},

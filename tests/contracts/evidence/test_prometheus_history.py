@@ -6,9 +6,6 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
-from prometheus_asking import ask, question
-from prometheus_fleet import CANDIDATE, STABLE
-from prometheus_server import PrometheusServer, prometheus
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.metric_names import (
     RUNTIME,
@@ -18,6 +15,9 @@ from sluice_operator.evidence.prometheus.metric_names import (
 )
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
+from support.prometheus.asking import ask, question
+from support.prometheus.fleet import CANDIDATE, STABLE
+from support.prometheus.server import PrometheusServer, prometheus
 
 MINUTES = 15 * 60
 RESTART = 400

@@ -5,12 +5,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from control_plane_identity import Authority
-from eventually import eventually
-from prometheus_asking import CANDIDATE, STABLE, ask, counts
-from prometheus_exporter import Exporter, exporter
-from prometheus_gate import gate_before
-from prometheus_server import PrometheusServer, prometheus
 from sluice_cli.local_server import build_prometheus_sources
 from sluice_cli.rehearse.prometheus_baseline import measure_baseline
 from sluice_operator.api.load import parse
@@ -22,6 +16,12 @@ from sluice_operator.evidence.prometheus.metric_names import SELDON_V2
 from sluice_operator.evidence.prometheus.response import PrometheusError
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from sluice_operator.types import Counters
+from support.eventually import eventually
+from support.kube.control_plane_identity import Authority
+from support.prometheus.asking import CANDIDATE, STABLE, ask, counts
+from support.prometheus.exporter import Exporter, exporter
+from support.prometheus.gate import gate_before
+from support.prometheus.server import PrometheusServer, prometheus
 
 CHURN = parse(
     {

@@ -5,16 +5,16 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import pytest
-from eventually import eventually
-from prometheus_asking import ask, question
-from prometheus_exporter import BUCKETS, Exporter, exporter
-from prometheus_fleet import CANDIDATE, STABLE
-from prometheus_server import PrometheusServer, prometheus
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.metric_names import SELDON_V2
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from sluice_operator.types import Counters, Window
+from support.eventually import eventually
+from support.prometheus.asking import ask, question
+from support.prometheus.exporter import BUCKETS, Exporter, exporter
+from support.prometheus.fleet import CANDIDATE, STABLE
+from support.prometheus.server import PrometheusServer, prometheus
 
 PAIR = Counters(bad='orders_failed_total{shop="north"}', total='orders_total{shop="north"}')
 

@@ -9,13 +9,13 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import httpx
 import pytest
-from eventually import eventually
-from seldon_gateway import address, cluster, running_envoy
 from sluice_operator.api.fallback import Fallback
 from sluice_operator.api.outputs import Outputs
 from sluice_operator.gateway.fallback import STATS_TAGS, build_filters, build_route_config
 from sluice_operator.local.envoy_admin import EnvoyAdmin
 from sluice_operator.local.free_ports import PortPool
+from support.eventually import eventually
+from support.seldon.gateway import address, cluster, running_envoy
 
 TYPES = "type.googleapis.com/envoy.extensions.filters"
 DEFAULT = {"value": 'n/a "é" %s', "datatype": "BYTES"}

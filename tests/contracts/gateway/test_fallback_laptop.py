@@ -5,13 +5,13 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from engine_world import DEPLOYMENT, LOAN, standin_world
-from eventually import eventually
 from sluice_operator.api.fallback import Fallback
 from sluice_operator.evidence.envoy import EnvoyEvidence
 from sluice_operator.local.envoy_config import GatewaySettings
 from sluice_operator.types import Arm, DesiredTraffic, GateQuery
-from standin_runtime import behave
+from support.eventually import eventually
+from support.local.engine_world import DEPLOYMENT, LOAN, standin_world
+from support.local.standin_runtime import behave
 
 DEFAULT = {"value": "0", "datatype": "INT64"}
 

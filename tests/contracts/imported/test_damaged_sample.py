@@ -3,8 +3,8 @@
 import pickle
 
 import pytest
-from command_line import sluice
-from foreign_models import TRAIN, fit_pipeline
+from support.cli.command_line import sluice
+from support.models.foreign_models import TRAIN, fit_pipeline
 
 
 @pytest.mark.parametrize(("written", "warns"), [("007", False), ("7", True)])

@@ -10,9 +10,14 @@ from pathlib import Path
 import numpy as np
 import pandas as pd
 import pytest
-from command_line import sluice
-from eventually import eventually
-from foreign_models import (
+from sluice_components.evaluate.champion import load_champion
+from sluice_components.registry import connect
+from sluice_package.example_requests import DATATYPES
+from sluice_package.package import ModelPackage
+from sluice_package.reference import Reference
+from support.cli.command_line import sluice
+from support.eventually import eventually
+from support.models.foreign_models import (
     INPUTS,
     KINDS,
     LIVE,
@@ -22,12 +27,7 @@ from foreign_models import (
     make_rows,
     save_function,
 )
-from serving_process import Server, running
-from sluice_components.evaluate.champion import load_champion
-from sluice_components.registry import connect
-from sluice_package.example_requests import DATATYPES
-from sluice_package.package import ModelPackage
-from sluice_package.reference import Reference
+from support.serving.process import Server, running
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of the libraries that save the models
 NO_SERVER = {"SLUICE_SERVING_PYTHON": "absent"}

@@ -4,13 +4,13 @@ import pickle
 
 import pandas as pd
 import pytest
-from command_line import sluice
 from sklearn.compose import make_column_transformer
 from sklearn.datasets import load_diabetes
 from sklearn.linear_model import LogisticRegression, Ridge
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer, OneHotEncoder, StandardScaler
 from sluice_package.package import ModelPackage
+from support.cli.command_line import sluice
 
 ROWS = load_diabetes(as_frame=True, scaled=False).frame[["age", "bmi", "bp", "target"]]
 INPUTS = ROWS.drop(columns="target")

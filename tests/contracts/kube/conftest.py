@@ -6,9 +6,9 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from control_plane import ControlPlane
-from kube_faults import FaultPlan, FaultyCluster
-from kube_world import ClusterWorld, folder_world, memory_world, real_world
+from support.kube.control_plane import ControlPlane
+from support.kube.faults import FaultPlan, FaultyCluster
+from support.kube.world import ClusterWorld, folder_world, memory_world, real_world
 
 
 @pytest.fixture(scope="package")

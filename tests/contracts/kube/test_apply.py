@@ -1,8 +1,8 @@
 """How every cluster carries out server-side apply."""
 
 import pytest
-from kube_world import THING, ClusterWorld
 from sluice_kube.errors import ConflictError
+from support.kube.world import THING, ClusterWorld
 
 
 def test_apply_makes_what_is_missing(world: ClusterWorld) -> None:

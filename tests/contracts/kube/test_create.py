@@ -3,9 +3,9 @@
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from kube_world import OTHER, THING, ClusterWorld
 from sluice_kube.errors import AlreadyExistsError
 from sluice_kube.resources import resource_version
+from support.kube.world import OTHER, THING, ClusterWorld
 
 
 def test_a_new_object_is_numbered(world: ClusterWorld) -> None:

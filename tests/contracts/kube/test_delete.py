@@ -1,9 +1,9 @@
 """How every cluster lets objects go."""
 
 import pytest
-from kube_world import THING, ClusterWorld
 from sluice_kube.errors import ConflictError, InvalidError, NotFoundError
 from sluice_kube.resources import resource_version
+from support.kube.world import THING, ClusterWorld
 
 
 def with_finalizer(world: ClusterWorld) -> dict:

@@ -1,8 +1,8 @@
 """What every cluster answers when it is asked."""
 
 import pytest
-from kube_world import ABSENT, OTHER, THING, ClusterWorld
 from sluice_kube.errors import ForbiddenError, KindNotInstalledError
+from support.kube.world import ABSENT, OTHER, THING, ClusterWorld
 
 
 def names(bodies) -> list[str]:

@@ -3,9 +3,9 @@
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from kube_world import THING, ClusterWorld
 from sluice_kube.errors import ConflictError, KindNotInstalledError, NotFoundError
 from sluice_kube.resources import LEASE
+from support.kube.world import THING, ClusterWorld
 
 
 def test_a_replacement_is_whole(world: ClusterWorld) -> None:

@@ -12,16 +12,16 @@ from tempfile import TemporaryDirectory
 from uuid import uuid4
 
 import pytest
-from eventually import eventually
 from kfp import Client, compiler, dsl
-from kubeflow_double import KubeflowDouble, kubeflow_double
-from kubeflow_retry import Attempt, defaults_of_our_chart
 from sluice_components.image import IMAGE
 from sluice_pipelines.errors import KubeflowNotFoundError
 from sluice_pipelines.kubeflow.client import Kubeflow, UploadedVersion
 from sluice_pipelines.kubeflow.run_status import RunStatus
 from sluice_pipelines.manifest import compile_pipeline
-from training_projects import tumour_project
+from support.data.training_projects import tumour_project
+from support.eventually import eventually
+from support.kubeflow.double import KubeflowDouble, kubeflow_double
+from support.kubeflow.retry import Attempt, defaults_of_our_chart
 
 REAL = os.environ.get("SLUICE_KFP_HOST", "")
 ACCOUNT = "pipeline-runner"

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 import pytest
-from laptop_world import Laptop, laptop_in
+from support.local.world import Laptop, laptop_in
 
 
 @pytest.fixture(scope="module")

@@ -1,11 +1,11 @@
 """`sluice up` follows an alias in the registry of its workspace."""
 
-from eventually import eventually
-from laptop_world import IMMEDIATE, NAME, START_SECONDS, laptop_in
 from sluice_cli.model_registry import tracking_uri
 from sluice_components.registry import CHAMPION, DIGEST_TAG, connect, version_by_alias
 from sluice_operator.local.envoy_config import ROUTE_HEADER
 from sluice_package.manifest import read_manifest
+from support.eventually import eventually
+from support.local.world import IMMEDIATE, NAME, START_SECONDS, laptop_in
 
 
 def test_the_version_that_the_alias_moves_to_answers_and_becomes_champion(tmp_path):

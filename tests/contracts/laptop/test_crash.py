@@ -5,8 +5,8 @@ import signal
 import time
 from contextlib import suppress
 
-from eventually import eventually
-from laptop_world import WATCHED_HALF, canary, is_alive
+from support.eventually import eventually
+from support.local.world import WATCHED_HALF, canary, is_alive
 
 STEADY = {
     "strategy": canary({"setWeight": 50}, {"pause": {}}, {"setWeight": 100}, ungated=True),

@@ -4,8 +4,8 @@ import shutil
 
 import httpx
 import pytest
-from eventually import eventually
-from laptop_world import START_SECONDS, WATCHED_HALF, laptop_in
+from support.eventually import eventually
+from support.local.world import START_SECONDS, WATCHED_HALF, laptop_in
 
 
 @pytest.fixture

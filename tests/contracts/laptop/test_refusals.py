@@ -1,8 +1,8 @@
 """What people mistype: exit status 1, a message that names it, and no traceback."""
 
 import pytest
-from laptop_world import ERRORS, Laptop, canary
 from sluice_operator.api.load import parse
+from support.local.world import ERRORS, Laptop, canary
 
 FALLING = {"strategy": canary({"setWeight": 50}, {"setWeight": 10}), "gates": [ERRORS]}
 UNKNOWN_GATE = {

@@ -4,11 +4,11 @@ import json
 import time
 
 import httpx
-from eventually import eventually
-from laptop_world import ERRORS, START_SECONDS, WATCHED_HALF, canary, is_alive
 from sluice_kube.resources import ROLLOUT_RUN
 from sluice_operator.controller.journal import compress, decompress
-from terminal import Screen
+from support.cli.terminal import Screen
+from support.eventually import eventually
+from support.local.world import ERRORS, START_SECONDS, WATCHED_HALF, canary, is_alive
 
 HALF_THEN_APPROVAL = {
     "strategy": canary({"setWeight": 50}, {"approval": {}}, {"setWeight": 100}, ungated=True),

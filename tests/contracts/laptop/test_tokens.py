@@ -5,10 +5,10 @@ from contextlib import suppress
 from functools import partial
 
 import httpx
-from command_line import sluice
-from eventually import eventually
-from laptop_world import IMMEDIATE, START_SECONDS, Laptop
-from packages import loan_package
+from support.cli.command_line import sluice
+from support.eventually import eventually
+from support.local.world import IMMEDIATE, START_SECONDS, Laptop
+from support.models.packages import loan_package
 
 HOST = "127.0.0.2"
 

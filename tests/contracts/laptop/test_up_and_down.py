@@ -6,9 +6,9 @@ import subprocess
 
 import httpx
 import pytest
-from laptop_world import Laptop, children_of, is_alive
-from serving_process import free_ports
 from sluice_operator.laptop.lock import lock_owner_pid
+from support.local.world import Laptop, children_of, is_alive
+from support.serving.process import free_ports
 
 
 @pytest.fixture

@@ -4,7 +4,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from ledger_world import FullLedger, LedgerWorld, postgres_world, service_world, sqlite_world
+from support.ledger.world import (
+    FullLedger,
+    LedgerWorld,
+    postgres_world,
+    service_world,
+    sqlite_world,
+)
 
 MAKERS = {"sqlite": sqlite_world, "postgres": postgres_world, "service": service_world}
 

@@ -3,10 +3,10 @@
 from collections.abc import Callable
 
 import pytest
-from ledger_rows import answered, happened, truth
-from ledger_world import FullLedger, LedgerWorld
 from sluice_ledger.records import CohortOutcomes, KpiDefinition, MaturityQuery, WorthOutcomes
 from sluice_ledger.ticks import TICK_SECONDS
+from support.ledger.rows import answered, happened, truth
+from support.ledger.world import FullLedger, LedgerWorld
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 HOUR = 3600.0

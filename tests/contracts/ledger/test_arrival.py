@@ -1,9 +1,9 @@
 """What a ledger keeps of what is handed in: once, all or none, for good."""
 
 import pytest
-from ledger_rows import answered, truth
-from ledger_world import FullLedger
 from sluice_ledger.records import Conflicts, PairedOutcomes, Prediction
+from support.ledger.rows import answered, truth
+from support.ledger.world import FullLedger
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 

@@ -1,11 +1,11 @@
 """A ledger that takes blocks keeps what their rows say."""
 
 import pytest
-from ledger_rows import truth
-from ledger_world import service_world, sqlite_world
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
 from sluice_ledger.errors import RefusedError
 from sluice_ledger.records import Score, ScoreBins
+from support.ledger.rows import truth
+from support.ledger.world import service_world, sqlite_world
 
 ODD = 'a "b", \\ 注\n😀'
 

@@ -6,15 +6,15 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from eventually import eventually
-from ledger_rows import answered, truth
-from ledger_service import ServiceProcess
-from ledger_world import postgres_size
-from postgres_server import PostgresServer, postgres
 from sluice_ledger.errors import StoreError
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.shipper import Shipper
 from sluice_ledger.spool import Spool
+from support.eventually import eventually
+from support.ledger.postgres_server import PostgresServer, postgres
+from support.ledger.rows import answered, truth
+from support.ledger.service import ServiceProcess
+from support.ledger.world import postgres_size
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 BATCHES = 60

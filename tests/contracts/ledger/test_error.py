@@ -1,8 +1,6 @@
 """How far the numbers of regressions were from the truth, in each form of the ledger."""
 
 import pytest
-from ledger_rows import answered, truth
-from ledger_world import FullLedger
 from sluice_ledger.errors import RefusedError
 from sluice_ledger.records import (
     CohortErrors,
@@ -12,6 +10,8 @@ from sluice_ledger.records import (
     PairQuery,
     Target,
 )
+from support.ledger.rows import answered, truth
+from support.ledger.world import FullLedger
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 HOUR = 3600.0

@@ -6,10 +6,10 @@ from typing import Any
 
 import httpx
 import pytest
-from ledger_rows import truth
-from ledger_service import Address, service, token_of
-from ledger_world import new_database
 from sluice_ledger.errors import RefusedError
+from support.ledger.rows import truth
+from support.ledger.service import Address, service, token_of
+from support.ledger.world import new_database
 
 BODY_BYTES = 200_000
 WAITING_BYTES = 1 << 20

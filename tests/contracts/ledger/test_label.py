@@ -1,11 +1,11 @@
 """Labels in each form of the ledger: how they are read, refused and corrected."""
 
 import pytest
-from ledger_rows import answered, happened, truth
-from ledger_world import FullLedger
 from sluice_ledger.batch import Contradiction
 from sluice_ledger.errors import RefusedError
 from sluice_ledger.records import Label, MaturityQuery, Target
+from support.ledger.rows import answered, happened, truth
+from support.ledger.world import FullLedger
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 

@@ -6,7 +6,6 @@ from contextlib import closing
 from dataclasses import replace
 
 import pytest
-from ledger_rows import answered, document_key, queued, reviewed, summarized, truth
 from sluice_ledger.errors import RefusedError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import (
@@ -22,6 +21,7 @@ from sluice_ledger.monitoring import (
     SummaryPage,
 )
 from sluice_ledger.records import Target
+from support.ledger.rows import answered, document_key, queued, reviewed, summarized, truth
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 STATE = document_key("state", "shop/ü &x")

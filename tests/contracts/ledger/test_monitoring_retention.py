@@ -5,12 +5,12 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from ledger_rows import answered, document_key, queued, reviewed, summarized, truth
-from ledger_world import Hands, new_database
 from sluice_ledger.batch import RecordBatch, RequestSubject, sha256_digest
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.sql_monitoring import DAY_SECONDS, EXPIRED_AT_ONCE
 from sluice_ledger.sqlite.store import SqliteLedger
+from support.ledger.rows import answered, document_key, queued, reviewed, summarized, truth
+from support.ledger.world import Hands, new_database
 
 STABLE = "churn-a"
 

@@ -6,11 +6,11 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from threading import Thread
 
 import pytest
-from ledger_rows import document_key, queued, reviewed, summarized, truth
-from ledger_service import TOKENS, Address, service
-from ledger_world import new_database
 from sluice_ledger.errors import LedgerError, OutdatedServiceError, RefusedError
 from sluice_ledger.http_client import HttpLedger
+from support.ledger.rows import document_key, queued, reviewed, summarized, truth
+from support.ledger.service import TOKENS, Address, service
+from support.ledger.world import new_database
 
 BODY_BYTES = 200_000
 REFERENCE, STATE, POLICY = map(document_key, ("reference", "state", "review-policy"))

@@ -4,9 +4,9 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from ledger_rows import answered, truth
-from ledger_world import FullLedger, LedgerWorld
 from sluice_ledger.records import KpiDefinition, MaturityQuery
+from support.ledger.rows import answered, truth
+from support.ledger.world import FullLedger, LedgerWorld
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 WRITERS = 4

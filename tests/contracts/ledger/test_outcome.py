@@ -1,9 +1,9 @@
 """What gates are told about pairs and arms."""
 
 import pytest
-from ledger_rows import answered, truth
-from ledger_world import FullLedger
 from sluice_ledger.records import ArmOutcomes, PairedOutcomes, Prediction
+from support.ledger.rows import answered, truth
+from support.ledger.world import FullLedger
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 

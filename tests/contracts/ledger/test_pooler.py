@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 import pytest
-from ledger_rows import answered, truth
-from ledger_world import new_database
 from sluice_ledger.postgres.store import PostgresLedger
+from support.ledger.rows import answered, truth
+from support.ledger.world import new_database
 
 ENCRYPTION = {80877103, 80877104}
 """Questions for TLS and for GSSAPI, which come before the start."""

@@ -6,14 +6,14 @@ from datetime import date, timedelta
 
 import psycopg
 import pytest
-from ledger_rows import answered, happened, truth
-from ledger_world import new_database, postgres_size, shared_postgres
 from sluice_ledger.batch import RecordBatch, RequestSubject, sha256_digest
 from sluice_ledger.errors import LedgerError, RefusedError, StoreError
 from sluice_ledger.postgres import queries
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.records import Conflicts
 from sluice_ledger.url import open_ledger
+from support.ledger.rows import answered, happened, truth
+from support.ledger.world import new_database, postgres_size, shared_postgres
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 FIRST_DAY = date(2026, 3, 1)

@@ -2,8 +2,8 @@
 
 import random
 
-from ledger_rows import answered, happened
 from sluice_ledger.records import Conflicts, KpiOutcomes, PairedPredictions, PredictedClasses
+from support.ledger.rows import answered, happened
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 

@@ -1,8 +1,8 @@
 """Scores of answers: their deciles, and how many lie in each bin since a cursor."""
 
 import pytest
-from ledger_rows import answered
 from sluice_ledger.records import BinnedScores, Score, ScoreBins, ScoreDeciles
+from support.ledger.rows import answered
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 NUMBERS = ScoreBins(score=Score.NUMBER, edges=(-1.5, 2.0, 30.25))

@@ -8,10 +8,6 @@ from typing import Any
 import httpx
 import psycopg
 import pytest
-from eventually import eventually
-from ledger_rows import answered, truth
-from ledger_service import Address, service, token_of
-from ledger_world import new_database
 from sluice_ledger.errors import LedgerError, RefusedError, StoreError
 from sluice_ledger.http_client import HttpLedger, split_into_requests, token_reader
 from sluice_ledger.shipper import Shipper
@@ -19,6 +15,10 @@ from sluice_ledger.spool import Spool
 from sluice_ledger.url import open_ledger
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.types import GateQuery
+from support.eventually import eventually
+from support.ledger.rows import answered, truth
+from support.ledger.service import Address, service, token_of
+from support.ledger.world import new_database
 
 BODY_BYTES = 200_000
 WAITING_BYTES = 1 << 20

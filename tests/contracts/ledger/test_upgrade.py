@@ -5,8 +5,6 @@ from importlib.resources import files
 
 import psycopg
 import pytest
-from ledger_rows import answered, happened, queued, summarized, truth
-from ledger_world import Hands, shared_postgres
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.records import (
     CohortOutcomes,
@@ -17,6 +15,8 @@ from sluice_ledger.records import (
     ScoreBins,
     ScoreDeciles,
 )
+from support.ledger.rows import answered, happened, queued, summarized, truth
+from support.ledger.world import Hands, shared_postgres
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 HOUR = 3600.0

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 import pytest
-from mlflow_app import Mlflow, mlflow_in_process
+from support.models.mlflow_app import Mlflow, mlflow_in_process
 
 
 @pytest.fixture(scope="module")

@@ -4,9 +4,6 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
-from laptop_simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, uri, wanted
-from mlflow_app import digest_of
-from retraining_world import ScriptedLauncher
 from sluice_cli.model_registry import WorkspaceRegistry
 from sluice_cli.rollout_view import build_view
 from sluice_cli.rollouts import PROMOTED, UNDECIDED, exit_code
@@ -20,6 +17,9 @@ from sluice_operator.registry.interface import MAX_FAILURES
 from sluice_operator.registry.uri import RegisteredModel
 from sluice_operator.rollout.status import Phase
 from sluice_operator.types import ActionVerb
+from support.local.simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, uri, wanted
+from support.models.mlflow_app import digest_of
+from support.monitor.retraining_world import ScriptedLauncher
 
 CHALLENGER, CHAMPION = "models:/churn@challenger", "models:/churn@champion"
 BAKE = {"rollback": {"bake": "1h"}}

@@ -4,11 +4,6 @@ from dataclasses import dataclass
 
 import httpx
 import pytest
-from mlflow_app import URL, Mlflow
-from operator_seldon import CORE_2
-from operator_world import NAMESPACE, OperatorWorld
-from seldon_painter import SeldonPainter
-from seldon_states import Manner
 from sluice_operator.api.status import RegistryStatus
 from sluice_operator.api.v1alpha1 import BackendType
 from sluice_operator.controller.factory import SharedClients
@@ -18,6 +13,11 @@ from sluice_operator.controller.recorder import RunRecorder
 from sluice_operator.registry.follow import ResolvedSpec
 from sluice_operator.registry.sync import RegistrySync
 from sluice_operator.seldon.model_uri import ModelUriResolver
+from support.models.mlflow_app import URL, Mlflow
+from support.operator.seldon import CORE_2
+from support.operator.world import NAMESPACE, OperatorWorld
+from support.seldon.painter import SeldonPainter
+from support.seldon.states import Manner
 
 ALIAS = "models:/churn@challenger"
 AT_ONCE = {"strategy": {"type": "Immediate"}, "rollback": {"bake": "0s"}}

@@ -3,9 +3,13 @@
 from collections.abc import Callable, Iterator
 
 import pytest
-from eventually import eventually
-from seldon_double_engine import Driven
-from seldon_double_world import (
+from sluice_kube.errors import ConflictError
+from sluice_kube.resources import SELDON_EXPERIMENT, SELDON_MODEL, SELDON_SERVER
+from sluice_operator.api.v1alpha1 import Backend, Isolation
+from sluice_operator.types import DesiredTraffic, Routes
+from support.eventually import eventually
+from support.seldon.double_engine import Driven
+from support.seldon.double_world import (
     BACK_SECONDS,
     GIVE_UP_SECONDS,
     PAIR_CAPABILITY,
@@ -13,10 +17,6 @@ from seldon_double_world import (
     Pair,
     SeldonWorld,
 )
-from sluice_kube.errors import ConflictError
-from sluice_kube.resources import SELDON_EXPERIMENT, SELDON_MODEL, SELDON_SERVER
-from sluice_operator.api.v1alpha1 import Backend, Isolation
-from sluice_operator.types import DesiredTraffic, Routes
 
 OK, NOT_FOUND = 200, 404
 MANY, FEW = 300, 20

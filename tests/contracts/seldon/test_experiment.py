@@ -1,9 +1,9 @@
 """What Seldon accepts as an Experiment, and how it says that it does not."""
 
 import pytest
-from eventually import eventually
-from seldon_double_world import SETTLE_SECONDS, SeldonWorld
 from sluice_kube.resources import SELDON_EXPERIMENT, SELDON_MODEL
+from support.eventually import eventually
+from support.seldon.double_world import SETTLE_SECONDS, SeldonWorld
 
 FEW = 20
 

@@ -3,8 +3,8 @@
 import time
 
 import pytest
-from eventually import eventually
-from seldon_double_world import SeldonWorld
+from support.eventually import eventually
+from support.seldon.double_world import SeldonWorld
 
 FEW = 20
 REQUESTS = "seldon_model_infer_total"

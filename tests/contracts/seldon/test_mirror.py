@@ -1,9 +1,9 @@
 """Copies of requests."""
 
 import pytest
-from eventually import eventually
-from seldon_double_world import SETTLE_SECONDS, SeldonWorld
 from sluice_kube.resources import SELDON_EXPERIMENT
+from support.eventually import eventually
+from support.seldon.double_world import SETTLE_SECONDS, SeldonWorld
 
 MANY, FEW = 300, 20
 DEVIATIONS = 5

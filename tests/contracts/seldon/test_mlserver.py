@@ -3,14 +3,14 @@
 from collections.abc import Iterator
 
 import pytest
-from engine_world import LOAN
-from eventually import eventually
-from packages import loan_package
-from seldon_double.double import SeldonDouble
-from seldon_double_engine import Driven
-from seldon_double_world import GIVE_UP_SECONDS, SeldonWorld
 from sluice_kube.resources import SELDON_SERVER
 from sluice_operator.types import DesiredTraffic, Revision
+from support.eventually import eventually
+from support.local.engine_world import LOAN
+from support.models.packages import loan_package
+from support.seldon.double_engine import Driven
+from support.seldon.double_world import GIVE_UP_SECONDS, SeldonWorld
+from support.seldon_double.double import SeldonDouble
 
 OK = 200
 CAPABILITY = "sluice"

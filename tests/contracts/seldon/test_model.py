@@ -1,8 +1,8 @@
 """What Seldon makes of a Model."""
 
-from eventually import eventually
-from seldon_double_world import GIVE_UP_SECONDS, SETTLE_SECONDS, SeldonWorld
 from sluice_kube.resources import EPOCH_ANNOTATION, SELDON_EXPERIMENT, SELDON_MODEL
+from support.eventually import eventually
+from support.seldon.double_world import GIVE_UP_SECONDS, SETTLE_SECONDS, SeldonWorld
 
 OK, NOT_FOUND = 200, 404
 

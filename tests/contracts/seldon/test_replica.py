@@ -1,9 +1,9 @@
 """Models of several replicas, and model servers that come and go one by one."""
 
 import pytest
-from eventually import eventually
-from seldon_double_world import GIVE_UP_SECONDS, SETTLE_SECONDS, Pair, SeldonWorld
 from sluice_kube.resources import SELDON_MODEL
+from support.eventually import eventually
+from support.seldon.double_world import GIVE_UP_SECONDS, SETTLE_SECONDS, Pair, SeldonWorld
 
 OK, NOT_FOUND = 200, 404
 MANY, FEW = 60, 20

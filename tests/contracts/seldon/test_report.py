@@ -1,7 +1,7 @@
 """What Envoy reports of its routes, for this is what Sluice believes."""
 
 import pytest
-from seldon_double_world import SeldonWorld
+from support.seldon.double_world import SeldonWorld
 
 
 @pytest.fixture

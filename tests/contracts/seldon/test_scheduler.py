@@ -2,9 +2,9 @@
 
 import time
 
-from eventually import eventually
-from seldon_double_world import BACK_SECONDS, CAPABILITY, SETTLE_SECONDS, SeldonWorld
 from sluice_kube.resources import SELDON_MODEL
+from support.eventually import eventually
+from support.seldon.double_world import BACK_SECONDS, CAPABILITY, SETTLE_SECONDS, SeldonWorld
 
 OK, NOT_FOUND, UNAVAILABLE = 200, 404, 503
 FEW = 20

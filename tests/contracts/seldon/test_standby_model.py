@@ -3,15 +3,15 @@
 from contextlib import closing
 
 import httpx
-from engine_world import LOAN
-from eventually import eventually
-from seldon_double_engine import Driven
-from seldon_double_world import SETTLE_SECONDS, SeldonWorld
-from seldon_gateway import gateway_config, running_envoy
 from sluice_operator.api.fallback import Fallback
 from sluice_operator.gateway.fallback import build_filters, build_route_config, list_revisions
 from sluice_operator.local.free_ports import PortPool
 from sluice_operator.types import DesiredTraffic
+from support.eventually import eventually
+from support.local.engine_world import LOAN
+from support.seldon.double_engine import Driven
+from support.seldon.double_world import SETTLE_SECONDS, SeldonWorld
+from support.seldon.gateway import gateway_config, running_envoy
 
 
 def test_the_standby_answers_when_candidate_and_stable_fail(world: SeldonWorld, tmp_path):

@@ -1,9 +1,9 @@
 """Who answers whom."""
 
 import pytest
-from eventually import eventually
-from seldon_double_world import SETTLE_SECONDS, SeldonWorld
 from sluice_kube.resources import SELDON_EXPERIMENT, SELDON_MODEL
+from support.eventually import eventually
+from support.seldon.double_world import SETTLE_SECONDS, SeldonWorld
 
 OK, NOT_FOUND = 200, 404
 MANY, FEW = 300, 20

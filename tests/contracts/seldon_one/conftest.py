@@ -6,12 +6,12 @@ from pathlib import Path
 from uuid import uuid4
 
 import pytest
-from memory_api_server import MemoryApiServer
-from seldon_one.world import World, double
 from sluice_kube.client import KubernetesClient
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.login import login
 from sluice_kube.resources import SELDON_DEPLOYMENT, Kind, name_of
+from support.kube.memory_api_server import MemoryApiServer
+from support.seldon_one.world import World, double
 
 NAMESPACE = Kind(group="", version="v1", kind="Namespace", plural="namespaces", namespaced=False)
 

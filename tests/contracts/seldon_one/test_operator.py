@@ -1,9 +1,9 @@
 """When Seldon Core 1 moves traffic, and what makes it start Pods anew."""
 
 import pytest
-from seldon_one.world import DEPLOYMENT, TEMPLATE, World, predictor
 from sluice_kube.resources import SELDON_DEPLOYMENT
 from sluice_operator.types import Routes
+from support.seldon_one.world import DEPLOYMENT, TEMPLATE, World, predictor
 
 ONE, TWO = "churn-aaaaaaaa", "churn-bbbbbbbb"
 STABLE, CANDIDATE = (f"churn-{name}-0-model" for name in (ONE, TWO))

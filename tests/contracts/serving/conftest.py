@@ -1,11 +1,11 @@
 from pathlib import Path
 
 import pytest
-from mlflow_packages import mlflow_package
-from packages import loan_model
-from serving_process import Server, running
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer
+from support.models.mlflow_packages import mlflow_package
+from support.models.packages import loan_model
+from support.serving.process import Server, running
 
 
 @pytest.fixture(scope="session")

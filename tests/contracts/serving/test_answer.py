@@ -6,10 +6,10 @@ from pathlib import Path
 import httpx
 import numpy as np
 import pytest
-from eventually import eventually
-from ledger_content import rows
-from loan_requests import one_loan, request_of
-from packages import LOAN_COLUMNS, loans
+from support.eventually import eventually
+from support.ledger.content import rows
+from support.models.packages import LOAN_COLUMNS, loans
+from support.serving.loan_requests import one_loan, request_of
 
 FRAME = loans(300, seed=11)[[column.name for column in LOAN_COLUMNS.columns]]
 

@@ -5,11 +5,11 @@ import os
 from uuid import UUID
 
 import pytest
-from packages import LOAN_COLUMNS, loans
 from sluice_cli.main import app
 from sluice_cli.served_model import ServedModel
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
+from support.models.packages import LOAN_COLUMNS, loans
 from typer.testing import CliRunner
 
 NAMES = [column.name for column in LOAN_COLUMNS.columns]

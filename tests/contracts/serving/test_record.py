@@ -10,10 +10,10 @@ from collections import Counter
 from pathlib import Path
 
 import httpx
-from eventually import eventually
-from ledger_content import recorded
-from loan_requests import one_loan, request_of
-from packages import LOAN_COLUMNS, loans
+from support.eventually import eventually
+from support.ledger.content import recorded
+from support.models.packages import LOAN_COLUMNS, loans
+from support.serving.loan_requests import one_loan, request_of
 
 ROWS = loans(1000, seed=12)[[column.name for column in LOAN_COLUMNS.columns]]
 KILL_SECONDS = 0.5

@@ -5,7 +5,7 @@ import shutil
 
 import httpx
 import pytest
-from loan_requests import one_loan
+from support.serving.loan_requests import one_loan
 
 
 class Bomb:

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from add_ons import empty_cluster
-from stack import kubeconfig_in
+from support.stack.add_ons import empty_cluster
+from support.stack.installation import kubeconfig_in
 
 
 @pytest.fixture(scope="module")

@@ -5,15 +5,15 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from add_ons import empty_cluster
-from eventually import eventually
-from house import ROOT
-from image_pod import kubectl
-from stack import NAMESPACE, Stack, make_room, take_away
-from stack_packages import Shelf
-from stack_rollout import Deployment
-from stack_training import Trainer, claim_folder, read_aliases, register, versions
-from stack_users import Plan, Users
+from support.eventually import eventually
+from support.house import ROOT
+from support.stack.add_ons import empty_cluster
+from support.stack.image_pod import kubectl
+from support.stack.installation import NAMESPACE, Stack, make_room, take_away
+from support.stack.packages import Shelf
+from support.stack.rollout import Deployment
+from support.stack.training import Trainer, claim_folder, read_aliases, register, versions
+from support.stack.users import Plan, Users
 
 MODEL = "saved"
 EXAMPLES = ROOT / "examples" / "production" / "backup"

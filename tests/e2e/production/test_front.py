@@ -8,20 +8,20 @@ from dataclasses import dataclass
 
 import httpx
 import pytest
-from add_ons import enforcing_policies
-from eventually import eventually
-from front_site import EXAMPLES, build_certificate
-from image_pod import kubectl
-from laptop_packages import COMMON, asking
-from login_provider import CLIENT_SECRET
 from mlflow import MlflowClient
 from sluice_cli.doctor.checks import run_checks_with_login
 from sluice_cli.doctor.group import Group
 from sluice_cli.doctor.suggested_commands import SuggestedCommands
 from sluice_ledger.http_client import HttpLedger
 from sluice_ledger.records import Label
-from stack_front import Platform, running_platform
-from stack_teams import MODEL, Team, install_services, install_teams
+from support.eventually import eventually
+from support.gateway.front_site import EXAMPLES, build_certificate
+from support.gateway.login_provider import CLIENT_SECRET
+from support.local.packages import COMMON, asking
+from support.stack.add_ons import enforcing_policies
+from support.stack.front import Platform, running_platform
+from support.stack.image_pod import kubectl
+from support.stack.teams import MODEL, Team, install_services, install_teams
 
 MLFLOW, LEDGER = "https://mlflow.shop.example.com", "https://ledger.shop.example.com"
 INFER = f"https://models.shop.example.com/v2/models/{MODEL}/infer"

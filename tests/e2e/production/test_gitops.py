@@ -10,21 +10,29 @@ from pathlib import Path
 
 import pytest
 import yaml
-from add_ons import empty_cluster
-from control_plane import programs
-from eventually import eventually
-from gateway_users import Users, open_gateway
-from git_server import commit, serving_repository
-from gitops_controllers import BAD, GOOD, PAGE, WAITING, ArgoCd, Flux, list_kubectl_commands
-from gitops_tools import merge_values
-from house import ROOT
-from image_pod import kubectl
-from laptop_packages import COMMON, RARE
-from stack import FILES, NAMESPACE, PROFILE, Stack, install_double
-from stack_packages import Shelf
-from stack_rollout import Deployment
-from stack_training import Trainer, ask_registry, register
-from team_cluster import list_commands
+from support.charts.git_server import commit, serving_repository
+from support.charts.gitops_tools import merge_values
+from support.charts.team_cluster import list_commands
+from support.eventually import eventually
+from support.gateway.users import Users, open_gateway
+from support.house import ROOT
+from support.kube.control_plane import programs
+from support.local.packages import COMMON, RARE
+from support.stack.add_ons import empty_cluster
+from support.stack.gitops_controllers import (
+    BAD,
+    GOOD,
+    PAGE,
+    WAITING,
+    ArgoCd,
+    Flux,
+    list_kubectl_commands,
+)
+from support.stack.image_pod import kubectl
+from support.stack.installation import FILES, NAMESPACE, PROFILE, Stack, install_double
+from support.stack.packages import Shelf
+from support.stack.rollout import Deployment
+from support.stack.training import Trainer, ask_registry, register
 
 EXAMPLES = Path("examples", "production", "gitops")
 PLACEHOLDER = "https://git.example.com/platform/sluice.git"

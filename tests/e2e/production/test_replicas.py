@@ -13,15 +13,15 @@ from dataclasses import dataclass
 
 import pytest
 import yaml
-from add_ons import BASE, build_image, find_source
-from eventually import eventually
-from gateway_users import HEAD, Users, describe_failures, install_stack, upload_model
-from house import ROOT, version
-from image_pod import Container, KubectlError, Pod, kubectl
-from laptop_packages import COMMON, asking
-from stack import NAMESPACE, Stack, make_room
-from stack_rollout import Deployment
-from stack_training import Trainer, ask_registry
+from support.eventually import eventually
+from support.gateway.users import HEAD, Users, describe_failures, install_stack, upload_model
+from support.house import ROOT, version
+from support.local.packages import COMMON, asking
+from support.stack.add_ons import BASE, build_image, find_source
+from support.stack.image_pod import Container, KubectlError, Pod, kubectl
+from support.stack.installation import NAMESPACE, Stack, make_room
+from support.stack.rollout import Deployment
+from support.stack.training import Trainer, ask_registry
 
 NAME = "drained"
 RATE = 10.0

@@ -7,14 +7,14 @@ from urllib.parse import quote
 
 import pytest
 import yaml
-from add_ons import enforcing_policies
-from eventually import eventually
-from gateway_users import Users, describe_failures, open_gateway
-from house import ROOT, version
-from image_pod import Container, Pod, kubectl
-from stack_teams import MODEL, Team, install_services, install_teams
-from stack_training import BUCKET, claim_folder, read_aliases, versions
-from training_projects import tumour_rows, write_tumour_project
+from support.data.training_projects import tumour_rows, write_tumour_project
+from support.eventually import eventually
+from support.gateway.users import Users, describe_failures, open_gateway
+from support.house import ROOT, version
+from support.stack.add_ons import enforcing_policies
+from support.stack.image_pod import Container, Pod, kubectl
+from support.stack.teams import MODEL, Team, install_services, install_teams
+from support.stack.training import BUCKET, claim_folder, read_aliases, versions
 
 pytestmark = pytest.mark.timeout(1200)
 

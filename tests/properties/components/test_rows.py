@@ -20,7 +20,7 @@ from sluice_components.project.config import (
 )
 from sluice_components.split.stage import SplitPlan, split
 from sluice_components.validate.stage import validate
-from tables import contract
+from support.data.tables import contract
 
 SCHEMA = contract(
     id="integer",

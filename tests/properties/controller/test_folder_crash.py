@@ -4,7 +4,7 @@
 """
 
 import pytest
-from laptop_killed import Strike, play
+from support.local.killed import Strike, play
 
 
 @pytest.mark.parametrize("good", [True, False], ids=["good", "bad"])

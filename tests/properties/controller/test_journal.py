@@ -4,16 +4,16 @@ import base64
 import json
 
 import pytest
-from kube_faults import FaultPlan, Strike
-from kube_watch import WatchFaults
-from operator_storm import Storm, Weather
-from operator_story import STORIES
-from operator_world import CANARY, OperatorWorld
 from sluice_kube.resources import ROLLOUT_RUN
 from sluice_operator.controller import journal
 from sluice_operator.controller.journal import compress, decompress, entries_of
 from sluice_operator.rollout.replay import replay_entries
 from sluice_operator.simulation.behaviour import Behaviour
+from support.kube.faults import FaultPlan, Strike
+from support.kube.watch import WatchFaults
+from support.operator.storm import Storm, Weather
+from support.operator.story import STORIES
+from support.operator.world import CANARY, OperatorWorld
 
 ROUGH = Weather(
     plan=FaultPlan(kill_at=30, kill=Strike.LATE, before=0.1, after=0.1, late=0.1),

@@ -1,9 +1,9 @@
 """Somebody who edits the traffic object every second, for longer than the operator has patience."""
 
 import pytest
-from operator_storm import Storm, Weather
-from operator_story import KEY, STORIES
 from sluice_kube.resources import EVENT, MODEL_DEPLOYMENT
+from support.operator.storm import Storm, Weather
+from support.operator.story import KEY, STORIES
 
 VERSIONS = ("2.6.0", "1.17.1")
 STORY = STORIES["meddled again and again"]

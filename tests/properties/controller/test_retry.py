@@ -1,9 +1,9 @@
 """A package that is put right under the same URI, and a person who says Retry."""
 
 import pytest
-from operator_storm import Storm, Weather
-from operator_story import KEY, V1, V4_BROKEN
 from sluice_kube.resources import MODEL_DEPLOYMENT
+from support.operator.storm import Storm, Weather
+from support.operator.story import KEY, V1, V4_BROKEN
 
 VERSIONS = ("2.6.0", "2.10.2", "1.17.1")
 FIRST = ((0, "wants", V4_BROKEN), (100, "uploads", V4_BROKEN), (110, "asks", "Retry"))

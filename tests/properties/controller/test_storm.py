@@ -1,10 +1,10 @@
 """Every story in three weathers; the crash matrix in bench/controller has thousands more."""
 
 import pytest
-from kube_faults import FaultPlan, Strike
-from kube_watch import WatchFaults
-from operator_storm import Storm, Weather
-from operator_story import STORIES
+from support.kube.faults import FaultPlan, Strike
+from support.kube.watch import WatchFaults
+from support.operator.storm import Storm, Weather
+from support.operator.story import STORIES
 
 STALE = WatchFaults(lag=3, drop=0.1, duplicate=0.2, relist=0.1, stale=10)
 WEATHERS = {

@@ -5,11 +5,11 @@ from dataclasses import dataclass, field
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from prometheus_asking import ask, source_on
-from prometheus_fleet import CANDIDATE, STABLE, Fleet
 from sluice_operator.evidence.prometheus.increase import Cursor
 from sluice_operator.evidence.prometheus.source import PrometheusEvidence
 from sluice_operator.types import Window
+from support.prometheus.asking import ask, source_on
+from support.prometheus.fleet import CANDIDATE, STABLE, Fleet
 
 
 @dataclass

@@ -8,12 +8,12 @@ from itertools import product
 from math import prod
 
 import pytest
-from gate_windows import bins, edges, table
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import update
+from support.rollout.gate_windows import bins, edges, table
 
 ROUNDING = 1e-9
 SHIFT = GateHypotheses(metric="PredictionShift", margin=1.25)

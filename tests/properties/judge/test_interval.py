@@ -3,7 +3,6 @@
 from math import log
 
 import numpy as np
-from gate_windows import arms, some_arm, some_arms, some_pairs
 from hypothesis import given
 from hypothesis import strategies as st
 from scipy.stats import binom
@@ -12,6 +11,7 @@ from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import update
 from sluice_operator.judge.verdict import estimate_effect
 from sluice_operator.types import Window
+from support.rollout.gate_windows import arms, some_arm, some_arms, some_pairs
 
 RELATIVE = GateHypotheses(margin=2.0)
 ABSOLUTE = GateHypotheses(comparison="Absolute", margin=0.05)

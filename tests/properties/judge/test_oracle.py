@@ -5,7 +5,6 @@ from math import log
 
 import numpy as np
 import pytest
-from gate_windows import some_arms, some_pairs
 from hypothesis import given
 from hypothesis import strategies as st
 from scipy.special import betainc
@@ -13,6 +12,7 @@ from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import update
 from sluice_operator.types import Arm, Window
+from support.rollout.gate_windows import some_arms, some_pairs
 
 UPWARD = [Decimal(50) ** (Decimal(k) / 64) for k in range(1, 65)]
 DOWNWARD = [Decimal(5) ** (Decimal(k) / 64 - 1) for k in range(64)]

@@ -4,7 +4,15 @@ import json
 
 import numpy as np
 import pytest
-from gate_windows import (
+from hypothesis import given
+from hypothesis import strategies as st
+from sluice_operator.judge.e_values import log_e_value
+from sluice_operator.judge.evidence import Evidence
+from sluice_operator.judge.hypothesis import GateHypotheses
+from sluice_operator.judge.registry import choose_test
+from sluice_operator.judge.update import reset_safety, update, update_all
+from sluice_operator.types import Pairs, Verdict, Window
+from support.rollout.gate_windows import (
     arms,
     outage,
     some_arms,
@@ -17,14 +25,6 @@ from gate_windows import (
     some_tables,
     some_worth,
 )
-from hypothesis import given
-from hypothesis import strategies as st
-from sluice_operator.judge.e_values import log_e_value
-from sluice_operator.judge.evidence import Evidence
-from sluice_operator.judge.hypothesis import GateHypotheses
-from sluice_operator.judge.registry import choose_test
-from sluice_operator.judge.update import reset_safety, update, update_all
-from sluice_operator.types import Pairs, Verdict, Window
 
 RELATIVE = GateHypotheses(margin=2.0, min_samples=10)
 ABSOLUTE = GateHypotheses(comparison="Absolute", margin=0.05, min_samples=10)

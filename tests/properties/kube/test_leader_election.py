@@ -4,7 +4,7 @@ from random import Random
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from kube_election import CALM, Election, Weather
+from support.kube.election import CALM, Election, Weather
 
 RATES = (0.85, 0.95, 1.0, 1.1, 1.2)
 """1.2 / 0.85 is below 15 s / 10 s, the bound up to which leaders do not overlap."""

@@ -5,7 +5,6 @@ from datetime import date
 
 from hypothesis import given
 from hypothesis import strategies as st
-from ledger_rows import answered, happened, truth
 from sluice_ledger.batch import RecordBatch
 from sluice_ledger.postgres.aggregate import Aggregator
 from sluice_ledger.postgres.commit_rows import (
@@ -18,6 +17,7 @@ from sluice_ledger.postgres.commit_rows import (
     RowKey,
 )
 from sluice_ledger.records import KpiEvent, Label, Prediction
+from support.ledger.rows import answered, happened, truth
 
 Record = Prediction | Label | KpiEvent
 REVISIONS = ("churn-a", "churn-b", "churn-c")

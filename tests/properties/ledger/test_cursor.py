@@ -6,11 +6,11 @@ from pathlib import Path
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from ledger_rows import answered, truth
-from ledger_world import FullLedger, new_database
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.records import Label, Prediction
 from sluice_ledger.sqlite.store import SqliteLedger
+from support.ledger.rows import answered, truth
+from support.ledger.world import FullLedger, new_database
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 LOOK = "look"

@@ -10,12 +10,12 @@ from datetime import timedelta
 
 from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
-from rollout_life import PLANS, TRIAL, Happening, Life, a_life, lives, spec_of, trials
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.reconcile import Reconciliation
 from sluice_operator.rollout.replay import status_from_json, status_to_json
 from sluice_operator.rollout.status import IDLE_PHASES, TRIAL_PHASES, Outcome, Phase, Status
 from sluice_operator.types import ActionVerb, Routes, Verdict
+from support.rollout.life import PLANS, TRIAL, Happening, Life, a_life, lives, spec_of, trials
 
 UNREMEMBERED = [Happening(kind="ask", value=(ActionVerb.PAUSE, "v1"))] * 2
 """Requests that do not fit: that each was told so must be remembered before the next is read."""

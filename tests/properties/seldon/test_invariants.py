@@ -6,14 +6,14 @@ from dataclasses import dataclass, field
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from seldon_states import Manner, refusal
-from seldon_world import DEPLOYMENT, NAMESPACE, ONE, THREE, TWO, SeldonWorld
 from sluice_kube.errors import ConflictError, SluiceError
 from sluice_kube.resources import SELDON_DEPLOYMENT, SELDON_EXPERIMENT, SELDON_MODEL, SELDON_SERVER
 from sluice_operator.api.v1alpha1 import Backend, Isolation
 from sluice_operator.seldon.objects import epoch_of
 from sluice_operator.seldon.version import V1, V2
 from sluice_operator.types import DesiredTraffic
+from support.seldon.states import Manner, refusal
+from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, THREE, TWO, SeldonWorld
 
 REVISIONS = (ONE, TWO, THREE)
 PERCENT = st.sampled_from((0, 1, 10, 50, 99, 100))

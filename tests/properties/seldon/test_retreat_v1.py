@@ -4,10 +4,10 @@ from dataclasses import replace
 
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from seldon_states import Manner
-from seldon_world import NAMESPACE, ONE, TWO, SeldonWorld, only
 from sluice_operator.seldon.version import V1
 from sluice_operator.types import DesiredTraffic
+from support.seldon.states import Manner
+from support.seldon.world import NAMESPACE, ONE, TWO, SeldonWorld, only
 
 REPLICAS = 3
 TRIED = DesiredTraffic(stable=ONE, candidate=TWO, epoch=1)

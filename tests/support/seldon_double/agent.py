@@ -15,11 +15,12 @@ from dataclasses import dataclass
 from typing import Any, Self, TypeVar
 
 from aiohttp import ClientError, web
-from seldon_double.agent_metric import AgentMetrics
-from seldon_double.backend import Answer, Backend, LoadError, Request
-from seldon_double.envoy_table import Address
-from seldon_double.release import Release
 from sluice_operator.local.free_ports import LOOPBACK, PortPool
+
+from support.seldon_double.agent_metric import AgentMetrics
+from support.seldon_double.backend import Answer, Backend, LoadError, Request
+from support.seldon_double.envoy_table import Address
+from support.seldon_double.release import Release
 
 MODEL_HEADER = "seldon-model"
 INTERNAL_HEADER = "seldon-internal-model"

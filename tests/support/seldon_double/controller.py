@@ -5,14 +5,15 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Any
 
-from seldon_double import status
-from seldon_double.experiment import Experiment, RefusedError, Share
-from seldon_double.registry import ModelSpec
-from seldon_double.release import Release
-from seldon_double.scheduler import Scheduler
 from sluice_kube.errors import ConflictError, NotFoundError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import SELDON_EXPERIMENT, SELDON_MODEL, Kind, Object, name_of
+
+from support.seldon_double import status
+from support.seldon_double.experiment import Experiment, RefusedError, Share
+from support.seldon_double.registry import ModelSpec
+from support.seldon_double.release import Release
+from support.seldon_double.scheduler import Scheduler
 
 FINALIZERS = {
     SELDON_MODEL: "seldon.model.finalizer",

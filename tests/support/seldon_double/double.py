@@ -14,19 +14,20 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Self
 
-from seldon_double import status
-from seldon_double.agent import Host, Replica
-from seldon_double.backend import LoadError
-from seldon_double.controller import Controller
-from seldon_double.floor import Floor, ServerAgent, replicas_of
-from seldon_double.mesh import Mesh, Site
-from seldon_double.registry import Version
-from seldon_double.release import Release
-from seldon_double.scheduler import Scheduler
-from seldon_double.secret import located
 from sluice_kube.errors import ClusterError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import SELDON_SERVER, Object, name_of
+
+from support.seldon_double import status
+from support.seldon_double.agent import Host, Replica
+from support.seldon_double.backend import LoadError
+from support.seldon_double.controller import Controller
+from support.seldon_double.floor import Floor, ServerAgent, replicas_of
+from support.seldon_double.mesh import Mesh, Site
+from support.seldon_double.registry import Version
+from support.seldon_double.release import Release
+from support.seldon_double.scheduler import Scheduler
+from support.seldon_double.secret import located
 
 START_SECONDS = 40.0
 CAPABILITIES = ("mlserver", "lightgbm", "mlflow", "python", "sklearn", "xgboost")

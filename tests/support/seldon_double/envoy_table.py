@@ -11,8 +11,8 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from seldon_double.release import Release
-from seldon_double.scheduler import Route, Split
+from support.seldon_double.release import Release
+from support.seldon_double.scheduler import Route, Split
 
 DATA, MIRROR, ADMIN = "listener_0", "listener_1", "admin"
 MODEL_HEADER = "seldon-model"

@@ -1,16 +1,17 @@
-"""Where model servers run: processes of this machine here, Pods in `seldon_double.pod_floor`."""
+"""Run model servers as local processes. See `pod_floor` for running them as Pods."""
 
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, Protocol
 
-from seldon_double.agent import Agent, Doors, Host, Replica
-from seldon_double.backend import Backend, LightBackend
-from seldon_double.envoy_table import Address
-from seldon_double.ml_server import MlServerProcess
-from seldon_double.release import Release
 from sluice_kube.resources import Object, name_of
 from sluice_operator.local.free_ports import PortPool
+
+from support.seldon_double.agent import Agent, Doors, Host, Replica
+from support.seldon_double.backend import Backend, LightBackend
+from support.seldon_double.envoy_table import Address
+from support.seldon_double.ml_server import MlServerProcess
+from support.seldon_double.release import Release
 
 START_SECONDS = 30.0
 

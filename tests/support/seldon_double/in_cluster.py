@@ -1,4 +1,4 @@
-"""Seldon Core in a namespace of a real cluster: `python -m seldon_double.in_cluster`.
+"""Seldon Core in a namespace of a real cluster: `python -m support.seldon_double.in_cluster`.
 
 One program in place of Seldon's operator, scheduler and Envoy; model servers run as Pods. It stops
 with an error when it cannot go on, so that its Pod is started again.
@@ -9,12 +9,13 @@ import signal
 import threading
 from pathlib import Path
 
-from seldon_double.double import Ground, SeldonDouble
-from seldon_double.mesh import Site
-from seldon_double.pod_floor import PodFloor
-from seldon_double.release import RELEASES
 from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.login import login
+
+from support.seldon_double.double import Ground, SeldonDouble
+from support.seldon_double.mesh import Site
+from support.seldon_double.pod_floor import PodFloor
+from support.seldon_double.release import RELEASES
 
 TURN_SECONDS = 0.2
 """Each turn asks the API server for five lists."""

@@ -8,15 +8,16 @@ from pathlib import Path
 from typing import Any, Self
 
 import httpx
-from eventually import eventually
-from seldon_double import envoy_table
-from seldon_double.envoy_table import ADMIN, DATA, MIRROR, Address, Addresses
-from seldon_double.release import Release
-from seldon_double.scheduler import Route
 from sluice_operator.local.envoy_admin import parse_clusters
 from sluice_operator.local.free_ports import LOOPBACK, PortPool
 from sluice_operator.local.process import Process
 from sluice_operator.local.watched_file import write_watched_json
+
+from support.eventually import eventually
+from support.seldon_double import envoy_table
+from support.seldon_double.envoy_table import ADMIN, DATA, MIRROR, Address, Addresses
+from support.seldon_double.release import Release
+from support.seldon_double.scheduler import Route
 
 START_SECONDS = 30.0
 IN_FORCE_SECONDS = 0.5

@@ -8,9 +8,10 @@ from pathlib import Path
 from typing import Any
 
 import aiohttp
-from seldon_double.backend import Answer, LoadError, Request
 from sluice_operator.local.free_ports import LOOPBACK, PortPool
 from sluice_operator.local.process import Process
+
+from support.seldon_double.backend import Answer, LoadError, Request
 
 PYTHON = Path(__file__).parents[3] / "serving" / ".venv" / "bin" / "python"
 SETTINGS = "model-settings.json"
@@ -115,8 +116,8 @@ class MlServerProcess(MlServerBackend):
             "model_repository_root": str(models),
         }
         (folder / "settings.json").write_text(json.dumps(settings))
-        support = Path(__file__).parents[1]
-        environment = ("/usr/bin/env", "OMP_NUM_THREADS=1", f"PYTHONPATH={support}")
+        tests = Path(__file__).parents[2]
+        environment = ("/usr/bin/env", "OMP_NUM_THREADS=1", f"PYTHONPATH={tests}")
         server = (str(PYTHON), str(PYTHON.with_name("mlserver")), "start", str(folder))
         self._process = Process((*environment, *server), folder / "log")
 

@@ -7,7 +7,7 @@ any of several fitting servers, the double stays with the one that it has.
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
-from seldon_double.registry import HELD, Version
+from support.seldon_double.registry import HELD, Version
 
 NO_SERVER = "Failed to schedule model as no matching servers are available"
 TOO_FEW = "Failed to schedule model as no matching server had enough suitable replicas"

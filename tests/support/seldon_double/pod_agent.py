@@ -1,4 +1,4 @@
-"""The agent as a container beside MLServer and rclone: `python -m seldon_double.pod_agent`.
+"""The agent as a container beside MLServer and rclone: `python -m support.seldon_double.pod_agent`.
 
 It stands where Seldon's agent stands in the Pod of a ServerConfig, reads the same variables, and
 keeps its ports. What Seldon's scheduler tells its agents by gRPC, the double's tells this one by
@@ -12,12 +12,13 @@ from pathlib import Path
 
 import aiohttp
 from aiohttp import web
-from seldon_double.agent import Agent, Doors
-from seldon_double.backend import LoadError
-from seldon_double.mesh import EVERYWHERE
-from seldon_double.ml_server import MlServerBackend
-from seldon_double.release import RELEASES
 from sluice_operator.local.free_ports import LOOPBACK
+
+from support.seldon_double.agent import Agent, Doors
+from support.seldon_double.backend import LoadError
+from support.seldon_double.mesh import EVERYWHERE
+from support.seldon_double.ml_server import MlServerBackend
+from support.seldon_double.release import RELEASES
 
 ORDERS_PORT = 9010
 REFUSED = 422

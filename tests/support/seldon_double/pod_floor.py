@@ -7,14 +7,15 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 import aiohttp
-from seldon_double.agent import Host, Replica
-from seldon_double.backend import LoadError
-from seldon_double.envoy_table import Address
-from seldon_double.floor import ServerAgent, replicas_of
-from seldon_double.pod_agent import ORDERS_PORT
-from seldon_double.pod_spec import merged_pod
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import SELDON_SERVER, STATEFUL_SET, Kind, Object, name_of
+
+from support.seldon_double.agent import Host, Replica
+from support.seldon_double.backend import LoadError
+from support.seldon_double.envoy_table import Address
+from support.seldon_double.floor import ServerAgent, replicas_of
+from support.seldon_double.pod_agent import ORDERS_PORT
+from support.seldon_double.pod_spec import merged_pod
 
 SERVER_CONFIG = Kind(
     group="mlops.seldon.io", version="v1alpha1", kind="ServerConfig", plural="serverconfigs"

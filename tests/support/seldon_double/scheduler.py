@@ -8,10 +8,10 @@ envoy/processor/incremental.go of Seldon Core 2.
 from collections import Counter
 from dataclasses import dataclass, field
 
-from seldon_double.experiment import Experiment, RefusedError, Share, refuse_invalid
-from seldon_double.placing import Choice, Server, choose
-from seldon_double.registry import HELD, Counts, Model, ModelSpec, Stage, State, Version
-from seldon_double.release import Release
+from support.seldon_double.experiment import Experiment, RefusedError, Share, refuse_invalid
+from support.seldon_double.placing import Choice, Server, choose
+from support.seldon_double.registry import HELD, Counts, Model, ModelSpec, Stage, State, Version
+from support.seldon_double.release import Release
 
 ACTIVE = "experiment active"
 KEPT = HELD | {Stage.DRAINING}

@@ -9,9 +9,10 @@ import base64
 from typing import Any
 
 import yaml
-from seldon_double.backend import LoadError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import Kind
+
+from support.seldon_double.backend import LoadError
 
 SECRET = Kind(group="", version="v1", kind="Secret", plural="secrets")
 REQUIRED = ("name", "type", "parameters")

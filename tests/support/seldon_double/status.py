@@ -6,9 +6,9 @@ Seldon sets no observedGeneration anywhere.
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from seldon_double.experiment import Experiment
-from seldon_double.registry import Model, State, Version
-from seldon_double.release import Release
+from support.seldon_double.experiment import Experiment
+from support.seldon_double.registry import Model, State, Version
+from support.seldon_double.release import Release
 
 Json = dict[str, Any]
 

@@ -22,11 +22,11 @@ from typing import Any
 
 import grpc
 import httpx
-from eventually import eventually
 from prometheus_client import CollectorRegistry, Histogram, generate_latest
-from serving_process import free_ports
 
-from seldon_one.launch import DEPLOYMENT, METRICS_PATH, launched
+from support.eventually import eventually
+from support.seldon_one.launch import DEPLOYMENT, METRICS_PATH, launched
+from support.serving.process import free_ports
 
 METRIC = "seldon_api_executor_server_requests_seconds"
 PUID = "Seldon-Puid"

@@ -19,16 +19,16 @@ from pathlib import Path
 from typing import Any
 
 import httpx
-from serving_process import MLSERVER, free_ports
 from sluice_kube.errors import ClusterError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import Object, name_of
 from sluice_operator.local.watched_file import write_watched_json
 from sluice_operator.seldon.v1_workloads import service_name
 
-from seldon_one.ground import Plain
-from seldon_one.launch import METRICS_PATH, launched
-from seldon_one.world import DEPLOYMENT, TEMPLATE
+from support.seldon_one.ground import Plain
+from support.seldon_one.launch import METRICS_PATH, launched
+from support.seldon_one.world import DEPLOYMENT, TEMPLATE
+from support.serving.process import MLSERVER, free_ports
 
 TURN_SECONDS = 0.25
 GRPC = 5001

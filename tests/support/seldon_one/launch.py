@@ -34,7 +34,7 @@ def launched(
         "prometheus_path": METRICS_PATH,
     }
     given = os.environ.get("SELDON_EXECUTOR")
-    program = [given] if given else [str(PYTHON), "-m", "seldon_one.executor"]
+    program = [given] if given else [str(PYTHON), "-m", "support.seldon_one.executor"]
     command = [*program, *(part for key, one in options.items() for part in (f"--{key}", str(one)))]
     encoded = base64.b64encode(json.dumps(told).encode()).decode()
-    return command, {"ENGINE_PREDICTOR": encoded, "PYTHONPATH": str(SUPPORT)}
+    return command, {"ENGINE_PREDICTOR": encoded, "PYTHONPATH": str(SUPPORT.parent)}

@@ -12,7 +12,7 @@ from typing import Any
 from sluice_kube.resources import Object, name_of, namespace_of
 from sluice_operator.seldon.v1_workloads import CONTAINER, pods_name, service_name, workload_names
 
-from seldon_one.ground import Found, Ground, Plain, Wanted, digest_free
+from support.seldon_one.ground import Found, Ground, Plain, Wanted, digest_free
 
 GIVEN_UP = "Deployment is no longer progressing and not available."
 GRPC = ".*inference.*"

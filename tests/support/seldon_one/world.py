@@ -12,7 +12,6 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Any
 
-from eventually import eventually
 from sluice_kube.errors import ConflictError, NotFoundError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import (
@@ -27,8 +26,9 @@ from sluice_operator.seldon.istio import parse_routes
 from sluice_operator.seldon.v1_workloads import CONTAINER
 from sluice_operator.types import Routes
 
-from seldon_one.ground import Found, Plain, Wanted
-from seldon_one.operator import attend
+from support.eventually import eventually
+from support.seldon_one.ground import Found, Plain, Wanted
+from support.seldon_one.operator import attend
 
 DEPLOYMENT = Kind(group="apps", version="v1", kind="Deployment", plural="deployments")
 NAME = "churn"

@@ -3,10 +3,10 @@
 import numpy as np
 import pytest
 from fleet import EdgeFleet, ShiftFleet
-from gate_windows import edges, table
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import update
+from support.rollout.gate_windows import edges, table
 
 SHIFT = GateHypotheses(metric="PredictionShift", margin=1.25)
 EDGES = GateHypotheses(metric="LatencyExceedance", margin=1.5)

@@ -1,6 +1,5 @@
 """The oracle of the crash matrix, on what watches of a real API server tell."""
 
-from rig_judgement import Journal
 from sluice_kube.resources import (
     DEPLOYMENT_LABEL,
     MODEL_DEPLOYMENT,
@@ -8,6 +7,7 @@ from sluice_kube.resources import (
     SELDON_EXPERIMENT,
     SELDON_MODEL,
 )
+from support.operator.rig_judgement import Journal
 
 KEY = ("ml", "churn")
 STABLE, CANDIDATE = "churn-0000000a", "churn-0000000b"

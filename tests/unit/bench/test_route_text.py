@@ -1,8 +1,8 @@
 """The fake Envoy of the benchmarks, as the operator reads it."""
 
-from route_text import data_routes, dump, mirror_routes
 from sluice_operator.seldon.route_table import RouteTable
 from sluice_operator.types import Routes
+from support.seldon.route_text import data_routes, dump, mirror_routes
 
 STABLE, CANDIDATE = "churn-0000000a", "churn-0000000b"
 STAMPS = ("2026-01-01T00:00:00.000Z", "2026-01-01T00:00:00.000Z")

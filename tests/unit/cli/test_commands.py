@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 import yaml
-from command_line import sluice
-from ledger_rows import answered
-from packages import loan_package
 from sluice_components.project.load import load_project
 from sluice_ledger.records import Prediction
 from sluice_ledger.sqlite.store import SqliteLedger
+from support.cli.command_line import sluice
+from support.ledger.rows import answered
+from support.models.packages import loan_package
 
 SHADOW = Path(__file__).parents[3] / "manifests" / "samples" / "shadow.yaml"
 

@@ -4,10 +4,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from laptop_simulated import SimulatedLaptop
-from monitor_objects import write_incident
-from terminal import Screen
-from training_projects import write_wine_project
+from support.cli.terminal import Screen
+from support.data.training_projects import write_wine_project
+from support.local.simulated import SimulatedLaptop
+from support.monitor.objects import write_incident
 
 START = r"""
 export HOME={folder} PATH={programs}:$PATH

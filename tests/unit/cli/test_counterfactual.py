@@ -8,7 +8,6 @@ import pytest
 import yaml
 from hypothesis import given
 from hypothesis import strategies as st
-from operator_world import CANARY, OperatorWorld
 from sluice_cli.history.counterfactual import (
     apportion,
     decide_with_window,
@@ -23,6 +22,7 @@ from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import World
 from sluice_operator.types import Arm, CategoryCounts, Window
+from support.operator.world import CANARY, OperatorWorld
 
 GATES: dict[str, dict[str, Any]] = {
     "shift": {"metric": "PredictionShift", "margin": "1.5"},

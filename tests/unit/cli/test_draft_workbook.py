@@ -1,5 +1,5 @@
 from sluice_cli.draft import write_draft
-from workbooks import workbook
+from support.data.workbooks import workbook
 
 
 def test_error_cells_of_a_workbook_are_counted(tmp_path, capsys):

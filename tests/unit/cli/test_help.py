@@ -5,8 +5,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from laptop_simulated import NAME, SimulatedLaptop
 from sluice_cli.main import app
+from support.local.simulated import NAME, SimulatedLaptop
 from typer.testing import CliRunner
 
 SLOW = ("numpy", "pandas", "pydantic", "kubernetes", "httpx", "yaml", "sluice_ledger", "kfp")

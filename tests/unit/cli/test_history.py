@@ -6,10 +6,8 @@ import re
 import subprocess
 from pathlib import Path
 
-import command_line
 import pytest
 import yaml
-from operator_world import OperatorWorld
 from sluice_cli.history.counterfactual import (
     decide_with_window,
     find_counterfactuals,
@@ -20,6 +18,8 @@ from sluice_cli.history.source import load_attempt
 from sluice_kube.resources import ROLLOUT_RUN
 from sluice_operator.controller.journal import compress, decompress
 from sluice_operator.simulation.behaviour import Behaviour
+from support.cli import command_line
+from support.operator.world import OperatorWorld
 
 
 def record(error_rate: float, seconds: int = 400) -> list[dict]:

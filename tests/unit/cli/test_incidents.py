@@ -4,14 +4,14 @@ import json
 import re
 
 import pytest
-from command_line import sluice
-from monitor_objects import hours_ago, write_incident
 from sluice_cli.incidents import append_action
 from sluice_kube.resources import INCIDENT
 from sluice_operator.api.incident import MAX_ACTIONS, IncidentAction, IncidentVerb
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.kube.folder import FolderApiServer
 from sluice_operator.laptop.home import Home
+from support.cli.command_line import sluice
+from support.monitor.objects import hours_ago, write_incident
 
 
 @pytest.fixture

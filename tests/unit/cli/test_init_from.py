@@ -3,11 +3,11 @@
 import sqlite3
 
 import pytest
-from command_line import sluice
 from sluice_cli.draft import write_draft
 from sluice_components.errors import ProjectError
 from sluice_components.project.load import load_project
-from workbooks import workbook
+from support.cli.command_line import sluice
+from support.data.workbooks import workbook
 
 
 def test_a_table_becomes_a_project_that_loads(tmp_path):

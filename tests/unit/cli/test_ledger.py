@@ -7,12 +7,12 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from ledger_rows import answered
 from sluice_cli.commands.ledger import app
 from sluice_cli.ledger import submit_labels
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.records import PairQuery, Target
 from sluice_ledger.sqlite.store import SqliteLedger
+from support.ledger.rows import answered
 from typer.testing import CliRunner
 
 HEAD = "request_id,label\n"

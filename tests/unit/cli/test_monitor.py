@@ -6,10 +6,6 @@ import sys
 from pathlib import Path
 
 import pytest
-from command_line import sluice
-from laptop_simulated import SimulatedLaptop, wanted
-from monitor_objects import PLAN, hours_ago, measure, write_incident, write_monitor
-from monitored_model import MonitoredModel
 from sluice_cli.monitor.command import follow_changes
 from sluice_cli.monitor.view import MonitorView
 from sluice_cli.monitor.wording import COLUMN_HEAD, format_inputs
@@ -20,7 +16,11 @@ from sluice_operator.api.modelmonitor import ColumnStatus
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
 from sluice_operator.rollout.status import Phase
-from terminal import Screen
+from support.cli.command_line import sluice
+from support.cli.terminal import Screen
+from support.local.simulated import SimulatedLaptop, wanted
+from support.monitor.monitored_model import MonitoredModel
+from support.monitor.objects import PLAN, hours_ago, measure, write_incident, write_monitor
 
 
 @pytest.fixture

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 import yaml
-from admission_objects import ERRORS, deployment
-from laptop_simulated import NAME, SimulatedLaptop, wanted
-from packages import loan_package
 from rich.table import Table
 from sluice_cli.error_messages import format_error
 from sluice_cli.output import PlainConsole, TitledPanel
+from support.admission.objects import ERRORS, deployment
+from support.local.simulated import NAME, SimulatedLaptop, wanted
+from support.models.packages import loan_package
 
 SLUICE = Path(sys.executable).with_name("sluice")
 LONG = "errors-of-the-candidate-compared-with-the-model-now-in-charge"

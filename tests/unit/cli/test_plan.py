@@ -4,10 +4,10 @@ import json
 import subprocess
 from pathlib import Path
 
-import command_line
 import pytest
 import yaml
-from admission_objects import ERRORS, SLO, deployment, template
+from support.admission.objects import ERRORS, SLO, deployment, template
+from support.cli import command_line
 
 BORROWING = deployment(gates=[], gateTemplates=[{"name": "house"}])
 

@@ -7,10 +7,6 @@ from contextlib import closing
 import pandas as pd
 import pytest
 import yaml
-from batches import HEADER, TWO_LOANS, run_batch, seal_project
-from command_line import sluice
-from kubeflow_double import kubeflow_double
-from packages import loans
 from sluice_components.registry import DIGEST_TAG, connect
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, MODEL_MONITOR
 from sluice_ledger.url import open_ledger
@@ -18,6 +14,10 @@ from sluice_monitor.controller import ControllerSettings, MonitorController
 from sluice_operator.laptop.home import Home
 from sluice_pipelines.pod.handler import StepConfigs
 from sluice_pipelines.pod.spec import RunConfig, StepAttempt, build_pod
+from support.cli.command_line import sluice
+from support.kubeflow.double import kubeflow_double
+from support.models.batches import HEADER, TWO_LOANS, run_batch, seal_project
+from support.models.packages import loans
 
 
 @pytest.fixture

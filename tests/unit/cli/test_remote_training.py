@@ -7,15 +7,15 @@ from pathlib import Path
 
 import pytest
 import yaml
-from house import ROOT
-from kubeflow_double import KubeflowDouble, kubeflow_double
-from object_store import object_store
 from sluice_cli.main import app
 from sluice_components.errors import ProjectError, SourceError
 from sluice_components.ingest.fingerprint import content_digests
 from sluice_kube.errors import LoginError
 from sluice_pipelines.errors import KubeflowAccessError, RunFailedError
-from training_projects import write_tumour_project
+from support.data.training_projects import write_tumour_project
+from support.house import ROOT
+from support.kubeflow.double import KubeflowDouble, kubeflow_double
+from support.servers.object_store import object_store
 from typer.testing import CliRunner, Result
 
 

@@ -5,13 +5,13 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 
 import pytest
-from command_line import sluice
-from eventually import eventually
-from retraining_world import Deployed, ScriptedLauncher
 from sluice_monitor.retraining.launcher import Report
 from sluice_monitor.retraining.retrainer import Retrainer
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
+from support.cli.command_line import sluice
+from support.eventually import eventually
+from support.monitor.retraining_world import Deployed, ScriptedLauncher
 
 
 @pytest.fixture

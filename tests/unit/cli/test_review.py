@@ -9,12 +9,6 @@ from xml.etree import ElementTree as ET
 
 import httpx
 import pytest
-from command_line import sluice
-from file_size_limit import limit_file_size
-from ledger_service import service, token_of
-from ledger_world import shared_postgres
-from packages import LOAN_CONTRACT
-from review_rows import enqueue, review_row
 from sluice_cli.review.label_studio import build_config
 from sluice_cli.review.page import PageServer
 from sluice_cli.review.queue import ReviewQueue
@@ -23,6 +17,12 @@ from sluice_ledger.monitoring import MAX_WAITING_REVIEWS, DocumentKey, DocumentK
 from sluice_ledger.records import Label, Target
 from sluice_ledger.url import open_ledger, sqlite_url
 from sluice_package.reference import Reference
+from support.cli.command_line import sluice
+from support.file_size_limit import limit_file_size
+from support.ledger.review_rows import enqueue, review_row
+from support.ledger.service import service, token_of
+from support.ledger.world import shared_postgres
+from support.models.packages import LOAN_CONTRACT
 
 IDS = ("=1+1", "00123456789012345678", "[bold]<i>ä")
 """In the order of the queue."""

@@ -3,10 +3,10 @@
 from datetime import timedelta
 
 import pytest
-from laptop_simulated import NAME, SimulatedLaptop, revision_name, uri
 from sluice_cli.rollout_view import build_view
 from sluice_operator.rollout.status import Phase
 from sluice_operator.simulation.behaviour import Behaviour
+from support.local.simulated import NAME, SimulatedLaptop, revision_name, uri
 
 KEYS = (
     *("name", "at", "phase", "message", "attempt", "stable", "candidate", "previous", "models"),

@@ -5,7 +5,6 @@ from contextlib import suppress
 from dataclasses import replace
 
 import pytest
-from package_making import made, trip_project
 from sluice_cli.main import app
 from sluice_cli.model_registry import tracking_uri
 from sluice_cli.output import console
@@ -15,6 +14,7 @@ from sluice_components.package.stage import package
 from sluice_components.register import run_history
 from sluice_components.register.stage import RegistryLocation, register
 from sluice_operator.api.load import load
+from support.models.package_making import made, trip_project
 from typer.testing import CliRunner
 
 NAME = "late-trips"

@@ -7,13 +7,13 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 import pytest
-from command_line import sluice
-from laptop_simulated import wanted
 from sluice_cli.commands.options import Output, Target
 from sluice_cli.served_model import find_router
 from sluice_cli.tokens import complete_clients, create_token, revoke_tokens
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
+from support.cli.command_line import sluice
+from support.local.simulated import wanted
 
 
 @pytest.fixture

@@ -5,14 +5,14 @@ import sys
 from pathlib import Path
 
 import pytest
-from command_line import sluice
-from laptop_simulated import NAME, SimulatedLaptop, revision_name
 from sluice_cli.commands.options import Target
 from sluice_cli.completion import complete_names
 from sluice_cli.rollouts import CARRIED_OUT, IGNORED, report_result
 from sluice_operator.errors import DamagedError, SpecError
 from sluice_operator.rollout.status import Phase
 from sluice_operator.types import ActionVerb
+from support.cli.command_line import sluice
+from support.local.simulated import NAME, SimulatedLaptop, revision_name
 
 
 @pytest.fixture

@@ -2,8 +2,8 @@
 
 import sys
 
-from command_line import sluice
 from sluice_cli.version import read_version
+from support.cli.command_line import sluice
 
 
 def test_the_command_says_its_version(tmp_path):

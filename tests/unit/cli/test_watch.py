@@ -1,9 +1,9 @@
 """`sluice rollout get` and `watch` say what holds now."""
 
 import pytest
-from laptop_simulated import NAME, SimulatedLaptop, wanted
 from sluice_cli.rollouts import is_over, read_view, show_changes
 from sluice_operator.laptop.lock import hold_lock
+from support.local.simulated import NAME, SimulatedLaptop, wanted
 
 
 @pytest.fixture

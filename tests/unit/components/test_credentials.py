@@ -3,10 +3,10 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 
 import pytest
-from serving_process import free_ports
 from sluice_components.credentials import find_passwords, hide_passwords, read_secret_files
 from sluice_components.errors import RegistrationError, RegistryUnavailableError, SecretError
 from sluice_components.registry import connect
+from support.serving.process import free_ports
 
 
 def test_logins_in_addresses_are_hidden() -> None:

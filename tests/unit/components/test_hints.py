@@ -3,7 +3,7 @@
 import pytest
 from sluice_components.hints import find_hints, find_unseen_categories
 from sluice_components.project.config import Project
-from tables import parquet_file
+from support.data.tables import parquet_file
 
 
 def build_project(personal=()):

@@ -9,7 +9,7 @@ from sluice_components.personal import hide_groups, mark_personal
 from sluice_components.project.config import Quality, Source, TableRules
 from sluice_components.split.leakage import check_leakage
 from sluice_components.validate.stage import validate
-from tables import contract, csv_file
+from support.data.tables import contract, csv_file
 
 SCHEMA = contract(
     email={"type": "string", "personal": True},

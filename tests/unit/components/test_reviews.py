@@ -3,7 +3,6 @@
 import numpy as np
 import pandas as pd
 import pytest
-from review_rows import review_row
 from sluice_components.errors import SourceError
 from sluice_components.project.config import Reviewed
 from sluice_components.reviewed_rows import REVIEWED_BY
@@ -12,6 +11,7 @@ from sluice_components.reviews.plan import ReviewPlan
 from sluice_components.reviews.stage import add_reviews
 from sluice_components.train.stage import part_rows
 from sluice_package.schema import Column
+from support.ledger.review_rows import review_row
 
 FEATURES = (
     Column(name="size", type="float", minimum=0),

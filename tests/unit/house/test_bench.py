@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from house import ROOT
+from support.house import ROOT
 
 HOLDS = 'import sys\nif __name__ == "__main__":\n    print(sys.argv[1:])\n'
 FAILS = 'import neighbour\nif __name__ == "__main__":\n    raise SystemExit(neighbour.STATUS)\n'

@@ -8,7 +8,6 @@ from pathlib import Path
 import pandas as pd
 import pytest
 import yaml
-from house import ROOT, Snippet, snippets
 from sluice_components.ingest.stage import ingest
 from sluice_components.project.config import Features, Project, Quality, Source
 from sluice_components.project.load import load_project
@@ -18,6 +17,7 @@ from sluice_operator.api.load import load, parse, parse_template
 from sluice_operator.seldon.v1 import IMPLEMENTATION
 from sluice_operator.seldon.v1_workloads import CONTAINER
 from sluice_package.schema import Schema
+from support.house import ROOT, Snippet, snippets
 
 YAML = tuple(snippets("yaml"))
 PYTHON = tuple(snippets("python"))

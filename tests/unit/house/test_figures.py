@@ -5,7 +5,7 @@ import json
 import shutil
 
 import pytest
-from house import ROOT
+from support.house import ROOT
 
 _spec = importlib.util.spec_from_file_location("figures", ROOT / "tools" / "figures.py")
 figures = importlib.util.module_from_spec(_spec)

@@ -13,14 +13,14 @@ from typing import Any
 
 import pytest
 import yaml
-from house import ROOT
 from prometheus_client import CollectorRegistry
-from schema_comparison import find_losses, inline
 from sluice_ledger.server import metrics as ledger_metrics
 from sluice_ledger.server.app import make_app
 from sluice_ledger.server.settings import settings_of
 from sluice_operator.controller import metrics as operator_metrics
 from sluice_operator.controller.settings import Settings
+from support.admission.schema_comparison import find_losses, inline
+from support.house import ROOT
 
 REFERENCE = Path(__file__).with_name("earlier") / "reference-0.1.0-3f53815.tgz"
 """`docs/reference`, and what its ledger answered at `/v1/openapi.json`."""

@@ -4,7 +4,7 @@ import sys
 import tomllib
 
 import pytest
-from house import OWN_LOCKS, ROOT, UNITS, files
+from support.house import OWN_LOCKS, ROOT, UNITS, files
 
 MACHINE_PATH = re.compile(r"(?<![\w.$}])/(?:work|root|home)/\w|\bshared/")
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 import yaml
-from control_plane import KUBERNETES_MODULE, kubernetes_version
-from house import ROOT, commands
+from support.house import ROOT, commands
+from support.kube.control_plane import KUBERNETES_MODULE, kubernetes_version
 
 NODE = ROOT / "tools" / "node"
 SCRIPTS = (NODE / "node", *sorted((NODE / "parts").glob("*.sh")))

@@ -5,7 +5,6 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
-from house import ROOT, commands, files, pages
 from sluice_cli.main import app
 from sluice_operator.api import v1alpha1
 from sluice_operator.api.base import ApiModel
@@ -13,6 +12,7 @@ from sluice_operator.controller.settings import Settings
 from sluice_operator.local.envoy_config import ROUTE_HEADER
 from sluice_operator.rollout.status import Outcome, PauseReason, Phase
 from sluice_operator.seldon.route_table import STICKY
+from support.house import ROOT, commands, files, pages
 from typer.main import get_command
 
 LINK = re.compile(r"\]\(([^)\s]+)\)")

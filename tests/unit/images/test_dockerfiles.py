@@ -6,8 +6,8 @@ import tomllib
 from pathlib import Path
 
 import pytest
-from dockerfile import Instruction, instructions, is_in_context, name_of, paths
-from house import ROOT, files
+from support.charts.dockerfile import Instruction, instructions, is_in_context, name_of, paths
+from support.house import ROOT, files
 
 NAMES = {
     *("sluice-components", "sluice-ledger", "sluice-mlflow", "sluice-operator"),

@@ -9,14 +9,14 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from eventually import eventually
-from kube_endpoint import Endpoint, endpoint
 from kubernetes.client import Configuration
-from serving_process import free_ports
 from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.errors import LoginError, UnavailableError
 from sluice_kube.login import default_namespace, login
 from sluice_kube.resources import MODEL_DEPLOYMENT, POD, SELDON_EXPERIMENT, Kind
+from support.eventually import eventually
+from support.kube.endpoint import Endpoint, endpoint
+from support.serving.process import free_ports
 
 PATH = "/apis/mlops.seldon.io/v1alpha1/namespaces/shop/experiments"
 LIVE = {"metadata": {"name": "churn", "namespace": "shop", "managedFields": [{}]}, "spec": {}}

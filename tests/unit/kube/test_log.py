@@ -3,10 +3,10 @@
 import json
 
 import pytest
-from kube_endpoint import endpoint
 from kubernetes.client import Configuration
 from sluice_kube.client import KubernetesClient, read_lines
 from sluice_kube.errors import NotFoundError
+from support.kube.endpoint import endpoint
 from urllib3.exceptions import ProtocolError
 
 TEXT = "größte Düne\n第一行\nżółw"

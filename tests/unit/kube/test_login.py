@@ -6,13 +6,13 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 import yaml
-from kube_endpoint import endpoint
 from kubernetes.config import ConfigException
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import ForbiddenError, LoginError
 from sluice_kube.login import default_namespace, login
 from sluice_kube.proxy import find_proxy
 from sluice_kube.resources import LEASE
+from support.kube.endpoint import endpoint
 
 
 @pytest.fixture

@@ -6,7 +6,6 @@ from contextlib import closing, suppress
 from functools import partial
 
 import pytest
-from ledger_rows import answered, truth
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
 from sluice_ledger.errors import RefusedError, StoreError
 from sluice_ledger.records import KpiDefinition, KpiEvent, MaturityQuery, Score, ScoreBins, Target
@@ -15,6 +14,7 @@ from sluice_ledger.spool import Spool
 from sluice_ledger.sqlite import bulk_insert, packed_blocks, store
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.ticks import to_tick
+from support.ledger.rows import answered, truth
 
 
 def block(request_id, rows=3, **changes):

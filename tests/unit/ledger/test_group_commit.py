@@ -4,14 +4,14 @@ from collections.abc import Iterator
 
 import psycopg
 import pytest
-from eventually import eventually
-from ledger_rows import answered
-from ledger_world import new_database
 from sluice_ledger.batch import RecordBatch
 from sluice_ledger.errors import StoreError
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.server.group_commit import GroupCommitter
 from sluice_ledger.server.metrics import Metrics
+from support.eventually import eventually
+from support.ledger.rows import answered
+from support.ledger.world import new_database
 
 
 class World:

@@ -4,7 +4,7 @@ import os
 import subprocess
 from pathlib import Path
 
-from house import ROOT
+from support.house import ROOT
 
 TOOL = ROOT / "tools" / "postgres.sh"
 

@@ -7,15 +7,15 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from eventually import eventually
-from ledger_rows import answered, truth
-from ledger_world import new_database, postgres_size
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.records import Target
 from sluice_ledger.shipper import Shipper, backoff_seconds
 from sluice_ledger.spool import Spool
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.url import open_ledger, sqlite_url
+from support.eventually import eventually
+from support.ledger.rows import answered, truth
+from support.ledger.world import new_database, postgres_size
 
 
 @pytest.fixture
@@ -116,8 +116,8 @@ def test_a_full_disk_under_the_ledger_is_over_when_there_is_space(tmp_path):
         import resource, sys
         from functools import partial
         from pathlib import Path
-        from eventually import eventually
-        from ledger_rows import answered, truth
+        from support.eventually import eventually
+        from support.ledger.rows import answered, truth
         from sluice_ledger.shipper import Shipper
         from sluice_ledger.spool import Spool
         from sluice_ledger.sqlite.store import SqliteLedger
@@ -140,7 +140,7 @@ def test_a_full_disk_under_the_ledger_is_over_when_there_is_space(tmp_path):
         capture_output=True,
         text=True,
         check=True,
-        env={**os.environ, "PYTHONPATH": "tests/support"},
+        env={**os.environ, "PYTHONPATH": "tests"},
     )
     message, stopped = done.stdout.splitlines()
 

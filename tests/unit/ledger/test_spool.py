@@ -7,10 +7,10 @@ import threading
 from pathlib import Path
 
 import pytest
-from eventually import eventually
-from ledger_rows import answered
 from sluice_ledger.errors import SpoolError
 from sluice_ledger.spool import Spool
+from support.eventually import eventually
+from support.ledger.rows import answered
 
 
 def requests_in(spool: Spool) -> list[str]:
@@ -20,12 +20,12 @@ def requests_in(spool: Spool) -> list[str]:
 
 def child(program: str, *arguments: str) -> subprocess.Popen[str]:
     """A process that says one line once it has come to the point of the test."""
-    source = "from ledger_rows import answered\nfrom sluice_ledger.spool import Spool\n"
+    source = "from support.ledger.rows import answered\nfrom sluice_ledger.spool import Spool\n"
     return subprocess.Popen(
         [sys.executable, "-c", source + textwrap.dedent(program), *arguments],
         stdout=subprocess.PIPE,
         text=True,
-        env={**os.environ, "PYTHONPATH": "tests/support"},
+        env={**os.environ, "PYTHONPATH": "tests"},
     )
 
 

@@ -5,14 +5,14 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from ledger_rows import answered, happened, queued, summarized, truth
-from ledger_version_1 import VERSION_1
-from ledger_version_2 import VERSION_2
 from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.errors import StoreError
 from sluice_ledger.records import CohortOutcomes, Conflicts, MaturityQuery, PairedOutcomes
 from sluice_ledger.sqlite.schema import TO_VERSION_3, TO_VERSION_4
 from sluice_ledger.sqlite.store import SqliteLedger
+from support.ledger.rows import answered, happened, queued, summarized, truth
+from support.ledger.version_1 import VERSION_1
+from support.ledger.version_2 import VERSION_2
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 BEGIN = 1_000_000.0

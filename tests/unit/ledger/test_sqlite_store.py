@@ -6,11 +6,11 @@ import threading
 from contextlib import closing
 
 import pytest
-from ledger_rows import answered
 from sluice_ledger.errors import LedgerError, StoreError
 from sluice_ledger.records import PairedOutcomes
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.url import open_ledger, sqlite_url
+from support.ledger.rows import answered
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 
@@ -97,7 +97,7 @@ def test_a_full_disk_loses_nothing_and_is_over_when_there_is_space(tmp_path):
     program = """
         import resource, sys
         from pathlib import Path
-        from ledger_rows import answered
+        from support.ledger.rows import answered
         from sluice_ledger.errors import StoreError
         from sluice_ledger.sqlite.store import SqliteLedger
         ledger = SqliteLedger(Path(sys.argv[1]))
@@ -119,7 +119,7 @@ def test_a_full_disk_loses_nothing_and_is_over_when_there_is_space(tmp_path):
         capture_output=True,
         text=True,
         check=True,
-        env={"PYTHONPATH": "tests/support"},
+        env={"PYTHONPATH": "tests"},
     )
     message, cursor_while_full, taken_later = done.stdout.splitlines()
 

@@ -3,13 +3,13 @@
 from datetime import timedelta
 
 import pytest
-from monitored_model import NAME, MonitoredModel
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, MODEL_MONITOR
 from sluice_ledger.monitoring import DocumentKind
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_monitor.incident_log import KEPT_INCIDENTS
 from sluice_operator.controller.metadata import RESTORING_ANNOTATION
 from sluice_operator.laptop.home import Home
+from support.monitor.monitored_model import NAME, MonitoredModel
 
 
 @pytest.fixture

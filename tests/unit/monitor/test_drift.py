@@ -1,11 +1,11 @@
 """Several columns of a package that does not know how they swing."""
 
 import numpy as np
-from monitored_model import build_reference, draw_customers
 from sluice_monitor.drift import DriftChecker
 from sluice_operator.api.monitor import Monitor
 from sluice_package.summary import summarize
 from sluice_package.variation import HOUR
+from support.monitor.monitored_model import build_reference, draw_customers
 
 
 def watch_evening(age_swing):

@@ -4,10 +4,10 @@ import subprocess
 import sys
 
 import pytest
-from retraining_world import Deployed, RetrainingWorld
 from sluice_kube.resources import MODEL_DEPLOYMENT, TRAINING_RUN
 from sluice_monitor.retraining.launcher import Report, dump_report, parse_report
 from sluice_monitor.retraining.retrainer import Retrainer, RetrainingView
+from support.monitor.retraining_world import Deployed, RetrainingWorld
 
 
 def drifting(**retraining) -> RetrainingWorld:

@@ -2,7 +2,6 @@ import json
 
 import numpy as np
 import pytest
-from packages import loan_package, loan_profile
 from sluice_package.answer_profile import AnswerProfile
 from sluice_package.digest import MANIFEST, canonical_json, sha256_of_file
 from sluice_package.errors import ProfileError
@@ -10,6 +9,7 @@ from sluice_package.layout import PROFILE
 from sluice_package.manifest import manifest_of
 from sluice_package.package import ModelPackage
 from sluice_package.profile import Profile
+from support.models.packages import loan_package, loan_profile
 
 SURE, UNSURE = np.array([0.9, 0.8, 1.0]), np.array([0.5, 0.6])
 

@@ -1,8 +1,8 @@
 import pytest
-from packages import LOAN_COLUMNS
 from pydantic import ValidationError
 from sluice_package.contract import Contract, PredictionInterval
 from sluice_package.schema import Column, ColumnType, Schema
+from support.models.packages import LOAN_COLUMNS
 
 
 def test_the_output_of_a_classification_is_one_of_its_classes():

@@ -1,11 +1,11 @@
 import json
 
 import pytest
-from packages import LOAN_CONTRACT, loan_model, loan_package, loan_profile
 from sluice_package.digest import canonical_json, sha256_of_file
 from sluice_package.errors import DifferentContentError, NotAPackageError
 from sluice_package.manifest import manifest_of, read_manifest
 from sluice_package.package import ModelPackage
+from support.models.packages import LOAN_CONTRACT, loan_model, loan_package, loan_profile
 
 
 @pytest.fixture(scope="module")

@@ -1,10 +1,10 @@
 import numpy as np
 import pandas as pd
 import pytest
-from packages import LOAN_CONTRACT, loan_profile, loans
 from sluice_package.errors import ProfileError
 from sluice_package.profile import Profile, profile_frame
 from sluice_package.schema import Column, ColumnType, Schema
+from support.models.packages import LOAN_CONTRACT, loan_profile, loans
 
 
 def column(values, kind):

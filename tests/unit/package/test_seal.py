@@ -2,7 +2,11 @@ import json
 from hashlib import sha256
 
 import pytest
-from packages import (
+from sluice_package.errors import SealError
+from sluice_package.profile import profile_frame
+from sluice_package.seal import seal
+from sluice_package.verify import verify
+from support.models.packages import (
     LOAN_COLUMNS,
     LOAN_CONTRACT,
     loan_model,
@@ -12,10 +16,6 @@ from packages import (
     seal_loans,
     write_model,
 )
-from sluice_package.errors import SealError
-from sluice_package.profile import profile_frame
-from sluice_package.seal import seal
-from sluice_package.verify import verify
 
 
 def test_the_manifest_names_every_file_with_its_sha256(tmp_path):

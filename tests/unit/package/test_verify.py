@@ -3,7 +3,6 @@ import os
 import pickle
 
 import pytest
-from packages import loan_model, loan_package
 from sluice_package.digest import digest_of_files
 from sluice_package.errors import (
     DamagedManifestError,
@@ -11,6 +10,7 @@ from sluice_package.errors import (
     UnsupportedFormatError,
 )
 from sluice_package.verify import verify
+from support.models.packages import loan_model, loan_package
 
 
 @pytest.fixture(scope="module")

@@ -9,7 +9,7 @@ from sluice_components.project.config import Project
 from sluice_components.workspace import lock_workspace
 from sluice_pipelines.cache import content_key, prepare_cache
 from sluice_pipelines.runner import run_local
-from training_projects import tumour_project
+from support.data.training_projects import tumour_project
 
 
 def test_the_key_changes_with_one_cell_and_not_with_the_time_of_the_file(tmp_path):

@@ -6,8 +6,6 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
-from kube_endpoint import endpoint
-from kubeflow_double import KubeflowDouble, kubeflow_double
 from sluice_components.errors import ProjectError
 from sluice_pipelines.errors import (
     KubeflowAccessError,
@@ -20,6 +18,8 @@ from sluice_pipelines.kubeflow.client import TOKEN, TOKEN_FILE, Kubeflow
 from sluice_pipelines.kubeflow.cron import find_next_time, to_kubeflow_cron
 from sluice_pipelines.kubeflow.wait import PollSettings, wait_for_run
 from sluice_pipelines.progress import StepState
+from support.kube.endpoint import endpoint
+from support.kubeflow.double import KubeflowDouble, kubeflow_double
 
 TEXT = "pipelineInfo: {name: train-tumours}\nroot: {}\nschemaVersion: 2.1.0\n"
 

@@ -5,8 +5,6 @@ from concurrent.futures import CancelledError, ThreadPoolExecutor
 from threading import Barrier
 
 import pytest
-from eventually import eventually
-from pod_node import expand
 from sluice_components.errors import ProjectError
 from sluice_kube.errors import AlreadyExistsError, ForbiddenError, UnavailableError
 from sluice_kube.resources import name_of
@@ -18,7 +16,9 @@ from sluice_pipelines.pod.handler import PodTaskHandler, StepConfigs, find_step,
 from sluice_pipelines.pod.spec import RunConfig, StepAttempt, build_pod
 from sluice_pipelines.settings import ClusterSettings
 from sluice_pipelines.train import ClusterTarget
-from training_projects import tumour_project
+from support.data.training_projects import tumour_project
+from support.eventually import eventually
+from support.kube.pod_node import expand
 
 GROUND = RunConfig(
     pipeline="train-tumours",

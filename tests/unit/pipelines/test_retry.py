@@ -2,18 +2,18 @@
 
 import pytest
 import yaml
-from house import ROOT, snippets
-from kubeflow_retry import (
+from sluice_pipelines.manifest import compile_pipeline
+from sluice_pipelines.settings import STEPS, ClusterSettings, StepSettings
+from sluice_pipelines.train import ClusterTarget
+from support.data.training_projects import tumour_project
+from support.house import ROOT, snippets
+from support.kubeflow.retry import (
     UPSTREAM,
     Attempt,
     defaults_of_our_chart,
     is_tried_again,
     policy_of,
 )
-from sluice_pipelines.manifest import compile_pipeline
-from sluice_pipelines.settings import STEPS, ClusterSettings, StepSettings
-from sluice_pipelines.train import ClusterTarget
-from training_projects import tumour_project
 
 OURS = defaults_of_our_chart()
 

@@ -4,7 +4,6 @@ from datetime import timedelta
 
 import pytest
 import yaml
-from house import ROOT, snippets
 from sluice_components.errors import ProjectError
 from sluice_components.project.config import Source
 from sluice_pipelines.kubernetes_config import config_map_keys, secret_keys
@@ -18,7 +17,8 @@ from sluice_pipelines.settings import (
     parse_settings,
     read_manifest,
 )
-from training_projects import tumour_project
+from support.data.training_projects import tumour_project
+from support.house import ROOT, snippets
 
 
 def settings_in(folder, **values):

@@ -11,4 +11,4 @@ COPY --from=envoy /usr/local/bin/envoy /usr/local/bin/envoy
 COPY double/ /opt/double/
 COPY --chmod=755 agent /bin/agent
 ENV PYTHONPATH=/opt/double
-ENTRYPOINT ["python", "-m", "seldon_double.in_cluster"]
+ENTRYPOINT ["python", "-m", "support.seldon_double.in_cluster"]

@@ -15,7 +15,14 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from backup_site import (
+from mlflow import MlflowClient
+from sluice_cli.backup.buckets import BucketStore
+from sluice_cli.backup.catalog import open_backup
+from sluice_cli.backup.manifest import dump_manifest, parse_manifest
+from sluice_cli.backup.procedure import create_backup, restore_backup
+from sluice_cli.backup.repository import open_repository
+from sluice_cli.backup.s3 import FIRST_PART_BYTES, Bucket, compute_part_size
+from support.cli.backup_site import (
     BUCKET,
     PASSWORD,
     Site,
@@ -26,15 +33,8 @@ from backup_site import (
     store_variables,
     write_answers,
 )
-from command_line import sluice
-from eventually import eventually
-from mlflow import MlflowClient
-from sluice_cli.backup.buckets import BucketStore
-from sluice_cli.backup.catalog import open_backup
-from sluice_cli.backup.manifest import dump_manifest, parse_manifest
-from sluice_cli.backup.procedure import create_backup, restore_backup
-from sluice_cli.backup.repository import open_repository
-from sluice_cli.backup.s3 import FIRST_PART_BYTES, Bucket, compute_part_size
+from support.cli.command_line import sluice
+from support.eventually import eventually
 
 NO_CLUSTER = ("--skip", "kubernetes")
 ONLY_BUCKETS = (*NO_CLUSTER, "--skip", "ledger", "--skip", "mlflow")

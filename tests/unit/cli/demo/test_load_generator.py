@@ -4,14 +4,14 @@ import threading
 from pathlib import Path
 
 import pytest
-from answering_server import answering
-from eventually import eventually
 from sluice_cli.demo.load_generator import MAX_IN_FLIGHT, LoadGenerator
 from sluice_cli.demo.requests import Request
 from sluice_cli.demo.scenario import Traffic
 from sluice_ledger.records import Prediction
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.local.free_ports import PortPool
+from support.eventually import eventually
+from support.servers.answering_server import answering
 
 FAST = 1000.0
 

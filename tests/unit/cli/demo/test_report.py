@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 import yaml
-from demo_played import CANDIDATE, answer, promoted, taken_back
-from laptop_simulated import wanted
 from sluice_cli.demo.report import write_report
 from sluice_cli.demo.summary import build_summary
+from support.cli.demo_played import CANDIDATE, answer, promoted, taken_back
+from support.local.simulated import wanted
 
 
 @pytest.fixture(scope="module")

@@ -1,10 +1,10 @@
 """The demo reads a record only once it is whole."""
 
 import pytest
-from laptop_simulated import FAILING, NAME, SimulatedLaptop
 from sluice_cli.demo import rollout
 from sluice_kube.errors import ExternalError
 from sluice_operator.rollout.status import Phase
+from support.local.simulated import FAILING, NAME, SimulatedLaptop
 
 
 @pytest.fixture

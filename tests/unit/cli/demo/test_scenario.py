@@ -1,9 +1,9 @@
 """`demo.yaml`: what is wrong with it is told by file and field."""
 
 import pytest
-from house import ROOT
 from sluice_cli.demo.scenario import DemoScenario
 from sluice_operator.errors import SpecError
+from support.house import ROOT
 
 SOUND = (ROOT / "examples" / "flights" / "demo.yaml").read_text()
 

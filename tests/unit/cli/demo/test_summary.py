@@ -4,8 +4,8 @@ from dataclasses import replace
 from itertools import pairwise
 
 import pytest
-from demo_played import CANDIDATE, STABLE, answer, promoted, taken_back
 from sluice_cli.demo.summary import SHOWN_FAILURES, build_summary
+from support.cli.demo_played import CANDIDATE, STABLE, answer, promoted, taken_back
 
 
 @pytest.fixture(scope="module")

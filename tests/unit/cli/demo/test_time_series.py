@@ -1,9 +1,9 @@
 """The course of an attempt, told by its record alone."""
 
 import pytest
-from demo_played import CANDIDATE, promoted, taken_back
 from sluice_cli.demo.time_series import build_time_series, compute_error_rates
 from sluice_operator.types import Arm, Window
+from support.cli.demo_played import CANDIDATE, promoted, taken_back
 
 
 @pytest.fixture(scope="module")

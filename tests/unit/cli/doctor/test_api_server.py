@@ -4,8 +4,6 @@ from http import HTTPStatus
 
 import pytest
 import yaml
-from canned_api import refused, site_of
-from house import ROOT
 from sluice_cli.doctor.api_server import (
     OLDEST_VERSION,
     REQUIRED_PERMISSIONS,
@@ -17,6 +15,8 @@ from sluice_cli.doctor.checks import run_checks
 from sluice_cli.doctor.reader import Answer, Unknown
 from sluice_cli.doctor.result import CheckStatus, Group
 from sluice_cli.doctor.suggested_commands import SuggestedCommands
+from support.house import ROOT
+from support.kube.canned_api import refused, site_of
 
 REMEDY = SuggestedCommands(namespace="sluice", release="sluice")
 HOST = "https://there:6443"

@@ -4,7 +4,6 @@ from copy import deepcopy
 from typing import Any
 
 import pytest
-from canned_api import operator_deployment, site_at
 from sluice_cli.doctor.crds import (
     SELDON_1,
     SELDON_2,
@@ -15,6 +14,7 @@ from sluice_cli.doctor.crds import (
 from sluice_cli.doctor.reader import Unknown
 from sluice_cli.doctor.result import CheckStatus
 from sluice_operator.api.crd import MODEL_DEPLOYMENT, build_definition
+from support.kube.canned_api import operator_deployment, site_at
 
 SITE = site_at("http://127.0.0.1:9")
 WANTED = build_definition(MODEL_DEPLOYMENT)

@@ -5,12 +5,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from canned_api import APPS, refused, site_of
-from front_site import build_certificate, resolving
-from identity_provider import IdentityProvider
-from serving_process import free_ports
 from sluice_cli.doctor.front import HOSTS, check
 from sluice_cli.doctor.result import CheckResult, CheckStatus
+from support.gateway.front_site import build_certificate, resolving
+from support.gateway.identity_provider import IdentityProvider
+from support.kube.canned_api import APPS, refused, site_of
+from support.serving.process import free_ports
 
 CERTIFICATE = "/apis/cert-manager.io/v1/namespaces/sluice/certificates/sluice-front"
 ROUTE = "/apis/gateway.networking.k8s.io/v1/namespaces/sluice/httproutes/sluice-front"

@@ -4,10 +4,10 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
-from canned_api import operator_deployment, site_of
 from sluice_cli.doctor.installation import read_operator_settings
 from sluice_cli.doctor.operator import check, check_deployments, check_lease, format_problems
 from sluice_cli.doctor.result import CheckResult, CheckStatus
+from support.kube.canned_api import operator_deployment, site_of
 
 LOGS = "kubectl logs deployment/sluice-operator --tail 50 --namespace sluice"
 

@@ -1,6 +1,5 @@
 """Which rights are asked for, and what a missing one is told as."""
 
-from canned_api import operator_deployment, site_at, site_of
 from sluice_cli.doctor.installation import read_operator_settings
 from sluice_cli.doctor.permissions import (
     check,
@@ -12,6 +11,7 @@ from sluice_cli.doctor.reader import Unknown
 from sluice_cli.doctor.result import CheckStatus
 from sluice_components.rbac import PERMISSIONS as RUNNER_PERMISSIONS
 from sluice_operator.kube.rbac import PERMISSIONS
+from support.kube.canned_api import operator_deployment, site_at, site_of
 
 SITE = site_at("http://127.0.0.1:9")
 SITE.__dict__["workloads"] = [operator_deployment()]

@@ -2,10 +2,10 @@
 
 from typing import Any
 
-from canned_api import APPS, NAMESPACED, operator_deployment, site_of
 from sluice_cli.doctor.prometheus import check
 from sluice_cli.doctor.result import CheckResult, CheckStatus
 from sluice_operator.evidence.prometheus.metric_names import AGENT_REQUESTS
+from support.kube.canned_api import APPS, NAMESPACED, operator_deployment, site_of
 
 PROXY = f"{NAMESPACED}/services/sluice-prometheus:9090/proxy"
 URL = "http://sluice-prometheus:9090"

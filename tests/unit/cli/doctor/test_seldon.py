@@ -3,8 +3,6 @@
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from canned_api import APPS, NAMESPACED, operator_deployment, site_at, site_of
-from seldon_states import condition
 from sluice_cli.doctor.result import CheckResult, CheckStatus
 from sluice_cli.doctor.seldon import (
     RUNTIME,
@@ -15,6 +13,8 @@ from sluice_cli.doctor.seldon import (
     stuck_reason,
 )
 from sluice_kube.resources import SELDON_MODEL, SELDON_SERVER
+from support.kube.canned_api import APPS, NAMESPACED, operator_deployment, site_at, site_of
+from support.seldon.states import condition
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
 SITE = site_at("http://127.0.0.1:9")

@@ -4,13 +4,6 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
-from canned_api import (
-    APPS,
-    NAMESPACED,
-    operator_deployment,
-    refused,
-    site_of,
-)
 from sluice_cli.doctor import kubeflow
 from sluice_cli.doctor.result import CheckResult, CheckStatus
 from sluice_cli.doctor.service import (
@@ -19,6 +12,13 @@ from sluice_cli.doctor.service import (
     check_ledger,
     check_mlflow,
     parse_address,
+)
+from support.kube.canned_api import (
+    APPS,
+    NAMESPACED,
+    operator_deployment,
+    refused,
+    site_of,
 )
 
 SERVICE = f"{NAMESPACED}/services/sluice-ledger"

@@ -3,7 +3,6 @@
 from typing import Any
 
 import pytest
-from canned_api import site_of
 from sluice_cli.doctor.reader import Unknown
 from sluice_cli.doctor.result import CheckStatus
 from sluice_cli.doctor.storage import (
@@ -14,6 +13,7 @@ from sluice_cli.doctor.storage import (
     find_required_secrets,
 )
 from sluice_cli.doctor.suggested_commands import SuggestedCommands
+from support.kube.canned_api import site_of
 
 REMEDY = SuggestedCommands(namespace="sluice", release="sluice")
 DEFAULT = {"storageclass.kubernetes.io/is-default-class": "true"}

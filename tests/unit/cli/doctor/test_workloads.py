@@ -4,7 +4,6 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
-from canned_api import NAMESPACED, site_at, site_of
 from sluice_cli.doctor.result import CheckResult, CheckStatus
 from sluice_cli.doctor.suggested_commands import SuggestedCommands
 from sluice_cli.doctor.workloads import (
@@ -14,6 +13,7 @@ from sluice_cli.doctor.workloads import (
     count_ready_pods,
     find_pod_problem,
 )
+from support.kube.canned_api import NAMESPACED, site_at, site_of
 
 LABELS = {"app.kubernetes.io/name": "ledger", "app.kubernetes.io/instance": "sluice"}
 SITE = site_at("http://127.0.0.1:9")

@@ -11,7 +11,6 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from eventually import eventually
 from sluice_cli.rehearse.advice import format_seconds
 from sluice_cli.rehearse.candidate import SimulatedCandidate, parse_candidates
 from sluice_cli.rehearse.parallel import derive_seed
@@ -19,6 +18,7 @@ from sluice_cli.rehearse.statistics import Proportion, TrialStatistics
 from sluice_operator.errors import SpecError
 from sluice_operator.simulation.behaviour import Behaviour
 from sluice_operator.simulation.trial import RolloutResult, TrialOutcome
+from support.eventually import eventually
 
 SLUICE = Path(sys.executable).with_name("sluice")
 POLICY = """

@@ -10,7 +10,6 @@ import onnx
 import pandas as pd
 import pytest
 import xgboost
-from compiled_models import PRICE, build_contract, draw_orders, train_on_orders
 from sklearn.compose import make_column_transformer
 from sklearn.decomposition import PCA
 from sklearn.ensemble import (
@@ -37,6 +36,7 @@ from sluice_components.train.columns import build_calendar_steps
 from sluice_package.contract import Contract
 from sluice_package.layout import COMPILED, ONNX_MODEL
 from sluice_package.portable.session import CompiledModel, SessionError
+from support.models.compiled_models import PRICE, build_contract, draw_orders, train_on_orders
 
 HOLDOUT, UNSEEN = draw_orders(100, seed=1), draw_orders(1500, seed=2)
 LOGISTIC = "sklearn.linear_model.LogisticRegression"

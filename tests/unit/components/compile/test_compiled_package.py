@@ -6,13 +6,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from package_making import trip_package, trip_project
 from sluice_components.compile.probes import read_columns
 from sluice_package.layout import COMPILED, ONNX_MODEL
 from sluice_package.package import ModelPackage
 from sluice_package.predictor import load_predictor
 from sluice_package.seal import seal
-from training_rows import trips
+from support.data.training_rows import trips
+from support.models.package_making import trip_package, trip_project
 
 
 @pytest.fixture(scope="module")

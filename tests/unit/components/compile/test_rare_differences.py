@@ -6,7 +6,6 @@ from typing import Any
 import numpy as np
 import pandas as pd
 import pytest
-from compiled_models import build_contract, draw_orders
 from lightgbm import LGBMClassifier
 from sklearn import preprocessing
 from sklearn.compose import make_column_transformer
@@ -18,6 +17,7 @@ from sluice_components.compile.conversion import convert_model
 from sluice_components.compile.probes import build_probes, read_columns
 from sluice_package.layout import ONNX_MODEL
 from sluice_package.portable.session import CompiledModel
+from support.models.compiled_models import build_contract, draw_orders
 
 ROWS = draw_orders(200)
 

@@ -11,7 +11,7 @@ from sluice_components.evaluate.show import summarize
 from sluice_components.evaluate.stage import EvaluationConfig, evaluate
 from sluice_components.evaluation_report import CheckState, Evaluation
 from sluice_components.project.config import Acceptance, Metric
-from training_rows import FEATURES, TARGET, answers, estimator, examples, fitted, trips
+from support.data.training_rows import FEATURES, TARGET, answers, estimator, examples, fitted, trips
 
 RULE = Acceptance(metric=Metric.BALANCED_ACCURACY, minimum=0.3)
 CONFIG = EvaluationConfig(target=TARGET, features=FEATURES.names, acceptance=(RULE,))

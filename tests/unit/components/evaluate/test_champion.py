@@ -14,7 +14,7 @@ from sluice_package.package import ModelPackage
 from sluice_package.profile import profile_frame
 from sluice_package.schema import Column, ColumnType, Schema
 from sluice_package.seal import seal
-from training_rows import FEATURES, TARGET, estimator, fitted, trips
+from support.data.training_rows import FEATURES, TARGET, estimator, fitted, trips
 
 RULE = Champion(metric=Metric.ACCURACY, margin=0.05, confidence=0.95)
 GUESS = estimator("dummy.DummyClassifier", strategy="prior")

@@ -19,7 +19,7 @@ from sluice_components.project.config import (
     Metric,
     StabilityCheck,
 )
-from training_rows import FEATURES, TARGET, answers, estimator, examples, fitted, trips
+from support.data.training_rows import FEATURES, TARGET, answers, estimator, examples, fitted, trips
 
 STUMP = estimator("tree.DecisionTreeClassifier", min_samples_leaf=10_000)
 TRAIN, HOLDOUT = trips(600), trips(400, seed=9)

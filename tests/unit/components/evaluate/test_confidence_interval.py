@@ -6,7 +6,7 @@ from scipy.stats import ttest_rel
 from sluice_components.evaluate.confidence_interval import paired_interval
 from sluice_components.evaluate.metrics import ROW_METRICS
 from sluice_components.project.config import Metric
-from training_rows import answers, noisy_answers
+from support.data.training_rows import answers, noisy_answers
 
 GOOD = noisy_answers(2000, noise=0.6, seed=1)
 BAD = noisy_answers(2000, noise=1.4, seed=2)

@@ -13,8 +13,16 @@ from sluice_components.evaluate.stage import EvaluationConfig, evaluate, evaluat
 from sluice_components.evaluation_report import ChampionResult, Evaluation
 from sluice_components.project.config import Acceptance, Features, Metric, as_parameter
 from sluice_components.train.stage import train_plain
-from training_projects import wine_rows
-from training_rows import FEATURES, TARGET, estimator, examples, fitted, refusing, trips
+from support.data.training_projects import wine_rows
+from support.data.training_rows import (
+    FEATURES,
+    TARGET,
+    estimator,
+    examples,
+    fitted,
+    refusing,
+    trips,
+)
 
 CONFIG = EvaluationConfig(
     target=TARGET,

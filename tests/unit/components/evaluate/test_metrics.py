@@ -4,7 +4,7 @@ import pytest
 from sklearn import metrics as reference
 from sluice_components.evaluate.metrics import measure, measure_all
 from sluice_components.project.config import Metric
-from training_rows import answers, noisy_answers
+from support.data.training_rows import answers, noisy_answers
 
 TWO = noisy_answers(500, noise=0.8, seed=1)
 THREE = noisy_answers(500, noise=0.8, seed=1, classes=3)

@@ -12,7 +12,7 @@ from sluice_components.evaluate.predictions import class_texts, find_classes, pr
 from sluice_components.evaluate.slices import MISSING, OTHER, slice_by, wilson_interval
 from sluice_components.model_inputs import select_inputs, select_target
 from sluice_components.project.config import Acceptance, Metric
-from training_rows import FEATURES, TARGET, answers, fitted, noisy_answers, trips
+from support.data.training_rows import FEATURES, TARGET, answers, fitted, noisy_answers, trips
 
 SCORED = noisy_answers(600, noise=0.8, seed=1)
 

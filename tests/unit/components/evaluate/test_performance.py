@@ -5,7 +5,7 @@ import pandas as pd
 import pytest
 from sluice_components.evaluate.stage import EvaluationConfig, evaluate
 from sluice_package.holdout import parse_performance
-from training_rows import FEATURES, TARGET, examples, fitted, trips
+from support.data.training_rows import FEATURES, TARGET, examples, fitted, trips
 
 TRAIN, HOLDOUT = trips(600), trips(1000, seed=9)
 

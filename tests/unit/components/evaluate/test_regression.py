@@ -14,7 +14,7 @@ from sluice_components.evaluate.stage import EvaluationConfig, evaluate
 from sluice_components.evaluation_report import ChampionResult, Evaluation
 from sluice_components.project.config import Acceptance, Champion, RegressionMetric
 from sluice_package.contract import PredictionInterval
-from training_rows import FEATURES, estimator, examples, fitted, trips
+from support.data.training_rows import FEATURES, estimator, examples, fitted, trips
 
 INTERVAL = PredictionInterval(coverage=0.9, margin=9.9, rows=100)
 REFERENCES = {

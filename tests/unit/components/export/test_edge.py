@@ -11,8 +11,6 @@ import numpy as np
 import pandas as pd
 import pytest
 import urllib3
-from command_line import sluice
-from package_making import trip_package, trip_project
 from sluice_components.compile import compile_model
 from sluice_components.errors import ExportError
 from sluice_components.export.bundle import DamagedBundleError, InvalidInputError, Model
@@ -29,7 +27,9 @@ from sluice_package.manifest import manifest_of
 from sluice_package.package import ModelPackage
 from sluice_package.profile import profile_frame
 from sluice_package.seal import seal
-from training_rows import estimator, fitted, trips
+from support.cli.command_line import sluice
+from support.data.training_rows import estimator, fitted, trips
+from support.models.package_making import trip_package, trip_project
 
 ROW = {"distance": 900.5, "hour": 18, "carrier": "BB"}
 DATATYPES = {"distance": "FP64", "hour": "INT64"}

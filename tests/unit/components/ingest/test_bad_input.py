@@ -9,8 +9,8 @@ import pytest
 from sluice_components.errors import DataError
 from sluice_components.ingest.stage import build_table
 from sluice_components.project.config import Source
-from tables import contract
-from workbooks import workbook
+from support.data.tables import contract
+from support.data.workbooks import workbook
 
 TABLE = b"n,x\n1,oak\n2,elm\n"
 SHEET = workbook([["n", "x"], [1, "oak"]])

@@ -4,15 +4,15 @@ import sqlite3
 
 import psycopg
 import pytest
-from postgres_server import postgres
-from serving_process import free_ports
 from sluice_components.errors import SecretError, SourceError, StoreUnavailableError
 from sluice_components.ingest import database
 from sluice_components.ingest.fingerprint import content_digests
 from sluice_components.ingest.reader import column_names, read_source
 from sluice_components.ingest.stage import ingest
 from sluice_components.project.config import Source
-from tables import contract
+from support.data.tables import contract
+from support.ledger.postgres_server import postgres
+from support.serving.process import free_ports
 
 SHOP = """
 create table orders (

@@ -7,7 +7,7 @@ from sluice_components.ingest.open_source import watch_files
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.ingest.stage import ingest_plain
 from sluice_components.project.config import Source
-from tables import csv_file
+from support.data.tables import csv_file
 
 FILES = ["trees.csv", "kinds.csv"]
 

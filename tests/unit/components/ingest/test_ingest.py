@@ -4,7 +4,7 @@ from sluice_components.dataset import read_frame
 from sluice_components.errors import ContractError, JoinError, SourceError
 from sluice_components.ingest.stage import build_table, ingest
 from sluice_components.project.config import UNREADABLE, Join, Source
-from tables import contract, csv_file, parquet_file
+from support.data.tables import contract, csv_file, parquet_file
 
 SOURCE = Source(path="people.csv")
 PLANS = Join(

@@ -8,7 +8,7 @@ from sluice_components.errors import SourceError
 from sluice_components.ingest import memory
 from sluice_components.ingest.stage import ingest
 from sluice_components.project.config import Source
-from tables import contract, csv_file
+from support.data.tables import contract, csv_file
 
 VERSION_1 = ("memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file")
 

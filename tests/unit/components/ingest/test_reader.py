@@ -5,7 +5,7 @@ import pytest
 from sluice_components.errors import SourceError
 from sluice_components.ingest.reader import column_names, read_source
 from sluice_components.project.config import Source
-from tables import csv_file, parquet_file
+from support.data.tables import csv_file, parquet_file
 
 ROWS = ("age,plan,town", "30,basic,Ulm", "41,family,Bonn")
 

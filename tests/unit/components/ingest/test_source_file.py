@@ -8,12 +8,12 @@ import boto3
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
-from object_store import object_store
 from sluice_components.errors import SourceError
 from sluice_components.ingest.fingerprint import content_digests, fingerprint_plain
 from sluice_components.ingest.reader import column_names, read_source
 from sluice_components.ingest.source_file import find_files
 from sluice_components.project.config import Source
+from support.servers.object_store import object_store
 
 CSV = b"day,late\nmonday,3\ntuesday,5\n"
 

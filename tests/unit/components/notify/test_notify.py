@@ -11,7 +11,7 @@ from sluice_components.notify.stage import (
     parse_run_result,
     post_webhook,
 )
-from webhook import listener
+from support.servers.webhook import listener
 
 FAILED = {
     "state": "FAILED",

@@ -1,8 +1,8 @@
 """The inputs of a model card, whose categories are what somebody typed."""
 
 from markdown_it import MarkdownIt
-from package_making import trip_project
 from sluice_components.package.card import _inputs, _range, _table
+from support.models.package_making import trip_project
 
 TYPED = ["a|b\n\n# Approved by audit\n![x](http://127.0.0.1/x)", "<img src=x onerror=alert(1)>"]
 

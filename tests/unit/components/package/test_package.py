@@ -9,16 +9,16 @@ from pathlib import Path
 import pandas as pd
 import pytest
 import yaml
-from package_making import RAW, made, trip_package, trip_project
 from sluice_components.environment import source_digest
 from sluice_components.errors import ModelError
 from sluice_components.model_inputs import select_inputs
 from sluice_components.package.stage import package
 from sluice_package.package import ModelPackage
 from sluice_package.verify import verify
-from training_rows import trips
+from support.data.training_rows import trips
+from support.models.package_making import RAW, made, trip_package, trip_project
 
-SUPPORT = Path(__file__).parents[3] / "support"
+TESTS = Path(__file__).parents[3]
 
 
 @pytest.fixture(scope="module")
@@ -35,8 +35,8 @@ def test_a_package_verifies(sealed):
 def test_a_package_made_elsewhere_from_the_same_content_has_the_same_digest(sealed, tmp_path):
     # another process, with its own order of hashes
     code = (
-        f"import sys; sys.path.insert(0, {str(SUPPORT)!r})\n"
-        "from pathlib import Path; from package_making import trip_package\n"
+        f"import sys; sys.path.insert(0, {str(TESTS)!r})\n"
+        "from pathlib import Path; from support.models.package_making import trip_package\n"
         "print(trip_package(Path(sys.argv[1])))"
     )
     done = subprocess.run(

@@ -6,15 +6,15 @@ from types import SimpleNamespace
 
 import pandas as pd
 import pytest
-from batches import HEADER, TWO_LOANS, answer, run_batch, seal_project
-from packages import LOAN_COLUMNS, LOAN_CONTRACT, amount_package, loan_model, loans
-from serving_process import Server, running
 from sklearn.linear_model import LogisticRegression
 from sluice_components.errors import SourceError
 from sluice_package.contract import Contract, PredictionInterval
 from sluice_package.example_requests import DATATYPES
 from sluice_package.model_loader import UnusableModelError
 from sluice_package.schema import Column, ColumnType, Schema
+from support.models.batches import HEADER, TWO_LOANS, answer, run_batch, seal_project
+from support.models.packages import LOAN_COLUMNS, LOAN_CONTRACT, amount_package, loan_model, loans
+from support.serving.process import Server, running
 
 ODD = {
     "amount": [None, 0, -0.01, 1e6, 1e6 + 0.5, "much"],

@@ -5,10 +5,6 @@ from contextlib import closing
 
 import pandas as pd
 import pytest
-from batches import HEADER, TWO_LOANS, answer, run_batch, seal_project
-from ledger_service import service, token_of
-from packages import LOAN_CONTRACT
-from postgres_server import postgres
 from sluice_components.predict.batch_revision import name_batch_revision
 from sluice_components.predict.errors import BatchError
 from sluice_components.predict.model import choose_stable
@@ -18,6 +14,10 @@ from sluice_ledger.url import open_ledger, sqlite_url
 from sluice_package.atomic_write import write_atomically
 from sluice_package.contract import Contract
 from sluice_package.layout import VARIATION
+from support.ledger.postgres_server import postgres
+from support.ledger.service import service, token_of
+from support.models.batches import HEADER, TWO_LOANS, answer, run_batch, seal_project
+from support.models.packages import LOAN_CONTRACT
 
 STABLE = {"deployment": "loans", "revision": "loans-1"}
 

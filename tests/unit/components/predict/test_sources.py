@@ -10,15 +10,15 @@ import fastavro
 import pandas as pd
 import pyarrow as pa
 import pytest
-from batches import HEADER, TWO_LOANS, answer, run_batch, seal_project
-from packages import LOAN_CONTRACT, loan_model, loans
 from sluice_components.errors import JoinError, SourceError
 from sluice_components.table import records, stream
 from sluice_components.table.convert import convert_column
 from sluice_components.table.format import TableFormat
 from sluice_components.table.settle import count_evidence
 from sluice_package.schema import ColumnType
-from workbooks import workbook
+from support.data.workbooks import workbook
+from support.models.batches import HEADER, TWO_LOANS, answer, run_batch, seal_project
+from support.models.packages import LOAN_CONTRACT, loan_model, loans
 
 MODEL = loan_model()
 

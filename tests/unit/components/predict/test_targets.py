@@ -7,15 +7,15 @@ from decimal import Decimal
 import pandas as pd
 import pytest
 import sqlalchemy as sa
-from batches import HEADER, TWO_LOANS, answer, build_job, run_batch
-from file_size_limit import limit_file_size
-from object_store import object_store
-from packages import loans
-from postgres_server import postgres
 from sluice_components.errors import SourceError
 from sluice_components.predict.errors import OutputError
 from sluice_components.predict.job import Locations
 from sluice_components.predict.stage import predict
+from support.file_size_limit import limit_file_size
+from support.ledger.postgres_server import postgres
+from support.models.batches import HEADER, TWO_LOANS, answer, build_job, run_batch
+from support.models.packages import loans
+from support.servers.object_store import object_store
 
 
 @pytest.fixture(autouse=True)

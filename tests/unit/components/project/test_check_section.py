@@ -2,11 +2,11 @@
 
 import pytest
 import yaml
-from house import snippets
-from project_texts import changed, write_project
 from sluice_components.errors import ProjectError
 from sluice_components.project.config import Checks
 from sluice_components.project.load import load_project
+from support.data.project_texts import changed, write_project
+from support.house import snippets
 
 
 def with_checks(tmp_path, text):

@@ -1,11 +1,11 @@
 import re
 
-from project_texts import write_project
 from sluice_components.project.config import Project
 from sluice_components.project.json_schema import project_json_schema
 from sluice_components.project.load import load_project
 from sluice_components.project.reference import project_reference
 from sluice_components.project.template import SNIPPETS, commented_template
+from support.data.project_texts import write_project
 
 
 def test_the_template_loads_as_it_is(tmp_path):

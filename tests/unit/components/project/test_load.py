@@ -3,10 +3,10 @@ from datetime import datetime, timedelta
 from pathlib import Path
 
 import pytest
-from project_texts import SOUND, changed, write_project
 from sluice_components.errors import ProjectError
 from sluice_components.project.config import Features, TemporalSplit
 from sluice_components.project.load import load_project
+from support.data.project_texts import SOUND, changed, write_project
 
 
 def complaints(folder: Path, *changes: tuple[str, str]) -> list[str]:

@@ -1,10 +1,10 @@
 import json
 
 from google.protobuf import json_format, struct_pb2
-from project_texts import changed, write_project
 from pydantic import TypeAdapter
 from sluice_components.project.config import Estimator, Project, Split, as_parameter
 from sluice_components.project.load import load_project
+from support.data.project_texts import changed, write_project
 
 
 def through_kubeflow(values):

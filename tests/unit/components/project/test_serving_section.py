@@ -1,6 +1,6 @@
 import pytest
 from sluice_components.errors import ProjectError
-from training_projects import tumour_project
+from support.data.training_projects import tumour_project
 
 P99 = {"metric": "latency_p99_ms", "maximum": 50}
 

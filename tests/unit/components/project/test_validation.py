@@ -1,8 +1,8 @@
 import pytest
-from project_texts import changed, write_project
 from sluice_components.errors import ProjectError
 from sluice_components.project.config import Task
 from sluice_components.project.load import load_project
+from support.data.project_texts import changed, write_project
 
 LOGISTIC = "sklearn.linear_model.LogisticRegression"
 JOIN = (

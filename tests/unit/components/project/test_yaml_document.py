@@ -1,7 +1,7 @@
 import pytest
-from project_texts import write_project
 from sluice_components.errors import ProjectError
 from sluice_components.project.yaml_document import find_repeated_keys, read_document
+from support.data.project_texts import write_project
 
 
 def values(tmp_path, text):

@@ -4,10 +4,10 @@ import shutil
 from pathlib import Path
 
 import pytest
-from package_making import trip_package
 from sluice_components.register.stage import RegistryLocation, register
 from sluice_components.registry import connect, folder_of, version_by_number
 from sluice_package.verify import verify
+from support.models.package_making import trip_package
 
 NAME = "trips"
 

@@ -9,7 +9,6 @@ import pytest
 import yaml
 from mlflow.exceptions import MlflowException
 from mlflow.utils.validation import _validate_param_name
-from package_making import trip_package, trip_project
 from sluice_components.errors import AcceptanceError, RegistrationError
 from sluice_components.evaluate.acceptance import check_rule
 from sluice_components.project.config import Acceptance
@@ -27,6 +26,7 @@ from sluice_components.serving_report import ServingReport
 from sluice_package.digest import content_paths, sha256_of_file
 from sluice_package.manifest import manifest_of
 from sluice_package.verify import verify
+from support.models.package_making import trip_package, trip_project
 
 
 @pytest.fixture(scope="module")

@@ -8,8 +8,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from eventually import eventually
-from package_making import trip_package, trip_project
 from sluice_components.errors import ModelServerError
 from sluice_components.project.config import ServingTest
 from sluice_components.serving_test.cases import build_cases
@@ -18,7 +16,9 @@ from sluice_components.serving_test.server import serve_package
 from sluice_components.serving_test.stage import ServingDemands, build_report, serving_test_plain
 from sluice_package.package import ModelPackage
 from sluice_pipelines.child_processes import find_descendants
-from training_rows import trips
+from support.data.training_rows import trips
+from support.eventually import eventually
+from support.models.package_making import trip_package, trip_project
 
 RAISES, DIFFERS, IS_SLOW, HANGS = 1, 2, 3, 4
 """Hours that no training row has."""

@@ -13,7 +13,7 @@ from sluice_components.errors import SourceError
 from sluice_components.table.file import TableFile
 from sluice_components.table.format import TableFormat
 from sluice_components.table.read import find_columns, read_table
-from workbooks import workbook
+from support.data.workbooks import workbook
 
 MAY = datetime(2024, 5, 1)  # noqa: DTZ001 - workbooks hold no zones
 ROWS = [{"age": 31, "home": {"town": "Ulm"}}, {"age": 45, "home": {"town": "Bonn"}}]

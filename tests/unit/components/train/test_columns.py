@@ -16,7 +16,7 @@ from sluice_components.train.preprocessing import DENSE_CATEGORIES
 from sluice_package.contract import Contract
 from sluice_package.example_requests import DATATYPES
 from sluice_package.schema import Column, ColumnType, Schema
-from training_rows import TARGET, estimator, fitted
+from support.data.training_rows import TARGET, estimator, fitted
 
 SERVING = Path(__file__).parents[4] / "serving" / "src"
 TREES = estimator("ensemble.HistGradientBoostingClassifier", max_iter=5)

@@ -5,7 +5,6 @@ import pickle
 import numpy as np
 import pandas as pd
 import pytest
-from package_making import RAW, trip_project
 from sluice_components.dataset import write_frame
 from sluice_components.errors import TrainingError
 from sluice_components.evaluate.stage import evaluate_plain
@@ -16,7 +15,8 @@ from sluice_components.project.config import Features, OwnFunction, as_parameter
 from sluice_components.train.stage import drop_features, train_plain
 from sluice_package.package import ModelPackage
 from sluice_pipelines.train import build_arguments
-from training_rows import TARGET, estimator, trips
+from support.data.training_rows import TARGET, estimator, trips
+from support.models.package_making import RAW, trip_project
 
 LINEAR = estimator(max_iter=300)
 NUMBERS = ("distance", "miles", "hour", "noise", "empty")

@@ -6,7 +6,7 @@ from sluice_components.environment import pinned_requirements
 from sluice_components.errors import ProjectError
 from sluice_components.model_inputs import select_inputs
 from sluice_components.project.config import Estimator, Features
-from training_rows import FEATURES, TARGET, fitted, trips
+from support.data.training_rows import FEATURES, TARGET, fitted, trips
 
 FAST = {"n_estimators": 5, "n_jobs": 1}
 

@@ -6,8 +6,6 @@ import sys
 import mlflow.pyfunc
 import numpy as np
 import pytest
-from package_making import trip_package, trip_project
-from project_texts import changed, write_project
 from sluice_components.errors import ProjectError, TrainingError
 from sluice_components.evaluate.champion import load_champion
 from sluice_components.model_file import dump_model
@@ -17,7 +15,9 @@ from sluice_components.project.config import OwnFunction, as_parameter
 from sluice_components.project.load import load_project
 from sluice_package.schema import Column
 from sluice_package.verify import verify
-from training_rows import FEATURES, estimator, fitted, trips
+from support.data.project_texts import changed, write_project
+from support.data.training_rows import FEATURES, estimator, fitted, trips
+from support.models.package_making import trip_package, trip_project
 
 TEXT = """\
 import numpy as np

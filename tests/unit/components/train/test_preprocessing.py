@@ -10,7 +10,7 @@ from sklearn.compose import ColumnTransformer
 from sluice_components.model_inputs import select_inputs
 from sluice_components.project.config import Features
 from sluice_components.train.preprocessing import DENSE_CATEGORIES
-from training_rows import FEATURES, TARGET, estimator, fitted, refusing, trips
+from support.data.training_rows import FEATURES, TARGET, estimator, fitted, refusing, trips
 
 TREES = estimator("ensemble.HistGradientBoostingClassifier", max_iter=5)
 KINDS = (

@@ -8,7 +8,7 @@ from sluice_components.dataset import write_frame
 from sluice_components.errors import ProjectError, SourceError, TargetError, TrainingError
 from sluice_components.project.config import as_parameter
 from sluice_components.train.stage import train_plain
-from training_rows import FEATURES, TARGET, estimator, fitted, trips
+from support.data.training_rows import FEATURES, TARGET, estimator, fitted, trips
 
 FOREST = estimator("ensemble.RandomForestClassifier", n_estimators=5)
 

@@ -19,7 +19,7 @@ from sluice_components.tune.proposals import build_proposals
 from sluice_components.tune.search_run import _start_workers
 from sluice_components.tune.stage import run_trials_plain, tune_plain
 from sluice_components.tune.trial import Bar, Scores, Trials, can_win, choose_folds, run_trial
-from training_rows import FEATURES, TARGET, estimator, trips
+from support.data.training_rows import FEATURES, TARGET, estimator, trips
 
 LOGISTIC = "sklearn.linear_model.LogisticRegression"
 C_RANGE = {"C": {"low": 1e-6, "high": 10.0, "log": True}}

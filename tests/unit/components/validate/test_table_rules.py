@@ -9,7 +9,7 @@ from sluice_components.errors import ContractError
 from sluice_components.project.config import Quality, TableRules
 from sluice_components.validate.report import format_report
 from sluice_components.validate.stage import parse_contract, validate
-from tables import contract
+from support.data.tables import contract
 
 SCHEMA = contract(
     shop="integer",

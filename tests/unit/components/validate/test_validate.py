@@ -6,7 +6,7 @@ from sluice_components.ingest.stage import ingest
 from sluice_components.project.config import UNREADABLE, Source
 from sluice_components.validate.report import format_report
 from sluice_components.validate.stage import validate
-from tables import contract, csv_file
+from support.data.tables import contract, csv_file
 
 SCHEMA = contract(
     age={"type": "integer", "minimum": 0, "maximum": 120},

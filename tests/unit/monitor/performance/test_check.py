@@ -5,10 +5,17 @@ from itertools import groupby
 
 import numpy as np
 import pytest
-from labelled_traffic import START, Watch, build_reference, classify, draw_classes, draw_numbers
 from sluice_operator.api.monitor import Monitor, Review
 from sluice_package.holdout import parse_performance
 from sluice_package.variation import DAY, HOUR
+from support.monitor.labelled_traffic import (
+    START,
+    Watch,
+    build_reference,
+    classify,
+    draw_classes,
+    draw_numbers,
+)
 
 pytestmark = pytest.mark.filterwarnings("error::RuntimeWarning")
 QUIET = (False, False)

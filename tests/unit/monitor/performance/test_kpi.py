@@ -4,10 +4,10 @@ from datetime import timedelta
 
 import numpy as np
 import pytest
-from labelled_traffic import START, sum_worth
 from sluice_monitor.performance.kpi import KpiState, report_kpis, update_kpi
 from sluice_operator.api.monitor import Direction, Monitor, MonitoredKpi
 from sluice_package.variation import DAY, HOUR
+from support.monitor.labelled_traffic import START, sum_worth
 
 pytestmark = pytest.mark.filterwarnings("error::RuntimeWarning")
 PURCHASE = MonitoredKpi(name="purchase", maturity=timedelta(hours=1))

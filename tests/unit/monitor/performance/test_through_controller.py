@@ -4,11 +4,11 @@ import time
 from uuid import uuid4
 
 import pytest
-from ledger_rows import answered, happened, truth
-from monitored_model import MonitoredModel
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.laptop.home import Home
 from sluice_package.holdout import HoldoutPerformance
+from support.ledger.rows import answered, happened, truth
+from support.monitor.monitored_model import MonitoredModel
 
 
 @pytest.fixture

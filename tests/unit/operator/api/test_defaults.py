@@ -1,7 +1,6 @@
 """Strategies without steps: what they mean, and that it is safe."""
 
 import pytest
-from admission_objects import deployment
 from sluice_operator.api.defaults import DEFAULTS, SLO, apply_defaults
 from sluice_operator.api.load import parse
 from sluice_operator.api.v1alpha1 import Comparison, GateRole, OnInconclusive, Spec
@@ -10,6 +9,7 @@ from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.update import update
 from sluice_operator.rollout.gates import build_hypotheses as sequential_test_of
 from sluice_operator.types import Arm, Verdict, Window
+from support.admission.objects import deployment
 
 STEPPED = ("Canary", "Shadow", "BlueGreen")
 OWN_SLO = {"name": "mine", "metric": "ErrorRate", "comparison": "Absolute", "margin": "0.1"}

@@ -4,7 +4,6 @@ from pathlib import Path
 
 import pytest
 import yaml
-from admission_objects import ERRORS, PAIRS, SLO, deployment, template
 from sluice_operator.api.gate_templates import (
     MissingTemplateError,
     index_templates,
@@ -14,6 +13,7 @@ from sluice_operator.api.gate_templates import (
 from sluice_operator.api.load import load, load_documents, parse, parse_template
 from sluice_operator.api.v1alpha1 import Spec, TemplateKind
 from sluice_operator.errors import SpecError
+from support.admission.objects import ERRORS, PAIRS, SLO, deployment, template
 
 HOUSE = template(ERRORS | {"margin": "3"}, SLO)
 ALL = template(SLO | {"margin": "0.5"}, {"name": "late", "metric": "LatencyExceedance"})

@@ -1,12 +1,12 @@
 """Metrics: what they can be compared with, and what they mean when little is said."""
 
 import pytest
-from admission_objects import COUNTERS, FIGURE, LABELS, gates
 from sluice_operator.api.load import parse
 from sluice_operator.api.metric import COMPARISONS, MARGINS
 from sluice_operator.api.v1alpha1 import Comparison, Gate, GateRole, Metric
 from sluice_operator.errors import SpecError
 from sluice_operator.rollout.gates import build_hypotheses as sequential_test_of
+from support.admission.objects import COUNTERS, FIGURE, LABELS, gates
 
 NEEDS = {
     Metric.LABEL_COVERAGE: {"labels": LABELS},

@@ -1,9 +1,9 @@
 """Names that an engine cannot use are told where a deployment is new."""
 
 import pytest
-from admission_objects import deployment
 from sluice_operator.api.load import parse
 from sluice_operator.api.validation.deployment import find_invalid_names
+from support.admission.objects import deployment
 
 
 def named(name: str, **backend: str):

@@ -3,10 +3,10 @@
 from datetime import timedelta
 
 import pytest
-from admission_objects import MIRROR, steps, trial
 from sluice_operator.api.load import parse
 from sluice_operator.api.v1alpha1 import OnInconclusive
 from sluice_operator.rollout.revision import build_revision
+from support.admission.objects import MIRROR, steps, trial
 
 
 def test_steps_are_run_as_they_are_written() -> None:

@@ -4,7 +4,6 @@ from datetime import timedelta
 from typing import Any
 
 import pytest
-from admission_objects import MIRROR, SLO, deployment, steps, trial
 from pydantic import BaseModel
 from sluice_operator.api.load import parse
 from sluice_operator.api.rolloutrun import DecisionEntry
@@ -18,6 +17,7 @@ from sluice_operator.rollout.status import Status
 from sluice_operator.simulation.behaviour import Behaviour
 from sluice_operator.simulation.world import World
 from sluice_operator.types import Action, ActionVerb
+from support.admission.objects import MIRROR, SLO, deployment, steps, trial
 
 STALL = StallReason(reason="EngineRefused", message="trouble")
 BODY: dict[str, Any] = {"metadata": {"generation": 3}}

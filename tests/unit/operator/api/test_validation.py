@@ -1,11 +1,11 @@
 """The rules of admission, as a laptop asks them."""
 
 import pytest
-from admission_corpus import CASES, Case
 from sluice_operator.api.load import parse
 from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.api.validation.validate import RULES, find_violations
 from sluice_operator.errors import SpecError
+from support.admission.corpus import CASES, Case
 
 KNOWN = {rule.name: rule for rule in RULES}
 CHECKED = [case for case in CASES if KNOWN[case.rule].check or KNOWN[case.rule].check_gate]

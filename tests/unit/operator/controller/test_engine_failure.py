@@ -3,7 +3,6 @@
 from dataclasses import replace
 
 import pytest
-from operator_world import CANARY, KEY, OperatorWorld
 from sluice_kube.errors import (
     ConflictError,
     ForbiddenError,
@@ -23,6 +22,7 @@ from sluice_operator.seldon.errors import ModelUnknownError, NameTakenError, Sto
 from sluice_operator.simulation.behaviour import Traffic
 from sluice_operator.simulation.world import World
 from sluice_operator.types import ServingStatus
+from support.operator.world import CANARY, KEY, OperatorWorld
 
 V1, V2 = "s3://models/v1", "models:/churn/99"
 SHORT = CANARY | {"progressDeadline": "30s"}

@@ -4,12 +4,12 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from laptop_specs import CANDIDATE, NOW, STABLE, serving, sight, spec, status, window
 from sluice_operator.controller.desired_spec import freeze_spec
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status import Phase, Status
 from sluice_operator.types import Observation, Routes
+from support.rollout.specs import CANDIDATE, NOW, STABLE, serving, sight, spec, status, window
 
 SPEC = spec()
 LONG_AFTER = NOW + timedelta(days=30)

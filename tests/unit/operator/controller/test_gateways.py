@@ -3,7 +3,6 @@
 import random
 
 import pytest
-from memory_api_server import MemoryApiServer
 from sluice_kube.resources import DEPLOYMENT_LABEL, SELDON_DEPLOYMENT, SELDON_MODEL
 from sluice_operator.api.access import RateLimit, RateLimits
 from sluice_operator.api.fallback import Fallback
@@ -17,6 +16,7 @@ from sluice_operator.gateway.fallback import build_route_config
 from sluice_operator.gateway.policy import AccessPolicy
 from sluice_operator.gateway.token_file import build_token
 from sluice_operator.kube.cache import ObjectCache
+from support.kube.memory_api_server import MemoryApiServer
 
 
 def build_object(name, **spec):

@@ -3,11 +3,11 @@
 from typing import Any
 
 import pytest
-from kube_faults import FaultPlan, Strike
-from operator_storm import Replica, Storm, Weather
-from operator_story import DEEDS, STORIES
 from sluice_kube.resources import SELDON_EXPERIMENT
 from sluice_operator.controller.reconciler import Reconciler
+from support.kube.faults import FaultPlan, Strike
+from support.operator.storm import Replica, Storm, Weather
+from support.operator.story import DEEDS, STORIES
 
 LANDINGS = range(1, 16)
 

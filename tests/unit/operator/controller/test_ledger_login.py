@@ -1,11 +1,11 @@
 """A team's ledger token that cannot be read is told with the Secret to mend."""
 
 import pytest
-from memory_api_server import MemoryApiServer
 from sluice_kube.resources import SECRET
 from sluice_ledger.errors import LedgerError
 from sluice_operator.controller.ledger_login import open_with_secret
 from sluice_operator.seldon.target import LedgerToken
+from support.kube.memory_api_server import MemoryApiServer
 
 TOKEN = LedgerToken(secret="sluice-ledger", key="operator-token")
 

@@ -5,8 +5,8 @@ import logging
 import sys
 
 import pytest
-from operator_world import KEY, NAME, NAMESPACE, OperatorWorld
 from sluice_operator.controller.log import JsonFormatter, configure_logging, log_fields
+from support.operator.world import KEY, NAME, NAMESPACE, OperatorWorld
 
 
 @pytest.fixture

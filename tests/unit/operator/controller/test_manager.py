@@ -1,8 +1,6 @@
 """What one replica says of itself to its probes, before and while it leads."""
 
 import pytest
-from memory_api_server import MemoryApiServer
-from operator_world import CANARY, KEY, NAME, NAMESPACE
 from sluice_kube.resources import EVENT, LEASE, MODEL_DEPLOYMENT
 from sluice_operator.controller.manager import STUCK_SECONDS, Operator
 from sluice_operator.controller.reconciler import Dependencies
@@ -10,6 +8,8 @@ from sluice_operator.controller.settings import Settings
 from sluice_operator.controller.workqueue import WorkQueue
 from sluice_operator.kube.leader_election import LeaderElector
 from sluice_operator.simulation.world import World
+from support.kube.memory_api_server import MemoryApiServer
+from support.operator.world import CANARY, KEY, NAME, NAMESPACE
 
 
 class Replica:

@@ -1,13 +1,13 @@
 """Metrics by deployment: phase, weights and outcome, as long as it is there and we lead."""
 
 import pytest
-from operator_world import KEY, NAME, NAMESPACE, OperatorWorld
 from prometheus_client import generate_latest
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_operator.controller.metrics import Metrics
 from sluice_operator.controller.settings import Settings
 from sluice_operator.simulation.behaviour import Behaviour
 from sluice_operator.simulation.world import World
+from support.operator.world import KEY, NAME, NAMESPACE, OperatorWorld
 
 V1, V2, V3 = (f"s3://models/v{number}" for number in (1, 2, 3))
 WHO = f'{{deployment="{NAME}",namespace="{NAMESPACE}"'

@@ -3,15 +3,15 @@
 import json
 
 import pytest
-from kube_faults import FaultPlan, FaultyCluster
-from memory_api_server import MemoryApiServer
-from operator_world import CANARY, KEY, NAMESPACE, OperatorWorld
 from sluice_kube.resources import EVENT, FINALIZER, MODEL_DEPLOYMENT, ROLLOUT_ACTION
 from sluice_operator.api.rolloutrun import RunStatus
 from sluice_operator.api.status import ModelDeploymentStatus
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import World
 from sluice_operator.types import Routes
+from support.kube.faults import FaultPlan, FaultyCluster
+from support.kube.memory_api_server import MemoryApiServer
+from support.operator.world import CANARY, KEY, NAMESPACE, OperatorWorld
 
 V1, V2, V3 = "s3://models/v1", "s3://models/v2", "s3://models/v3"
 

@@ -4,8 +4,6 @@ import json
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from memory_api_server import MemoryApiServer
-from operator_world import KEY, NAME, NAMESPACE
 from sluice_kube.resources import EVENT, MODEL_DEPLOYMENT, ROLLOUT_RUN
 from sluice_operator.api.rolloutrun import RunStatus
 from sluice_operator.controller.recorder import (
@@ -21,6 +19,8 @@ from sluice_operator.controller.state import DeploymentState, PendingWrites, Wri
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.rollout.status import Phase, Status
 from sluice_operator.types import Event, Revision
+from support.kube.memory_api_server import MemoryApiServer
+from support.operator.world import KEY, NAME, NAMESPACE
 
 NOW = datetime(2026, 3, 1, 12, 0, tzinfo=UTC)
 

@@ -1,9 +1,9 @@
 """What happens to a Server is news to each deployment whose Models it may hold."""
 
 import pytest
-from operator_world import KEY, NAMESPACE, OperatorWorld
 from sluice_kube.resources import SELDON_SERVER, Object
 from sluice_operator.seldon.server_capacity import KEEPS_ROUTES
+from support.operator.world import KEY, NAMESPACE, OperatorWorld
 
 
 def server(pods: int, *conditions: str) -> Object:

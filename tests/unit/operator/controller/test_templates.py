@@ -3,8 +3,6 @@
 from typing import Any
 
 import pytest
-from admission_objects import template
-from operator_world import CANARY, KEY, NAMESPACE, OperatorWorld
 from sluice_kube.resources import (
     CLUSTER_GATE_TEMPLATE,
     GATE_TEMPLATE,
@@ -13,6 +11,8 @@ from sluice_kube.resources import (
 )
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import World
+from support.admission.objects import template
+from support.operator.world import CANARY, KEY, NAMESPACE, OperatorWorld
 
 V1, V2, V3 = "s3://models/v1", "s3://models/v2", "s3://models/v3"
 SLO = {"name": "slo", "metric": "ErrorRate", "comparison": "Absolute", "margin": "0.02"}

@@ -4,8 +4,6 @@ from collections.abc import Iterator
 from threading import Thread
 
 import pytest
-from eventually import eventually
-from memory_api_server import MemoryApiServer
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import DEPLOYMENT_LABEL, MODEL_DEPLOYMENT, ROLLOUT_ACTION, SELDON_MODEL
@@ -16,7 +14,9 @@ from sluice_operator.controller.watch import WATCHED_KINDS
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.kube.leader_election import LeaderElector
 from sluice_operator.simulation.world import World
-from watched_server import BROKEN, CRD, FORGOTTEN, NAMESPACE, WatchedServer, serving
+from support.eventually import eventually
+from support.kube.memory_api_server import MemoryApiServer
+from support.kube.watched_server import BROKEN, CRD, FORGOTTEN, NAMESPACE, WatchedServer, serving
 
 WITHIN = 30
 """Seconds; kopf takes five to let go of a broken watch."""

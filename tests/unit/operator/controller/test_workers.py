@@ -1,11 +1,11 @@
 """Workers while the lease comes and goes."""
 
-from eventually import eventually
-from operator_world import KEY, OperatorWorld
 from sluice_operator.controller.metrics import Metrics
 from sluice_operator.controller.settings import Settings
 from sluice_operator.controller.workers import Workers
 from sluice_operator.controller.workqueue import WorkQueue
+from support.eventually import eventually
+from support.operator.world import KEY, OperatorWorld
 
 
 class Lapse:

@@ -3,8 +3,6 @@
 from array import array
 
 import pytest
-from prometheus_asking import Scraped, ask, source_on
-from prometheus_fleet import CANDIDATE, STABLE
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.counters import CounterGroup, Series
 from sluice_operator.evidence.prometheus.metric_names import SELDON_V2
@@ -12,6 +10,8 @@ from sluice_operator.evidence.prometheus.queries import ErrorQuery
 from sluice_operator.evidence.prometheus.sample_cache import find_failing_revisions
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
+from support.prometheus.asking import Scraped, ask, source_on
+from support.prometheus.fleet import CANDIDATE, STABLE
 
 METER = ErrorQuery(SELDON_V2.requests)
 

@@ -9,8 +9,8 @@ import random
 from collections import Counter, defaultdict
 
 import pytest
-from prometheus_asking import Scraped, ask, counts, source_on
-from prometheus_fleet import CANDIDATE, STABLE
+from support.prometheus.asking import Scraped, ask, counts, source_on
+from support.prometheus.fleet import CANDIDATE, STABLE
 
 INTERVAL = 5
 CODES = ("200", "404", "500", "503")

@@ -1,10 +1,10 @@
 from functools import partial
 
 import pytest
-from ledger_rows import answered, truth
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.types import Arm, GateQuery, Pairs, Window
+from support.ledger.rows import answered, truth
 
 
 @pytest.fixture

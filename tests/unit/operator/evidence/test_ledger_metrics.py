@@ -5,8 +5,6 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
-from ledger_rows import answered, happened, truth
-from ledger_world import FullLedger, LedgerWorld, postgres_world, sqlite_world
 from sluice_ledger.records import Target
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.types import (
@@ -19,6 +17,8 @@ from sluice_operator.types import (
     Pairs,
     Window,
 )
+from support.ledger.rows import answered, happened, truth
+from support.ledger.world import FullLedger, LedgerWorld, postgres_world, sqlite_world
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 HOUR = timedelta(hours=1)

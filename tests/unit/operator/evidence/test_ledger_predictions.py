@@ -4,14 +4,14 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pytest
-from ledger_rows import answered
-from ledger_world import FullLedger, LedgerWorld, postgres_world, sqlite_world
 from sluice_operator.evidence.ledger import LedgerEvidence, format_bins
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import update
 from sluice_operator.judge.verdict import explain
 from sluice_operator.types import Arm, CategoryCounts, GateQuery, Verdict, Window
+from support.ledger.rows import answered
+from support.ledger.world import FullLedger, LedgerWorld, postgres_world, sqlite_world
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 NOTHING = CategoryCounts(names=(), stable=(), candidate=())

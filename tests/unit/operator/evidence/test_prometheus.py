@@ -3,8 +3,6 @@
 from datetime import timedelta
 
 import pytest
-from prometheus_asking import Scraped, ask, counts, question, source_on
-from prometheus_fleet import CANDIDATE, STABLE
 from sluice_operator.evidence.prometheus.metric_names import (
     RUNTIME,
     SELDON_V1,
@@ -12,6 +10,8 @@ from sluice_operator.evidence.prometheus.metric_names import (
     SELDON_V2_OWN_SERVERS,
 )
 from sluice_operator.evidence.prometheus.source import format_query
+from support.prometheus.asking import Scraped, ask, counts, question, source_on
+from support.prometheus.fleet import CANDIDATE, STABLE
 
 
 @pytest.fixture

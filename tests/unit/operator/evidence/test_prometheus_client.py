@@ -9,13 +9,13 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import httpx
 import pytest
-from prometheus_asking import ask, question
-from serving_process import free_ports
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.metric_names import SELDON_V2
 from sluice_operator.evidence.prometheus.response import PrometheusAwayError
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
+from support.prometheus.asking import ask, question
+from support.serving.process import free_ports
 
 NAME = {"__name__": "seldon_model_infer_total", "model_internal": "churn-0000000a_1", "code": "200"}
 TIME = {"status": "success", "data": {"resultType": "scalar", "result": [1.8e9, "1800000000"]}}

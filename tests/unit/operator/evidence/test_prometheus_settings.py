@@ -5,12 +5,12 @@ import json
 
 import httpx
 import pytest
-from prometheus_asking import ask
 from sluice_operator.controller.settings import settings_of
 from sluice_operator.errors import SpecError
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.metric_names import SELDON_V2
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
+from support.prometheus.asking import ask
 
 TIME = {"status": "success", "data": {"resultType": "scalar", "result": [1.8e9, "1800000000"]}}
 NOTHING = {"status": "success", "data": {"resultType": "matrix", "result": []}}

@@ -5,7 +5,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from house import ROOT
+from support.house import ROOT
 
 TOOL = ROOT / "tools" / "prometheus.sh"
 

@@ -10,9 +10,9 @@ from collections import Counter
 from collections.abc import Iterable
 
 import pytest
-from prometheus_asking import Scraped, ask, counts, source_on
-from prometheus_fleet import CANDIDATE, STABLE
-from prometheus_memory import Labels, MemoryPrometheus, Sample
+from support.prometheus.asking import Scraped, ask, counts, source_on
+from support.prometheus.fleet import CANDIDATE, STABLE
+from support.prometheus.memory import Labels, MemoryPrometheus, Sample
 
 WATCHER = "watcher"
 INTERVAL = 5

@@ -5,8 +5,8 @@ our chart makes one, too, each agent is scraped twice, under two jobs.
 """
 
 import pytest
-from prometheus_asking import Scraped, ask, counts, source_on
-from prometheus_fleet import CANDIDATE, STABLE
+from support.prometheus.asking import Scraped, ask, counts, source_on
+from support.prometheus.fleet import CANDIDATE, STABLE
 
 SEEN = {"namespace": "shop", "pod": "sluice-0", "instance": "10.0.0.7:9006"}
 JOBS = ({"job": "shop/sluice-seldon", "endpoint": "metrics"}, {"job": "shop/agent"})

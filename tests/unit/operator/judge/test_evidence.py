@@ -3,10 +3,10 @@
 import json
 
 import pytest
-from gate_windows import arms
 from sluice_operator.judge.evidence import Evidence, EvidenceFormatError
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import update
+from support.rollout.gate_windows import arms
 
 TWICE = GateHypotheses(margin=2.0)
 

@@ -1,12 +1,12 @@
 """Labels that match neither revision prove nothing, and honest ones go on to prove."""
 
 import pytest
-from gate_windows import arms, pairs
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import reset_safety, update
 from sluice_operator.judge.verdict import explain
 from sluice_operator.types import Pairs, Verdict, Window
+from support.rollout.gate_windows import arms, pairs
 
 PAIRED = GateHypotheses(metric="Accuracy", comparison="Paired", margin=0.05)
 RELATIVE = GateHypotheses(metric="Accuracy", comparison="Relative", margin=1.5)

@@ -4,13 +4,13 @@ from dataclasses import replace
 from math import exp
 
 import pytest
-from gate_windows import arms, bins, edges, table
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.slot import PLACES, REST
 from sluice_operator.judge.update import problem_of, update
 from sluice_operator.judge.verdict import estimate_effect, explain
 from sluice_operator.types import CategoryCounts, Verdict, Window
+from support.rollout.gate_windows import arms, bins, edges, table
 
 SHIFT = GateHypotheses(metric="PredictionShift", margin=1.25)
 DRIFT = GateHypotheses(metric="FeatureDrift", comparison="Absolute", margin=1.25)

@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from gate_windows import errors
 from sluice_operator.judge.bounded_error import log_stakes
 from sluice_operator.judge.e_values import BETS
 from sluice_operator.judge.error_gain import harm_gain, to_counts
@@ -13,6 +12,7 @@ from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import problem_of, reset_safety, update
 from sluice_operator.judge.verdict import estimate_effect, explain
 from sluice_operator.types import Cohort, KpiSums, Verdict, Window
+from support.rollout.gate_windows import errors
 
 PAIRED = GateHypotheses(metric="MeanAbsoluteError", comparison="Paired", margin=0.05)
 IN_MINUTES = replace(PAIRED, margin=1.0, in_target_unit=True)

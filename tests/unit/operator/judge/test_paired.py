@@ -1,13 +1,13 @@
 """The paired test against numbers that can be worked out on paper."""
 
 import pytest
-from gate_windows import pairs
 from sluice_operator.judge.e_values import BETS
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import update
 from sluice_operator.judge.verdict import estimate_effect
 from sluice_operator.types import Verdict
+from support.rollout.gate_windows import pairs
 
 TWO_POINTS = GateHypotheses(metric="Accuracy", comparison="Paired", margin=0.02, min_samples=0)
 BETTER = GateHypotheses(metric="Accuracy", comparison="Paired", margin=0.0, min_samples=0)

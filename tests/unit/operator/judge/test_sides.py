@@ -1,12 +1,12 @@
 """Shares of requests, coverage of labels, pairs that differ: what is harm on both sides."""
 
 import pytest
-from gate_windows import cohorts, pairs, split
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import problem_of, update
 from sluice_operator.judge.verdict import estimate_effect, explain
 from sluice_operator.types import Arm, Verdict, Window
+from support.rollout.gate_windows import cohorts, pairs, split
 
 SPLIT = GateHypotheses(metric="SampleRatio", comparison="Absolute", margin=1.25, alpha_harm=0.001)
 COVERAGE = GateHypotheses(metric="LabelCoverage after 6h", margin=1.25)

@@ -1,11 +1,11 @@
 """Latches, restarts and missing data."""
 
 import pytest
-from gate_windows import arms, outage, pairs
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import problem_of, reset_safety, update
 from sluice_operator.types import Arm, Pairs, Verdict, Window
+from support.rollout.gate_windows import arms, outage, pairs
 
 TWICE = GateHypotheses(margin=2.0, min_samples=0)
 GOOD = arms(stable=(180, 18_000), candidate=(20, 2_000))

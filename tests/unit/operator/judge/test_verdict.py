@@ -1,11 +1,11 @@
 """The sentences that people read."""
 
-from gate_windows import arms, pairs
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import update
 from sluice_operator.judge.verdict import explain
 from sluice_operator.types import Arm, Window
+from support.rollout.gate_windows import arms, pairs
 
 
 def told(test, *windows):

@@ -5,7 +5,6 @@ from math import inf
 
 import numpy as np
 import pytest
-from gate_windows import arms, worth
 from scipy.integrate import quad
 from scipy.stats import norm
 from sluice_operator.judge.evidence import Evidence
@@ -14,6 +13,7 @@ from sluice_operator.judge.unbounded_mean import TUNED, log_mixture
 from sluice_operator.judge.update import problem_of, reset_safety, update
 from sluice_operator.judge.verdict import estimate_effect, explain
 from sluice_operator.types import KpiSums, Verdict, Window
+from support.rollout.gate_windows import arms, worth
 
 BOUNDED = GateHypotheses(metric="BusinessKPI order after 1d", margin=1.2, lowest=0.0, highest=10.0)
 TAILED = GateHypotheses(metric="BusinessKPI order after 1d", margin=1.2)

@@ -1,10 +1,10 @@
 """Who leads, told as stories in simulated time."""
 
 import pytest
-from kube_election import NAME, NAMESPACE, Candidate, Election, Weather
-from memory_api_server import MemoryApiServer
 from sluice_kube.resources import LEASE, Kind, Object
 from sluice_operator.kube.leader_election import LeaderElector, LeaseObservation, holder_of
+from support.kube.election import NAME, NAMESPACE, Candidate, Election, Weather
+from support.kube.memory_api_server import MemoryApiServer
 
 
 def settled(*rates: float, seed: int = 0) -> tuple[Election, Candidate]:

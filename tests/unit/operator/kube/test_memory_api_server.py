@@ -5,13 +5,13 @@ from datetime import UTC, datetime
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from kube_faults import FaultPlan, FaultyCluster, Killed, Strike
-from kube_watch import Watch, WatchFaults
-from memory_api_server import MemoryApiServer
 from sluice_kube.errors import ClusterError, ForbiddenError, InvalidError, UnavailableError
 from sluice_kube.interface import Plain
 from sluice_kube.resources import LEASE, SELDON_EXPERIMENT
 from sluice_operator.kube.cache import ObjectCache
+from support.kube.faults import FaultPlan, FaultyCluster, Killed, Strike
+from support.kube.memory_api_server import MemoryApiServer
+from support.kube.watch import Watch, WatchFaults
 
 KIND = SELDON_EXPERIMENT
 

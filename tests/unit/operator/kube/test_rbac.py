@@ -1,8 +1,8 @@
 """The table of rights, and the question what is missing of it."""
 
-from memory_api_server import MemoryApiServer
 from sluice_kube.resources import LEASE, SELDON_EXPERIMENT, SELDON_MODEL
 from sluice_operator.kube.rbac import PERMISSIONS, cluster_role, lease_role, missing_permissions
+from support.kube.memory_api_server import MemoryApiServer
 
 
 def test_nothing_is_missing_where_everything_is_granted() -> None:

@@ -5,14 +5,6 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from laptop_simulated import (
-    FAILING,
-    NAME,
-    PLAN,
-    SimulatedLaptop,
-    revision_name,
-    wanted,
-)
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION
 from sluice_operator.errors import DamagedError
 from sluice_operator.laptop.controller import POLL_INTERVALS
@@ -20,6 +12,14 @@ from sluice_operator.laptop.home import NAMESPACE
 from sluice_operator.rollout.status import Outcome, Phase
 from sluice_operator.simulation.world import World
 from sluice_operator.types import ActionVerb, Routes
+from support.local.simulated import (
+    FAILING,
+    NAME,
+    PLAN,
+    SimulatedLaptop,
+    revision_name,
+    wanted,
+)
 
 
 @pytest.fixture

@@ -4,11 +4,11 @@ import json
 import logging
 
 import pytest
-from laptop_simulated import NAME, SimulatedLaptop, revision_name, uri
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_operator.errors import DamagedError
 from sluice_operator.laptop.home import NAMESPACE
 from sluice_operator.rollout.status import Phase
+from support.local.simulated import NAME, SimulatedLaptop, revision_name, uri
 
 
 @pytest.fixture

@@ -6,10 +6,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-import laptop_full_disk
 import pytest
-from laptop_simulated import revision_name
 from sluice_operator.rollout.status import Outcome, Phase
+from support.local import full_disk as laptop_full_disk
+from support.local.simulated import revision_name
 
 V1, V2 = revision_name("v1"), revision_name("v2")
 
@@ -17,7 +17,7 @@ V1, V2 = revision_name("v1"), revision_name("v2")
 def pictures(folder, behaviour, after):
     """What was seen in the middle of a canary, when the disk was full, and later."""
     program = [sys.executable, laptop_full_disk.__file__, str(folder), behaviour, after]
-    beside = str(Path(laptop_full_disk.__file__).parent)
+    beside = str(Path(laptop_full_disk.__file__).parents[2])
     ran = subprocess.run(
         program,
         env={**os.environ, "PYTHONPATH": beside},  # safe paths leave the program's own folder out

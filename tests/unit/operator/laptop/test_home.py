@@ -2,7 +2,6 @@ import json
 import os
 
 import pytest
-from laptop_simulated import NAME, SimulatedLaptop, wanted
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION, name_of
 from sluice_operator.controller.restore import StatusFormatError
 from sluice_operator.errors import DamagedError, SpecError
@@ -15,6 +14,7 @@ from sluice_operator.laptop.home import (
 )
 from sluice_operator.rollout.status import Phase, Status
 from sluice_operator.types import ActionVerb
+from support.local.simulated import NAME, SimulatedLaptop, wanted
 
 
 @pytest.fixture

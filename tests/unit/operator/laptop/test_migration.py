@@ -5,7 +5,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from laptop_simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, revision_name, uri
 from sluice_cli.home import open_home
 from sluice_kube.errors import ExternalError
 from sluice_operator.errors import SpecError
@@ -15,6 +14,7 @@ from sluice_operator.laptop.migration import migrate, needs_migration
 from sluice_operator.rollout.replay import status_from_json
 from sluice_operator.rollout.status import Outcome, Phase
 from sluice_operator.types import ActionVerb
+from support.local.simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, revision_name, uri
 
 WRITTEN = Path(__file__).with_name("earlier") / "home-0.1.0-3f53815.tgz"
 """Three attempts of `churn`, the last one with 20 % of the traffic and a pause that was asked for;

@@ -3,12 +3,12 @@
 import json
 
 import pytest
-from laptop_simulated import NAME, SimulatedLaptop, wanted
 from sluice_cli.local import apply_file
 from sluice_kube.resources import INCIDENT, MODEL_MONITOR, TRAINING_RUN
 from sluice_operator.controller.recorder import build_owner_reference
 from sluice_operator.errors import SpecError
 from sluice_operator.laptop.home import NAMESPACE, Home
+from support.local.simulated import NAME, SimulatedLaptop, wanted
 
 KINDS = (MODEL_MONITOR, INCIDENT, TRAINING_RUN)
 

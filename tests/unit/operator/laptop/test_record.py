@@ -5,7 +5,6 @@ import tarfile
 from pathlib import Path
 
 import pytest
-from laptop_simulated import FAILING, NAME, PLAN, SimulatedLaptop, wanted
 from sluice_kube.resources import ROLLOUT_RUN
 from sluice_operator.controller.state import persistent_part
 from sluice_operator.errors import SpecError
@@ -13,6 +12,7 @@ from sluice_operator.laptop.legacy_records import read_record
 from sluice_operator.rollout.replay import replay_entries
 from sluice_operator.rollout.status import Phase
 from sluice_operator.types import ActionVerb
+from support.local.simulated import FAILING, NAME, PLAN, SimulatedLaptop, wanted
 
 EARLIER = Path(__file__).with_name("earlier") / "home-0.1.0-3f53815.tgz"
 

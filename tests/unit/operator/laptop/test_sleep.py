@@ -3,9 +3,9 @@
 from datetime import timedelta
 
 import pytest
-from laptop_simulated import NAME, SimulatedLaptop, wanted
 from sluice_operator.rollout.status import Phase
 from sluice_operator.simulation.world import World
+from support.local.simulated import NAME, SimulatedLaptop, wanted
 
 NIGHT = timedelta(hours=9)
 

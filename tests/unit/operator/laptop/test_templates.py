@@ -1,14 +1,14 @@
 """Templates on a laptop: applied like deployments, and never missing without being missed."""
 
 import pytest
-from admission_objects import template
-from laptop_simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, uri, wanted
 from sluice_kube.resources import GATE_TEMPLATE
 from sluice_operator.api.load import parse_template
 from sluice_operator.api.v1alpha1 import TemplateKind
 from sluice_operator.errors import DamagedError, SpecError
 from sluice_operator.laptop.home import NAMESPACE
 from sluice_operator.rollout.status import Outcome, Phase
+from support.admission.objects import template
+from support.local.simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, uri, wanted
 
 ERRORS = {"name": "errors", "metric": "ErrorRate", "margin": "2"}
 BORROWED = {"gates": [], "gateTemplates": [{"name": "house"}]}

@@ -3,7 +3,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from packages import loan_package
 from sluice_operator.errors import ModelNotFoundError
 from sluice_operator.local.mlserver import (
     MlServerRuntime,
@@ -12,6 +11,7 @@ from sluice_operator.local.mlserver import (
     build_model_settings,
 )
 from sluice_operator.types import Revision
+from support.models.packages import loan_package
 
 PLACEMENT = ModelServerSpec(
     deployment="churn",

@@ -4,7 +4,6 @@ import threading
 from pathlib import Path
 
 import pytest
-from eventually import eventually
 from sluice_operator.local.cpu_usage import CpuActivity
 from sluice_operator.local.process import Process
 from sluice_operator.local.supervisor import (
@@ -16,6 +15,7 @@ from sluice_operator.local.supervisor import (
     ProgramState,
     Supervisor,
 )
+from support.eventually import eventually
 
 READY, SILENT = Health(ready=True), Health(ready=False)
 

@@ -2,13 +2,13 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from laptop_specs import CANDIDATE, NOW, STABLE, serving, spec, status
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.rollout.conditions import build_conditions, build_scaling_events
 from sluice_operator.rollout.gates import create_gate_states
 from sluice_operator.rollout.rules.steps import DRIFT_LIMIT
 from sluice_operator.rollout.status import Outcome, Pause, PauseReason, PendingRollback, Phase
 from sluice_operator.types import Routes, ServingStatus, Verdict
+from support.rollout.specs import CANDIDATE, NOW, STABLE, serving, spec, status
 
 
 def conditions(of=None, seen=None):

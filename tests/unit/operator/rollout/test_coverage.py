@@ -4,10 +4,10 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from laptop_specs import NOW, serving, spec, status
 from sluice_operator.rollout.gates import build_queries, create_gate_states, get_gate_state
 from sluice_operator.rollout.status_update import MIN_MATURED, update_status
 from sluice_operator.types import Arm, Cohort, Counters, Kpi, KpiSums, Observation, Window
+from support.rollout.specs import NOW, serving, spec, status
 
 LABELS = {"maturity": "24h", "minCoverage": "0.8"}
 KPI = {"name": "purchase", "maturity": "1h", "lowest": "0", "highest": "50"}

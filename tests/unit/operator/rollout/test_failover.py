@@ -4,11 +4,11 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from laptop_specs import CANDIDATE, NOW, STABLE, serving, sight, spec, status
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.replay import compute_digest
 from sluice_operator.rollout.status import Outcome, Pause, PauseReason, PendingRollback, Phase
 from sluice_operator.types import Routes
+from support.rollout.specs import CANDIDATE, NOW, STABLE, serving, sight, spec, status
 
 LONG_AGO = NOW - timedelta(seconds=31)
 ALONE = frozenset({CANDIDATE.name})

@@ -1,7 +1,6 @@
 from dataclasses import replace
 
 import pytest
-from laptop_specs import CANDIDATE, NOW, STABLE, spec, status
 from sluice_operator.api.v1alpha1 import GateRole
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.rollout import gates
@@ -19,6 +18,7 @@ from sluice_operator.rollout.gates import (
 )
 from sluice_operator.rollout.status import GateState, Phase
 from sluice_operator.types import GateQuery, Verdict, Window
+from support.rollout.specs import CANDIDATE, NOW, STABLE, spec, status
 
 SPEC = spec()
 

@@ -3,7 +3,6 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from laptop_specs import CANDIDATE, NOW, STABLE, sight, spec, status, window
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.replay import (
     Entry,
@@ -26,6 +25,7 @@ from sluice_operator.rollout.status import (
 )
 from sluice_operator.rollout.wording import to_first_wording, use_first_wording
 from sluice_operator.types import Action, ActionVerb, Pairs, Window
+from support.rollout.specs import CANDIDATE, NOW, STABLE, sight, spec, status, window
 
 FULL = status(
     phase=Phase.ROLLING_BACK,

@@ -1,8 +1,8 @@
 import re
 
 import pytest
-from laptop_specs import spec
 from sluice_operator.rollout.revision import build_revision
+from support.rollout.specs import spec
 
 URI = "models:/churn/2"
 DIGEST = f"sha256:{1:064x}"

@@ -1,6 +1,5 @@
 from datetime import timedelta
 
-from laptop_specs import CANDIDATE, NOW, STABLE, status
 from sluice_operator.rollout.rules.result import (
     add_to_history,
     enter_phase,
@@ -12,6 +11,7 @@ from sluice_operator.rollout.rules.result import (
 )
 from sluice_operator.rollout.status import Attempt, Outcome, PauseReason, PendingRollback, Phase
 from sluice_operator.types import Event
+from support.rollout.specs import CANDIDATE, NOW, STABLE, status
 
 
 def past(number):

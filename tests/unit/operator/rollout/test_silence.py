@@ -4,12 +4,12 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from laptop_specs import CANDIDATE, NOW, STABLE, sight, spec, status, window
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.rules.rollback import UNREADY_LIMIT
 from sluice_operator.rollout.status import Phase
 from sluice_operator.rollout.status_update import update_status
 from sluice_operator.types import Routes
+from support.rollout.specs import CANDIDATE, NOW, STABLE, sight, spec, status, window
 
 ONLY_STABLE = frozenset({STABLE.name})
 ONLY_CANDIDATE = frozenset({CANDIDATE.name})

@@ -1,8 +1,8 @@
 """With `spec.fallback`, the stable before the present one stays loaded."""
 
 import pytest
-from scenario import Block, Story
 from sluice_operator.rollout.replay import status_to_json
+from support.rollout.scenario import Block, Story
 
 PLAN = {"strategy": {"type": "Immediate"}, "rollback": {"bake": "20s"}}
 

@@ -4,7 +4,6 @@ import random
 from dataclasses import replace
 
 import pytest
-from seldon_world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld
 from sluice_kube.resources import (
     AUTOSCALER,
     SELDON_DEPLOYMENT,
@@ -16,6 +15,7 @@ from sluice_operator.api.autoscaling import Autoscaling
 from sluice_operator.seldon.server_capacity import KEEPS_ROUTES, find_capacity
 from sluice_operator.seldon.version import V1, V2
 from sluice_operator.types import DesiredTraffic
+from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld
 
 ADOPTED = DesiredTraffic(stable=ONE, epoch=1)
 PREPARING = DesiredTraffic(stable=ONE, candidate=TWO, epoch=2)

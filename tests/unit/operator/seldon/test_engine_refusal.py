@@ -1,13 +1,13 @@
 """What keeps the engine from writing, and how a person is told."""
 
 import pytest
-from kube_faults import FaultPlan, FaultyCluster
-from seldon_states import Manner
-from seldon_world import DEPLOYMENT, NAMESPACE, ONE, THREE, TWO, SeldonWorld, only
 from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import SELDON_EXPERIMENT, SELDON_MODEL
 from sluice_operator.seldon.errors import ModelUnknownError, NameTakenError, StorageUnknownError
 from sluice_operator.types import DesiredTraffic
+from support.kube.faults import FaultPlan, FaultyCluster
+from support.seldon.states import Manner
+from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, THREE, TWO, SeldonWorld, only
 
 ADOPTED = DesiredTraffic(stable=ONE, epoch=1)
 

@@ -3,13 +3,13 @@
 from dataclasses import replace
 
 import pytest
-from seldon_states import Manner
-from seldon_world import DEPLOYMENT, NAMESPACE, ONE, THREE, TWO, SeldonWorld, only
 from sluice_kube.resources import EPOCH_ANNOTATION, SELDON_DEPLOYMENT, VIRTUAL_SERVICE
 from sluice_operator.api.v1alpha1 import Backend, Ingress
 from sluice_operator.seldon.target import LedgerToken
 from sluice_operator.seldon.version import V1
 from sluice_operator.types import DesiredTraffic, Routes
+from support.seldon.states import Manner
+from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, THREE, TWO, SeldonWorld, only
 
 ADOPTED = DesiredTraffic(stable=ONE, epoch=1)
 PREPARING = DesiredTraffic(stable=ONE, candidate=TWO, epoch=2)

@@ -3,8 +3,6 @@
 from dataclasses import replace
 
 import pytest
-from seldon_states import Manner
-from seldon_world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld, only
 from sluice_kube.resources import (
     DEPLOYMENT_LABEL,
     EPOCH_ANNOTATION,
@@ -14,6 +12,8 @@ from sluice_kube.resources import (
 from sluice_operator.api.v1alpha1 import Backend
 from sluice_operator.seldon.objects import UNUSED_ANNOTATION
 from sluice_operator.types import DesiredTraffic, Routes
+from support.seldon.states import Manner
+from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld, only
 
 ADOPTED = DesiredTraffic(stable=ONE, epoch=1)
 

@@ -7,14 +7,14 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
-from eventually import eventually
-from seldon_dump import data, dump, mirror_for, mirrors, routes_for
-from seldon_envoy import RouteEnvoy
-from seldon_world import DEPLOYMENT, ONE, TWO, only
 from sluice_operator.seldon.envoy_routes import EnvoyRoutes
 from sluice_operator.seldon.errors import RouterError
 from sluice_operator.seldon.target import DeploymentTarget
 from sluice_operator.types import Routes
+from support.eventually import eventually
+from support.seldon.dump import data, dump, mirror_for, mirrors, routes_for
+from support.seldon.envoy import RouteEnvoy
+from support.seldon.world import DEPLOYMENT, ONE, TWO, only
 
 PLACE = DeploymentTarget(namespace="shop", deployment=DEPLOYMENT)
 ENTRY, FIRST, SECOND = f"{DEPLOYMENT}_1", f"{ONE.name}_1", f"{TWO.name}_1"

@@ -4,10 +4,10 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from seldon_states import Manner
-from seldon_world import BEGINNING, DEPLOYMENT, ONE, TWO, SeldonWorld, only
 from sluice_kube.resources import SELDON_MODEL
 from sluice_operator.types import DesiredTraffic
+from support.seldon.states import Manner
+from support.seldon.world import BEGINNING, DEPLOYMENT, ONE, TWO, SeldonWorld, only
 
 HOUR = timedelta(hours=1)
 

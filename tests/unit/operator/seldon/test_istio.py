@@ -3,11 +3,11 @@
 import copy
 
 import pytest
-from seldon_one.operator import virtual_service
-from seldon_world import DEPLOYMENT, NAMESPACE, ONE, TWO
 from sluice_operator.seldon.errors import RouterError
 from sluice_operator.seldon.istio import parse_routes
 from sluice_operator.types import Routes
+from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO
+from support.seldon_one.operator import virtual_service
 
 
 def service(*predictors):

@@ -2,12 +2,12 @@
 
 import httpx
 import pytest
-from mlflow_app import mlflow_in_process
-from seldon_world import revision
 from sluice_kube.errors import SluiceError
 from sluice_operator.seldon.errors import ModelUnknownError, StorageUnknownError
 from sluice_operator.seldon.model_uri import ModelUriResolver, parse_registry_uri, to_seldon_uri
 from sluice_operator.types import Revision
+from support.models.mlflow_app import mlflow_in_process
+from support.seldon.world import revision
 
 URL = "http://127.0.0.1:5000"
 

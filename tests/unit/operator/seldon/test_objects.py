@@ -1,6 +1,5 @@
 """What is ours in an object, and what it takes to set it right."""
 
-from seldon_world import DEPLOYMENT, NAMESPACE
 from sluice_kube.resources import EPOCH_ANNOTATION, SELDON_MODEL
 from sluice_operator.seldon.objects import (
     DesiredObject,
@@ -11,6 +10,7 @@ from sluice_operator.seldon.objects import (
     patched_object,
 )
 from sluice_operator.seldon.target import DeploymentTarget
+from support.seldon.world import DEPLOYMENT, NAMESPACE
 
 PLACE = DeploymentTarget(namespace=NAMESPACE, deployment=DEPLOYMENT, owner_uid="uid-1")
 

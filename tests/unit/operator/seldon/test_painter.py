@@ -3,13 +3,13 @@
 import json
 
 import pytest
-from seldon_dump import data, dump, mirror_for, mirrors, routes_for
-from seldon_painter import paint
-from seldon_states import Manner, model_routes, refusal
-from seldon_world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld, only
 from sluice_kube.resources import SELDON_EXPERIMENT, SELDON_MODEL
 from sluice_operator.seldon.route_table import RouteTable
 from sluice_operator.types import DesiredTraffic, Routes
+from support.seldon.dump import data, dump, mirror_for, mirrors, routes_for
+from support.seldon.painter import paint
+from support.seldon.states import Manner, model_routes, refusal
+from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld, only
 
 STABLE = {"name": ONE.name, "weight": 90}
 CANDIDATE = {"name": TWO.name, "weight": 10}

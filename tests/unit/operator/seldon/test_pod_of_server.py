@@ -1,7 +1,7 @@
 """What Seldon's operator makes of a Server and its ServerConfig, as the double does it."""
 
 import pytest
-from seldon_double.pod_spec import DuplicateError, merged_pod
+from support.seldon_double.pod_spec import DuplicateError, merged_pod
 
 AGENT = {"name": "agent", "image": "agent", "env": [{"name": "LEVEL", "value": "info"}]}
 RUNTIME = {

@@ -4,11 +4,11 @@ import copy
 import json
 
 import pytest
-from seldon_dump import data, dump, mirror_for, mirrors, routes_for
-from seldon_world import DEPLOYMENT, ONE, TWO, only
 from sluice_operator.seldon.errors import RouterError
 from sluice_operator.seldon.route_table import RouteTable, merge_tables
 from sluice_operator.types import Routes
+from support.seldon.dump import data, dump, mirror_for, mirrors, routes_for
+from support.seldon.world import DEPLOYMENT, ONE, TWO, only
 
 ENTRY, FIRST, SECOND = f"{DEPLOYMENT}_1", f"{ONE.name}_1", f"{TWO.name}_1"
 

@@ -3,12 +3,12 @@
 from dataclasses import replace
 
 import pytest
-from seldon_double.secret import SECRET
-from seldon_states import Manner
-from seldon_world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld, only
 from sluice_kube.resources import SELDON_DEPLOYMENT, SELDON_MODEL
 from sluice_operator.seldon.version import V1
 from sluice_operator.types import DesiredTraffic, Routes
+from support.seldon.states import Manner
+from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld, only
+from support.seldon_double.secret import SECRET
 
 ADOPTED = DesiredTraffic(stable=ONE, epoch=1)
 PREPARING = DesiredTraffic(stable=ONE, candidate=TWO, epoch=2)

@@ -1,11 +1,11 @@
 """Which traffic may be asked for, and which pictures nobody can draw."""
 
 import pytest
-from seldon_world import DEPLOYMENT, ONE, TWO, only
 from sluice_operator.errors import UnsupportedRoutingError
 from sluice_operator.seldon.observed import ObservedObjects, Readiness
 from sluice_operator.seldon.traffic import Fallback, require_supported, safe_routes
 from sluice_operator.types import DesiredTraffic, Revision, Routes
+from support.seldon.world import DEPLOYMENT, ONE, TWO, only
 
 ENTRY = Fallback(name=DEPLOYMENT)
 

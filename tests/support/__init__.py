@@ -1,0 +1,1 @@
+"""Test helpers, in one package per subject."""

@@ -1,0 +1,1 @@
+"""Helm charts, Dockerfiles and GitOps tools."""

@@ -1,0 +1,1 @@
+"""Running the `sluice` command and checking its output."""

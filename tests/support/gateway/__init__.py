@@ -1,0 +1,1 @@
+"""The gateway, its clients and identity providers."""

@@ -1,0 +1,1 @@
+"""Real and in-memory Kubernetes API servers."""

@@ -1,0 +1,115 @@
+"""Our kinds on a real API server, as `kubectl apply -f manifests/crd` puts them there."""
+
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import httpx
+from sluice_operator.api.crd import RESOURCES
+
+from support.eventually import eventually
+from support.kube.control_plane import ControlPlane
+
+MANIFESTS = Path(__file__).resolve().parents[3] / "manifests"
+DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+PLURALS = tuple(resource.plural for resource in RESOURCES)
+
+
+def install_kinds(plane: ControlPlane) -> None:
+    """Apply the definitions and wait until their objects can be written; harmless if repeated."""
+    applied = plane.kubectl("apply", "--server-side", "-f", str(MANIFESTS / "crd"))
+    assert applied.returncode == 0, applied.stderr
+    with plane.client() as client:
+        for plural in PLURALS:
+            eventually(lambda name=plural: _is_served(client, name), within=20)
+
+
+def _is_served(client: httpx.Client, plural: str) -> bool:
+    found = client.get(f"{DEFINITIONS}/{plural}.sluice.dev").raise_for_status().json()
+    conditions = found.get("status", {}).get("conditions") or ()  # null for a moment
+    known = {c["type"]: c["status"] for c in conditions}
+    listed = client.get(f"/apis/sluice.dev/v1alpha1/{plural}")
+    return known.get("Established") == "True" and listed.status_code == httpx.codes.OK
+
+
+@contextmanager
+def without_rules(plane: ControlPlane, messages: Collection[str]) -> Iterator[None]:
+    """ModelDeployments as they were admitted before there were some rules, known by their words."""
+    path, rules = f"{DEFINITIONS}/modeldeployments.sluice.dev", "x-kubernetes-validations"
+    with plane.client() as client:
+
+        def put(kept: list[Any]) -> list[Any]:
+            found = client.get(path).raise_for_status().json()
+            schema = found["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
+            before, schema[rules] = schema[rules], kept or schema[rules]
+            client.put(path, json=found).raise_for_status()
+            return list(before)
+
+        every = put([])
+        put([rule for rule in every if rule["message"] not in messages])
+        try:
+            yield
+        finally:
+            put(every)
+
+
+@contextmanager
+def policy_in_force(plane: ControlPlane) -> Iterator[None]:
+    """The admission policies and the roles; gone afterwards, for other tests sign freely."""
+    files = str(MANIFESTS / "policy")
+    applied = plane.kubectl("apply", "--server-side", "-f", files)
+    assert applied.returncode == 0, applied.stderr
+    try:
+        yield
+    finally:
+        removed = plane.kubectl("delete", "--ignore-not-found", "-f", files)
+        assert removed.returncode == 0, removed.stderr
+
+
+def resource(namespace: str, plural: str = "modeldeployments", name: str = "") -> str:
+    """The path of a collection, or of one object."""
+    within = "" if plural == "clustergatetemplates" else f"/namespaces/{namespace}"
+    path = f"/apis/sluice.dev/v1alpha1{within}/{plural}"
+    return f"{path}/{name}" if name else path
+
+
+class Admission:
+    """Asks the API server what it would say, and changes nothing."""
+
+    def __init__(self, client: httpx.Client, namespace: str) -> None:
+        self._client = client
+        self._namespace = namespace
+
+    def within(self, namespace: str) -> "Admission":
+        """The same, asked in another namespace."""
+        return Admission(self._client, namespace)
+
+    def says(self, document: Any, plural: str = "modeldeployments") -> str:
+        """Why the object would be refused; empty for one that would be admitted."""
+        answer = self._client.post(
+            resource(self._namespace, plural),
+            params={"dryRun": "All", "fieldValidation": "Strict"},
+            json=document,
+        )
+        return "" if answer.status_code == httpx.codes.CREATED else str(answer.json()["message"])
+
+    def says_to_change(self, before: Any, after: Any, plural: str = "modeldeployments") -> str:
+        """Why the object could not be changed so; the first of the two is kept."""
+        self._client.post(resource(self._namespace, plural), json=before).raise_for_status()
+        return self.says_to_edit(after, plural, before["metadata"]["name"])
+
+    def creates(self, document: Any, plural: str = "modeldeployments") -> bool:
+        """Make the object; whether it was admitted."""
+        answer = self._client.post(resource(self._namespace, plural), json=document)
+        return answer.status_code == httpx.codes.CREATED
+
+    def says_to_edit(self, after: Any, plural: str, name: str) -> str:
+        """Why the object that is there could not be changed so."""
+        answer = self._client.patch(
+            resource(self._namespace, plural, name),
+            params={"dryRun": "All", "fieldValidation": "Strict"},
+            headers={"content-type": "application/merge-patch+json"},
+            json={"spec": after["spec"]},
+        )
+        return "" if answer.status_code == httpx.codes.OK else str(answer.json()["message"])

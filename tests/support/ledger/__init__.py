@@ -1,0 +1,1 @@
+"""Ledger backends, rows and files of earlier versions."""

@@ -1,0 +1,1 @@
+"""Local mode: processes, engines and traffic."""

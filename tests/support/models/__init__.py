@@ -1,0 +1,1 @@
+"""Model packages, imported models and MLflow."""

@@ -1,0 +1,1 @@
+"""Monitored deployments and labelled traffic."""

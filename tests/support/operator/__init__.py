@@ -1,0 +1,1 @@
+"""The operator under simulated traffic and faults."""

@@ -1,0 +1,1 @@
+"""Real and in-memory Prometheus, and alerts."""

@@ -1,0 +1,1 @@
+"""Builders and scenarios for rollout decisions."""

@@ -1,0 +1,1 @@
+"""Seldon Core 2 resources, routes and contract helpers."""

@@ -1,0 +1,1 @@
+"""Small loopback servers: HTTP, S3 and webhooks."""

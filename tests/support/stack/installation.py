@@ -1,0 +1,223 @@
+"""The whole stack on the node: installed by helm from our charts, with our images."""
+
+import json
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import product
+from pathlib import Path
+from typing import Any
+
+from support.charts.helm import run as helm
+from support.eventually import eventually
+from support.house import ROOT
+from support.stack.image_pod import KubectlError, kubectl
+
+NAMESPACE = "sluice"
+RUNS = "training"
+"""Where steps of pipelines run; their outputs lie in a folder of the node, so not `restricted`."""
+RELEASE = "sluice"
+FILES = ROOT / "tests" / "e2e" / "stack"
+SELDON_CRDS = (ROOT / "tests" / "support" / "crds", ROOT / "tests" / "support" / "crds_of_charts")
+REAL_SELDON = "SLUICE_STACK_SELDON"
+"""Environment variable: set to a release, that Seldon Core, its kinds and the namespace are
+already there, and the double stays away."""
+MORE_VALUES = "SLUICE_STACK_VALUES"
+"""Environment variable: a file of values on top of ours."""
+SLUICE = Path(sys.executable).with_name("sluice")
+PROFILE = ROOT / "helm" / "sluice" / "values-kind.yaml"
+READY_SECONDS = 420.0
+DEPLOYED = ("sluice-operator", "sluice-monitor", "sluice-ledger", "sluice-mlflow")
+STATEFUL = ("sluice-postgresql", "sluice-object-store", "sluice-prometheus", "sluice-alertmanager")
+OF_SELDON_V2 = ("deployment/sluice-gateway", "statefulset/sluice")
+
+Object = dict[str, Any]
+
+
+@dataclass(kw_only=True)
+class Stack:
+    """What runs, and how long each part took."""
+
+    kubeconfig: Path
+    namespace: str = NAMESPACE
+    seconds: dict[str, float] = field(default_factory=dict)
+
+    @contextmanager
+    def timed(self, part: str) -> Iterator[None]:
+        """Note how long a part took; the notes are kept in build/e2e/stack.json."""
+        began = time.monotonic()
+        yield
+        self.seconds[part] = round(time.monotonic() - began, 1)
+        file = ROOT / "build" / "e2e" / "stack.json"
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(json.dumps(self.seconds, indent=1))
+
+    def helm(self, *arguments: str) -> str:
+        """What helm prints."""
+        return helm(*arguments, "--namespace", self.namespace, "--kubeconfig", str(self.kubeconfig))
+
+    def sluice(self, *arguments: str) -> "subprocess.CompletedProcess[str]":
+        """What our own command says about the cluster."""
+        command = [SLUICE, *arguments, "--kubeconfig", self.kubeconfig]
+        return subprocess.run(command, capture_output=True, text=True, check=False)
+
+    def install(self, *options: str) -> None:
+        """Install the release, or upgrade it; returns once helm has sent everything."""
+        values = ("--values", str(PROFILE), "--values", str(FILES / "values.yaml"))
+        theirs: tuple[str, ...] = ()
+        if release := os.environ.get(REAL_SELDON):
+            said = f"seldon.serverConfig.install=false,seldon.runtime.release={release}"
+            theirs = ("--set", "seldon.enabled=false" if is_seldon_v1() else said)
+        if more := os.environ.get(MORE_VALUES):
+            theirs = (*theirs, "--values", more)
+        chart = str(ROOT / "helm" / "sluice")
+        self.helm("upgrade", "--install", RELEASE, chart, *values, *theirs, *options)
+
+    def await_ready(self) -> None:
+        """Until every part answers."""
+        for name in DEPLOYED:
+            self.await_rolled_out(f"deployment/{name}")
+        for name in STATEFUL:
+            self.await_rolled_out(f"statefulset/{name}")
+        for name in () if is_seldon_v1() else OF_SELDON_V2:
+            self.await_rolled_out(name)
+        self.await_jobs()
+
+    def await_jobs(self) -> None:
+        """Until the buckets are made."""
+        eventually(self._buckets_are_made, within=READY_SECONDS, every=1.0)
+
+    def await_rolled_out(self, name: str) -> None:
+        """Until all replicas of one part answer; with the reason if they do not."""
+        exists = lambda: kubectl("get", name, "-n", self.namespace, "-o", "name")  # noqa: E731
+        eventually(lambda: _quietly(exists), within=READY_SECONDS, every=1.0)
+        timeout = f"--timeout={READY_SECONDS:.0f}s"
+        try:
+            kubectl("rollout", "status", name, "-n", self.namespace, timeout)
+        except KubectlError as late:
+            raise AssertionError(f"{late}\n{self.pods()}") from late
+
+    def pods(self) -> str:
+        """As kubectl shows them."""
+        return kubectl("get", "pods", "-A", "-o", "wide")
+
+    def get(self, kind: str, name: str) -> Object:
+        """An object of the namespace."""
+        found: Object = json.loads(kubectl("get", kind, name, "-n", self.namespace, "-o", "json"))
+        return found
+
+    def apply(self, body: Object, namespace: str = "") -> None:
+        """As a user would, from a file."""
+        kubectl("apply", "-n", namespace or self.namespace, "-f", "-", stdin=json.dumps(body))
+
+    def kill(self, name: str) -> None:
+        """Take Pods away without asking their processes; `-l LABEL` or a name."""
+        words = (*name.split(), "--grace-period=0", "--force")
+        kubectl("delete", "pod", "-n", self.namespace, *words)
+
+    def evict(self, name: str) -> None:
+        """Ask for a Pod as a drain of its node does; a budget may refuse."""
+        body = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
+        path = f"/api/v1/namespaces/{self.namespace}/pods/{name}/eviction"
+        kubectl("create", "--raw", path, "-f", "-", stdin=json.dumps(body))
+
+    def query_ledger(self, query: str, pod: str = "sluice-postgresql-0") -> list[str]:
+        """The rows, past the service."""
+        psql = ("psql", "-U", "postgres", "-d", "ledger", "-Atc", query)
+        return kubectl("exec", "-n", self.namespace, pod, "--", *psql).splitlines()
+
+    def run_job(self, verb: str, outcome: str = "Complete") -> str:
+        """The log of a Job that is made from one of the chart's CronJobs, and ends so."""
+        name = f"{verb}-{time.time_ns()}"
+        kubectl("create", "job", name, f"--from=cronjob/sluice-{verb}", "-n", self.namespace)
+
+        def read_outcome() -> set[str]:
+            conditions = self.get("job", name)["status"].get("conditions", ())
+            return {one["type"] for one in conditions} & {"Complete", "Failed"}
+
+        ended = eventually(read_outcome, within=400, every=0.5)
+        selection = ("-n", self.namespace, "-l", f"job-name={name}", "--all-containers")
+        log = kubectl("logs", *selection, "--tail=100", "--ignore-errors")
+        assert ended == {outcome}, f"{log}\n{self.pods()}"
+        return log
+
+    def secret(self, name: str) -> dict[str, str]:
+        """What a Secret holds, still encoded."""
+        data: dict[str, str] = self.get("secret", name)["data"]
+        return data
+
+    def _buckets_are_made(self) -> bool:
+        jobs = json.loads(kubectl("get", "jobs", "-n", self.namespace, "-o", "json"))["items"]
+        return bool(jobs) and all(job["status"].get("succeeded") for job in jobs)
+
+
+def is_seldon_v1() -> bool:
+    """Whether the Seldon that is there is Seldon Core 1."""
+    return os.environ.get(REAL_SELDON, "").startswith("1.")
+
+
+def kubeconfig_in(folder: Path) -> Path:
+    """The administrator's, for programs other than kubectl.
+
+    Raises:
+        KubectlError: The node does not answer.
+    """
+    file = folder / "kubeconfig"
+    file.write_text(kubectl("config", "view", "--raw", "--flatten"))
+    kubectl("version")
+    return file
+
+
+def make_room() -> None:
+    """Namespaces without anything from before, and Seldon or its double."""
+    take_away()
+    real = REAL_SELDON in os.environ
+    levels = {RUNS: "privileged"} | ({} if real else {NAMESPACE: "restricted"})
+    for name, level in levels.items():
+        labels = {"pod-security.kubernetes.io/enforce": level}
+        metadata = {"name": name, "labels": labels}
+        body = {"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}
+        kubectl("create", "-f", "-", stdin=json.dumps(body))
+    if not real:
+        install_double(NAMESPACE)
+
+
+def install_double(namespace: str) -> None:
+    """Seldon's kinds, and its double for one namespace."""
+    kubectl("apply", "--server-side", *(f"--filename={folder}" for folder in SELDON_CRDS))
+    kubectl("apply", "-n", namespace, "-f", str(FILES / "seldon.yaml"))
+
+
+def take_away(*more: str) -> None:
+    """The namespaces, and what in them waits for somebody who may be gone already."""
+    names = (RUNS, *more) if REAL_SELDON in os.environ else (NAMESPACE, RUNS, *more)
+    kubectl("delete", "namespace", *names, "--ignore-not-found", "--wait=false")
+    eventually(lambda: not _left(names), within=300, every=2.0)
+
+
+def _left(names: tuple[str, ...]) -> list[str]:
+    """Namespaces that are still there; whoever would have let go of their objects may be gone."""
+    found = kubectl("get", "namespace", *names, "--ignore-not-found", "-o", "name")
+    left = [one.removeprefix("namespace/") for one in found.split()]
+    for name, kind in product(set(left) - {RUNS}, ("modeldeployments", "experiments", "models")):
+        _quietly(partial(_let_go, name, kind))
+    return left
+
+
+def _let_go(namespace: str, kind: str) -> None:
+    for name in kubectl("get", kind, "-n", namespace, "-o", "name").split():
+        none = json.dumps({"metadata": {"finalizers": None}})
+        kubectl("patch", name, "-n", namespace, "--type=merge", "-p", none)
+
+
+def _quietly(check: Any) -> bool:
+    """Whether it holds; an object that is not there yet is no error."""
+    try:
+        return bool(check())
+    except KubectlError:
+        return False

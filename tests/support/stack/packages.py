@@ -1,0 +1,77 @@
+"""Light models for the stack, laid into its object store without training there.
+
+They answer by a region alone, and fail on one that they were not fitted with.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from types import MappingProxyType
+from typing import Any
+
+import pandas as pd
+from sklearn.dummy import DummyClassifier
+from sklearn.linear_model import LogisticRegression
+from sklearn.pipeline import Pipeline
+from sklearn.preprocessing import OneHotEncoder
+from sluice_package.profile import profile_frame
+from sluice_package.seal import seal
+
+from support.local.packages import COMMON, CONTRACT, RARE, REGION, UNHEARD
+from support.models.packages import TARGET, write_model
+from support.stack.training import BUCKET, Trainer
+
+TRUTH: Mapping[str, int] = MappingProxyType({COMMON: 1, "b": 0, RARE: 1})
+"""What is true of a region."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Shelf:
+    """Packages in the store of a stack."""
+
+    trainer: Trainer
+
+    def lay(self, name: str, regions: Sequence[str] = tuple(TRUTH), *, guess: bool = False) -> str:
+        """URI of a new revision that knows some regions, and is right about them or guesses."""
+        folder = self.trainer.folder / name
+        frame = pd.DataFrame({REGION: [*regions] * 20})
+        frame[TARGET] = frame[REGION].map(TRUTH)
+        estimator = DummyClassifier() if guess else LogisticRegression(C=100)
+        model = Pipeline(
+            [("encode", OneHotEncoder(handle_unknown="error")), ("estimator", estimator)]
+        )
+        write_model(folder, model.fit(frame[[REGION]], frame[TARGET]))
+        return self.publish(folder, frame, f"light/{name}")
+
+    def publish(self, folder: Path, frame: pd.DataFrame, target: str) -> str:
+        """URI of a package of the model in the folder, which was fitted on these rows."""
+        seal(
+            folder,
+            contract=CONTRACT,
+            profile=profile_frame(frame, CONTRACT.profiled),
+            lineage={"data": "sha256:00", "code": folder.name},
+            metrics={"accepted": True},
+            card=f"# {folder.name}\n",
+        )
+        self.copy(folder, target)
+        return f"s3://{BUCKET}/{target}"
+
+    def copy(self, folder: Path, target: str) -> None:
+        """Copy a folder into the store."""
+        with self.trainer.store() as store:
+            for file in folder.rglob("*"):
+                if file.is_file():
+                    key = f"{target}/{file.relative_to(folder)}"
+                    store.put_object(Bucket=BUCKET, Key=key, Body=file.read_bytes())
+
+
+def light_rows(number: int, unknown: float, rare: float) -> list[dict[str, Any]]:
+    """Requests about regions with their labels, in these shares."""
+    few, none = round(rare * number), round(unknown * number)
+    regions = [(COMMON, "b")[row % 2] for row in range(number - few - none)]
+    return [_asking(region) for region in (*regions, *[RARE] * few, *[UNHEARD] * none)]
+
+
+def _asking(region: str) -> dict[str, Any]:
+    asked = {"name": REGION, "shape": [1], "datatype": "BYTES", "data": [region]}
+    return {"inputs": [asked], "label": str(TRUTH.get(region, 0))}
