@@ -9,6 +9,8 @@ import sys
 
 import pytest
 
+pytest_plugins = ["support.messages"]
+
 if platform.machine() == "x86_64":
     # with AVX-512, numpy's logarithm has another last bit than in the records of the first release,
     # which tests replay to the bit; set before numpy is imported, here and in programs under test
@@ -55,5 +57,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--rewrite",
         action="store_true",
-        help="write the traces of the scenarios anew; commit only what you understand",
+        help="rewrite message snapshots and scenario traces; review the diff before you commit",
     )
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.option.update_snapshots |= config.option.rewrite

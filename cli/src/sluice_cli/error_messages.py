@@ -24,7 +24,7 @@ KNOWN_ERRORS = (
 
 
 def format_error(failure: BaseException) -> str:
-    """The message for the terminal, without the passwords of URLs."""
+    """Return the message and its code for the terminal, without the passwords of URLs."""
     if isinstance(failure, shutil.Error):
         failure = _find_first_cause(failure)
     said = str(failure)
@@ -33,6 +33,8 @@ def format_error(failure: BaseException) -> str:
     if isinstance(failure, OSError) and failure.errno in {errno.ENOSPC, errno.EDQUOT}:
         said = said.removeprefix(f"[Errno {failure.errno}] ")
         said += "; free some space (`df -h` shows which disk is full) and run the command again"
+    if code := getattr(failure, "code", ""):
+        said += f" [{code}]"
     return escape(hide_passwords(said))
 
 

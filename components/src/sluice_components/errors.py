@@ -30,6 +30,11 @@ from sluice_kube.errors import ClusterError, RefusedError, UnavailableError
 class ComponentError(Exception):
     """Root of the errors that the components raise on purpose."""
 
+    def __init__(self, *args: object, code: str = "") -> None:
+        super().__init__(*args)
+        self.code = code or type(self).__name__.removesuffix("Error")
+        """Stable identifier of the cause. The message may change between releases."""
+
 
 class ProjectError(ComponentError):
     """The project file is wrong; the message holds every problem with its line."""

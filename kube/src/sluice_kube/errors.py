@@ -25,6 +25,11 @@ class SluiceError(Exception):
 class ExternalError(SluiceError):
     """Another system did not do what was asked; a later try may succeed."""
 
+    def __init__(self, *args: object, code: str = "") -> None:
+        super().__init__(*args)
+        self.code = code or type(self).__name__.removesuffix("Error")
+        """Stable identifier of the cause. The message may change between releases."""
+
 
 class ClusterError(ExternalError):
     """The API server did not do what was asked."""

@@ -13,6 +13,11 @@ from dataclasses import dataclass
 class LedgerError(Exception):
     """Root of the errors that the ledger raises on purpose."""
 
+    def __init__(self, *args: object, code: str = "") -> None:
+        super().__init__(*args)
+        self.code = code or type(self).__name__.removesuffix("Error")
+        """Stable identifier of the cause. The message may change between releases."""
+
 
 class SpoolError(LedgerError):
     """Records could not be kept in a spool; what it held before is intact."""

@@ -13,6 +13,11 @@ PackageError
 class PackageError(Exception):
     """Root of the errors about model packages; the message says what, where and what to do."""
 
+    def __init__(self, *args: object, code: str = "") -> None:
+        super().__init__(*args)
+        self.code = code or type(self).__name__.removesuffix("Error")
+        """Stable identifier of the cause. The message may change between releases."""
+
 
 class NotAPackageError(PackageError):
     """There is no sealed package at this place."""

@@ -49,6 +49,11 @@ class PipelineError(Exception):
        └─ RunFailedError          a run has ended otherwise than well
     """
 
+    def __init__(self, *args: object, code: str = "") -> None:
+        super().__init__(*args)
+        self.code = code or type(self).__name__.removesuffix("Error")
+        """Stable identifier of the cause. The message may change between releases."""
+
 
 class RecordError(PipelineError):
     """The record of a model does not say how it was made, or not in a way that is known here."""

@@ -14,6 +14,11 @@ from typing import ClassVar
 class ServingV1Error(Exception):
     """Root of the errors that this unit raises on purpose."""
 
+    def __init__(self, *args: object, code: str = "") -> None:
+        super().__init__(*args)
+        self.code = code or type(self).__name__.removesuffix("Error")
+        """Stable identifier of the cause. The message may change between releases."""
+
 
 class StartError(ServingV1Error):
     """The package cannot be served here; the message says why."""

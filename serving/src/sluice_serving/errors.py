@@ -39,6 +39,11 @@ OUT_OF_MEMORY = "the server ran out of memory; send fewer rows at once, or give 
 class ServingError(Exception):
     """Root of the errors that the runtime raises on purpose."""
 
+    def __init__(self, *args: object, code: str = "") -> None:
+        super().__init__(*args)
+        self.code = code or type(self).__name__.removesuffix("Error")
+        """Stable identifier of the cause. The message may change between releases."""
+
 
 class RefusedPackageError(ServingError):
     """The package is not what was asked for, or cannot be loaded here."""

@@ -1,0 +1,70 @@
+"""Assertions about errors and messages that do not depend on their wording.
+
+A test states the code and the names that a message must contain. The text is compared with a
+snapshot in `__snapshots__`, which `make snapshots` rewrites.
+"""
+
+import getpass
+import re
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import TypeVar
+
+import pytest
+
+from support.house import ROOT
+
+E = TypeVar("E", bound=BaseException)
+
+_TEMP = re.escape(tempfile.gettempdir())
+_VOLATILE = (
+    (
+        rf"{_TEMP}/pytest-of-{re.escape(getpass.getuser())}/pytest-\d+(/popen-gw\d+)?/[\w-]+",
+        "<tmp>",
+    ),
+    (re.escape(str(ROOT)), "<repository>"),
+    (r"\b(127\.0\.0\.1|localhost):\d{4,5}\b", r"\1:<port>"),
+    (r"\b0x[0-9a-f]{8,}\b", "<address>"),
+)
+"""Patterns that differ between runs, and their placeholders."""
+
+_running: list[pytest.FixtureRequest] = []
+
+
+@pytest.fixture(autouse=True)
+def _track_test(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Let helper functions reach the snapshots of the running test."""
+    _running.append(request)
+    yield
+    _running.pop()
+
+
+def assert_message(message: object, *names: object, mask: Sequence[str] = ()) -> None:
+    """Assert that a message contains the names and equals its snapshot.
+
+    Args:
+        message: The text, or an object such as an exception that `str` converts to it.
+        names: What the message is about: objects, fields, values, flags or commands. Never prose.
+        mask: Regular expressions for further parts that differ between runs, such as times.
+    """
+    __tracebackhide__ = True
+    text = str(message)
+    missing = [name for name in names if str(name) not in text]
+    assert not missing, f"{missing} not in the message: {text}"
+    for pattern, placeholder in (*_VOLATILE, *((pattern, "<...>") for pattern in mask)):
+        text = re.sub(pattern, placeholder, text)
+    lines = (line.rstrip() for line in text.strip("\n").split("\n"))
+    assert "\n".join(lines) == _running[-1].getfixturevalue("snapshot")
+
+
+@contextmanager
+def raises(
+    kind: type[E], code: str, *names: object, mask: Sequence[str] = ()
+) -> Iterator[pytest.ExceptionInfo[E]]:
+    """Like `pytest.raises`, but also assert the error's code and call `assert_message`."""
+    __tracebackhide__ = True
+    with pytest.raises(kind) as raised:
+        yield raised
+    assert getattr(raised.value, "code", None) == code, raised.value
+    assert_message(raised.value, *names, mask=mask)
