@@ -4,9 +4,15 @@ UV := .uv/bin/uv
 RUN := $(UV) run --frozen --no-sync
 SOURCES := package/src ledger/src kube/src operator/src components/src pipelines/src monitor/src cli/src
 
+CORES := $(shell getconf _NPROCESSORS_ONLN)
+PYTEST := $(RUN) pytest --slowest 15 --no-loadscope-reorder $(PYTEST_OPTIONS)
+SUBMAKE := $(MAKE) --no-print-directory
+TIMED := bash tools/timed.sh
+
 .DEFAULT_GOAL := help
 .PHONY: help init fmt lint type test generate verify demo bench e2e clean control-plane helm kind-up kind-down \
-	e2e-laptop node-up node-down images oracles parts production stack wheel test-serving
+	e2e-laptop node-up node-down images oracles parts production stack wheel test-serving test-fast \
+	test-integration test-servers integration-programs type-others snapshots
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -38,29 +44,45 @@ lint: init type ## Style, types, imports
 	$(RUN) ruff format --check .
 	$(RUN) ruff check .
 	$(RUN) lint-imports
-	$(RUN) shellcheck --external-sources --check-sourced tools/node/node tools/bootstrap.sh .ci/run \
+	$(RUN) shellcheck --external-sources --check-sourced tools/node/node tools/bootstrap.sh tools/timed.sh .ci/run \
 	  tools/images/build tools/images/lock tests/images/stand-ins/build helm/kind/up.sh \
 		helm/postgresql/files/prepare.sh helm/object-store/files/users.sh helm/kfp/files/databases.sh \
 		helm/sluice/files/postgresql-clients.sh
 
-type: init ## Check the types
+type: init ## Check the types of the workspace, in one run of mypy
 	$(RUN) mypy $(SOURCES) tools bench/*.py
-	@# modules of one bench import each other by name, so each folder is checked by itself
-	@for bench in bench/*/; do MYPYPATH=$$bench $(RUN) mypy $$bench || exit 1; done
+
+type-others: init ## Check the types of the serving runtimes and the benchmarks
 	cd serving && ../$(UV) run --frozen --no-sync mypy src
 	cd serving-v1 && ../$(UV) run --frozen --no-sync mypy src
+	@# modules of one bench import each other by name, so each folder is checked separately
+	@for bench in bench/*/; do MYPYPATH=$$bench $(RUN) mypy $$bench || exit 1; done
 
-test: init control-plane helm ## All tests but the end-to-end ones
-	@# each of these keeps one core busy
-	$(MAKE) --jobs 2 --output-sync --no-print-directory test-serving lint verify
-	@# tests wait for servers half of their time, so that there are more of them at once than cores; in their own
-	@# order, short ones come last and no core is left waiting for a long one
-	$(RUN) pytest -n $$(($$(getconf _NPROCESSORS_ONLN) * 3 / 2)) --maxprocesses 4 --dist loadfile --no-loadscope-reorder --durations 40 \
-		--ignore tests/e2e --ignore tests/images
+test: ## Tier 1, needs only Python: unit, property, scenario and serving tests, lint and types
+	@$(TIMED) 'make test' $(SUBMAKE) --jobs 3 --output-sync=line test-fast test-serving lint verify
 
-test-serving: init ## The tests of the serving runtimes, which have environments of their own
-	serving/.venv/bin/pytest tests/serving
-	serving-v1/.venv/bin/pytest tests/serving_v1
+test-fast: init
+	$(PYTEST) --tier fast -n $(CORES) --maxprocesses 4
+
+test-serving: init ## The tests of the serving runtimes, which have their own environments
+	serving/.venv/bin/pytest --slowest 5 $(PYTEST_OPTIONS) tests/serving
+	serving-v1/.venv/bin/pytest --slowest 5 $(PYTEST_OPTIONS) tests/serving_v1
+
+test-integration: ## Tier 2: the API server, Helm, PostgreSQL, Prometheus, MLflow and Envoy; needs Debian and Go
+	@$(TIMED) 'make test-integration' $(SUBMAKE) --jobs 2 --output-sync=line test-servers type-others
+
+test-servers: init integration-programs
+	@# these tests wait for servers about half of the time, so there are more workers than cores
+	$(PYTEST) --tier integration -n $$((2 * $(CORES))) --maxprocesses 6
+
+integration-programs: control-plane helm ## Install the programs that the integration tests start
+	nice tools/node/node build promtool
+	sh tools/postgres.sh
+	sh tools/prometheus.sh
+	sh tools/prometheus.sh alertmanager
+
+snapshots: ## Rewrite the snapshots of messages and the traces of scenarios; review the diff
+	$(SUBMAKE) PYTEST_OPTIONS=--rewrite test-fast test-serving test-servers
 
 generate: init ## Write every generated file anew
 	$(RUN) python tools/generate.py

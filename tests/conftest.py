@@ -8,8 +8,9 @@ import signal
 import sys
 
 import pytest
+from support.resources import PROCESS_RESOURCES
 
-pytest_plugins = ["support.messages"]
+pytest_plugins = ["support.messages", "support.tiers", "support.timing"]
 
 if platform.machine() == "x86_64":
     # with AVX-512, numpy's logarithm has another last bit than in the records of the first release,
@@ -49,8 +50,14 @@ def pytest_collection_finish() -> None:
 
 def pytest_sessionfinish() -> None:
     """xdist kills a worker that is slow to exit, which would leave a gigabyte of databases."""
-    if ledgers := sys.modules.get("support.ledger.world"):
-        ledgers.SHARED.close()
+    PROCESS_RESOURCES.close()
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> object:
+    from support.scheduling import FileScheduling  # noqa: PLC0415 - the serving runtimes lack xdist
+
+    return FileScheduling(config, log)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -1,22 +1,19 @@
-"""One control plane for all tests of this folder, and a fresh namespace for each test."""
+"""The process's control plane, and a fresh namespace for each test."""
 
-import tempfile
 from collections.abc import Iterator
-from pathlib import Path
 from uuid import uuid4
 
 import pytest
 from support.kube.control_plane import ControlPlane
 from support.kube.control_plane_namespace import empty, make
+from support.kube.shared_plane import borrow_control_plane
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def control_plane() -> Iterator[ControlPlane]:
-    """A real etcd and API server; etcd's files are too large for pytest to keep."""
-    with tempfile.TemporaryDirectory(prefix="sluice-control-plane-") as folder:
-        plane = ControlPlane.start(Path(folder))
+    """A real etcd and API server."""
+    with borrow_control_plane() as plane:
         yield plane
-        plane.stop()
 
 
 @pytest.fixture

@@ -38,7 +38,7 @@ from support.charts.helm import ChartValues, containers, named, profile, rendere
 from support.cli.backup_site import BUCKET, PASSWORD, Site, database_server, new_site, write_answers
 from support.cli.command_line import sluice
 from support.eventually import eventually
-from support.kube.control_plane import ControlPlane
+from support.kube.shared_plane import borrow_control_plane
 from support.ledger.postgres_server import _environment, programs
 from support.operator.stage import BETTER, BROKEN, CANARY, GOOD, NAMESPACE, ROOT, Stage, stage_on
 from support.servers.object_store import KEY, SECRET, object_store
@@ -64,19 +64,14 @@ class Story:
 
 @pytest.fixture(scope="module")
 def stage(tmp_path_factory):
-    plane = ControlPlane.start(tmp_path_factory.mktemp("plane"))
-    try:
-        with (
-            pytest.MonkeyPatch.context() as patch,
-            stage_on(plane, tmp_path_factory.mktemp("stage")) as stage,
-        ):
-            patch.setattr(
-                "support.operator.stage.PASS_SECONDS", 0.4
-            )  # users and Seldon cost the most
-            stage.start_operator(POLL_SECONDS="1")
-            yield stage
-    finally:
-        plane.stop()
+    with (
+        borrow_control_plane() as plane,
+        pytest.MonkeyPatch.context() as patch,
+        stage_on(plane, tmp_path_factory.mktemp("stage")) as stage,
+    ):
+        patch.setattr("support.operator.stage.PASS_SECONDS", 0.4)  # users and Seldon cost the most
+        stage.start_operator(POLL_SECONDS="1")
+        yield stage
 
 
 @pytest.fixture(scope="module")

@@ -5,7 +5,6 @@ painted: what Kubernetes would report of a release that is well, and then of one
 """
 
 import shlex
-import tempfile
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -32,6 +31,7 @@ from support.eventually import eventually
 from support.house import ROOT
 from support.kube.control_plane import ControlPlane
 from support.kube.control_plane_namespace import MERGE
+from support.kube.shared_plane import borrow_control_plane
 
 KINDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 FOREIGN = (ROOT / "tests" / "support" / "crds", ROOT / "tests" / "support" / "crds_of_charts")
@@ -42,11 +42,9 @@ IMAGE = "sluice-ledger:0.1.0"
 
 @pytest.fixture(scope="module")
 def control_plane() -> Iterator[ControlPlane]:
-    """One of its own: kinds belong to a release here, and are taken away."""
-    with tempfile.TemporaryDirectory(prefix="sluice-doctor-") as folder:
-        plane = ControlPlane.start(Path(folder))
+    """Without Sluice's CRDs, which a release installs here."""
+    with borrow_control_plane(bare=True) as plane:
         yield plane
-        plane.stop()
 
 
 @pytest.fixture(scope="module")

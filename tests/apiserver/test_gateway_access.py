@@ -36,6 +36,7 @@ from support.eventually import eventually
 from support.gateway.pod import GatewayProcess, Kubelet, read_archive
 from support.house import ROOT
 from support.kube.control_plane import ControlPlane
+from support.kube.shared_plane import borrow_control_plane
 from support.seldon.double_world import INPUT
 from support.seldon_double.double import Ground, SeldonDouble
 from support.seldon_double.floor import Workshop
@@ -144,8 +145,7 @@ def start_operator(plane: ControlPlane, admin_url: str, folder: Path) -> Process
 def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
     folder, pool, release = tmp_path_factory.mktemp("gateway"), PortPool(), RELEASES["2.6.0"]
     with ExitStack() as stack:
-        plane = ControlPlane.start(tmp_path_factory.mktemp("plane"))
-        stack.callback(plane.stop)
+        plane = stack.enter_context(borrow_control_plane())
         install(plane)
         api = KubernetesClient(login(plane.kubeconfig), ClientOptions(field_manager="user"))
         metadata = {"name": "mlserver", "namespace": HOME}

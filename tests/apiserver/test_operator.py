@@ -18,7 +18,7 @@ from sluice_kube.resources import (
 )
 from sluice_operator.api.status import ModelDeploymentStatus
 from support.eventually import eventually
-from support.kube.control_plane import ControlPlane
+from support.kube.shared_plane import borrow_control_plane
 from support.operator.stage import BAD, BETTER, BROKEN, GOOD, NAMESPACE, Stage, stage_on
 from support.serving.process import free_ports
 
@@ -27,13 +27,12 @@ GRACEFUL_SECONDS = 2.0
 
 @pytest.fixture(scope="module")
 def stage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
-    plane = ControlPlane.start(tmp_path_factory.mktemp("plane"))
-    try:
-        with stage_on(plane, tmp_path_factory.mktemp("stage")) as stage:
-            stage.start_operator()
-            yield stage
-    finally:
-        plane.stop()
+    with (
+        borrow_control_plane() as plane,
+        stage_on(plane, tmp_path_factory.mktemp("stage")) as stage,
+    ):
+        stage.start_operator()
+        yield stage
 
 
 def stands(phase: str, uri: str):

@@ -38,6 +38,7 @@ from support.charts.gitops_tools import (
 from support.charts.team_cluster import count_quota, kubectl
 from support.eventually import eventually
 from support.kube.control_plane import ControlPlane
+from support.kube.shared_plane import borrow_control_plane
 from support.models.mlflow_app import Mlflow, mlflow_in_process
 from support.operator.stage import BAD, BETTER, CANARY, GOOD, NAMESPACE, Stage, stage_on
 
@@ -203,28 +204,23 @@ def serve_in_stage_alone(mlflow: Mlflow) -> Callable:
 
 @pytest.fixture(scope="module")
 def git(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Git]:
-    plane = ControlPlane.start(tmp_path_factory.mktemp("plane"))
-    try:
-        with (
-            mlflow_in_process(tmp_path_factory.mktemp("mlflow")) as mlflow,
-            make_server(
-                "127.0.0.1", 0, serve_in_stage_alone(mlflow), handler_class=Quiet
-            ) as server,
-            stage_on(plane, tmp_path_factory.mktemp("stage")) as stage,
-        ):
-            mlflow.register(GOOD, BETTER, BAD)
-            threading.Thread(target=server.serve_forever, daemon=True).start()
-            kubectl(plane, "create", "namespace", OTHER)
-            stage.start_operator(
-                NAMESPACES=f"{NAMESPACE},{OTHER}",
-                MLFLOW_URL=f"http://127.0.0.1:{server.server_port}/{{namespace}}",
-                MLFLOW_POLL_SECONDS="0.5",
-                REQUIRE_UNIQUE_NAMES="true",
-            )
-            yield Git(stage, mlflow)
-            server.shutdown()
-    finally:
-        plane.stop()
+    with (
+        borrow_control_plane() as plane,
+        mlflow_in_process(tmp_path_factory.mktemp("mlflow")) as mlflow,
+        make_server("127.0.0.1", 0, serve_in_stage_alone(mlflow), handler_class=Quiet) as server,
+        stage_on(plane, tmp_path_factory.mktemp("stage")) as stage,
+    ):
+        mlflow.register(GOOD, BETTER, BAD)
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        kubectl(plane, "create", "namespace", OTHER)
+        stage.start_operator(
+            NAMESPACES=f"{NAMESPACE},{OTHER}",
+            MLFLOW_URL=f"http://127.0.0.1:{server.server_port}/{{namespace}}",
+            MLFLOW_POLL_SECONDS="0.5",
+            REQUIRE_UNIQUE_NAMES="true",
+        )
+        yield Git(stage, mlflow)
+        server.shutdown()
 
 
 @pytest.fixture(scope="module")

@@ -10,7 +10,7 @@ from sluice_kube.login import login
 from sluice_kube.resources import MODEL_DEPLOYMENT, MODEL_MONITOR
 from sluice_operator.controller.monitor_states import MonitorState, MonitorStates, MonitorWatch
 from support.eventually import eventually
-from support.kube.control_plane import ControlPlane
+from support.kube.shared_plane import borrow_control_plane
 from support.models.mlflow_app import Mlflow, mlflow_in_process
 from support.operator.stage import BAD, BETTER, GOOD, NAMESPACE, Stage, stage_on
 
@@ -26,18 +26,19 @@ def mlflow(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mlflow]:
 
 @pytest.fixture(scope="module")
 def stage(mlflow: Mlflow, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
-    plane = ControlPlane.start(tmp_path_factory.mktemp("plane"))
     server = make_server("127.0.0.1", 0, mlflow)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     try:
-        with stage_on(plane, tmp_path_factory.mktemp("stage")) as stage:
+        with (
+            borrow_control_plane() as plane,
+            stage_on(plane, tmp_path_factory.mktemp("stage")) as stage,
+        ):
             url = f"http://127.0.0.1:{server.server_port}"
             stage.start_operator(MLFLOW_URL=url, MLFLOW_POLL_SECONDS="0.5")
             yield stage
     finally:
         server.shutdown()
         server.server_close()
-        plane.stop()
 
 
 def reasons(status):

@@ -14,7 +14,7 @@ from sluice_kube.resources import (
 )
 from sluice_operator.kube.rbac import PERMISSIONS
 from support.eventually import eventually
-from support.kube.control_plane import ControlPlane
+from support.kube.shared_plane import borrow_control_plane
 from support.operator.stage import BETTER, BROKEN, GOOD, NAMESPACE, Stage, stage_on
 
 Right = tuple[str, str, str]
@@ -43,13 +43,12 @@ AFTER_A_CONFLICT = (MODEL_DEPLOYMENT, ROLLOUT_ACTION)
 @pytest.fixture(scope="module")
 def stage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
     """After all that an operator does in its life."""
-    plane = ControlPlane.start(tmp_path_factory.mktemp("plane"))
-    try:
-        with stage_on(plane, tmp_path_factory.mktemp("stage")) as stage:
-            live(stage)
-            yield stage
-    finally:
-        plane.stop()
+    with (
+        borrow_control_plane() as plane,
+        stage_on(plane, tmp_path_factory.mktemp("stage")) as stage,
+    ):
+        live(stage)
+        yield stage
 
 
 def live(stage: Stage) -> None:

@@ -21,7 +21,7 @@ from sluice_kube.resources import (
     name_of,
 )
 from support.eventually import eventually
-from support.kube.control_plane import ControlPlane
+from support.kube.shared_plane import borrow_control_plane
 from support.operator.stage import BAD, BETTER, GOOD, NAMESPACE, SLOW, WRONG, Stage, stage_on
 
 pytestmark = pytest.mark.timeout(600)
@@ -73,14 +73,13 @@ class Told:
 
 @pytest.fixture(scope="module")
 def told(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Told]:
-    plane = ControlPlane.start(tmp_path_factory.mktemp("plane"))
-    try:
-        with stage_on(plane, tmp_path_factory.mktemp("stage")) as stage:
-            plane.kubectl("create", "secret", "generic", "models-bucket", "-n", NAMESPACE)
-            stage.start_operator()
-            yield story(stage)
-    finally:
-        plane.stop()
+    with (
+        borrow_control_plane() as plane,
+        stage_on(plane, tmp_path_factory.mktemp("stage")) as stage,
+    ):
+        plane.kubectl("create", "secret", "generic", "models-bucket", "-n", NAMESPACE)
+        stage.start_operator()
+        yield story(stage)
 
 
 def story(stage: Stage) -> Told:

@@ -12,7 +12,7 @@ import httpx
 import pytest
 from sluice_kube.resources import FIELD_MANAGER, MODEL_DEPLOYMENT, ROLLOUT_ACTION
 from support.eventually import eventually
-from support.kube.control_plane import ControlPlane
+from support.kube.shared_plane import borrow_control_plane
 from support.operator.stage import BAD, BETTER, BROKEN, CANARY, GOOD, NAMESPACE, Stage, stage_on
 
 pytestmark = pytest.mark.timeout(600)
@@ -88,13 +88,12 @@ class Told:
 
 @pytest.fixture(scope="module")
 def told(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Told]:
-    plane = ControlPlane.start(tmp_path_factory.mktemp("plane"))
-    try:
-        with stage_on(plane, tmp_path_factory.mktemp("stage")) as stage:
-            stage.start_operator()
-            yield story(stage)
-    finally:
-        plane.stop()
+    with (
+        borrow_control_plane() as plane,
+        stage_on(plane, tmp_path_factory.mktemp("stage")) as stage,
+    ):
+        stage.start_operator()
+        yield story(stage)
 
 
 def story(stage: Stage) -> Told:

@@ -11,7 +11,7 @@ import yaml
 from sluice_kube.resources import MODEL_DEPLOYMENT, Kind
 from sluice_operator.kube.rbac import cluster_role, lease_role
 from support.eventually import eventually
-from support.kube.control_plane import ControlPlane
+from support.kube.shared_plane import borrow_control_plane
 from support.operator.stage import BETTER, GOOD, NAMESPACE, Stage, stage_on
 
 RBAC = "rbac.authorization.k8s.io"
@@ -34,12 +34,11 @@ PAUSING = {
 
 @pytest.fixture
 def stage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
-    plane = ControlPlane.start(tmp_path_factory.mktemp("plane"))
-    try:
-        with stage_on(plane, tmp_path_factory.mktemp("stage")) as stage:
-            yield stage
-    finally:
-        plane.stop()
+    with (
+        borrow_control_plane() as plane,
+        stage_on(plane, tmp_path_factory.mktemp("stage")) as stage,
+    ):
+        yield stage
 
 
 def on_trial(status) -> bool:

@@ -15,7 +15,7 @@ from sluice_kube.resources import ROLLOUT_ACTION, ROLLOUT_RUN, name_of
 from sluice_operator.controller.journal import compress, decompress
 from support.cli import command_line
 from support.eventually import eventually
-from support.kube.control_plane import ControlPlane
+from support.kube.shared_plane import borrow_control_plane
 from support.operator.stage import BAD, BETTER, GOOD, NAMESPACE, Stage, stage_on
 from support.serving.process import free_ports
 
@@ -69,13 +69,12 @@ class Told:
 
 @pytest.fixture(scope="module")
 def told(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Told]:
-    plane = ControlPlane.start(tmp_path_factory.mktemp("plane"))
-    try:
-        with stage_on(plane, tmp_path_factory.mktemp("stage")) as stage:
-            stage.start_operator()
-            yield story(stage)
-    finally:
-        plane.stop()
+    with (
+        borrow_control_plane() as plane,
+        stage_on(plane, tmp_path_factory.mktemp("stage")) as stage,
+    ):
+        stage.start_operator()
+        yield story(stage)
 
 
 def story(stage: Stage) -> Told:

@@ -1,14 +1,13 @@
-"""One control plane for all charts, which knows the kinds of others that our charts write."""
+"""The process's control plane, with the third-party CRDs that the charts use."""
 
-import tempfile
 from collections.abc import Iterator
-from pathlib import Path
 from uuid import uuid4
 
 import pytest
 from support.house import ROOT
 from support.kube.control_plane import ControlPlane
 from support.kube.control_plane_namespace import make
+from support.kube.shared_plane import borrow_control_plane
 
 FOREIGN_KINDS = (
     ROOT / "tests" / "support" / "crds_of_charts",
@@ -16,17 +15,15 @@ FOREIGN_KINDS = (
 )
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def control_plane() -> Iterator[ControlPlane]:
     """A real API server, as strict as production with what it is sent."""
-    with tempfile.TemporaryDirectory(prefix="sluice-charts-") as folder:
-        plane = ControlPlane.start(Path(folder))
+    with borrow_control_plane(bare=True) as plane:
         files = [option for place in FOREIGN_KINDS for option in ("-f", str(place))]
         applied = plane.kubectl("apply", "--server-side", *files)
         assert applied.returncode == 0, applied.stderr
         plane.kubectl("wait", "--for=condition=established", "crd", "--all")
         yield plane
-        plane.stop()
 
 
 @pytest.fixture(scope="module")

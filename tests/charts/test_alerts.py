@@ -16,7 +16,7 @@ import yaml
 from support.house import ROOT
 from support.prometheus.alert_cases import CASES, STEP_SECONDS, Case, Series
 from support.prometheus.alerting import FILES
-from support.prometheus.server import programs
+from support.prometheus.server import chart_promtool
 
 Json = dict[str, Any]
 MINUTE = 60 // STEP_SECONDS
@@ -185,7 +185,7 @@ def play(name: str, series: list[Json], checks: list[Json], folder: Path) -> Non
     }
     for file, content in files.items():
         (folder / file).write_text(yaml.dump(content, Dumper=yaml.CSafeDumper))
-    command = [str(programs() / "promtool"), "test", "rules", "test.yaml"]
+    command = [str(chart_promtool()), "test", "rules", "test.yaml"]
     done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 

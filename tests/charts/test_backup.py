@@ -7,7 +7,7 @@ import pytest
 import yaml
 from support.charts.helm import ChartValues, HelmError, containers, named, profile, rendered
 from support.house import ROOT
-from support.prometheus.server import programs
+from support.prometheus.server import chart_promtool
 
 EXAMPLES = ROOT / "examples" / "production" / "backup"
 HOUR = 3600
@@ -144,6 +144,6 @@ def test_the_alerts_tell_failed_old_and_absent_backups(  # noqa: PLR0913, PLR091
     case = {"interval": "5m", "input_series": series, "promql_expr_test": [question]}
     story = {"rule_files": ["rules.json"], "evaluation_interval": "5m", "tests": [case]}
     (tmp_path / "story.json").write_text(json.dumps(story))
-    command = [programs() / "promtool", "test", "rules", "story.json"]
+    command = [chart_promtool(), "test", "rules", "story.json"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -7,7 +7,6 @@ registry, users and Kubernetes' own controllers are played, and no Pod runs.
 
 import json
 import re
-import tempfile
 import threading
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
@@ -24,7 +23,7 @@ from support.cli.doctor_commands import commands_of_doctor
 from support.cli.page_command import Command, commands_of_notes, commands_of_page
 from support.cli.real_commands import fault_of
 from support.house import ROOT
-from support.kube.control_plane import ControlPlane
+from support.kube.shared_plane import borrow_control_plane
 from support.operator import stage as operator_stage
 from support.operator.stage import Stage
 
@@ -235,8 +234,7 @@ def life(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Life]:
     threading.Thread(target=registry.serve_forever, daemon=True).start()
     patch = pytest.MonkeyPatch()
     patch.setattr(operator_stage, "NAMESPACE", SPACE)
-    with tempfile.TemporaryDirectory(prefix="sluice-commands-") as folder:
-        plane = ControlPlane.start(Path(folder))
+    with borrow_control_plane(bare=True) as plane:
         played = PlayedControllers(plane=plane, namespace=SPACE)
         stage = Stage(plane, tmp_path_factory.mktemp("stage"))
         try:
@@ -249,7 +247,6 @@ def life(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Life]:
         finally:
             stage.close()
             played.close()
-            plane.stop()
             registry.shutdown()
             patch.undo()
 

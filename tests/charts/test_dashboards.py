@@ -13,7 +13,7 @@ import yaml
 from support.charts.helm import CHARTS
 from support.prometheus.alert_cases import CASES
 from support.prometheus.alerting import FILES
-from support.prometheus.server import programs
+from support.prometheus.server import chart_promtool
 
 Json = dict[str, Any]
 BOARDS = {
@@ -80,7 +80,7 @@ def test_every_panel_has_lines_of_its_own_for_each_deployment(name: str, tmp_pat
         ],
     }
     (tmp_path / "test.yaml").write_text(yaml.dump(test, Dumper=yaml.CSafeDumper))
-    command = [str(programs() / "promtool"), "test", "rules", "test.yaml"]
+    command = [str(chart_promtool()), "test", "rules", "test.yaml"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 

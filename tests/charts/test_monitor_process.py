@@ -6,7 +6,6 @@ The stories build on each other, in this order. The alarm is the cheapest one: a
 import json
 import subprocess
 import sys
-import tempfile
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -21,6 +20,7 @@ from sluice_operator.local.process import Process
 from support.charts.helm import alone, named, rendered
 from support.eventually import eventually
 from support.kube.control_plane import ControlPlane
+from support.kube.shared_plane import borrow_control_plane
 from support.kube.sluice_kinds import install_kinds
 from support.prometheus.alerting import Alerting, alerting
 from support.serving.process import free_ports
@@ -104,9 +104,7 @@ class Site:
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    """With a control plane of its own: in the shared one, the kinds belong to helm."""
-    with tempfile.TemporaryDirectory(prefix="sluice-monitor-") as folder:
-        plane = ControlPlane.start(Path(folder))
+    with borrow_control_plane() as plane:
         found = Site(plane=plane, folder=tmp_path_factory.mktemp("monitor"))
         try:
             found.install()
@@ -115,7 +113,6 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         finally:
             for replica in found.replicas:
                 replica.close(10)
-            plane.stop()
 
 
 @pytest.fixture(scope="module")

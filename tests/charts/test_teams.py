@@ -34,17 +34,15 @@ from support.charts.team_cluster import (
     team_ledgers,
 )
 from support.kube.control_plane import ControlPlane
+from support.kube.shared_plane import borrow_control_plane
 
 
 @pytest.fixture(scope="module")
-def plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane]:
-    """Of its own: the platform's release owns the kinds."""
-    plane = ControlPlane.start(tmp_path_factory.mktemp("plane"))
-    try:
+def plane() -> Iterator[ControlPlane]:
+    """The platform's release owns the CRDs."""
+    with borrow_control_plane(bare=True) as plane:
         install_teams(plane)
         yield plane
-    finally:
-        plane.stop()
 
 
 @pytest.fixture(scope="module")

@@ -17,7 +17,7 @@ from sluice_operator.controller.settings import Settings
 from sluice_operator.seldon.autoscaler import METRIC
 from support.charts.helm import CHARTS, ChartValues, Object, alone, named, profile, rendered
 from support.house import ROOT
-from support.prometheus.server import programs
+from support.prometheus.server import chart_promtool
 
 FILES = CHARTS / "prometheus" / "files"
 RULES = ("recording.yaml", "alerting.yaml", "monitor.yaml")
@@ -40,7 +40,7 @@ OF_OTHERS = {
 
 def promtool(*arguments: str, folder: Path) -> str:
     done = subprocess.run(
-        [str(programs() / "promtool"), *arguments],
+        [str(chart_promtool()), *arguments],
         cwd=folder,
         capture_output=True,
         text=True,

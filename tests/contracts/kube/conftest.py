@@ -1,6 +1,5 @@
 """The clusters that must keep the contract; add a maker to add one."""
 
-import tempfile
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -8,19 +7,19 @@ from pathlib import Path
 import pytest
 from support.kube.control_plane import ControlPlane
 from support.kube.faults import FaultPlan, FaultyCluster
+from support.kube.shared_plane import borrow_control_plane
 from support.kube.world import ClusterWorld, folder_world, memory_world, real_world
+from support.tiers import integration
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def plane() -> Iterator[ControlPlane]:
     """A real API server for the suite."""
-    with tempfile.TemporaryDirectory(prefix="sluice-contract-") as folder:
-        plane = ControlPlane.start(Path(folder))
+    with borrow_control_plane() as plane:
         yield plane
-        plane.stop()
 
 
-@pytest.fixture(params=["memory", "through-no-faults", "folder", "real"])
+@pytest.fixture(params=["memory", "through-no-faults", "folder", integration("real")])
 def world(request: pytest.FixtureRequest, tmp_path: Path) -> ClusterWorld:
     """An empty namespace of each cluster in turn."""
     if request.param == "real":

@@ -11,11 +11,12 @@ from support.ledger.world import (
     service_world,
     sqlite_world,
 )
+from support.tiers import integration
 
 MAKERS = {"sqlite": sqlite_world, "postgres": postgres_world, "service": service_world}
 
 
-@pytest.fixture(params=MAKERS, ids=MAKERS.keys())
+@pytest.fixture(params=["sqlite", integration("postgres"), integration("service")])
 def world(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerWorld]:
     with MAKERS[request.param](tmp_path) as made:
         yield made

@@ -1,5 +1,7 @@
 """Every story in three weathers; the crash matrix in bench/controller has thousands more."""
 
+from itertools import cycle, product, repeat
+
 import pytest
 from support.kube.faults import FaultPlan, Strike
 from support.kube.watch import WatchFaults
@@ -23,11 +25,15 @@ WEATHERS = {
         longest=900,
     ),
 }
+CASES = [
+    *product(STORIES, WEATHERS, ["2.6.0"]),
+    # Seldon Core 1 is frozen: each story runs once, under one of the two kinds of faults
+    *zip(STORIES, cycle(list(WEATHERS)[1:]), repeat("1.17.1")),
+]
 
 
-@pytest.mark.parametrize("version", ["2.6.0", "1.17.1"])
-@pytest.mark.parametrize("weather", WEATHERS)
-@pytest.mark.parametrize("story", STORIES)
+@pytest.mark.stress
+@pytest.mark.parametrize(("story", "weather", "version"), CASES)
 def test_no_weather_makes_a_wrong_weight_or_a_stuck_rollout(story, weather, version):
     end = Storm(7, STORIES[story], WEATHERS[weather], version).run()
     assert (end.wrong, end.stuck) == ([], "")

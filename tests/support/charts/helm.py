@@ -12,7 +12,8 @@ import yaml
 
 from support.charts.seldon_server_pod import server_pod
 from support.house import ROOT
-from support.kube.control_plane import kubernetes_version
+from support.kube.control_plane import kubernetes_version, node_programs
+from support.tiers import require_integration
 
 CHARTS = ROOT / "helm"
 PARTS = (
@@ -83,15 +84,14 @@ ALERTMANAGER = (
 """Switches on what no profile has, in the chart of Prometheus."""
 
 
-@cache
 def helm() -> Path:
     """The program.
 
     Raises:
         HelmError: It is not there.
     """
-    home = os.environ.get("SLUICE_NODE_HOME") or Path.home() / ".cache" / "sluice" / "node"
-    program = Path(home) / kubernetes_version() / "bin" / "helm"
+    require_integration("Helm")
+    program = node_programs() / "helm"
     if not os.access(program, os.X_OK):
         raise HelmError(f"{program} is not there: `make helm` builds it")
     return program

@@ -23,6 +23,7 @@ from sluice_operator.local.process import Process
 
 from support.eventually import eventually
 from support.kube.control_plane_identity import Authority, kubeconfig, signing_key
+from support.tiers import require_integration
 
 ROOT = Path(__file__).resolve().parents[3]
 KUBERNETES_MODULE = ROOT / "tools" / "node" / "modules" / "kubernetes" / "go.mod"
@@ -64,8 +65,9 @@ def programs() -> Path:
     Raises:
         ControlPlaneError: One of them is not there.
     """
+    require_integration("the API server")
     given = os.environ.get("KUBEBUILDER_ASSETS")
-    folder = Path(given) if given else _built()
+    folder = Path(given) if given else node_programs()
     for name in PROGRAMS:
         if not os.access(folder / name, os.X_OK):
             hint = (
@@ -83,9 +85,10 @@ def kubernetes_version() -> str:
     return found[1]
 
 
-def _built() -> Path:
+def node_programs() -> Path:
+    """Return the folder into which tools/node installs programs."""
     home = os.environ.get("SLUICE_NODE_HOME") or Path.home() / ".cache" / "sluice" / "node"
-    return Path(home) / kubernetes_version() / "bin"
+    return Path(home) / kubernetes_version().rpartition(".")[0] / "bin"
 
 
 class ControlPlane:
@@ -106,6 +109,7 @@ class ControlPlane:
         # the leash is tied to the thread that forks, and tests call us from threads that end
         self._forker = ThreadPoolExecutor(max_workers=1, thread_name_prefix="control-plane")
         self._processes: dict[str, Process] = {}
+        self._forgotten_lines = 0
         self._write()
 
     @classmethod
@@ -216,9 +220,7 @@ class ControlPlane:
     def requests(self, user: str = "") -> Iterator[Request]:
         """Every request so far, in order; of one user if given. A watch counts when it begins."""
         seen = set()
-        for line in (
-            (self.folder / "audit.log").read_text(encoding="utf-8").splitlines(keepends=True)
-        ):
+        for line in self._read_audit_log()[self._forgotten_lines :]:
             if not line.endswith("\n"):
                 return  # the API server is in the middle of it
             event = json.loads(line)
@@ -226,6 +228,13 @@ class ControlPlane:
             if event["auditID"] not in seen and user in {"", request.user}:
                 seen.add(event["auditID"])
                 yield request
+
+    def forget_requests(self) -> None:
+        """Leave the requests made so far out of `requests`."""
+        self._forgotten_lines = len(self._read_audit_log())
+
+    def _read_audit_log(self) -> list[str]:
+        return (self.folder / "audit.log").read_text(encoding="utf-8").splitlines(keepends=True)
 
     def _context(self, user: Path) -> ssl.SSLContext:
         context = ssl.create_default_context(cadata=self._authority.certificate.decode())
@@ -303,6 +312,7 @@ class ControlPlane:
             "--etcd-db-metric-poll-interval=0",
             f"--audit-policy-file={file('audit.policy')}",
             f"--audit-log-path={file('audit.log')}",
+            "--audit-log-maxsize=10000",  # in MB; a rotation would hide requests
             f"--cert-dir={file('generated')}",
         ]
 

@@ -25,7 +25,7 @@ def empty(client: httpx.Client, name: str) -> None:
 
 def _custom_resources(client: httpx.Client) -> Iterator[str]:
     """The path of each kind that lives in namespaces."""
-    answer = _got(client, DEFINITIONS).raise_for_status()
+    answer = get_when_ready(client, DEFINITIONS).raise_for_status()
     for definition in answer.json()["items"]:
         spec = definition["spec"]
         if spec["scope"] == "Namespaced":
@@ -34,7 +34,7 @@ def _custom_resources(client: httpx.Client) -> Iterator[str]:
             yield f"/apis/{spec['group']}/{version}/{resource}"
 
 
-def _got(client: httpx.Client, path: str) -> httpx.Response:
+def get_when_ready(client: httpx.Client, path: str) -> httpx.Response:
     """An answer, once storage is ready: it begins anew with the API server and with each kind."""
 
     def check() -> httpx.Response | None:
@@ -47,12 +47,16 @@ def _got(client: httpx.Client, path: str) -> httpx.Response:
 
 
 def _take_away(client: httpx.Client, path: str) -> None:
-    listed = _got(client, path)
+    listed = get_when_ready(client, path)
     if listed.status_code == httpx.codes.NOT_FOUND:
         return  # its definition is going, or not served yet
     for item in listed.raise_for_status().json()["items"]:
-        one = f"{path}/{item['metadata']['name']}"
-        client.delete(one)
-        if item["metadata"].get("finalizers"):
-            freed = client.patch(one, json={"metadata": {"finalizers": None}}, headers=MERGE)
-            assert freed.status_code in {httpx.codes.OK, httpx.codes.NOT_FOUND}, freed.text
+        delete_object(client, f"{path}/{item['metadata']['name']}")
+
+
+def delete_object(client: httpx.Client, path: str) -> None:
+    """Delete an object at once, and remove its finalizers."""
+    deleted = client.delete(path, params={"gracePeriodSeconds": 0})
+    if deleted.json().get("metadata", {}).get("finalizers"):
+        freed = client.patch(path, json={"metadata": {"finalizers": None}}, headers=MERGE)
+        assert freed.status_code in {httpx.codes.OK, httpx.codes.NOT_FOUND}, freed.text

@@ -21,6 +21,7 @@ import psycopg
 
 from support.eventually import eventually
 from support.serving.process import free_ports
+from support.tiers import require_integration
 
 TOOL = Path(__file__).resolve().parents[3] / "tools" / "postgres.sh"
 START_SECONDS = 60.0
@@ -49,6 +50,7 @@ def programs() -> Path:
     Raises:
         PostgresMissingError: They cannot be had.
     """
+    require_integration("PostgreSQL")
     done = subprocess.run(["sh", str(TOOL)], capture_output=True, text=True, check=False)
     if done.returncode:
         raise PostgresMissingError(done.stderr.strip())

@@ -1,11 +1,10 @@
 """The same ledger in each of its forms, as somebody who writes to it or asks it sees it."""
 
-import atexit
 import functools
 import sqlite3
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
@@ -19,6 +18,8 @@ from sluice_ledger.ticks import TICK_SECONDS, to_tick
 
 from support.ledger.postgres_server import PostgresServer, postgres
 from support.ledger.service import service
+from support.resources import PROCESS_RESOURCES
+from support.tiers import require_integration
 
 
 class FullLedger(Ledger, Protocol):
@@ -52,15 +53,15 @@ class LedgerWorld:
     """Predictions and labels that it holds, counted past it."""
 
 
-SHARED = ExitStack()
-"""What ends with the run."""
+def shared_postgres() -> PostgresServer:
+    """One server for the whole run of the tests; each test takes a database of its own."""
+    require_integration("PostgreSQL")
+    return _start_shared_postgres()
 
 
 @functools.cache
-def shared_postgres() -> PostgresServer:
-    """One server for the whole run of the tests; each test takes a database of its own."""
-    atexit.register(SHARED.close)
-    return SHARED.enter_context(postgres())
+def _start_shared_postgres() -> PostgresServer:
+    return PROCESS_RESOURCES.enter_context(postgres())
 
 
 @functools.cache

@@ -15,7 +15,9 @@ import yaml
 from sluice_operator.local.process import Process
 
 from support.eventually import eventually
+from support.kube.control_plane import node_programs
 from support.serving.process import free_ports
+from support.tiers import require_integration
 
 TOOL = Path(__file__).resolve().parents[3] / "tools" / "prometheus.sh"
 START_SECONDS = 60.0
@@ -33,10 +35,26 @@ def programs(name: str = "prometheus") -> Path:
     Raises:
         PrometheusMissingError: They cannot be had.
     """
+    require_integration("Prometheus")
     done = subprocess.run(["sh", str(TOOL), name], capture_output=True, text=True, check=False)
     if done.returncode:
         raise PrometheusMissingError(done.stderr.strip())
     return Path(done.stdout.strip())
+
+
+def chart_promtool() -> Path:
+    """Return promtool of the Prometheus release that the chart installs.
+
+    Rules are tested with it. Servers in tests are Debian's, the oldest supported release.
+
+    Raises:
+        PrometheusMissingError: It has not been built.
+    """
+    require_integration("promtool")
+    program = node_programs() / "promtool"
+    if not program.exists():
+        raise PrometheusMissingError(f"{program} is missing: run `make integration-programs`")
+    return program
 
 
 @dataclass(kw_only=True)

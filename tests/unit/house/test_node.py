@@ -14,7 +14,7 @@ from support.kube.control_plane import KUBERNETES_MODULE, kubernetes_version
 NODE = ROOT / "tools" / "node"
 SCRIPTS = (NODE / "node", *sorted((NODE / "parts").glob("*.sh")))
 FUNCTION = re.compile(r"^(\w+)\(\) \{.*?^\}$", re.MULTILINE | re.DOTALL)
-COMMANDS = frozenset({"up", "down", "status", "image", "base", "load", "build", "kubectl"})
+COMMANDS = frozenset({"up", "down", "status", "image", "base", "load", "build", "path", "kubectl"})
 
 
 def node(*arguments: str, home: Path, source: Path = NODE) -> subprocess.CompletedProcess[str]:

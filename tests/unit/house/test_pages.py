@@ -66,9 +66,14 @@ def test_every_page_of_the_docs_is_in_the_index() -> None:
         assert f"(reference/{page.name}" in index, page.name
 
 
+@pytest.fixture(scope="module")
+def cli():
+    return get_command(app)
+
+
 @pytest.mark.parametrize(("page", "line"), sorted(set(commands("sluice"))))
-def test_a_command_that_a_page_names_exists(page: str, line: str) -> None:
-    command, words = get_command(app), line.split()[1:]
+def test_a_command_that_a_page_names_exists(page: str, line: str, cli) -> None:
+    command, words = cli, line.split()[1:]
     while words and hasattr(command, "commands") and not words[0].startswith("-"):
         name = words.pop(0).split("|")[0]
         assert name in command.commands, f"{page}: {line}: no command {name!r}"

@@ -1,11 +1,11 @@
 # shellcheck shell=bash
-# Builds the programs from Go modules whose versions and digests go.mod and go.sum pin. A program is
-# built anew when its module, its flags or the Go release has changed.
+# Builds the programs from Go modules whose versions and digests go.mod and go.sum pin, unless
+# prebuilt.sh can install them. A program is rebuilt when its module, its flags or Go has changed.
 
 CONTROL_PLANE=(etcd kube-apiserver kubectl)
 NODE_PROGRAMS=("${CONTROL_PLANE[@]}" kube-controller-manager kube-scheduler kubelet kube-proxy
   coredns local-path-provisioner pause)
-ALL_PROGRAMS=("${NODE_PROGRAMS[@]}" helm)
+ALL_PROGRAMS=("${NODE_PROGRAMS[@]}" helm prometheus promtool)
 # what a platform team runs beside Sluice; only `make production` needs them
 ADD_ONS=(network-policies cloudnative-pg cert-manager source-controller kustomize-controller
   helm-controller argo-cd)
@@ -21,10 +21,9 @@ build() { # build control-plane|node|all|add-ons|PROGRAM...
   for program in "${programs[@]}"; do
     refuse_unknown "$program"
   done
-  find_go
   mkdir -p "$BIN"
   for program in "${programs[@]}"; do
-    build_program "$program"
+    install_prebuilt "$program" || build_program "$program"
   done
 }
 
@@ -47,9 +46,10 @@ module_of() { # module_of PROGRAM: folder and package
   case $1 in
     etcd) echo etcd go.etcd.io/etcd/server/v3 ;;
     kube*) echo kubernetes "k8s.io/kubernetes/cmd/$1" ;;
-    coredns) echo coredns . ;;
+    coredns) echo services ./coredns ;;
+    prometheus | promtool) echo services "./$1" ;;
     helm) echo helm helm.sh/helm/v3/cmd/helm ;;
-    local-path-provisioner) echo storage github.com/rancher/local-path-provisioner ;;
+    local-path-provisioner) echo services github.com/rancher/local-path-provisioner ;;
     pause) echo pause . ;;
     cloudnative-pg) echo add-ons github.com/cloudnative-pg/cloudnative-pg/cmd/manager ;;
     *-controller) echo add-ons "github.com/fluxcd/$1" ;;
@@ -57,9 +57,13 @@ module_of() { # module_of PROGRAM: folder and package
   esac
 }
 
-linker_flags() { # linker_flags MODULE: the programs of Kubernetes must know their version
+linker_flags() { # linker_flags MODULE: Kubernetes and Prometheus must know their versions
   local package=k8s.io/component-base/version major minor
   printf '%s' '-s -w'
+  if [ "$1" = services ]; then # the module v0.305.0 is the release 3.5.0
+    sed -nE 's#.*/prometheus/prometheus v0\.([0-9])0?([0-9]+)(\.[0-9]+).*# -X github.com/prometheus/common/version.Version=\1.\2\3#p' \
+      "$MODULES/services/go.mod" | tr -d '\n'
+  fi
   if [ "$1" = kubernetes ]; then
     IFS=. read -r major minor _ <<<"${KUBERNETES_VERSION#v}"
     printf ' -X %s' "$package.gitVersion=$KUBERNETES_VERSION" "$package.gitMajor=$major" \
@@ -69,6 +73,7 @@ linker_flags() { # linker_flags MODULE: the programs of Kubernetes must know the
 
 build_program() { # build_program PROGRAM
   local program=$1 where module package key
+  find_go
   where=$(module_of "$program")
   read -r module package <<<"$where"
   key=$(build_key "$module")
@@ -81,6 +86,9 @@ build_program() { # build_program PROGRAM
 
 enter_module() { # enter_module MODULE
   cd "$MODULES/$1" || exit
+  export GOFLAGS=-gcflags=all=-dwarf=false
+  # these carry little load, so build time matters more than inlining
+  [ "$1" != services ] || GOFLAGS="'-gcflags=all=-l -dwarf=false'"
   if [ "$1" = add-ons ]; then
     # they need a newer Go, which the go command fetches; not optimised, they are built sooner
     GOTOOLCHAIN=go$(sed -n 's/^go //p' go.mod)
@@ -93,6 +101,7 @@ build_key() { # build_key MODULE: changes with whatever makes another program
     shopt -s nullglob
     enter_module "$1"
     go version
+    echo "$GOFLAGS"
     linker_flags "$1"
     cat go.* ./*.go ./*/*.go
   ) | sha256sum | cut -c1-64
@@ -102,12 +111,21 @@ is_built() { # is_built PROGRAM KEY
   [ -x "$BIN/$1" ] && [ "$(cat "$BIN/.$1.key" 2>/dev/null)" = "$2" ]
 }
 
+stage_source() { # stage_source PROGRAM: enter a copy of the module, with Prometheus's plugins replaced
+  [[ $1 == prom* ]] || return 0
+  local upstream=github.com/prometheus/prometheus copy=$BIN/.$1.source
+  go mod download "$upstream" || return
+  rm -rf "$copy" && cp -r . "$copy" && cd "$copy" && mkdir "$1" &&
+    install -m 644 "$(go list -m -f '{{.Dir}}' "$upstream")/cmd/$1"/*.go "$1" &&
+    sed -i "s#$upstream/plugins#sluice.dev/node/services/discovery#" "$1"/*.go
+}
+
 compile() { # compile PROGRAM MODULE PACKAGE KEY: whole or not at all
   local unfinished=$BIN/.$1.unfinished
   say "building $1"
   # GOGC: the compiler takes more memory, and less time
-  (enter_module "$2" && CGO_ENABLED=0 GOGC=400 go build -mod=readonly -trimpath -buildvcs=false \
-    -ldflags "$(linker_flags "$2")" -o "$unfinished" "$3") ||
+  (enter_module "$2" && stage_source "$1" && CGO_ENABLED=0 GOGC=400 go build -mod=readonly \
+    -trimpath -buildvcs=false -ldflags "$(linker_flags "$2")" -o "$unfinished" "$3") ||
     fail "$1 could not be built from $MODULES/$2: see above"
   rm -f "$BIN/.$1.key"
   mv "$unfinished" "$BIN/$1"

@@ -5,7 +5,7 @@ SLUICE_NODE_HOME=$(realpath -m "${SLUICE_NODE_HOME:-$HOME/.cache/sluice/node}")
 MODULES=$NODE_SOURCE/modules
 KUBERNETES_VERSION=$(sed -n 's#^require k8s.io/kubernetes ##p' "$MODULES/kubernetes/go.mod")
 
-BIN=$SLUICE_NODE_HOME/$KUBERNETES_VERSION/bin
+BIN=$SLUICE_NODE_HOME/${KUBERNETES_VERSION%.*}/bin # by minor version: patch versions differ by source
 IMAGES=$SLUICE_NODE_HOME/images # buildah's
 STATE=$SLUICE_NODE_HOME/state   # all that `down --wipe` forgets
 RUN=$STATE/run
