@@ -21,14 +21,14 @@ class SluiceError(Exception):
     revision: str = ""
     """Name of the revision that cannot be served because of it; empty if it is about none."""
 
-
-class ExternalError(SluiceError):
-    """Another system did not do what was asked; a later try may succeed."""
-
     def __init__(self, *args: object, code: str = "") -> None:
         super().__init__(*args)
         self.code = code or type(self).__name__.removesuffix("Error")
         """Stable identifier of the cause. The message may change between releases."""
+
+
+class ExternalError(SluiceError):
+    """Another system did not do what was asked; a later try may succeed."""
 
 
 class ClusterError(ExternalError):
@@ -42,8 +42,8 @@ class LoginError(ClusterError):
 class UnavailableError(ClusterError):
     """The API server did not answer, or asked us to come back later."""
 
-    def __init__(self, message: str, retry_after_seconds: float = 1.0) -> None:
-        super().__init__(message)
+    def __init__(self, message: str, retry_after_seconds: float = 1.0, *, code: str = "") -> None:
+        super().__init__(message, code=code)
         self.retry_after_seconds = retry_after_seconds
 
 
