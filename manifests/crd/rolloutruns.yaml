@@ -159,6 +159,10 @@ spec:
                       description: Why.
                       type: string
                       maxLength: 4096
+                    code:
+                      description: Stable identifier of `message`.
+                      type: string
+                      maxLength: 128
                     phase:
                       description: Where the deployment stood afterwards.
                       type: string
@@ -346,6 +350,10 @@ spec:
                             description: Why there were no counts.
                             type: string
                             maxLength: 4096
+                          errorCode:
+                            description: Stable identifier of `error`.
+                            type: string
+                            maxLength: 128
                       maxItems: 64
                     action:
                       description: Who asked for it; absent when no one did.

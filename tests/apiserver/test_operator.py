@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import time
 from collections.abc import Iterator
@@ -17,6 +18,7 @@ from sluice_kube.resources import (
     name_of,
 )
 from sluice_operator.api.status import ModelDeploymentStatus
+from sluice_operator.controller.manager import STOPPED
 from support.eventually import eventually
 from support.kube.control_plane import ControlPlane
 from support.operator.stage import BAD, BETTER, BROKEN, GOOD, NAMESPACE, Stage, stage_on
@@ -53,7 +55,7 @@ def test_a_bad_candidate_is_taken_back_with_the_reason(stage):
     stage.apply("bad", BAD)
     status = stage.until("bad", stands("RolledBack", GOOD))
     assert status["history"][-1]["outcome"] == "RolledBack"
-    assert "harm proven" in status["history"][-1]["cause"]
+    assert status["history"][-1]["code"] == "GateHarm"
     describe = ("describe", "modeldeployment", "bad", "-n", NAMESPACE)
     eventually(lambda: "RollingBack" in stage.plane.kubectl(*describe).stdout)
     run = eventually(lambda: run_that_ended(stage, "bad", 2))
@@ -83,7 +85,7 @@ def test_a_model_that_never_loads_gets_no_traffic(stage):
     ("name", "uri", "reason"),
     [
         ("absent", "s3://models/nowhere", "ModelFailed: directory not found"),
-        ("unregistered", "models:/churn/99", "the operator knows no MLflow"),
+        ("unregistered", "models:/churn/99", "SLUICE_MLFLOW_URL"),
     ],
 )
 def test_a_uri_that_leads_nowhere_is_named_and_gets_no_traffic(stage, name, uri, reason):
@@ -101,7 +103,7 @@ def test_a_first_model_that_leads_nowhere_stalls_with_the_reason(stage):
     status = stage.until("unfounded", lambda status: status.get("phase") == "Failed")
     stalled = condition(status, "Stalled")
     assert stalled["status"] == "True"
-    assert "the operator knows no MLflow" in stalled["message"]
+    assert "SLUICE_MLFLOW_URL" in stalled["message"]
     stage.apply("unfounded", GOOD)
     stage.until("unfounded", stands("Healthy", GOOD))
 
@@ -236,7 +238,7 @@ def end_a_replica(stage) -> float:
     lease = stage.cluster.get(LEASE, "sluice", "of-its-own")
     assert not lease["spec"].get("holderIdentity")
     lines = [json.loads(line) for line in stage.log_of(len(stage.operators) - 1).splitlines()]
-    assert lines[-1]["message"].startswith("Stopped ")
+    assert re.fullmatch(STOPPED % ".+", lines[-1]["message"])
     return seconds
 
 

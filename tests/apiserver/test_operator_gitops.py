@@ -266,7 +266,8 @@ def test_health_tells_promotion_rollback_and_the_revert_in_git(versions):
         for health, said in map(judge_like_argo, versions)
         if "pinned" in said and health == "Degraded"
     }
-    assert "Gate" in cause
+    past = [one for body in versions for one in body.get("status", {}).get("history", ())]
+    assert any(one["code"] == "GateHarm" and one["cause"] in cause for one in past)
 
 
 def test_health_tells_each_move_of_the_alias_though_the_spec_stays(versions):
@@ -304,7 +305,8 @@ def test_the_second_team_with_a_name_in_one_ledger_waits_and_the_first_is_not_to
     git, versions
 ):
     _, message = judge_like_argo(get(git, "twin", OTHER))
-    assert "ModelDeployment stage/twin is named twin too, and the ledger" in message
+    assert "ModelDeployment stage/twin" in message
+    assert "ledger" in message
     assert list(git.stage.cluster.list(SELDON_MODEL, OTHER)) == []
     assert list_healths(versions, "twin") == ["Progressing", "Healthy"]
     assert "NameUnique" not in json.dumps(get(git, "twin")["status"])
@@ -322,7 +324,7 @@ def test_a_team_does_not_find_the_model_of_the_other_teams_registry(git, version
 
 def test_a_pod_that_the_quota_refuses_is_told_and_traffic_stays(git, versions):
     body = get(git, "cramped")
-    told = "cannot be created: exceeded quota: team, requested: pods=1"
+    told = "exceeded quota: team, requested: pods=1"
     assert told in judge_like_argo(body)[1]
     assert told in list_quota_events(git.stage, "cramped")[0]
     assert git.stage.weights("cramped") == {body["status"]["stable"]["name"]: 100}

@@ -83,5 +83,5 @@ def test_without_the_right_to_watch_monitors_no_old_state_is_shown(stage, caplog
 
 def test_the_operator_works_without_the_kind_modelmonitor(stage):
     assert stage.plane.kubectl("delete", "crd", "modelmonitors.sluice.dev").returncode == 0
-    eventually(lambda: "MonitorOk is not kept up" in stage.log_of(0), within=60)
+    eventually(lambda: "MonitorOk" in stage.log_of(0), within=60)
     stage.serving("loans")

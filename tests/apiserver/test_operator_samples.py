@@ -166,7 +166,7 @@ def test_a_bad_candidate_of_a_sample_is_sent_home_for_the_right_reason(sample, t
     assert (end["phase"], end["stable"]["uri"]) == ("RolledBack", GOOD)
     assert past["outcome"] in outcomes_of(trial)
     assert past["peakWeight"] == trial.peak
-    assert "harm proven" in past["cause"]
+    assert past["code"] == "GateHarm"
     assert any(gate in past["cause"] for gate in trial.gate.split())
     assert told.stage.weights(name) == {end["stable"]["name"]: 100}
 

@@ -7,10 +7,12 @@ import pytest
 from sluice_kube.resources import ROLLOUT_RUN
 from sluice_operator.controller import journal
 from sluice_operator.controller.journal import compress, decompress, entries_of
+from sluice_operator.message import get_code
 from sluice_operator.rollout.replay import replay_entries
 from sluice_operator.simulation.behaviour import Behaviour
 from support.kube.faults import FaultPlan, Strike
 from support.kube.watch import WatchFaults
+from support.messages import raises
 from support.operator.storm import Storm, Weather
 from support.operator.story import STORIES
 from support.operator.world import CANARY, OperatorWorld
@@ -61,12 +63,13 @@ def test_every_decision_of_an_attempt_is_in_its_record(told):
     assert reasons[-1] == "RolledBack"
     assert not any(replayed.resumed for replayed in replay)
     (run,) = told
-    said = [decision["message"] for decision in run["status"]["decisions"]]
-    assert [m for m in said if "Gate" in m] == [
+    codes = {"GateSafe", "GateHarm", "CandidateRemoved"}
+    said = [one["message"] for one in run["status"]["decisions"] if one["code"] in codes]
+    assert said == [
         event.message
         for replayed in replay
         for event in replayed.decision.events[-1:]
-        if "Gate" in event.message
+        if get_code(event.message) in codes
     ]
 
 
@@ -135,5 +138,7 @@ def test_a_damaged_block_is_told_with_its_number(told):
     blocks = run["status"]["journal"].split(".")
     blocks[2] = blocks[2][0] + base64.b64encode(b"nothing").decode()
     forged = {**run, "status": {**run["status"], "journal": ".".join(blocks)}}
-    with pytest.raises(journal.JournalError, match=r"churn-2: block 3 of the journal is damaged"):
+    with raises(
+        journal.JournalError, "DamagedJournalBlock", "churn-2", " 3 ", mask=[r"Error -3.*"]
+    ):
         list(entries_of([forged]))

@@ -2,6 +2,7 @@
 
 import pytest
 from sluice_kube.resources import EVENT, MODEL_DEPLOYMENT
+from support.messages import assert_message
 from support.operator.storm import Storm, Weather
 from support.operator.story import KEY, STORIES
 
@@ -48,7 +49,8 @@ def test_each_edit_that_was_put_back_is_told_with_the_object(storm):
     told = [body["note"] for body in storm.memory.list(EVENT) if body["reason"] == "PutBack"]
     assert told
     kind = storm.seldon.traffic.kind
-    assert all(f"{kind} churn was changed outside of Sluice" in note for note in told)
+    assert all(f"{kind} churn" in note for note in told)
+    assert_message(told[0].partition("; ")[0], f"{kind} churn", mask=[r"\(.*\)"])
 
 
 @pytest.mark.parametrize("version", VERSIONS)

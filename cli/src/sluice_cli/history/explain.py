@@ -13,6 +13,7 @@ from sluice_operator.api.v1alpha1 import Gate, MarginUnit
 from sluice_operator.errors import SpecError
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.verdict import estimate_effect, explain
+from sluice_operator.message import get_code
 from sluice_operator.rollout.decide import RULES
 from sluice_operator.rollout.gates import build_queries
 from sluice_operator.rollout.replay import ReplayedDecision
@@ -88,8 +89,12 @@ def _decision_to_dict(record: ReplayedAttempt, decision: NumberedDecision) -> di
         "at": replayed.seen.now.isoformat(),
         "equal": not record.difference(decision.number),
         "difference": record.difference(decision.number),
-        "events": [{"reason": e.reason, "message": e.message} for e in replayed.decision.events],
+        "events": [
+            {"reason": e.reason, "message": e.message, "code": get_code(e.message)}
+            for e in replayed.decision.events
+        ],
         "message": status.message,
+        "code": get_code(status.message),
         "phase": status.shown_phase,
         "step": status.step,
         "weight": status.weight,
@@ -160,6 +165,7 @@ def _gate_to_dict(
         "eSafeNeeded": 1 / gate.alpha_safe,
         "verdict": evidence.verdict.value,
         "error": state.error,
+        "errorCode": get_code(state.error),
     }
 
 

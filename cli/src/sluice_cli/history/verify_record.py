@@ -2,14 +2,16 @@
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
 from sluice_operator.controller.reconcile_result import ReconcileResult, decision_to_dict
 from sluice_operator.controller.status import parse_time
 from sluice_operator.errors import SpecError
+from sluice_operator.rollout.decide import Decision
+from sluice_operator.rollout.frozen_texts import WORDINGS, Wording
 from sluice_operator.rollout.replay import ReplayedDecision
-from sluice_operator.rollout.wording import to_first_wording
 
 Plain = Mapping[str, Any]
 
@@ -48,11 +50,33 @@ def _parse_moment(decision: Plain, place: int) -> datetime:
 
 
 def find_mismatch(shown: Plain, replayed: ReplayedDecision) -> str:
-    """The first field that does not follow; empty if all do."""
+    """Describe the first field that does not follow from the journal, or return "".
+
+    Only records with digests of version 1 have a known wording. Later ones are compared by code.
+    """
+    if replayed.version > 1:
+        return _find_difference(_without_texts(shown), replayed, replayed.decision)
+    decisions = (_reword_events(replayed.decision, wording) for wording in WORDINGS)
+    found = [_find_difference(shown, replayed, decision) for decision in decisions]
+    return found[0] if all(found) else ""
+
+
+def _find_difference(shown: Plain, replayed: ReplayedDecision, decision: Decision) -> str:
     result = ReconcileResult(
-        spec=replayed.spec, before=replayed.before, seen=replayed.seen, decision=replayed.decision
+        spec=replayed.spec, before=replayed.before, seen=replayed.seen, decision=decision
     )
     return next(_compare(shown, decision_to_dict(result), ""), "")
+
+
+def _reword_events(decision: Decision, wording: Wording) -> Decision:
+    events = (replace(event, message=wording.render(event.message)) for event in decision.events)
+    return replace(decision, events=tuple(events))
+
+
+def _without_texts(shown: Any) -> Any:
+    if isinstance(shown, Mapping):
+        return {name: _without_texts(one) for name, one in shown.items() if name not in _TEXTS}
+    return [_without_texts(one) for one in shown] if _is_list(shown) else shown
 
 
 def _compare(shown: Any, made: Any, path: str) -> Iterator[str]:
@@ -63,14 +87,11 @@ def _compare(shown: Any, made: Any, path: str) -> Iterator[str]:
     elif _is_list(shown) and _is_list(made) and len(shown) == len(made):
         for place, (one, other) in enumerate(zip(shown, made, strict=True)):
             yield from _compare(one, other, f"{path}[{_element_name(one, place)}]")
-    elif shown != made and not _is_first_wording(shown, made):
+    elif shown != made:
         yield f"{path}: the record shows {shown!r}, and {made!r} follows from its journal"
 
 
-def _is_first_wording(shown: Any, made: Any) -> bool:
-    return isinstance(made, str) and shown == to_first_wording(made)
-
-
+_TEXTS = frozenset({"message", "error"})
 _NOT_IN_JOURNAL = frozenset({"source", "action"})
 """Who asked, and whom: known to the operator alone."""
 

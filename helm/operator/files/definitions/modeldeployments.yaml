@@ -1541,6 +1541,11 @@ spec:
                 description: What was decided last, where `message` says more; absent otherwise.
                 type: string
                 maxLength: 4096
+              code:
+                description: Stable identifier of the last decision, such as `WaitingForGates`. Scripts
+                  should use it instead of `message`, whose wording can change between releases.
+                type: string
+                maxLength: 128
               since:
                 description: When the phase began.
                 type: string
@@ -1768,6 +1773,10 @@ spec:
                     description: What or who can end it.
                     type: string
                     maxLength: 4096
+                  code:
+                    description: Stable identifier of `message`.
+                    type: string
+                    maxLength: 128
               retreat:
                 description: Why the candidate is being taken back; absent while it is not.
                 type: object
@@ -1780,6 +1789,10 @@ spec:
                     description: What made it necessary.
                     type: string
                     maxLength: 4096
+                  code:
+                    description: Stable identifier of `cause`, such as `GateHarm` or `UserAction`.
+                    type: string
+                    maxLength: 128
               goingBack:
                 description: 'The attempt returns to a revision that was stable before (Undo): it takes
                   no steps.'
@@ -1869,6 +1882,10 @@ spec:
                       description: Why it gives none.
                       type: string
                       maxLength: 4096
+                    errorCode:
+                      description: Stable identifier of `error`, such as `SourceError` or `LowLabelCoverage`.
+                      type: string
+                      maxLength: 128
                   required: &id003
                   - name
                 maxItems: 64
@@ -1917,6 +1934,10 @@ spec:
                       description: Why it ended so.
                       type: string
                       maxLength: 4096
+                    code:
+                      description: Stable identifier of `cause`, such as `GateHarm` or `UserAction`.
+                      type: string
+                      maxLength: 128
                     peakWeight:
                       description: Most weight that it was ever given.
                       type: integer

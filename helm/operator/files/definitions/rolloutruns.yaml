@@ -161,6 +161,10 @@ spec:
                       description: Why.
                       type: string
                       maxLength: 4096
+                    code:
+                      description: Stable identifier of `message`.
+                      type: string
+                      maxLength: 128
                     phase:
                       description: Where the deployment stood afterwards.
                       type: string
@@ -348,6 +352,10 @@ spec:
                             description: Why there were no counts.
                             type: string
                             maxLength: 4096
+                          errorCode:
+                            description: Stable identifier of `error`.
+                            type: string
+                            maxLength: 128
                       maxItems: 64
                     action:
                       description: Who asked for it; absent when no one did.

@@ -139,6 +139,8 @@ class GateEvidence(StatusModel):
     """Harm, Safe or Inconclusive."""
     error: Text = ""
     """Why there were no counts."""
+    error_code: Word = ""
+    """Stable identifier of `error`."""
 
 
 class RequestedBy(StatusModel):
@@ -163,6 +165,8 @@ class DecisionEntry(StatusModel):
     """What, as the event of that name says."""
     message: Text = ""
     """Why."""
+    code: Word = ""
+    """Stable identifier of `message`."""
     phase: Word = ""
     """Where the deployment stood afterwards."""
     step: Count = 0

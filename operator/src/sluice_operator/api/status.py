@@ -101,6 +101,8 @@ class PauseStatus(StatusModel):
     """When the rest began."""
     message: Text = ""
     """What or who can end it."""
+    code: Word = ""
+    """Stable identifier of `message`."""
 
 
 class RollbackStatus(StatusModel):
@@ -110,6 +112,8 @@ class RollbackStatus(StatusModel):
     """How the attempt will be remembered."""
     cause: Text = ""
     """What made it necessary."""
+    code: Word = ""
+    """Stable identifier of `cause`, such as `GateHarm` or `UserAction`."""
 
 
 class GateStatus(StatusModel):
@@ -141,6 +145,8 @@ class GateStatus(StatusModel):
     """Since when the source gives no counts; absent while it does."""
     error: Text = ""
     """Why it gives none."""
+    error_code: Word = ""
+    """Stable identifier of `error`, such as `SourceError` or `LowLabelCoverage`."""
 
 
 class AttemptStatus(StatusModel):
@@ -154,6 +160,8 @@ class AttemptStatus(StatusModel):
     """Promoted, RolledBack, Superseded, Reverted or Undone."""
     cause: Text = ""
     """Why it ended so."""
+    code: Word = ""
+    """Stable identifier of `cause`, such as `GateHarm` or `UserAction`."""
     peak_weight: Percent = 0
     """Most weight that it was ever given."""
     ended_at: Instant | None = None
@@ -229,6 +237,9 @@ class ModelDeploymentStatus(StatusModel):
     """What is wrong, or is being waited for."""
     decided: Text = ""
     """What was decided last, where `message` says more; absent otherwise."""
+    code: Word = ""
+    """Stable identifier of the last decision, such as `WaitingForGates`. Scripts should use it
+    instead of `message`, whose wording can change between releases."""
     since: Instant | None = None
     """When the phase began."""
     stable: RevisionStatus | None = None

@@ -144,4 +144,4 @@ def _template(body: Object) -> Template:
     try:
         return parse_template(document_of(body))
     except SpecError as wrong:
-        raise SpecError(f"{body['kind']} {name_of(body)!r}: {wrong}") from wrong
+        raise SpecError(f"{body['kind']} {name_of(body)!r}: {wrong}", code=wrong.code) from wrong

@@ -18,7 +18,8 @@ from typing import Any
 from sluice_kube.errors import SluiceError
 
 from sluice_operator.api.v1alpha1 import Spec
-from sluice_operator.rollout.replay import Entry, compute_digest, entry_from_dict, entry_to_dict
+from sluice_operator.rollout.digest import compute_digest
+from sluice_operator.rollout.replay import Entry, entry_from_dict, entry_to_dict
 from sluice_operator.rollout.status import Status
 from sluice_operator.types import Observation
 
@@ -138,7 +139,9 @@ def _unpacked(block: str, dictionary: bytes, number: int) -> list[bytes]:
         opener = zlib.decompressobj(zdict=dictionary) if goes_on else zlib.decompressobj()
         return (opener.decompress(packed) + opener.flush()).split(b"\n")
     except (zlib.error, binascii.Error) as damaged:
-        raise JournalError(f"block {number} of the journal is damaged ({damaged})") from damaged
+        raise JournalError(
+            f"block {number} of the journal is damaged ({damaged})", code="DamagedJournalBlock"
+        ) from damaged
 
 
 def entries_of(runs: Sequence[Mapping[str, Any]]) -> Iterator[Entry]:
@@ -157,7 +160,8 @@ def entries_of(runs: Sequence[Mapping[str, Any]]) -> Iterator[Entry]:
             except (ValueError, KeyError, TypeError) as damaged:
                 raise JournalError(
                     f"{name}: entry {number} of its journal cannot be read"
-                    f" ({type(damaged).__name__}); it may be of a newer version"
+                    f" ({type(damaged).__name__}); it may be of a newer version",
+                    code="UnreadableJournalEntry",
                 ) from damaged
 
 
@@ -165,4 +169,4 @@ def _lines_of(run: Mapping[str, Any], name: str) -> Iterator[bytes]:
     try:
         yield from decompress((run.get("status") or {}).get("journal", ""))
     except JournalError as damaged:
-        raise JournalError(f"{name}: {damaged}") from damaged
+        raise JournalError(f"{name}: {damaged}", code=damaged.code) from damaged

@@ -23,10 +23,14 @@ def open_with_secret(
     try:
         secret = cluster.get(SECRET, namespace, source.secret)
     except ClusterError as unread:
-        raise LedgerError(f"cannot read the ledger's token from {where}: {unread}") from unread
+        raise LedgerError(
+            f"cannot read the ledger's token from {where}: {unread}", code="UnreadableSecret"
+        ) from unread
     encoded = ((secret or {}).get("data") or {}).get(source.key)
     if not encoded:
-        missing = "does not exist" if secret is None else f"has no key {source.key}"
-        raise LedgerError(f"{where} {missing}; put a token of {url} with the scope read there")
+        remedy = f"put a token of {url} with the scope read there"
+        if secret is None:
+            raise LedgerError(f"{where} does not exist; {remedy}", code="MissingSecret")
+        raise LedgerError(f"{where} has no key {source.key}; {remedy}", code="MissingSecretKey")
     token = base64.b64decode(encoded).decode(errors="replace").strip()
     return HttpLedger(url, lambda: token)

@@ -42,6 +42,9 @@ FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS = 0.25, 10.0
 """Before a watch that broke off begins anew."""
 FLUSH_SECONDS = 0.3
 """For records that are still to be written when the process is asked to end."""
+LEADING, STOPPED = "Leading as %s", "Stopped %s"
+"""Log messages, with the identity of the replica."""
+NOT_READY = "the API server could not be read yet"
 
 _log = logging.getLogger(__name__)
 
@@ -179,7 +182,7 @@ class Operator:
         health_server.close()
         metrics_server.close()
         watcher.join(timeout=FLUSH_SECONDS)
-        _log.info("Stopped %s", self.settings.identity)
+        _log.info(STOPPED, self.settings.identity)
 
     def stop(self) -> None:
         """Have `run` come to its end; may be called by a signal handler."""
@@ -273,7 +276,7 @@ class Operator:
         self._acting = True
         for key in self.event_handler.deployments():
             self.queue.add(key)
-        _log.info("Leading as %s", self.settings.identity)
+        _log.info(LEADING, self.settings.identity)
 
     def _log_missing_permissions(self) -> None:
         """Before a rollout meets them."""
@@ -312,4 +315,4 @@ class Operator:
 
     def readiness_error(self) -> str:
         """Why this replica could not lead now."""
-        return "" if self._prepared else "the API server could not be read yet"
+        return "" if self._prepared else NOT_READY

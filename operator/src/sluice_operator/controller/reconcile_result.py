@@ -21,6 +21,7 @@ from sluice_operator.controller.state import (
     persistent_part,
 )
 from sluice_operator.controller.status import StatusView, format_time
+from sluice_operator.message import get_code
 from sluice_operator.rollout.decide import Decision
 from sluice_operator.rollout.rules.actions import format_superseded
 from sluice_operator.rollout.sample_ratio import compute_shares
@@ -30,7 +31,17 @@ from sluice_operator.types import Event, GateQuery, Observation
 
 IGNORED = "ActionIgnored"
 RESTARTED = "carried out before the operator restarted; the RolloutRun has the result"
-_GATE_FIELDS = ("name", "estimate", "lower", "upper", "eHarm", "eSafe", "verdict", "error")
+_GATE_FIELDS = (
+    "name",
+    "estimate",
+    "lower",
+    "upper",
+    "eHarm",
+    "eSafe",
+    "verdict",
+    "error",
+    "errorCode",
+)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -123,15 +134,18 @@ def _outcome_to_dict(ended: Attempt) -> Plain:
 def decision_to_dict(result: ReconcileResult) -> Plain:
     """The entry of the RolloutRun; a RolloutAction and a query are named if the result has them."""
     after, events = result.after, result.decision.events
+    message = events[-1].message if events else after.message
     entry: Plain = {
         "at": format_time(result.seen.now),
         "reason": events[-1].reason if events else after.phase.value,
-        "message": format_message(events[-1].message if events else after.message),
+        "message": format_message(message),
         "phase": after.shown_phase,
         "step": after.step,
         "weight": after.weight,
         "mirror": after.mirror,
     }
+    if code := get_code(message):
+        entry["code"] = code
     if gates := _gates_to_list(result):
         entry["gates"] = gates
     if (done := result.executed_action) is not None:

@@ -43,6 +43,7 @@ from sluice_operator.controller.urgent import UrgentPasses
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.errors import SpecError
 from sluice_operator.kube.cache import ObjectCache
+from sluice_operator.message import Message, get_code
 from sluice_operator.registry.follow import remember_pinned
 from sluice_operator.registry.sync import RegistrySync
 from sluice_operator.rollout.conditions import (
@@ -65,8 +66,8 @@ from sluice_operator.types import REGISTRY_PREFIX, Observation, ServingStatus
 UNSETTLED_SECONDS = 3.0
 """Between two passes while the engine still cleans up behind a rollout."""
 FIRST_BACKOFF_SECONDS = 0.05
-WAITING_FOR_GATEWAY = "Waiting until a gateway enforces spec.access"
-WAITING_FOR_NAME = "Waiting until no other namespace uses its name"
+WAITING_FOR_GATEWAY = Message("WaitingForGateway", "Waiting until a gateway enforces spec.access")
+WAITING_FOR_NAME = Message("WaitingForName", "Waiting until no other namespace uses its name")
 
 _log = logging.getLogger(__name__)
 
@@ -192,11 +193,12 @@ class Reconciler:
         if not is_deleted(body) and _is_name_taken(state):
             return self._wait(state, body, state.wanted.spec, WAITING_FOR_NAME)
         if spec is None and not is_deleted(body):
-            wanted = state.wanted.spec
-            return self._wait(state, body, wanted, f"Waiting for a version of {wanted.model.uri}")
+            uri = state.wanted.spec.model.uri
+            message = Message("WaitingForVersion", f"Waiting for a version of {uri}", uri=uri)
+            return self._wait(state, body, state.wanted.spec, message)
         if not is_deleted(body) and self._deps.is_unguarded(body):
             return self._wait(state, body, state.wanted.spec, WAITING_FOR_GATEWAY)
-        if state.status.message in {WAITING_FOR_GATEWAY, WAITING_FOR_NAME}:
+        if get_code(state.status.message) in {WAITING_FOR_GATEWAY.code, WAITING_FOR_NAME.code}:
             state.status = replace(state.status, message="")
         return self._run_pass(key, state, body, spec or state.wanted.spec, problems)
 

@@ -14,7 +14,9 @@ from sluice_operator.api.status import RegistryStatus
 from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.controller.status import DEGRADED, parse_optional_time, parse_time
 from sluice_operator.judge.update import reset_safety
+from sluice_operator.message import restore_message
 from sluice_operator.registry.report import mark_reported
+from sluice_operator.rollout.frozen_texts import WAITING_CODES
 from sluice_operator.rollout.revision import run_name
 from sluice_operator.rollout.status import (
     Attempt,
@@ -102,7 +104,8 @@ def load_checkpoint(status: Status, text: str) -> Status:
     except (ValueError, KeyError, AttributeError) as damaged:
         raise StatusFormatError(
             f"evidence of {status.judged_revision.name} cannot be read ({damaged}); delete the"
-            f" RolloutRun {run_name(status.deployment, status.attempt)} to start it anew"
+            f" RolloutRun {run_name(status.deployment, status.attempt)} to start it anew",
+            code="DamagedCheckpoint",
         ) from damaged
     if checkpoint.get("step") != status.step:
         gates = {
@@ -125,7 +128,8 @@ def parse_status(body: Object) -> Status:
     except (KeyError, TypeError, ValueError, AttributeError) as damaged:
         raise StatusFormatError(
             f"status of {namespace_of(body)}/{name_of(body)} cannot be read ({damaged!r}); restore"
-            " it, or delete it to deploy the current model from scratch"
+            " it, or delete it to deploy the current model from scratch",
+            code="DamagedStatus",
         ) from damaged
 
 
@@ -153,6 +157,7 @@ def _is_restored(status: Status, body: Object) -> bool:
 def _build_status(name: str, plain: Mapping[str, Any]) -> Status:
     traffic, step = plain.get("traffic") or {}, plain.get("step") or {}
     pause, retreat = plain.get("pause"), plain.get("retreat")
+    message = plain.get("decided") or plain.get("message", "")
     return Status(
         deployment=name,
         phase=_parse_phase(pause["phase"] if pause else plain["phase"]),
@@ -170,9 +175,7 @@ def _build_status(name: str, plain: Mapping[str, Any]) -> Status:
         peak_weight=traffic.get("peakWeight", 0),
         going_back=plain.get("goingBack", False),
         pause=_parse_pause(pause) if pause else None,
-        retreat=PendingRollback(outcome=Outcome(retreat["outcome"]), cause=retreat["cause"])
-        if retreat
-        else None,
+        retreat=_parse_retreat(retreat) if retreat else None,
         blind_since=parse_optional_time(plain.get("blindSince")),
         unready_since=parse_optional_time(plain.get("unreadySince")),
         stable_away=plain.get("stableAway", False),
@@ -181,7 +184,7 @@ def _build_status(name: str, plain: Mapping[str, Any]) -> Status:
         rejected=tuple(plain.get("rejected", ())),
         last_action=plain.get("lastAction", ""),
         history=tuple(_parse_attempt(past) for past in plain.get("history", ())),
-        message=plain.get("decided") or plain.get("message", ""),
+        message=restore_message(plain.get("code") or WAITING_CODES.get(message), message),
     )
 
 
@@ -205,8 +208,13 @@ def _parse_pause(plain: Mapping[str, Any]) -> Pause:
     return Pause(
         reason=PauseReason(plain["reason"]),
         since=parse_time(plain["since"]),
-        message=plain.get("message", ""),
+        message=restore_message(plain.get("code"), plain.get("message", "")),
     )
+
+
+def _parse_retreat(plain: Mapping[str, Any]) -> PendingRollback:
+    cause = restore_message(plain.get("code"), plain["cause"])
+    return PendingRollback(outcome=Outcome(plain["outcome"]), cause=cause)
 
 
 def _parse_attempt(plain: Mapping[str, Any]) -> Attempt:
@@ -216,7 +224,7 @@ def _parse_attempt(plain: Mapping[str, Any]) -> Attempt:
         number=plain["number"],
         revision=revision,
         outcome=Outcome(plain["outcome"]),
-        cause=plain["cause"],
+        cause=restore_message(plain.get("code"), plain["cause"]),
         peak_weight=plain["peakWeight"],
         ended_at=parse_time(plain["endedAt"]),
     )

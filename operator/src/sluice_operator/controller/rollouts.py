@@ -49,7 +49,9 @@ class Rollouts:
         body = self.cluster.get(MODEL_DEPLOYMENT, self.namespace, name)
         if body is None:
             known = ", ".join(self.names()) or "none"
-            raise SpecError(f"{name}: no such deployment; there is {known}")
+            raise SpecError(
+                f"{name}: no such deployment; there is {known}", code="UnknownDeployment"
+            )
         return body
 
     def wanted(self, name: str) -> ModelDeployment:
@@ -82,7 +84,10 @@ class Rollouts:
         if verb is ActionVerb.RETRY and status.rejected:
             named = status.rejected[-1]
         if not named:
-            raise SpecError(f"{name}: nothing runs yet, so there is nothing to {verb.lower()}")
+            raise SpecError(
+                f"{name}: nothing runs yet, so there is nothing to {verb.lower()}",
+                code="NoRevision",
+            )
         return named
 
     def ask(self, name: str, verb: ActionVerb, revision: str, reason: str, by: str) -> Action:

@@ -30,6 +30,10 @@ Port = Annotated[int, Field(ge=0, le=65535)]
 T = TypeVar("T", bound=BaseModel)
 
 
+class InvalidSettingError(SpecError, ValueError):
+    """Settings contradict each other. Pydantic collects it because it is a `ValueError`."""
+
+
 class Settings(PrometheusSettings):
     """What a platform engineer may set; each field is the variable `SLUICE_<FIELD>`."""
 
@@ -103,9 +107,10 @@ class Settings(PrometheusSettings):
     def _check_gateways(self) -> Self:
         """A namespace that is not watched would seem to have nothing to protect."""
         if self.namespaces and (unwatched := set(self.gateway_namespaces) - set(self.namespaces)):
-            raise ValueError(
+            raise InvalidSettingError(
                 f"{PREFIX}GATEWAY_NAMESPACES: {min(unwatched)} is not watched; add it to"
-                f" {PREFIX}NAMESPACES"
+                f" {PREFIX}NAMESPACES",
+                code="UnwatchedNamespace",
             )
         return self
 
@@ -121,19 +126,22 @@ class Settings(PrometheusSettings):
             if NAMESPACE not in url:
                 continue
             if not self.namespaces:
-                raise ValueError(
-                    f"{name} has {NAMESPACE}: list the namespaces in {PREFIX}NAMESPACES"
+                raise InvalidSettingError(
+                    f"{name} has {NAMESPACE}: list the namespaces in {PREFIX}NAMESPACES",
+                    code="MissingNamespaces",
                 )
             host = urlsplit(url).netloc
             if NAMESPACE in host and ("@" in host or logins.get(field)):
-                raise ValueError(
+                raise InvalidSettingError(
                     f"{name} names a server in each namespace, and all would be sent the same"
-                    f" login; remove it (for ledgers, set {PREFIX}LEDGER_TOKEN_SECRET)"
+                    f" login; remove it (for ledgers, set {PREFIX}LEDGER_TOKEN_SECRET)",
+                    code="SharedLogin",
                 )
         if self.ledger_token_secret and NAMESPACE not in self.ledger:
-            raise ValueError(
+            raise InvalidSettingError(
                 f"{PREFIX}LEDGER_TOKEN_SECRET is for a {PREFIX}LEDGER with {NAMESPACE}; for one"
-                f" ledger set {PREFIX}LEDGER_TOKEN_FILE"
+                f" ledger set {PREFIX}LEDGER_TOKEN_FILE",
+                code="UnusedTokenSecret",
             )
         return self
 
@@ -178,7 +186,9 @@ def read_settings(model: type[T], environment: Mapping[str, str]) -> T:
     try:
         return model.model_validate(given)
     except ValidationError as broken:
-        raise SpecError("\n".join(_in_words(error, model) for error in broken.errors())) from None
+        errors = broken.errors()
+        message = "\n".join(_in_words(error, model) for error in errors)
+        raise _build_error(message, errors[0]) from None
 
 
 def prometheus_settings(environment: Mapping[str, str], url: str = "") -> Settings:
@@ -211,11 +221,25 @@ def settings_shown(settings: Settings) -> dict[str, str]:
 def _read(field: str, file: Path, given: Mapping[str, str]) -> str:
     name = PREFIX + field.upper()
     if field in given:
-        raise SpecError(f"{name} and {name}{FILE} are both set; keep one of them")
+        raise SpecError(
+            f"{name} and {name}{FILE} are both set; keep one of them", code="ConflictingSettings"
+        )
     try:
         return file.read_text(encoding="utf-8").strip()
     except (OSError, UnicodeDecodeError) as broken:
-        raise SpecError(f"{name}{FILE}: {file} cannot be read: {broken}") from None
+        raise SpecError(
+            f"{name}{FILE}: {file} cannot be read: {broken}", code="UnreadableFile"
+        ) from None
+
+
+def _build_error(message: str, first: Any) -> SpecError:
+    """Return the error for all invalid settings, with the code of the first one."""
+    cause = first.get("ctx", {}).get("error")
+    if isinstance(cause, InvalidSettingError):
+        return SpecError(message, code=cause.code)
+    if first["type"] == "extra_forbidden":
+        return SpecError(message, code="UnknownSetting")
+    return SpecError(message, code="InvalidSetting")
 
 
 def _in_words(error: Any, model: type[BaseModel]) -> str:

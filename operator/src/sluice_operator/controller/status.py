@@ -14,6 +14,7 @@ from sluice_operator.api.v1alpha1 import Gate, Spec
 from sluice_operator.controller.state import ExternalStatus, StallReason
 from sluice_operator.gateway.policy import ACCESS_ENFORCED
 from sluice_operator.judge.verdict import estimate_effect
+from sluice_operator.message import get_code
 from sluice_operator.rollout.conditions import Condition, build_conditions, is_between_attempts
 from sluice_operator.rollout.gates import find_enforced_gates, format_findings
 from sluice_operator.rollout.rules.failover import format_outage
@@ -85,6 +86,7 @@ class StatusView:
             "observedGeneration": generation,
             "phase": phase_shown(status, seen.serving),
             "message": message,
+            **_code(status.message),
             "decided": None if decided == message else decided,
             "since": _optional(status.since),
             "stable": _revision(status.stable),
@@ -125,6 +127,10 @@ def observed_weight(status: Status, seen: Observation) -> int | None:
 
 def _without_none(shown: Mapping[str, Any]) -> Plain:
     return {name: value for name, value in shown.items() if value is not None}
+
+
+def _code(text: str) -> Plain:
+    return {"code": code} if (code := get_code(text)) else {}
 
 
 def _optional(moment: datetime | None) -> str | None:
@@ -230,6 +236,7 @@ def _pause(status: Status) -> Plain | None:
         "since": format_time(status.pause.since),
         "message": format_message(status.pause.message),
         "phase": status.phase.value,
+        **_code(status.pause.message),
     }
 
 
@@ -237,7 +244,7 @@ def _retreat(status: Status) -> Plain | None:
     if status.retreat is None:
         return None
     cause = format_message(status.retreat.cause)
-    return {"outcome": status.retreat.outcome.value, "cause": cause}
+    return {"outcome": status.retreat.outcome.value, "cause": cause, **_code(status.retreat.cause)}
 
 
 def _attempt(past: Attempt) -> Plain:
@@ -246,6 +253,7 @@ def _attempt(past: Attempt) -> Plain:
         "revision": _revision(past.revision),
         "outcome": past.outcome.value,
         "cause": format_message(past.cause),
+        **_code(past.cause),
         "peakWeight": past.peak_weight,
         "endedAt": format_time(past.ended_at),
     }
@@ -288,6 +296,7 @@ def gate_to_dict(gate: Gate, state: GateState | None) -> Plain:
             "message": format_message(format_findings(state)),
             "blindSince": _optional(state.blind_since),
             "error": format_message(state.error) or None,
+            "errorCode": get_code(state.error) or None,
         }
     )
 

@@ -18,7 +18,7 @@ from sluice_operator.judge.e_values import SAFE_TILTS, FloatArray
 from sluice_operator.judge.evidence import Effect, Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.ratio import RatioTest, add_stratum, ratio_effect, ratio_factors
-from sluice_operator.judge.worth import add_kpi_sums, format_kpi, kpi_problem
+from sluice_operator.judge.worth import add_kpi_sums, format_invalid_sums, format_kpi, kpi_problem
 from sluice_operator.types import KpiSums, Window
 
 _ROUNDING = 1e-9
@@ -38,7 +38,7 @@ class BoundedMeanTest(RatioTest):
         for who, moments in zip(("stable", "candidate"), window.worth, strict=True):
             part = _parts(test, moments)
             if not -_ROUNDING <= part / max(moments.count, 1) <= 1 + _ROUNDING:
-                return f"impossible worth of {who}: {moments.total:g} in {moments.count:,} answers"
+                return format_invalid_sums(who, moments)
         return ""
 
     @override

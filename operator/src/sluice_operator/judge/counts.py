@@ -1,5 +1,6 @@
 """Counts of revisions: whether they can be true, and their sums."""
 
+from sluice_operator.message import Message
 from sluice_operator.types import Arm, Cohort, Window
 
 METRIC_WORDS = {
@@ -15,6 +16,7 @@ METRIC_WORDS = {
     "Counters": "bad events",
 }
 """What the bad events of a metric are called."""
+MISSING_COVERAGE = Message("MissingCoverage", "no counts of matured answers")
 
 
 def describe_metric(metric: str) -> str:
@@ -26,9 +28,10 @@ def describe_metric(metric: str) -> str:
 def arm_problem(who: str, arm: Arm | None) -> str:
     """Why the counts of one revision cannot be used; empty when they can."""
     if arm is None:
-        return f"no counts of {who}"
+        return Message("MissingCounts", f"no counts of {who}", role=who)
     if not 0 <= arm.bad <= arm.total:
-        return f"impossible counts of {who}: {arm.bad} bad of {arm.total}"
+        text = f"impossible counts of {who}: {arm.bad} bad of {arm.total}"
+        return Message("InvalidCounts", text, role=who, bad=arm.bad, total=arm.total)
     return ""
 
 
@@ -42,11 +45,18 @@ def coverage_problem(least: float, window: Window) -> str:
     if not least:
         return ""
     if window.coverage is None:
-        return "no counts of matured answers"
+        return MISSING_COVERAGE
     for who, cohort in zip(("stable", "candidate"), window.coverage, strict=True):
         if cohort.labelled < least * cohort.matured:
             have = f"{cohort.labelled:,} of {cohort.matured:,} matured answers of {who}"
-            return f"{have} have a label, less than {least:.0%}"
+            return Message(
+                "LowLabelCoverage",
+                f"{have} have a label, less than {least:.0%}",
+                role=who,
+                labelled=cohort.labelled,
+                matured=cohort.matured,
+                minimum=least,
+            )
     return ""
 
 

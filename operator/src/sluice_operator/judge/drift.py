@@ -33,6 +33,7 @@ from sluice_operator.judge.rate import rate_effect
 from sluice_operator.judge.ratio import format_ratio
 from sluice_operator.judge.sequential_test import EvidenceUpdate
 from sluice_operator.judge.slot import REST
+from sluice_operator.message import Message
 from sluice_operator.types import Arm, CategoryCounts, Window
 
 _MOST_BINS = 1_000
@@ -53,14 +54,16 @@ class FeatureDriftTest:
             return problem
         assert window.table
         if len(window.table.shares) != len(window.table.names):
-            return "a table without the shares of the profile"
+            return Message("MissingProfileShares", "a table without the shares of the profile")
         if len(window.table.names) > _MOST_BINS:
-            return f"{len(window.table.names):,} bins; at most {_MOST_BINS:,} are judged at once"
+            text = f"{len(window.table.names):,} bins; at most {_MOST_BINS:,} are judged at once"
+            return Message("TooManyBins", text, bins=len(window.table.names), maximum=_MOST_BINS)
         if (length := _json_length(window.table.names)) > MOST_CHARACTERS:
-            return (
+            text = (
                 f"bins whose names and counts take {length:,} characters; at most"
                 f" {MOST_CHARACTERS:,} are kept; give the inputs shorter names, or fewer"
             )
+            return Message("BinNamesTooLong", text, length=length, maximum=MOST_CHARACTERS)
         return ""
 
     def samples(self, window: Window) -> int:
@@ -98,12 +101,21 @@ class FeatureDriftTest:
         """See `SequentialTest`."""
         told = _worst(test, evidence)
         if told is None:
-            return "inputs: none yet"
+            return Message("NoInputsYet", "inputs: none yet")
         place, table = told
         total = int(sum_by_field(table.names, table.candidate)[place])
         counts = f"{table.candidate[place]:,} of {total:,}, {table.shares[place]:.3g} in training"
-        ratio = format_ratio(self.effect(test, evidence))
-        return f"inputs: {table.names[place]} {counts}; ratio {ratio}, the strongest evidence"
+        effect = self.effect(test, evidence)
+        ratio = format_ratio(effect)
+        return Message(
+            "FeatureDriftSummary",
+            f"inputs: {table.names[place]} {counts}; ratio {ratio}, the strongest evidence",
+            name=table.names[place],
+            count=table.candidate[place],
+            total=total,
+            share=table.shares[place],
+            effect=effect,
+        )
 
 
 def _json_length(names: tuple[str, ...]) -> int:

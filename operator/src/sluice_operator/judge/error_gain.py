@@ -17,6 +17,7 @@ from sluice_operator.judge.evidence import Effect, Evidence
 from sluice_operator.judge.hypothesis import ABSOLUTE, GateHypotheses
 from sluice_operator.judge.search import confidence_bound
 from sluice_operator.judge.worth import kpi_problem
+from sluice_operator.message import Message
 from sluice_operator.types import Window
 
 _STEPS: FloatArray = np.exp2(np.arange(-12, 6, dtype=np.float64))
@@ -81,7 +82,10 @@ def errors_problem(test: GateHypotheses, window: Window) -> str:
     assert window.worth
     for who, errors in zip(("stable", "candidate"), window.worth, strict=True):
         if errors.total < 0 or (test.is_bounded and errors.total > _most(test, errors.count)):
-            return f"impossible errors of {who}: {errors.total:g} in {errors.count:,} answers"
+            text = f"impossible errors of {who}: {errors.total:g} in {errors.count:,} answers"
+            return Message(
+                "InvalidErrorSums", text, role=who, total=errors.total, count=errors.count
+            )
     return ""
 
 
@@ -133,14 +137,30 @@ def format_errors(test: GateHypotheses, evidence: Evidence, effect: Effect) -> s
     what = describe_metric(test.metric)
     count, stable, candidate, *_ = to_counts(evidence)
     if not count:
-        return f"{what}: no labelled answers yet"
+        return Message("NoLabelsYet", f"{what}: no labelled answers yet", metric=test.metric)
     if test.comparison == ABSOLUTE:
         bounds = _format_bounds(effect, "0", ".4g")
-        return f"{what}: {candidate / count:.4g} {bounds} of {count:,}, limit {test.margin:.4g}"
+        return Message(
+            "MeanErrorSummary",
+            f"{what}: {candidate / count:.4g} {bounds} of {count:,}, limit {test.margin:.4g}",
+            metric=test.metric,
+            mean=candidate / count,
+            count=count,
+            margin=test.margin,
+            effect=effect,
+        )
     digits = "+.4g" if test.in_target_unit else "+.2%"
     est = "unknown" if effect.est is None else f"{effect.est:{digits}}"
     means = f"{candidate / count:.4g} vs {stable / count:.4g} on {count:,} pairs"
-    return f"{what}: {means}; growth {est} {_format_bounds(effect, '-inf', digits)}"
+    return Message(
+        "ErrorGrowthSummary",
+        f"{what}: {means}; growth {est} {_format_bounds(effect, '-inf', digits)}",
+        metric=test.metric,
+        means=(candidate / count, stable / count),
+        count=count,
+        in_target_unit=test.in_target_unit,
+        effect=effect,
+    )
 
 
 def _format_bounds(effect: Effect, lowest: str, digits: str) -> str:

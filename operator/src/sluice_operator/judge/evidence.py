@@ -87,7 +87,7 @@ class Evidence:
     """The same for safety, since it was last restarted; none before the first window after."""
     labels: tuple[int, int] = (0, 0)
     """Accuracy in comparison: labels since safety was last restarted, and those that a revision has
-    predicted; see `judge.label`. Not in the digests of records, as those of before have none."""
+    predicted; see `judge.label`. Digests of version 1 leave it out."""
     worth: tuple[KpiSums, KpiSums] | None = None
     """BusinessKPI, and absolute errors for MeanAbsoluteError: sums of all windows in the attempt,
     of stable and of the candidate."""

@@ -101,12 +101,21 @@ class GateHypotheses:
         self._refuse_comparison()
         possible, way_out = _MARGINS_OF.get((self.kind, self.comparison), _MARGINS[self.comparison])
         if not possible(self.margin):
-            raise SpecError(f"margin: {self.margin:g} with {self.comparison}; give {way_out}")
+            raise SpecError(
+                f"margin: {self.margin:g} with {self.comparison}; give {way_out}",
+                code="InvalidMargin",
+            )
         for name in ("alpha_harm", "alpha_safe"):
             if not 0 < getattr(self, name) < 1:
-                raise SpecError(f"{name}: {getattr(self, name):g}; give a chance between 0 and 1")
+                raise SpecError(
+                    f"{name}: {getattr(self, name):g}; give a chance between 0 and 1",
+                    code="InvalidAlpha",
+                )
         if self.min_samples < 0:
-            raise SpecError(f"min_samples: {self.min_samples}; give a count of at least 0")
+            raise SpecError(
+                f"min_samples: {self.min_samples}; give a count of at least 0",
+                code="InvalidMinSamples",
+            )
         self._refuse_limits()
 
     @property
@@ -127,20 +136,26 @@ class GateHypotheses:
     def _refuse_comparison(self) -> None:
         if self.comparison not in _MARGINS:
             raise SpecError(
-                f"comparison: {self.comparison!r} is unknown; say one of {', '.join(_MARGINS)}"
+                f"comparison: {self.comparison!r} is unknown; say one of {', '.join(_MARGINS)}",
+                code="UnknownComparison",
             )
         allowed = COMPARISONS.get(self.kind, tuple(_MARGINS))
         if self.comparison not in allowed:
             way_out = " or ".join(allowed)
             raise SpecError(
-                f"comparison: {self.kind} is not judged {self.comparison}; say {way_out}"
+                f"comparison: {self.kind} is not judged {self.comparison}; say {way_out}",
+                code="UnsupportedComparison",
             )
 
     def _refuse_limits(self) -> None:
         if not 0 <= self.min_coverage <= 1:
-            raise SpecError(f"min_coverage: {self.min_coverage:g}; give a share between 0 and 1")
+            raise SpecError(
+                f"min_coverage: {self.min_coverage:g}; give a share between 0 and 1",
+                code="InvalidMinCoverage",
+            )
         low, high = self.lowest, self.highest
         if low is not None and high is not None and not max(low, 0.0) < high < inf:
             raise SpecError(
-                f"highest: {high:g} with lowest {low:g}; give more than that, and more than 0"
+                f"highest: {high:g} with lowest {low:g}; give more than that, and more than 0",
+                code="InvalidBounds",
             )

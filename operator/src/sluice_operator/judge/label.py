@@ -7,6 +7,7 @@ belong to something else, or of numbers that no model hits to the last digit.
 
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import ABSOLUTE, ACCURACY, GateHypotheses
+from sluice_operator.message import Message
 from sluice_operator.types import Window
 
 LEAST_MATCHED = 0.05
@@ -48,8 +49,9 @@ def describe_mismatch(test: GateHypotheses, evidence: Evidence) -> str:
     labelled, right = evidence.labels
     if not are_compared(test) or labelled < _FEW or not is_mismatch(evidence.labels):
         return ""
-    return (
+    text = (
         f"the labels match neither revision: {labelled - right:,} of {labelled:,} are other than"
         " predicted, so they cannot prove safety; check how labels are written, and whether their"
         " request ids are those of the answers"
     )
+    return Message("LabelMismatch", text, wrong=labelled - right, labelled=labelled)

@@ -9,10 +9,11 @@ from dataclasses import dataclass
 import numpy as np
 from typing_extensions import override
 
-from sluice_operator.judge.counts import count_unlabelled
+from sluice_operator.judge.counts import MISSING_COVERAGE, count_unlabelled
 from sluice_operator.judge.e_values import DOWN, HALF, FloatArray, log_e_value
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.ratio import RatioTest, ratio_factors
+from sluice_operator.message import Message
 from sluice_operator.types import Arm, Window
 
 
@@ -24,11 +25,17 @@ class LabelCoverageTest(RatioTest):
     def problem(self, test: GateHypotheses, window: Window) -> str:
         """See `SequentialTest`."""
         if window.coverage is None:
-            return "no counts of matured answers"
+            return MISSING_COVERAGE
         for who, cohort in zip(("stable", "candidate"), window.coverage, strict=True):
             if not 0 <= cohort.labelled <= cohort.matured:
                 counts = f"{cohort.labelled} labelled of {cohort.matured}"
-                return f"impossible counts of {who}: {counts}"
+                return Message(
+                    "InvalidCoverage",
+                    f"impossible counts of {who}: {counts}",
+                    role=who,
+                    labelled=cohort.labelled,
+                    matured=cohort.matured,
+                )
         return ""
 
     @override

@@ -24,6 +24,7 @@ from sluice_operator.judge.multi_test import (
 )
 from sluice_operator.judge.ratio import RatioTest, ratio_factors
 from sluice_operator.judge.sequential_test import EvidenceUpdate
+from sluice_operator.message import Message
 from sluice_operator.types import CategoryCounts, Window
 
 
@@ -37,7 +38,9 @@ class LatencyBucketsTest(RatioTest):
         if problem := classes_problem(window):
             return problem
         assert window.table
-        return "" if window.table.names else "no counts at any edge"
+        return (
+            "" if window.table.names else Message("MissingLatencyBuckets", "no counts at any edge")
+        )
 
     @override
     def changes(

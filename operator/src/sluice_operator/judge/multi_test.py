@@ -4,6 +4,7 @@ import numpy as np
 
 from sluice_operator.judge.counts import counts_problem
 from sluice_operator.judge.e_values import FloatArray
+from sluice_operator.message import Message
 from sluice_operator.types import Arm, CategoryCounts, Window
 
 _DECIMALS = 6
@@ -14,13 +15,13 @@ Wealth = tuple[tuple[float, ...], ...]
 def table_problem(table: CategoryCounts | None) -> str:
     """Why a table cannot be used; empty when it can."""
     if table is None:
-        return "no table of counts"
+        return Message("MissingTable", "no table of counts")
     if not len(table.names) == len(table.stable) == len(table.candidate):
-        return "a table whose columns are not equally long"
+        return Message("UnequalTableColumns", "a table whose columns are not equally long")
     if len(set(table.names)) < len(table.names):
-        return "a table that names something twice"
+        return Message("DuplicateTableRow", "a table that names something twice")
     if min((*table.stable, *table.candidate), default=0) < 0:
-        return "impossible counts in the table: less than none"
+        return Message("NegativeTableCount", "impossible counts in the table: less than none")
     return ""
 
 
@@ -33,7 +34,7 @@ def classes_problem(window: Window) -> str:
     assert window.table
     columns = ((window.stable, window.table.stable), (window.candidate, window.table.candidate))
     if any(max(column, default=0) > arm.total for arm, column in columns):
-        return "impossible counts in the table: more than all"
+        return Message("TableCountExceedsTotal", "impossible counts in the table: more than all")
     return ""
 
 

@@ -22,6 +22,7 @@ from sluice_operator.judge.evidence import Effect, Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.search import confidence_bound
 from sluice_operator.judge.sequential_test import MixtureTest
+from sluice_operator.message import Message
 from sluice_operator.types import Pairs, Window
 
 
@@ -81,17 +82,29 @@ class PairedAccuracyTest(MixtureTest):
         what = describe_metric(test.metric)
         pairs = evidence.pairs
         alone = f"{pairs.worse:,} by candidate alone, {pairs.better:,} by stable alone"
-        gain = _format_gain(self.effect(test, evidence))
-        return f"{what}: {alone}, of {pairs.total:,} pairs; gain {gain}"
+        effect = self.effect(test, evidence)
+        gain = _format_gain(effect)
+        return Message(
+            "AccuracySummary",
+            f"{what}: {alone}, of {pairs.total:,} pairs; gain {gain}",
+            metric=test.metric,
+            worse=pairs.worse,
+            better=pairs.better,
+            total=pairs.total,
+            effect=effect,
+        )
 
 
 def pairs_problem(window: Window) -> str:
     """Why the counts of pairs cannot be used; empty when they can."""
     pairs = window.pairs
     if pairs is None:
-        return "no counts of pairs"
+        return Message("MissingPairs", "no counts of pairs")
     if min(pairs.worse, pairs.same, pairs.better) < 0:
-        return f"impossible counts of pairs: {pairs.worse}, {pairs.same}, {pairs.better}"
+        text = f"impossible counts of pairs: {pairs.worse}, {pairs.same}, {pairs.better}"
+        return Message(
+            "InvalidPairs", text, worse=pairs.worse, same=pairs.same, better=pairs.better
+        )
     return ""
 
 

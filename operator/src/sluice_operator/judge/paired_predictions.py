@@ -12,6 +12,7 @@ from sluice_operator.judge.evidence import Effect, Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.paired_accuracy import add_pairs, pairs_problem
 from sluice_operator.judge.rate import RateTest, format_rate, rate_effect
+from sluice_operator.message import Message
 from sluice_operator.types import Arm, Pairs, Window
 
 
@@ -52,9 +53,17 @@ class PairedPredictionsTest(RateTest):
     def summary(self, test: GateHypotheses, evidence: Evidence) -> str:
         """See `SequentialTest`."""
         pairs = _count_differing(evidence.pairs)
-        share = format_rate(self.effect(test, evidence))
+        effect = self.effect(test, evidence)
+        share = format_rate(effect)
         differ = f"{pairs.bad:,} of {pairs.total:,} pairs differ"
-        return f"predictions: {differ}; share {share}, limit {test.margin:.3g}"
+        return Message(
+            "DisagreementSummary",
+            f"predictions: {differ}; share {share}, limit {test.margin:.3g}",
+            differing=pairs.bad,
+            total=pairs.total,
+            margin=test.margin,
+            effect=effect,
+        )
 
 
 def _count_differing(pairs: Pairs) -> Arm:

@@ -39,6 +39,7 @@ from sluice_operator.judge.slot import (
     counts_per_class,
     tally,
 )
+from sluice_operator.message import Message
 from sluice_operator.types import CategoryCounts, Window
 
 
@@ -73,13 +74,22 @@ class PredictionShiftTest:
         """See `SequentialTest`."""
         told = _worst(evidence)
         if told is None:
-            return f"{describe_metric(test.metric)}: no classes yet"
+            text = f"{describe_metric(test.metric)}: no classes yet"
+            return Message("NoClassesYet", text, metric=test.metric)
         name, ((stable, total), (mine, all_mine)) = told
-        est = self.effect(test, evidence).est
-        ratio = "unknown" if est is None else f"{est:.3g}"
+        effect = self.effect(test, evidence)
+        ratio = "unknown" if effect.est is None else f"{effect.est:.3g}"
         counts = f"{mine:,} of {all_mine:,} vs {stable:,} of {total:,}"
         what = describe_metric(test.metric)
-        return f"{what}: {name} {counts}; ratio {ratio}, the strongest evidence"
+        return Message(
+            "ClassShiftSummary",
+            f"{what}: {name} {counts}; ratio {ratio}, the strongest evidence",
+            metric=test.metric,
+            name=name,
+            candidate=(mine, all_mine),
+            stable=(stable, total),
+            effect=effect,
+        )
 
 
 def _change(test: GateHypotheses, evidence: Evidence, window: Window) -> EvidenceUpdate:

@@ -30,6 +30,7 @@ from sluice_operator.judge.evidence import Effect, Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.search import confidence_bound
 from sluice_operator.judge.sequential_test import MixtureTest
+from sluice_operator.message import Message
 from sluice_operator.types import Arm, Window
 
 _FARTHEST_LOGIT = 16.0
@@ -81,8 +82,17 @@ class RateTest(MixtureTest):
         """See `SequentialTest`."""
         what = describe_metric(test.metric)
         arm = format_counts(evidence.candidate)
-        rate = format_rate(self.effect(test, evidence))
-        return f"{what}: {arm}; rate {rate}, limit {test.margin:.3g}"
+        effect = self.effect(test, evidence)
+        rate = format_rate(effect)
+        return Message(
+            "RateSummary",
+            f"{what}: {arm}; rate {rate}, limit {test.margin:.3g}",
+            metric=test.metric,
+            bad=evidence.candidate.bad,
+            total=evidence.candidate.total,
+            margin=test.margin,
+            effect=effect,
+        )
 
 
 def rate_effect(test: GateHypotheses, arm: Arm) -> Effect:

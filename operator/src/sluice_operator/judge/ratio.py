@@ -29,6 +29,7 @@ from sluice_operator.judge.e_values import (
 from sluice_operator.judge.evidence import Effect, Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.sequential_test import MixtureTest
+from sluice_operator.message import Message
 from sluice_operator.types import Arm, Window
 
 _RATIOS: FloatArray = np.concatenate((1.0 / HARM_TILTS[::-1], [1.0], HARM_TILTS))
@@ -116,7 +117,15 @@ class RatioTest(MixtureTest):
         """See `SequentialTest`."""
         what = describe_metric(test.metric)
         arms = f"{format_counts(evidence.candidate)} vs {format_counts(evidence.stable)}"
-        return f"{what}: {arms}; ratio {format_ratio(self.effect(test, evidence))}"
+        effect = self.effect(test, evidence)
+        return Message(
+            "RatioSummary",
+            f"{what}: {arms}; ratio {format_ratio(effect)}",
+            metric=test.metric,
+            candidate=(evidence.candidate.bad, evidence.candidate.total),
+            stable=(evidence.stable.bad, evidence.stable.total),
+            effect=effect,
+        )
 
 
 def ratio_effect(test: GateHypotheses, evidence: Evidence) -> Effect:

@@ -17,6 +17,7 @@ from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.label_coverage import weaker_side
 from sluice_operator.judge.ratio import format_ratio, lower_bound
 from sluice_operator.judge.sequential_test import MixtureTest
+from sluice_operator.message import Message
 from sluice_operator.types import Arm, Window
 
 _WHOLE = 100
@@ -87,8 +88,16 @@ class SampleRatioTest(MixtureTest):
         """See `SequentialTest`."""
         candidate, both = evidence.candidate.total, evidence.candidate.total + evidence.stable.total
         got = f"{candidate:,} of {both:,} to the candidate"
-        odds = format_ratio(self.effect(test, evidence))
-        return f"{describe_metric(test.metric)}: {got}; odds over those expected {odds}"
+        effect = self.effect(test, evidence)
+        odds = format_ratio(effect)
+        return Message(
+            "SampleRatioSummary",
+            f"{describe_metric(test.metric)}: {got}; odds over those expected {odds}",
+            metric=test.metric,
+            candidate=candidate,
+            total=both,
+            effect=effect,
+        )
 
 
 def _arms(window: Window) -> tuple[Arm, Arm]:

@@ -10,6 +10,7 @@ from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.label import are_compared, count_matches, is_mismatch
 from sluice_operator.judge.registry import choose_test
+from sluice_operator.message import Message
 from sluice_operator.types import Verdict, Window
 
 Judged = tuple[GateHypotheses, Evidence, Window]
@@ -21,7 +22,9 @@ def problem_of(test: GateHypotheses, window: Window) -> str:
 
     A window with a problem is missing data: `update` leaves the evidence as it is.
     """
-    return window.error or choose_test(test).problem(test, window)
+    if window.error:
+        return Message("SourceError", window.error, detail=window.error)
+    return choose_test(test).problem(test, window)
 
 
 def update(test: GateHypotheses, evidence: Evidence, window: Window) -> Evidence:

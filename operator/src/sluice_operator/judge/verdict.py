@@ -4,6 +4,7 @@ from sluice_operator.judge.evidence import Effect, Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.label import describe_mismatch
 from sluice_operator.judge.registry import choose_test
+from sluice_operator.message import Message
 from sluice_operator.types import Verdict
 
 
@@ -15,19 +16,32 @@ def estimate_effect(test: GateHypotheses, evidence: Evidence) -> Effect:
 def explain(test: GateHypotheses, evidence: Evidence) -> str:
     """One line for people: counts, effect with its bounds, and how far the proof is."""
     summary = choose_test(test).summary(test, evidence)
-    return f"{summary}; {_proof(test, evidence)}"
+    proof = _proof(test, evidence)
+    return Message("Findings", f"{summary}; {proof}", summary=summary, proof=proof)
 
 
 def _proof(test: GateHypotheses, evidence: Evidence) -> str:
     needed_harm, needed_safe = 1 / test.alpha_harm, 1 / test.alpha_safe
     if evidence.verdict is Verdict.HARM:
-        return f"harm proven, e={evidence.e_harm_max:.3g} > {needed_harm:.3g}"
+        text = f"harm proven, e={evidence.e_harm_max:.3g} > {needed_harm:.3g}"
+        return Message("HarmProven", text, e=evidence.e_harm_max, needed=needed_harm)
     if evidence.verdict is Verdict.SAFE:
-        return f"safety proven, e={evidence.e_safe_max:.3g} > {needed_safe:.3g}"
+        text = f"safety proven, e={evidence.e_safe_max:.3g} > {needed_safe:.3g}"
+        return Message("SafetyProven", text, e=evidence.e_safe_max, needed=needed_safe)
     if mismatch := describe_mismatch(test, evidence):
-        return f"inconclusive, {mismatch}"
+        return Message("UnusableLabels", f"inconclusive, {mismatch}", detail=mismatch)
     if evidence.safe_samples < test.min_samples:
         few = f"{evidence.safe_samples:,} of {test.min_samples:,} samples"
-        return f"inconclusive, {few}; harm e={evidence.e_harm:.3g} of {needed_harm:.3g}"
+        text = f"inconclusive, {few}; harm e={evidence.e_harm:.3g} of {needed_harm:.3g}"
+        return Message(
+            "TooFewSamples",
+            text,
+            samples=evidence.safe_samples,
+            minimum=test.min_samples,
+            harm=(evidence.e_harm, needed_harm),
+        )
     harm = f"harm e={evidence.e_harm:.3g} of {needed_harm:.3g}"
-    return f"inconclusive, {harm}, safety e={evidence.e_safe:.3g} of {needed_safe:.3g}"
+    text = f"inconclusive, {harm}, safety e={evidence.e_safe:.3g} of {needed_safe:.3g}"
+    return Message(
+        "Undecided", text, harm=(evidence.e_harm, needed_harm), safe=(evidence.e_safe, needed_safe)
+    )

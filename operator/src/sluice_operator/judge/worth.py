@@ -6,6 +6,7 @@ from sluice_operator.judge.counts import describe_metric
 from sluice_operator.judge.evidence import Effect, Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.ratio import format_ratio
+from sluice_operator.message import Message
 from sluice_operator.types import KpiSums, Window
 
 Worths = tuple[KpiSums, KpiSums]
@@ -15,11 +16,11 @@ Worths = tuple[KpiSums, KpiSums]
 def kpi_problem(window: Window) -> str:
     """Why sums of worth cannot be used; empty when they can."""
     if window.worth is None:
-        return "no sums of worth"
+        return Message("MissingSums", "no sums of worth")
     for who, moments in zip(("stable", "candidate"), window.worth, strict=True):
         real = isfinite(moments.total) and isfinite(moments.squares)
         if not real or moments.count < 0 or moments.squares < 0:
-            return f"impossible worth of {who}: {moments.total:g} in {moments.count:,} answers"
+            return format_invalid_sums(who, moments)
     return ""
 
 
@@ -38,12 +39,24 @@ def add_kpi_sums(before: Worths | None, more: Worths) -> Worths:
     return stable, candidate
 
 
+def format_invalid_sums(who: str, moments: KpiSums) -> Message:
+    """Describe sums of one revision that cannot be true."""
+    text = f"impossible worth of {who}: {moments.total:g} in {moments.count:,} answers"
+    return Message("InvalidSums", text, role=who, total=moments.total, count=moments.count)
+
+
 def format_kpi(test: GateHypotheses, evidence: Evidence, effect: Effect) -> str:
     """Means and their ratio, as people write them."""
     what = describe_metric(test.metric)
     if evidence.worth is None:
-        return f"{what}: no answers yet"
-    stable, candidate = (
-        f"{one.total / max(one.count, 1):.4g} of {one.count:,}" for one in evidence.worth
+        return Message("NoPredictionsYet", f"{what}: no answers yet", metric=test.metric)
+    stable, candidate = ((one.total / max(one.count, 1), one.count) for one in evidence.worth)
+    means = " vs ".join(f"{mean:.4g} of {count:,}" for mean, count in (candidate, stable))
+    return Message(
+        "MeanSummary",
+        f"{what}: {means}; ratio {format_ratio(effect)}",
+        metric=test.metric,
+        candidate=candidate,
+        stable=stable,
+        effect=effect,
     )
-    return f"{what}: {candidate} vs {stable}; ratio {format_ratio(effect)}"

@@ -107,4 +107,5 @@ def _find_requeue_delay(before: Status, after: Status) -> timedelta | None:
 
 
 def _progress(status: Status) -> tuple[object, ...]:
-    return (status.phase, status.step, status.pause, status.last_action)
+    pause = status.pause and (status.pause.reason, status.pause.since)
+    return (status.phase, status.step, pause, status.last_action)

@@ -17,7 +17,8 @@ from sluice_operator.api.v1alpha1 import (
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.label import describe_mismatch
 from sluice_operator.judge.verdict import explain
-from sluice_operator.rollout.sample_ratio import format_shares
+from sluice_operator.message import Message
+from sluice_operator.rollout.sample_ratio import compute_shares
 from sluice_operator.rollout.status import GateState, Phase, Status
 from sluice_operator.types import Counters, GateQuery, Kpi, Revision, Verdict, Window
 
@@ -43,7 +44,10 @@ def build_hypotheses(gate: Gate) -> GateHypotheses:
 
 
 def _describe_question(gate: Gate) -> Iterator[str]:
-    """What else the question is about, in words: another threshold asks another question."""
+    """Yield what else identifies the test: another threshold is another test.
+
+    Checkpoints and digests contain these words as a key. Do not reword them.
+    """
     if gate.threshold is not None:
         yield f"over {format_duration(gate.threshold)}"
     if gate.kpi is not None:
@@ -151,11 +155,10 @@ def find_active_gates(spec: Spec, status: Status) -> tuple[Gate, ...]:
     return spec.gates if status.on_trial else ()
 
 
-def format_missing_sources(spec: Spec, windows: Iterable[Window]) -> str:
-    """Gates in force whose source is away, each with its reason; empty when there is none."""
+def find_missing_sources(spec: Spec, windows: Iterable[Window]) -> dict[str, str]:
+    """Return the error of each enforced gate whose source is unavailable."""
     away = {window.gate: window.error for window in windows if window.away}
-    hidden = (gate.name for gate in find_enforced_gates(spec) if gate.name in away)
-    return "; ".join(f"{name}: {away[name]}" for name in hidden)
+    return {gate.name: away[gate.name] for gate in find_enforced_gates(spec) if gate.name in away}
 
 
 def find_harmful_gate(spec: Spec, status: Status) -> Gate | None:
@@ -177,11 +180,12 @@ def find_unproven(status: Status, names: Iterable[str]) -> tuple[str, ...]:
 
 def format_unproven(status: Status, names: Iterable[str]) -> str:
     """The names, each with what keeps it from a proof whatever comes."""
-    states = ((name, status.gates.get(name)) for name in names)
-    reasons = (
-        (name, describe_mismatch(one.test, one.evidence) if one else "") for name, one in states
-    )
-    return ", ".join(f"{name} ({reason})" if reason else name for name, reason in reasons)
+    gates = tuple(names)
+    states = (status.gates.get(name) for name in gates)
+    reasons = tuple(describe_mismatch(one.test, one.evidence) if one else "" for one in states)
+    pairs = zip(gates, reasons, strict=True)
+    text = ", ".join(f"{name} ({reason})" if reason else name for name, reason in pairs)
+    return Message("UnprovenGates", text, gates=gates, detail=reasons)
 
 
 def find_awaited_gates(spec: Spec, status: Status) -> tuple[str, ...]:
@@ -201,8 +205,21 @@ def find_objectives(spec: Spec) -> tuple[str, ...]:
 def format_findings(state: GateState) -> str:
     """What a gate has found, in one sentence."""
     said = explain(state.test, state.evidence)
-    shares = format_shares(state)
-    return f"{said}; {shares}" if shares else said
+    shares = compute_shares(state)
+    if shares is None:
+        return said
+    observed, expected = shares
+    text = f"{said}; the candidate got {observed:.2%}, expected {expected:.2%}"
+    return Message("FindingsWithShares", text, observed=observed, expected=expected, detail=said)
+
+
+def format_verdict(name: str, state: GateState) -> Message:
+    """Describe a gate that has proven harm or safety."""
+    findings = format_findings(state)
+    text = f"Gate {name}: {findings}"
+    if state.evidence.verdict is Verdict.HARM:
+        return Message("GateHarm", text, gate=name, detail=findings)
+    return Message("GateSafe", text, gate=name, detail=findings)
 
 
 def get_verdict(status: Status, name: str) -> Verdict:

@@ -52,9 +52,3 @@ def compute_shares(state: GateState) -> tuple[float, float] | None:
     if state.test.metric != Metric.SAMPLE_RATIO or not total:
         return None
     return state.evidence.candidate.total / total, state.wanted / total
-
-
-def format_shares(state: GateState) -> str:
-    """The same in words; empty for other gates, and before the first count."""
-    split = compute_shares(state)
-    return "" if split is None else f"the candidate got {split[0]:.2%}, expected {split[1]:.2%}"

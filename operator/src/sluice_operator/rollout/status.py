@@ -1,7 +1,7 @@
 """The memory of a rollout: the status is all that is remembered from one pass to the next."""
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from enum import StrEnum
 from functools import cached_property
@@ -117,6 +117,8 @@ class PendingRollback:
 class Status:
     """Everything about one deployment that survives from pass to pass.
 
+    Its texts are `Message`s with a code, unless an earlier version stored them.
+
     Without slots, so that `routing` is computed once.
     """
 
@@ -213,3 +215,34 @@ class Status:
     def time_in_step(self, now: datetime) -> timedelta:
         """Time that counts for the present step."""
         return now - self.step_since if self.step_since else timedelta(0)
+
+
+def list_texts(status: Status) -> Iterator[tuple[str, str]]:
+    """Yield the path and the text of every message in a status that is not empty."""
+    texts = (
+        ("message", status.message),
+        ("pause", status.pause.message if status.pause else ""),
+        ("retreat", status.retreat.cause if status.retreat else ""),
+        *((f"gates.{name}", state.error) for name, state in status.gates.items()),
+        *((f"history.{index}", past.cause) for index, past in enumerate(status.history)),
+    )
+    return ((path, text) for path, text in texts if text)
+
+
+def map_texts(status: Status, convert: Callable[[str, str], str]) -> Status:
+    """Return the status with each text replaced by `convert(path, text)`."""
+    pause, retreat = status.pause, status.retreat
+    return replace(
+        status,
+        message=convert("message", status.message),
+        pause=pause and replace(pause, message=convert("pause", pause.message)),
+        retreat=retreat and replace(retreat, cause=convert("retreat", retreat.cause)),
+        gates={
+            name: replace(state, error=convert(f"gates.{name}", state.error))
+            for name, state in status.gates.items()
+        },
+        history=tuple(
+            replace(past, cause=convert(f"history.{index}", past.cause))
+            for index, past in enumerate(status.history)
+        ),
+    )

@@ -6,7 +6,8 @@ from datetime import datetime
 
 from sluice_operator.api.v1alpha1 import Comparison, Gate, Metric, Spec
 from sluice_operator.judge.update import problem_of, update
-from sluice_operator.rollout.gates import find_awaited_gates, format_findings, get_gate_state
+from sluice_operator.message import Message
+from sluice_operator.rollout.gates import find_awaited_gates, format_verdict, get_gate_state
 from sluice_operator.rollout.rules.result import RuleResult
 from sluice_operator.rollout.sample_ratio import (
     add_expected_share,
@@ -53,7 +54,9 @@ def _add_window(spec: Spec, status: Status, window: Window, seen: Observation) -
     if problem := problem_of(state.test, window):
         state = _postpone_window(state, window, problem, seen)
     elif _overlaps_stable_outage(gate, status, seen):
-        error = "stable does not answer, so there is nothing to compare with"
+        error = Message(
+            "StableUnavailable", "stable does not answer, so there is nothing to compare with"
+        )
         state = replace(
             state, cursor=window.cursor, error=error, blind_since=None, seen_at=seen.now
         )
@@ -184,6 +187,6 @@ def _build_verdict_events(
         yield Event(
             at=now,
             reason=f"Gate{verdict.value}",
-            message=f"Gate {gate.name}: {format_findings(state)}",
+            message=format_verdict(gate.name, state),
             warning=verdict is Verdict.HARM,
         )

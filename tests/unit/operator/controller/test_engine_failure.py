@@ -22,6 +22,7 @@ from sluice_operator.seldon.errors import ModelUnknownError, NameTakenError, Sto
 from sluice_operator.simulation.behaviour import Traffic
 from sluice_operator.simulation.world import World
 from sluice_operator.types import ServingStatus
+from support.messages import assert_message
 from support.operator.world import CANARY, KEY, OperatorWorld
 
 V1, V2 = "s3://models/v1", "models:/churn/99"
@@ -104,7 +105,8 @@ def test_a_candidate_that_the_registry_does_not_know_is_taken_back_with_the_reas
     assert serving.status["phase"] == "RolledBack"
     serving.run(2 * PASSING.total_seconds())  # what passes soon is not written
     past = serving.status["history"][-1]
-    assert past["cause"].endswith("failed: model.uri models:/churn/99: no such version")
+    assert past["code"] == "CandidateFailed"
+    assert_message(past["cause"], "model.uri models:/churn/99: no such version")
     assert past["peakWeight"] == 0
     assert condition(serving, "RolledBack")["message"] == past["cause"]
     assert condition(serving, "Stalled")["status"] == "False"
@@ -118,7 +120,8 @@ def test_a_first_model_that_the_registry_does_not_know_fails_and_stalls_with_the
     assert operator.status["phase"] == "Failed"
     assert "no such version" in operator.status["message"]
     assert "no such version" in condition(operator, "Stalled")["message"]
-    assert condition(operator, "Ready")["message"] == "no model is deployed yet"
+    assert condition(operator, "Ready")["reason"] == "NoStable"
+    assert_message(condition(operator, "Ready")["message"])
 
 
 @pytest.mark.parametrize("error", [ModelUnknownError, StorageUnknownError])
@@ -163,4 +166,5 @@ def test_what_was_waited_for_is_told_when_the_deadline_is_over(serving):
     serving.run(60)
     assert serving.status["phase"] == "RolledBack"
     cause = serving.status["history"][-1]["cause"]
-    assert "was not ready within 30s: model.uri models:/churn/99: no such version" in cause
+    assert serving.status["history"][-1]["code"] == "CandidateNotReady"
+    assert_message(cause, "30s", "model.uri models:/churn/99: no such version")

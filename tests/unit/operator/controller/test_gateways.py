@@ -2,7 +2,6 @@
 
 import random
 
-import pytest
 from sluice_kube.resources import DEPLOYMENT_LABEL, SELDON_DEPLOYMENT, SELDON_MODEL
 from sluice_operator.api.access import RateLimit, RateLimits
 from sluice_operator.api.fallback import Fallback
@@ -17,6 +16,7 @@ from sluice_operator.gateway.policy import AccessPolicy
 from sluice_operator.gateway.token_file import build_token
 from sluice_operator.kube.cache import ObjectCache
 from support.kube.memory_api_server import MemoryApiServer
+from support.messages import raises
 
 
 def build_object(name, **spec):
@@ -56,7 +56,7 @@ def test_a_deployment_with_the_name_of_a_revision_does_not_open_that_revision():
 
 
 def test_a_gateway_in_a_namespace_that_is_not_watched_is_refused():
-    with pytest.raises(SpecError, match="bank is not watched"):
+    with raises(SpecError, "UnwatchedNamespace", "bank"):
         settings_of({"SLUICE_NAMESPACES": "shop", "SLUICE_GATEWAY_NAMESPACES": "bank"})
 
 

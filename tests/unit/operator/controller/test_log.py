@@ -85,7 +85,9 @@ def test_a_look_that_fails_says_which_deployment_it_was_about(caplog):
     operator.apply("s3://models/v1")
     operator.world.router_down = True
     operator.run(3)
-    told = [record for record in caplog.records if "router does not answer" in record.getMessage()]
+    error = operator.world.observe(NAME).error
+    assert error
+    told = [record for record in caplog.records if error in record.getMessage()]
     assert told
     assert {(record.namespace, record.deployment) for record in told} == {KEY}
     assert KEY == (NAMESPACE, NAME)

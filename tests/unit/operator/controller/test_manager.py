@@ -9,6 +9,7 @@ from sluice_operator.controller.workqueue import WorkQueue
 from sluice_operator.kube.leader_election import LeaderElector
 from sluice_operator.simulation.world import World
 from support.kube.memory_api_server import MemoryApiServer
+from support.messages import assert_message
 from support.operator.world import CANARY, KEY, NAME, NAMESPACE
 
 
@@ -61,7 +62,8 @@ def replica():
 
 
 def test_a_replica_is_unready_until_it_has_read_everything(replica):
-    assert replica.operator.readiness_error() == "the API server could not be read yet"
+    assert replica.operator.readiness_error()
+    assert_message(replica.operator.readiness_error())
     replica.read()
     assert replica.operator.readiness_error() == ""
 
@@ -78,8 +80,8 @@ def test_a_kind_that_may_not_be_listed_keeps_a_replica_unready(replica):
 def test_a_right_that_is_missing_is_logged_before_a_rollout_meets_it(replica, caplog):
     replica.memory.forbid("create", EVENT)
     replica.read()
-    assert "Missing permission: " in caplog.text
-    assert "events" in caplog.text
+    (error,) = [record.getMessage() for record in caplog.records if record.levelname == "ERROR"]
+    assert_message(error, "create", "events")
 
 
 def test_a_leader_whose_workers_hang_is_sick(replica):
@@ -87,7 +89,7 @@ def test_a_leader_whose_workers_hang_is_sick(replica):
     replica.seconds += STUCK_SECONDS - 1
     assert replica.operator.liveness_error() == ""
     replica.seconds += 2
-    assert replica.operator.liveness_error() == "no worker has been free for 61 s"
+    assert_message(replica.operator.liveness_error(), 61)
 
 
 def test_a_leader_is_well_again_once_a_worker_takes_what_waited(replica):

@@ -8,6 +8,7 @@ from sluice_operator.controller.namesakes import Namesakes
 from sluice_operator.controller.settings import settings_of
 from sluice_operator.errors import SpecError
 from sluice_operator.kube.cache import ObjectCache
+from support.messages import assert_message, raises
 
 SHARED = {"SLUICE_LEDGER": "http://ledger:8080", "SLUICE_MLFLOW_URL": "http://mlflow:5000"}
 STRICT = SHARED | {"SLUICE_REQUIRE_UNIQUE_NAMES": "true"}
@@ -45,7 +46,7 @@ def test_by_default_both_start_and_both_are_told():
     assert cluster.reasons("bank") == ["NameShared"]
     cluster.put("bank", phase="Initializing")
     (told,) = cluster.namesakes.build_conditions(("shop", "churn"))
-    assert told.message.startswith("ModelDeployment bank/churn is named churn too, and the ledger")
+    assert_message(told.message, "ModelDeployment bank/churn", "ledger")
 
 
 def test_of_two_new_ones_the_older_starts():
@@ -81,7 +82,7 @@ def test_one_champion_is_claimed_whatever_the_deployments_are_called():
     cluster.put("bank", "west", uri="models:/churn/1", setChampion=False)
     assert cluster.reasons("shop", "south") == cluster.reasons("bank", "west") == []
     (told,) = cluster.namesakes.build_conditions(("bank", "east"))
-    assert "shop/north also moves the alias champion of the model churn" in told.message
+    assert_message(told.message, "shop/north", "champion", "churn")
 
 
 def test_teams_with_services_of_their_own_may_use_the_same_names():
@@ -92,19 +93,28 @@ def test_teams_with_services_of_their_own_may_use_the_same_names():
 
 
 @pytest.mark.parametrize(
-    ("changed", "told"),
+    ("changed", "code", "name"),
     [
-        ({"SLUICE_NAMESPACES": ""}, "list the namespaces in SLUICE_NAMESPACES"),
-        ({"SLUICE_LEDGER_TOKEN_FILE": "/token"}, "SLUICE_LEDGER names a server in each namespace"),
-        ({"SLUICE_MLFLOW_URL": "http://a:secret@mlflow.{namespace}"}, "the same login"),
+        ({"SLUICE_NAMESPACES": ""}, "MissingNamespaces", "SLUICE_NAMESPACES"),
+        ({"SLUICE_LEDGER_TOKEN_FILE": "/token"}, "SharedLogin", "SLUICE_LEDGER "),
+        (
+            {"SLUICE_MLFLOW_URL": "http://a:secret@mlflow.{namespace}"},
+            "SharedLogin",
+            "SLUICE_MLFLOW_URL",
+        ),
         (
             {"SLUICE_PROMETHEUS_URL": "http://p.{namespace}", "SLUICE_PROMETHEUS_TOKEN_FILE": "/t"},
-            "SLUICE_PROMETHEUS_URL names a server in each namespace",
+            "SharedLogin",
+            "SLUICE_PROMETHEUS_URL",
         ),
-        (SHARED | {"SLUICE_LEDGER_TOKEN_SECRET": "tokens"}, "set SLUICE_LEDGER_TOKEN_FILE"),
+        (
+            SHARED | {"SLUICE_LEDGER_TOKEN_SECRET": "tokens"},
+            "UnusedTokenSecret",
+            "SLUICE_LEDGER_TOKEN_FILE",
+        ),
     ],
 )
-def test_settings_that_would_mix_teams_are_refused(changed, told):
-    with pytest.raises(SpecError, match=told) as refused:
+def test_settings_that_would_mix_teams_are_refused(changed, code, name):
+    with raises(SpecError, code, name) as refused:
         settings_of(APART | changed)
     assert "secret@" not in str(refused.value)

@@ -11,6 +11,7 @@ from sluice_operator.simulation.world import World
 from sluice_operator.types import Routes
 from support.kube.faults import FaultPlan, FaultyCluster
 from support.kube.memory_api_server import MemoryApiServer
+from support.messages import assert_message
 from support.operator.world import CANARY, KEY, NAMESPACE, OperatorWorld
 
 V1, V2, V3 = "s3://models/v1", "s3://models/v2", "s3://models/v3"
@@ -194,7 +195,7 @@ def test_an_action_is_carried_out_once_and_told_its_result(serving):
     assert serving.status["phase"] == "RolledBack"
     result = result_of(serving, "stop-it")
     assert result["state"] == "Done"
-    assert "by jo: why" in result["message"]
+    assert_message(result["message"], "jo", "why")
     asked = [entry["action"] for entry in serving.run_of(2)["decisions"] if "action" in entry]
     assert asked == [{"id": "stop-it", "verb": "Abort", "by": "jo", "reason": "why"}]
 
@@ -204,7 +205,7 @@ def test_an_action_that_does_not_fit_is_told_so(serving):
     serving.run(5)
     result = result_of(serving, "hopeful")
     assert result["state"] == "Ignored"
-    assert "is not possible in phase Healthy" in result["message"]
+    assert_message(result["message"], "Healthy")
 
 
 def test_two_actions_in_one_second_are_both_carried_out(serving):
@@ -228,8 +229,8 @@ def test_an_abort_overtakes_what_was_asked_before_it(serving):
     serving.run(10)
     before, abort = result_of(serving, "hopeful"), result_of(serving, "stop-it")
     assert (before["state"], abort["state"]) == ("Ignored", "Done")
-    assert before["message"] == f"was skipped, because Abort of {candidate} takes precedence"
-    assert abort["message"] == "Abort by jo: why"
+    assert_message(before["message"], "Abort", candidate)
+    assert_message(abort["message"], "Abort", "jo", "why")
     assert serving.status["phase"] == "RolledBack"
 
 

@@ -3,6 +3,7 @@
 import pytest
 from sluice_operator.controller.settings import Settings, settings_of, settings_shown
 from sluice_operator.errors import SpecError
+from support.messages import raises
 
 
 def refusal(**environment):
@@ -53,10 +54,11 @@ def test_a_value_that_makes_no_sense_is_refused_by_name_and_shown(name, value):
 
 
 def test_a_name_that_does_not_exist_is_refused_with_the_nearest_one():
-    assert refusal(SLUICE_LEDGR="x") == (
-        "SLUICE_LEDGR: no such setting; did you mean SLUICE_LEDGER?"
-    )
-    assert refusal(SLUICE_ZZZ="x") == "SLUICE_ZZZ: no such setting"
+    with raises(SpecError, "UnknownSetting", "SLUICE_LEDGR", "SLUICE_LEDGER"):
+        settings_of({"SLUICE_LEDGR": "x"})
+    with raises(SpecError, "UnknownSetting", "SLUICE_ZZZ") as raised:
+        settings_of({"SLUICE_ZZZ": "x"})
+    assert str(raised.value).count("SLUICE_") == 1
 
 
 def test_everything_that_is_wrong_is_told_at_once():
@@ -93,8 +95,8 @@ def test_a_url_with_a_password_may_come_from_a_file(tmp_path):
     file = tmp_path / "mlflow"
     file.write_text("http://reader:LowTide@mlflow:5000\n")
     assert settings_of({"SLUICE_MLFLOW_URL_FILE": str(file)}).mlflow_url.endswith("@mlflow:5000")
-    both = refusal(SLUICE_MLFLOW_URL_FILE=str(file), SLUICE_MLFLOW_URL="http://mlflow")
-    assert both == "SLUICE_MLFLOW_URL and SLUICE_MLFLOW_URL_FILE are both set; keep one of them"
+    with raises(SpecError, "ConflictingSettings", "SLUICE_MLFLOW_URL ", "SLUICE_MLFLOW_URL_FILE"):
+        settings_of({"SLUICE_MLFLOW_URL_FILE": str(file), "SLUICE_MLFLOW_URL": "http://mlflow"})
     assert "No such file" in refusal(SLUICE_LEDGER_FILE=str(tmp_path / "none"))
 
 

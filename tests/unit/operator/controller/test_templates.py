@@ -12,6 +12,7 @@ from sluice_kube.resources import (
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import World
 from support.admission.objects import template
+from support.messages import assert_message
 from support.operator.world import CANARY, KEY, NAMESPACE, OperatorWorld
 
 V1, V2, V3 = "s3://models/v1", "s3://models/v2", "s3://models/v3"
@@ -82,7 +83,8 @@ def test_gates_of_a_template_take_a_bad_candidate_back(serving) -> None:
     serving.apply(V3, **SPEC)
     serving.run(120)
     assert serving.status["history"][-1]["outcome"] == "RolledBack"
-    assert serving.status["history"][-1]["cause"].startswith("Gate slo: ")
+    assert serving.status["history"][-1]["code"] == "GateHarm"
+    assert "slo" in serving.status["history"][-1]["cause"]
 
 
 def test_without_its_template_nothing_new_begins_and_the_object_says_why(serving) -> None:
@@ -92,8 +94,8 @@ def test_without_its_template_nothing_new_begins_and_the_object_says_why(serving
     assert (serving.status["stable"]["uri"], serving.status["attempt"]) == (V1, 1)
     stalled = serving.condition("Stalled")
     assert (stalled["status"], stalled["reason"]) == ("True", "TemplateUnmet")
-    assert "there is no GateTemplate 'house'; create it" in stalled["message"]
-    assert "there is no GateTemplate 'house'" in serving.status["message"]
+    assert_message(stalled["message"], "GateTemplate", "house")
+    assert stalled["message"] in serving.status["message"]
 
 
 def test_a_template_that_comes_is_seen_at_once(serving) -> None:
@@ -190,7 +192,7 @@ def test_a_template_that_becomes_too_greedy_stalls_and_the_old_gates_hold(servin
     serving.run(20)
     serving.write(SLO | {"alpha": "0.045"})
     serving.run(20)
-    assert "sum to 0.055; at most 0.05" in serving.condition("Stalled")["message"]
+    assert_message(serving.condition("Stalled")["message"], "0.055", "0.05")
     assert serving.gates().keys() == {"errors", "slo"}
 
 
@@ -202,7 +204,8 @@ def test_templates_of_the_cluster_serve_every_namespace(operator) -> None:
     operator.run(20)
     operator.apply(V3, **SPEC | refs)
     operator.run(120)
-    assert operator.status["history"][-1]["cause"].startswith("Gate slo: ")
+    assert operator.status["history"][-1]["code"] == "GateHarm"
+    assert "slo" in operator.status["history"][-1]["cause"]
 
 
 def test_three_lines_of_strategy_are_carried_out_and_never_written(operator) -> None:

@@ -6,6 +6,7 @@ import pytest
 from sluice_operator.judge.evidence import Evidence, EvidenceFormatError
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import update
+from support.messages import raises
 from support.rollout.gate_windows import arms
 
 TWICE = GateHypotheses(margin=2.0)
@@ -34,7 +35,7 @@ def test_a_fresh_evidence_comes_back_fresh():
 @pytest.mark.parametrize(
     ("change", "complaint"),
     [
-        ({"harm": [0.0] * 63}, "harm: 63 numbers"),
+        ({"harm": [0.0] * 63}, "harm: 63"),
         ({"e_harm": "much"}, "e_harm"),
         ({"e_harm": float("nan")}, "e_harm"),
         ({"verdict": "Perhaps"}, "verdict"),
@@ -43,10 +44,10 @@ def test_a_fresh_evidence_comes_back_fresh():
     ],
 )
 def test_evidence_that_cannot_be_read_is_refused_by_field(change, complaint):
-    with pytest.raises(EvidenceFormatError, match=complaint):
+    with raises(EvidenceFormatError, "EvidenceFormat", complaint):
         Evidence.from_json(Evidence().to_json() | change)
 
 
 def test_what_is_no_evidence_at_all_is_refused():
-    with pytest.raises(EvidenceFormatError, match="remove this gate's evidence"):
+    with raises(EvidenceFormatError, "EvidenceFormat", "evidence"):
         Evidence.from_json([1, 2])

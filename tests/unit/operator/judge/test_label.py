@@ -7,6 +7,7 @@ from sluice_operator.judge.update import reset_safety, update
 from sluice_operator.judge.verdict import explain
 from sluice_operator.types import Pairs, Verdict, Window
 from support.rollout.gate_windows import arms, pairs
+from support.rollout.texts import assert_coded, list_codes
 
 PAIRED = GateHypotheses(metric="Accuracy", comparison="Paired", margin=0.05)
 RELATIVE = GateHypotheses(metric="Accuracy", comparison="Relative", margin=1.5)
@@ -37,7 +38,7 @@ def test_two_revisions_that_are_wrong_on_nearly_everything_prove_no_safety(test,
     evidence = judged(test, window)
     assert evidence.e_safe > 1 / test.alpha_safe
     assert evidence.verdict is Verdict.INCONCLUSIVE
-    assert "the labels match neither revision" in explain(test, evidence)
+    assert_coded(explain(test, evidence), "LabelMismatch")
 
 
 @pytest.mark.parametrize(
@@ -66,7 +67,8 @@ def test_a_gate_that_was_held_goes_on_once_the_labels_match():
 
 
 def test_a_few_wrong_answers_are_not_blamed_on_the_labels():
-    assert "match neither" not in explain(PAIRED, judged(PAIRED, paired(0, 5, 0, both_wrong=5)))
+    found = explain(PAIRED, judged(PAIRED, paired(0, 5, 0, both_wrong=5)))
+    assert "LabelMismatch" not in list_codes(found)
 
 
 def test_harm_is_proven_as_ever():

@@ -11,6 +11,7 @@ from sluice_operator.judge.update import problem_of, update
 from sluice_operator.judge.verdict import estimate_effect, explain
 from sluice_operator.types import CategoryCounts, Verdict, Window
 from support.rollout.gate_windows import arms, bins, edges, table
+from support.rollout.texts import assert_coded
 
 SHIFT = GateHypotheses(metric="PredictionShift", margin=1.25)
 DRIFT = GateHypotheses(metric="FeatureDrift", comparison="Absolute", margin=1.25)
@@ -35,7 +36,7 @@ def test_a_class_that_is_predicted_much_more_often_is_harm_and_is_named():
     evidence = seen(SHIFT, table("abc", (700, 200, 100), (60, 18, 22)), times=12)
     assert evidence.verdict is Verdict.HARM
     assert estimate_effect(SHIFT, evidence).est == pytest.approx(2.2)
-    assert "predictions: c 242 of 1,100 vs 1,100 of 11,000; ratio 2.2" in explain(SHIFT, evidence)
+    assert_coded(explain(SHIFT, evidence), "ClassShiftSummary", " c ", 242, "1,100", "11,000", 2.2)
 
 
 def test_a_class_that_is_predicted_much_less_often_is_harm():
@@ -84,7 +85,7 @@ def test_a_bin_that_is_fuller_than_in_training_is_harm_and_is_named():
     assert evidence.verdict is Verdict.HARM
     assert estimate_effect(DRIFT, evidence).est == pytest.approx(0.5 / 0.295)
     assert estimate_effect(DRIFT, evidence).lo > 1.25
-    assert "inputs: age|2 250 of 500, 0.295 in training; ratio 1.69" in explain(DRIFT, evidence)
+    assert_coded(explain(DRIFT, evidence), "FeatureDriftSummary", "age|2", 250, 500, 0.295, 1.69)
 
 
 def test_inputs_like_those_of_training_become_safe():
@@ -132,29 +133,31 @@ def test_an_edge_that_is_missing_says_nothing_and_a_new_one_is_not_counted():
 
 
 @pytest.mark.parametrize(
-    ("test", "window", "problem"),
+    ("test", "window", "code", "names"),
     [
-        (SHIFT, arms(stable=(0, 9), candidate=(0, 9)), "no table of counts"),
-        (SHIFT, Window(gate="any"), "no counts of stable"),
-        (SHIFT, table("ab", (1, 2), (3,)), "a table whose columns are not equally long"),
-        (SHIFT, table("aa", (1, 2), (3, 4)), "a table that names something twice"),
-        (SHIFT, table("ab", (4, -1), (3, 4)), "impossible counts in the table: less than none"),
-        (EDGES, edges("m", ((12,), 10), ((0,), 9)), "impossible counts of stable: 12 bad of 10"),
+        (SHIFT, arms(stable=(0, 9), candidate=(0, 9)), "MissingTable", []),
+        (SHIFT, Window(gate="any"), "MissingCounts", ["stable"]),
+        (SHIFT, table("ab", (1, 2), (3,)), "UnequalTableColumns", []),
+        (SHIFT, table("aa", (1, 2), (3, 4)), "DuplicateTableRow", []),
+        (SHIFT, table("ab", (4, -1), (3, 4)), "NegativeTableCount", []),
+        (EDGES, edges("m", ((12,), 10), ((0,), 9)), "InvalidCounts", ["stable", 12, 10]),
         (
             EDGES,
             edges("mh", ((1, 12), 10), ((0, 0), 9)),
-            "impossible counts in the table: more than all",
+            "TableCountExceedsTotal",
+            [],
         ),
         (
             EDGES,
             replace(CALM, table=replace(CALM.table, names=(), stable=(), candidate=())),
-            "no counts at any edge",
+            "MissingLatencyBuckets",
+            [],
         ),
-        (DRIFT, table("ab", (1, 2), (3, 4)), "a table without the shares of the profile"),
+        (DRIFT, table("ab", (1, 2), (3, 4)), "MissingProfileShares", []),
     ],
 )
-def test_a_table_that_cannot_be_true_says_why_and_changes_nothing(test, window, problem):
-    assert problem_of(test, window) == problem
+def test_a_table_that_cannot_be_true_says_why_and_changes_nothing(test, window, code, names):
+    assert_coded(problem_of(test, window), code, *names)
     assert update(test, Evidence(), window) == Evidence()
 
 
@@ -170,4 +173,4 @@ def test_bins_with_names_that_no_record_can_hold_are_not_counted():
     window = Window(
         gate="drift", table=CategoryCounts(names=names, stable=ones, candidate=ones, shares=shares)
     )
-    assert "at most 80,000 are kept; give the inputs shorter names" in problem_of(DRIFT, window)
+    assert_coded(problem_of(DRIFT, window), "BinNamesTooLong", "80,000")

@@ -13,6 +13,7 @@ from sluice_operator.judge.update import problem_of, reset_safety, update
 from sluice_operator.judge.verdict import estimate_effect, explain
 from sluice_operator.types import Cohort, KpiSums, Verdict, Window
 from support.rollout.gate_windows import errors
+from support.rollout.texts import assert_coded
 
 PAIRED = GateHypotheses(metric="MeanAbsoluteError", comparison="Paired", margin=0.05)
 IN_MINUTES = replace(PAIRED, margin=1.0, in_target_unit=True)
@@ -85,23 +86,21 @@ def test_a_few_absurd_errors_are_no_proof_without_bounds():
 
 def test_evidence_is_told_in_the_unit_of_the_margin():
     evidence = judged(IN_MINUTES, MISSED + 2.0, times=1)
-    assert explain(IN_MINUTES, evidence).startswith(
-        "mean error: 22 vs 20 on 1,000 pairs; growth +2 ["
-    )
-    assert "growth +10.00% [" in explain(PAIRED, judged(PAIRED, MISSED + 2.0, times=1))
+    assert_coded(explain(IN_MINUTES, evidence), "ErrorGrowthSummary", 22, 20, "1,000", "+2 [")
+    relative = explain(PAIRED, judged(PAIRED, MISSED + 2.0, times=1))
+    assert_coded(relative, "ErrorGrowthSummary", "+10.00% [")
     limit = explain(LIMIT, judged(LIMIT, MISSED, times=1))
-    assert limit.startswith("mean error after 1d: 20 [")
-    assert ", limit 22; " in limit
-    assert explain(PAIRED, Evidence()).startswith("mean error: no labelled answers yet; inconcl")
+    assert_coded(limit, "MeanErrorSummary", "1d", "20 [", 22)
+    assert_coded(explain(PAIRED, Evidence()), "NoLabelsYet TooFewSamples")
 
 
 def test_sums_that_cannot_be_true_and_missing_labels_change_nothing():
     bounded = replace(PAIRED, **BOUNDS["bounded"])
     sums = KpiSums(count=2, total=200.0, squares=20000.0)
     impossible = Window(gate="error", worth=(sums, sums))
-    assert problem_of(bounded, impossible) == "impossible errors of stable: 200 in 2 answers"
+    assert_coded(problem_of(bounded, impossible), "InvalidErrorSums", "stable", 200, 2)
     covered = Cohort(matured=9, labelled=2, wrong=0)
     few = replace(impossible, coverage=(covered, covered))
     for test in (SPLIT, LIMIT):
         asking = replace(test, min_coverage=0.8)
-        assert "2 of 9 matured answers of stable have a label" in problem_of(asking, few)
+        assert_coded(problem_of(asking, few), "LowLabelCoverage", 2, 9, "stable")

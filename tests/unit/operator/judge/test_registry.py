@@ -4,6 +4,7 @@ import pytest
 from sluice_operator.errors import SpecError
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.registry import choose_test
+from support.messages import raises
 
 BOUNDS = {"lowest": 0.0, "highest": 5.0}
 
@@ -53,19 +54,39 @@ def test_each_question_has_its_family(test, family):
 
 
 @pytest.mark.parametrize(
-    ("fields", "complaint"),
+    ("fields", "code", "names"),
     [
-        ({"metric": "SampleRatio", "margin": 1.5}, "SampleRatio is not judged Relative"),
-        ({"metric": "FeatureDrift", "comparison": "Paired", "margin": 0.1}, "say Absolute"),
-        ({"metric": "PredictionShift", "comparison": "Absolute", "margin": 0.1}, "or Paired"),
-        ({"metric": "SampleRatio", "comparison": "Absolute", "margin": 0.1}, "a ratio above 1"),
-        ({"metric": "LabelCoverage", "margin": 1.0}, "a ratio above 1"),
-        ({"metric": "PredictionShift", "comparison": "Paired", "margin": 0.0}, "between 0 and 1"),
-        ({"margin": 2.0, "min_coverage": 1.5}, "min_coverage: 1.5"),
-        ({"margin": 2.0, "lowest": 3.0, "highest": 3.0}, "highest: 3 with lowest 3"),
-        ({"margin": 2.0, "lowest": -3.0, "highest": -1.0}, "more than 0"),
+        (
+            {"metric": "SampleRatio", "margin": 1.5},
+            "UnsupportedComparison",
+            ["SampleRatio", "Relative"],
+        ),
+        (
+            {"metric": "FeatureDrift", "comparison": "Paired", "margin": 0.1},
+            "UnsupportedComparison",
+            ["Absolute"],
+        ),
+        (
+            {"metric": "PredictionShift", "comparison": "Absolute", "margin": 0.1},
+            "UnsupportedComparison",
+            ["Paired"],
+        ),
+        (
+            {"metric": "SampleRatio", "comparison": "Absolute", "margin": 0.1},
+            "InvalidMargin",
+            ["margin", 1],
+        ),
+        ({"metric": "LabelCoverage", "margin": 1.0}, "InvalidMargin", ["margin", 1]),
+        (
+            {"metric": "PredictionShift", "comparison": "Paired", "margin": 0.0},
+            "InvalidMargin",
+            ["margin", 0, 1],
+        ),
+        ({"margin": 2.0, "min_coverage": 1.5}, "InvalidMinCoverage", ["min_coverage: 1.5"]),
+        ({"margin": 2.0, "lowest": 3.0, "highest": 3.0}, "InvalidBounds", ["highest: 3", "lowest"]),
+        ({"margin": 2.0, "lowest": -3.0, "highest": -1.0}, "InvalidBounds", ["highest", 0]),
     ],
 )
-def test_a_question_that_no_family_answers_is_refused(fields, complaint):
-    with pytest.raises(SpecError, match=complaint):
+def test_a_question_that_no_family_answers_is_refused(fields, code, names):
+    with raises(SpecError, code, *names):
         GateHypotheses(**fields)

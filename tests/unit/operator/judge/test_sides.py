@@ -7,6 +7,7 @@ from sluice_operator.judge.update import problem_of, update
 from sluice_operator.judge.verdict import estimate_effect, explain
 from sluice_operator.types import Arm, Verdict, Window
 from support.rollout.gate_windows import cohorts, pairs, split
+from support.rollout.texts import assert_coded
 
 SPLIT = GateHypotheses(metric="SampleRatio", comparison="Absolute", margin=1.25, alpha_harm=0.001)
 COVERAGE = GateHypotheses(metric="LabelCoverage after 6h", margin=1.25)
@@ -30,7 +31,7 @@ def test_the_share_that_was_given_becomes_safe():
     evidence = seen(SPLIT, split(900, 100, 10), times=6)
     assert evidence.verdict is Verdict.SAFE
     assert estimate_effect(SPLIT, evidence).contains(1.0)
-    assert explain(SPLIT, evidence).startswith("requests: 600 of 6,000 to the candidate; odds over")
+    assert_coded(explain(SPLIT, evidence), "SampleRatioSummary", 600, "6,000")
 
 
 def test_the_share_may_change_from_window_to_window():
@@ -58,21 +59,21 @@ def test_another_coverage_than_stables_is_harm(labelled):
 def test_the_same_coverage_becomes_safe():
     evidence = seen(COVERAGE, cohorts(stable=(700, 1000), candidate=(70, 100)), times=20)
     assert evidence.verdict is Verdict.SAFE
-    assert explain(COVERAGE, evidence).startswith(
-        "answers without a label after 6h: 600 of 2,000 vs 6,000 of 20,000; ratio 1 ["
+    assert_coded(
+        explain(COVERAGE, evidence), "RatioSummary", "6h", 600, "2,000", "6,000", "20,000", " 1 ["
     )
 
 
 @pytest.mark.parametrize("window", [split(9, 9, 10), Window(gate="labels")])
 def test_without_cohorts_there_is_no_coverage(window):
-    assert problem_of(COVERAGE, window) == "no counts of matured answers"
+    assert_coded(problem_of(COVERAGE, window), "MissingCoverage")
 
 
 def test_pairs_that_differ_too_often_are_harm_and_few_that_do_are_safe():
     assert seen(DIFFER, pairs(15, 85, 0), times=4).verdict is Verdict.HARM
     calm = seen(DIFFER, pairs(1, 99, 0), times=4)
     assert calm.verdict is Verdict.SAFE
-    assert explain(DIFFER, calm).startswith("predictions: 4 of 400 pairs differ; share 0.01 [")
+    assert_coded(explain(DIFFER, calm), "DisagreementSummary", " 4 ", 400, "0.01 [")
 
 
 ACCURACY = GateHypotheses(metric="Accuracy after 6h", margin=1.5, min_coverage=0.8)
@@ -82,15 +83,13 @@ def test_accuracy_without_enough_labels_on_either_side_is_missing_data():
     full = cohorts(stable=(900, 1000), candidate=(90, 100), wrong=9)
     assert problem_of(ACCURACY, full) == ""
     poor = cohorts(stable=(900, 1000), candidate=(79, 100), wrong=9)
-    assert problem_of(ACCURACY, poor) == (
-        "79 of 100 matured answers of candidate have a label, less than 80%"
-    )
+    assert_coded(problem_of(ACCURACY, poor), "LowLabelCoverage", 79, 100, "candidate", "80%")
     assert update(ACCURACY, Evidence(), poor) == Evidence()
     absolute = GateHypotheses(
         metric="Accuracy", comparison="Absolute", margin=0.1, min_coverage=0.8
     )
     assert problem_of(absolute, poor)
-    assert problem_of(ACCURACY, split(9, 9, 10)) == "no counts of matured answers"
+    assert_coded(problem_of(ACCURACY, split(9, 9, 10)), "MissingCoverage")
 
 
 def test_accuracy_of_nothing_that_has_matured_is_no_problem():

@@ -6,6 +6,7 @@ from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import problem_of, reset_safety, update
 from sluice_operator.types import Arm, Pairs, Verdict, Window
 from support.rollout.gate_windows import arms, outage, pairs
+from support.rollout.texts import assert_coded
 
 TWICE = GateHypotheses(margin=2.0, min_samples=0)
 GOOD = arms(stable=(180, 18_000), candidate=(20, 2_000))
@@ -81,35 +82,36 @@ def test_samples_of_the_step_before_do_not_count_for_the_next_proof_of_safety():
 
 
 @pytest.mark.parametrize(
-    ("window", "problem"),
+    ("window", "code", "names"),
     [
-        (outage(), "connection refused"),
-        (Window(gate="errors"), "no counts of stable"),
-        (Window(gate="errors", stable=Arm(total=9, bad=0)), "no counts of candidate"),
-        (pairs(1, 2, 3), "no counts of stable"),
-        (arms(stable=(0, 9), candidate=(4, 3)), "impossible counts of candidate: 4 bad of 3"),
-        (arms(stable=(-1, 9), candidate=(0, 3)), "impossible counts of stable: -1 bad of 9"),
+        (outage(), "SourceError", ["connection refused"]),
+        (Window(gate="errors"), "MissingCounts", ["stable"]),
+        (Window(gate="errors", stable=Arm(total=9, bad=0)), "MissingCounts", ["candidate"]),
+        (pairs(1, 2, 3), "MissingCounts", ["stable"]),
+        (arms(stable=(0, 9), candidate=(4, 3)), "InvalidCounts", ["candidate", 4, 3]),
+        (arms(stable=(-1, 9), candidate=(0, 3)), "InvalidCounts", ["stable", -1, 9]),
     ],
 )
-def test_a_window_without_usable_counts_says_why_and_changes_nothing(window, problem):
+def test_a_window_without_usable_counts_says_why_and_changes_nothing(window, code, names):
     seen = update(TWICE, Evidence(), GOOD)
-    assert problem_of(TWICE, window) == problem
+    assert_coded(problem_of(TWICE, window), code, *names)
     assert update(TWICE, seen, window) is seen
 
 
 @pytest.mark.parametrize(
-    ("window", "problem"),
+    ("window", "code", "names"),
     [
-        (GOOD, "no counts of pairs"),
+        (GOOD, "MissingPairs", []),
         (
             Window(gate="accuracy", pairs=Pairs(worse=-1, same=0, better=0)),
-            "impossible counts of pairs: -1, 0, 0",
+            "InvalidPairs",
+            ["-1, 0, 0"],
         ),
     ],
 )
-def test_a_window_without_usable_pairs_says_why_and_changes_nothing(window, problem):
+def test_a_window_without_usable_pairs_says_why_and_changes_nothing(window, code, names):
     paired = GateHypotheses(comparison="Paired", margin=0.02)
-    assert problem_of(paired, window) == problem
+    assert_coded(problem_of(paired, window), code, *names)
     assert update(paired, Evidence(), window) == Evidence()
 
 

@@ -14,6 +14,7 @@ from sluice_operator.judge.update import problem_of, reset_safety, update
 from sluice_operator.judge.verdict import estimate_effect, explain
 from sluice_operator.types import KpiSums, Verdict, Window
 from support.rollout.gate_windows import arms, worth
+from support.rollout.texts import assert_coded
 
 BOUNDED = GateHypotheses(metric="BusinessKPI order after 1d", margin=1.2, lowest=0.0, highest=10.0)
 TAILED = GateHypotheses(metric="BusinessKPI order after 1d", margin=1.2)
@@ -44,9 +45,11 @@ def test_a_candidate_that_brings_less_is_harm(test):
 def test_a_candidate_that_brings_as_much_becomes_safe(test):
     evidence = seen(test, shop(100), times=12)
     assert evidence.verdict is Verdict.SAFE
-    assert explain(test, evidence).startswith(
-        "worth of an answer, order after 1d: 1 of 12,000 vs 1 of 12,000; ratio 1 ["
-    )
+    found = explain(test, evidence)
+    assert_coded(found, "MeanSummary", "order", "1d")
+    summary = found.params["summary"].params
+    assert summary["candidate"] == summary["stable"] == pytest.approx((1, 12_000))
+    assert summary["effect"].est == pytest.approx(1)
 
 
 @pytest.mark.parametrize("test", [BOUNDED, TAILED], ids=["bounded", "tailed"])
@@ -97,23 +100,22 @@ def test_the_mixture_is_the_integral_that_it_stands_for(gain):
 
 
 @pytest.mark.parametrize(
-    ("window", "problem"),
+    ("window", "code", "names"),
     [
-        (Window(gate="kpi"), "no sums of worth"),
-        (worth([11.0] * 3, [1.0]), "impossible worth of stable: 33 in 3 answers"),
-        (worth([1.0], [-3.0]), "impossible worth of candidate: -3 in 1 answers"),
+        (Window(gate="kpi"), "MissingSums", []),
+        (worth([11.0] * 3, [1.0]), "InvalidSums", ["stable", 33, 3]),
+        (worth([1.0], [-3.0]), "InvalidSums", ["candidate", -3, 1]),
         (
             Window(gate="kpi", worth=(KpiSums(count=1, total=inf, squares=1.0),) * 2),
-            "impossible worth of stable: inf in 1 answers",
+            "InvalidSums",
+            ["stable", "inf", 1],
         ),
     ],
 )
-def test_sums_that_cannot_be_true_say_why_and_change_nothing(window, problem):
-    assert problem_of(BOUNDED, window) == problem
+def test_sums_that_cannot_be_true_say_why_and_change_nothing(window, code, names):
+    assert_coded(problem_of(BOUNDED, window), code, *names)
     assert update(BOUNDED, Evidence(), window) == Evidence()
 
 
 def test_no_answers_yet_are_told_without_numbers_that_do_not_exist():
-    assert explain(TAILED, Evidence()).startswith(
-        "worth of an answer, order after 1d: no answers yet; inconclusive"
-    )
+    assert_coded(explain(TAILED, Evidence()), "NoPredictionsYet TooFewSamples", "order", "1d")

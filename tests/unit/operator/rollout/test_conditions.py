@@ -8,7 +8,9 @@ from sluice_operator.rollout.gates import create_gate_states
 from sluice_operator.rollout.rules.steps import DRIFT_LIMIT
 from sluice_operator.rollout.status import Outcome, Pause, PauseReason, PendingRollback, Phase
 from sluice_operator.types import Routes, ServingStatus, Verdict
+from support.messages import assert_message
 from support.rollout.specs import CANDIDATE, NOW, STABLE, serving, spec, status
+from support.rollout.texts import assert_coded
 
 
 def conditions(of=None, seen=None):
@@ -74,8 +76,7 @@ def test_at_rest_nothing_is_reconciled(phase):
 def test_a_candidate_that_does_not_answer_is_not_ready_and_why(said, why):
     found = conditions(seen=serving(ready=frozenset({STABLE.name}), **said))["CandidateReady"]
     assert (found.status, found.reason) == (False, "NotReady")
-    assert found.message.startswith(f"{CANDIDATE.name} does not answer")
-    assert why in found.message
+    assert_coded(found.message, "RevisionUnavailable", CANDIDATE.name, why)
 
 
 def test_without_a_candidate_none_is_said_to_be_away():
@@ -99,9 +100,9 @@ def test_every_condition_that_is_not_as_it_should_be_has_a_message():
     found = conditions(broken, replace(seen, limit="Server a has 1 Pod"))
     silent = [name for name, condition in found.items() if not condition.message]
     assert silent == []
-    assert found["MetricsAvailable"].message == "errors: no answer"
+    assert_message(found["MetricsAvailable"].message, "errors", "no answer")
     assert found["GatesPassing"].reason == "Harm"
-    assert found["GatesPassing"].message.startswith("errors: ")
+    assert_message(found["GatesPassing"].message, "errors")
     assert found["Paused"].message == "by jo: lunch"
 
 
@@ -130,11 +131,8 @@ def test_a_router_that_waits_for_replicas_may_take_as_long_as_a_start():
 def test_a_drift_says_what_is_wanted_and_what_there_is():
     other = Routes(weights={STABLE.name: 100}, mirror={CANDIDATE.name: 5})
     found = conditions(status(drift_since=NOW), serving(routes=other))["TrafficVerified"]
-    wanted = ", ".join(sorted([f"{STABLE.name} 90 %", f"{CANDIDATE.name} 10 %"]))
-    assert found.message == (
-        f"desired are {wanted}; the router reports {STABLE.name} 100 %,"
-        f" {CANDIDATE.name} copies of 5 %"
-    )
+    shares = (f"{STABLE.name} 90", f"{CANDIDATE.name} 10", f"{STABLE.name} 100", " 5")
+    assert_message(found.message, *shares)
 
 
 def test_a_first_model_that_failed_stalls():
@@ -148,7 +146,8 @@ def test_gates_without_counts_are_named():
     for name in ("errors", "better"):
         gates[name] = replace(gates[name], blind_since=NOW)
     metrics = conditions(status(gates=gates))["MetricsAvailable"]
-    assert (metrics.status, metrics.message) == (False, "errors; better")
+    assert metrics.status is False
+    assert_message(metrics.message, "errors", "better")
 
 
 def test_gates_pass_once_all_objectives_are_proven_and_nothing_harms():
@@ -161,7 +160,8 @@ def test_gates_pass_once_all_objectives_are_proven_and_nothing_harms():
 
 def test_objectives_that_are_not_proven_yet_are_named():
     passing = conditions(status(gates=create_gate_states(spec())))["GatesPassing"]
-    assert (passing.reason, passing.message) == ("NotProven", "not proven safe yet: better")
+    assert passing.reason == "NotProven"
+    assert_message(passing.message, "better")
 
 
 def test_a_pause_says_why():

@@ -8,6 +8,7 @@ from sluice_operator.rollout.gates import build_queries, create_gate_states, get
 from sluice_operator.rollout.status_update import MIN_MATURED, update_status
 from sluice_operator.types import Arm, Cohort, Counters, Kpi, KpiSums, Observation, Window
 from support.rollout.specs import NOW, serving, spec, status
+from support.rollout.texts import assert_coded
 
 LABELS = {"maturity": "24h", "minCoverage": "0.8"}
 KPI = {"name": "purchase", "maturity": "1h", "lowest": "0", "highest": "50"}
@@ -78,7 +79,7 @@ def test_too_few_labels_on_one_side_are_missing_data(low):
     state = after.gates["right"]
     assert state.evidence.windows == 0
     assert (state.cursor, state.blind_since) == ("", NOW)
-    assert "have a label, less than 80%" in state.error
+    assert_coded(state.error, "LowLabelCoverage", "80%")
     assert after.blind_since == NOW
 
 

@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 from sluice_operator.rollout.decide import decide
-from sluice_operator.rollout.replay import compute_digest
+from sluice_operator.rollout.digest import compute_digest_v1
 from sluice_operator.rollout.status import Outcome, Pause, PauseReason, PendingRollback, Phase
 from sluice_operator.types import Routes
 from support.rollout.specs import CANDIDATE, NOW, STABLE, serving, sight, spec, status
@@ -73,4 +73,4 @@ def test_an_engine_that_cannot_be_asked_says_nothing_about_stable():
 
 
 def test_records_of_before_this_clock_was_kept_have_the_same_digests():
-    assert compute_digest(status(stable_silent_since=NOW)) == compute_digest(status())
+    assert compute_digest_v1(status(stable_silent_since=NOW)) == compute_digest_v1(status())

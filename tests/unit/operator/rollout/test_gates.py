@@ -10,9 +10,9 @@ from sluice_operator.rollout.gates import (
     find_active_gates,
     find_awaited_gates,
     find_harmful_gate,
+    find_missing_sources,
     find_objectives,
     find_unproven,
-    format_missing_sources,
     get_gate_state,
     get_verdict,
 )
@@ -182,11 +182,11 @@ def test_only_a_source_that_is_away_hides_a_candidate_and_only_from_gates_in_for
     names = [one.name for one in SPEC.gates]
     away = [Window(gate=name, error="down", away=True) for name in names]
     enforced = [one.name for one in SPEC.gates if one.role is not GateRole.OBSERVE]
-    assert format_missing_sources(SPEC, away) == "; ".join(f"{name}: down" for name in enforced)
-    assert not format_missing_sources(SPEC, [replace(window, away=False) for window in away])
+    assert find_missing_sources(SPEC, away) == dict.fromkeys(enforced, "down")
+    assert not find_missing_sources(SPEC, [replace(window, away=False) for window in away])
     watched = SPEC.model_copy(
         update={
             "gates": tuple(one.model_copy(update={"role": GateRole.OBSERVE}) for one in SPEC.gates)
         }
     )
-    assert not format_missing_sources(watched, away)
+    assert not find_missing_sources(watched, away)

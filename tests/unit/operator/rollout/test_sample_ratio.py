@@ -11,6 +11,7 @@ from sluice_operator.rollout.status import Phase
 from sluice_operator.rollout.status_update import update_status
 from sluice_operator.types import Arm, Observation, Routes, Verdict, Window
 from support.rollout.specs import CANDIDATE, NOW, STABLE, serving, spec, status
+from support.rollout.texts import assert_coded
 
 SPEC = spec(
     gates=[{"name": "split", "metric": "SampleRatio"}, {"name": "errors", "metric": "ErrorRate"}],
@@ -109,8 +110,8 @@ def test_a_share_that_is_wrong_takes_the_candidate_back_and_names_both():
             break
     assert before.gates["split"].evidence.verdict is Verdict.HARM
     assert before.retreat is not None
-    assert before.retreat.cause.startswith("Gate split: requests: ")
-    assert before.retreat.cause.endswith("; the candidate got 20.00%, expected 10.00%")
+    codes = "GateHarm SampleRatioSummary FindingsWithShares"
+    assert_coded(before.retreat.cause, codes, "split", "20.00%", "10.00%")
 
 
 def test_a_share_that_is_right_harms_nobody():

@@ -10,6 +10,7 @@ from sluice_operator.rollout.status import Phase
 from sluice_operator.rollout.status_update import update_status
 from sluice_operator.types import Routes
 from support.rollout.specs import CANDIDATE, NOW, STABLE, sight, spec, status, window
+from support.rollout.texts import assert_coded
 
 ONLY_STABLE = frozenset({STABLE.name})
 ONLY_CANDIDATE = frozenset({CANDIDATE.name})
@@ -32,7 +33,8 @@ def test_an_answer_stops_the_clock():
 def test_a_candidate_that_is_silent_for_too_long_goes_home():
     end = after(status(unready_since=LONG), sight(ready=ONLY_STABLE))
     assert end.phase is Phase.ROLLING_BACK
-    assert end.retreat.cause == f"{CANDIDATE.name} had traffic but was not ready for 10 s"
+    assert_coded(end.retreat.cause, "NotReadyWithTraffic", CANDIDATE.name)
+    assert end.retreat.cause.params["seconds"] == 10
 
 
 def test_a_candidate_that_is_silent_for_a_moment_stays():
@@ -60,7 +62,8 @@ def test_after_a_restart_a_candidate_may_take_the_time_that_a_start_takes():
 def test_after_a_restart_a_candidate_that_never_comes_goes_home():
     late = status(unready_since=NOW - spec().progress_deadline - timedelta(seconds=1))
     end = after(late, sight(ready=ONLY_STABLE, routes=STABLE_ALONE))
-    assert end.retreat.cause == f"{CANDIDATE.name} was not ready again for 600 s"
+    assert_coded(end.retreat.cause, "NotReadyAfterRestart", CANDIDATE.name)
+    assert end.retreat.cause.params["seconds"] == 600
 
 
 def test_a_promotion_whose_stable_falls_silent_is_undone():
@@ -119,5 +122,5 @@ def test_a_gate_that_cannot_compare_says_so():
     state = update_status(spec(), status(), sight(window(), ready=ONLY_CANDIDATE)).status.gates[
         "errors"
     ]
-    assert state.error == "stable does not answer, so there is nothing to compare with"
+    assert_coded(state.error, "StableUnavailable")
     assert state.blind_since is None

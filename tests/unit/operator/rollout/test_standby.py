@@ -1,6 +1,7 @@
 """With `spec.fallback`, the stable before the present one stays loaded."""
 
 import pytest
+from sluice_operator.message import get_code
 from sluice_operator.rollout.replay import status_to_json
 from support.rollout.scenario import Block, Story
 
@@ -58,4 +59,5 @@ def test_default_gates_take_back_a_candidate_that_drags_stable_down(strategy):
     tell(story, "wants v1", "run 10s", "traffic per_second=50")
     tell(story, "wants v2 error_rate=1", "behaviour v1 error_rate=1", "run 60s")
     assert [story.names[name] for name in story.status.rejected] == ["v2"]
-    assert "Gate slo" in story.status.history[-1].cause
+    cause = story.status.history[-1].cause
+    assert (get_code(cause), cause.params["gate"]) == ("GateHarm", "slo")

@@ -87,15 +87,18 @@ class Delivery:
         ports = (port for one in pod["spec"]["containers"] for port in one.get("ports", ()))
         port = next((one["containerPort"] for one in ports if one.get("name") == "status"), None)
         if port is None:
-            raise ExternalError("is of an older chart; upgrade its release")
+            raise ExternalError("is of an older chart; upgrade its release", code="OutdatedGateway")
         host = pod["status"].get("podIP", "")
         try:
             answer = self.http.get(httpx.URL(scheme="http", host=host, port=port, path="/versions"))
             listed = answer.raise_for_status().json()["stats"]
         except (httpx.HTTPError, ValueError, KeyError) as silent:
             message = f"does not answer at port {port} ({silent}); check the NetworkPolicies"
-            raise ExternalError(message) from silent
+            raise ExternalError(message, code="GatewayUnreachable") from silent
         stats = {one.get("name"): one.get("value") for one in listed}
         if stats.pop(_DRAINING, 0):
-            raise ExternalError("still serves connections by an older listener; wait a minute")
+            raise ExternalError(
+                "still serves connections by an older listener; wait a minute",
+                code="GatewayDraining",
+            )
         return frozenset(map(str, stats.values()))

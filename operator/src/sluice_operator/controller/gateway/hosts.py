@@ -41,6 +41,8 @@ class _TokenSecret:
     version: str = ""
     error: str = ""
     data: Mapping[str, str] = field(default_factory=dict, compare=False)
+    code: str = ""
+    """The code of that error."""
 
 
 class HostReader:
@@ -103,17 +105,24 @@ class HostReader:
             found = self._cluster.get(SECRET, self._namespace, name)
         except ForbiddenError:
             advice = "add it to `gateway.tokenSecrets` of the operator's chart"
-            return _TokenSecret(error=f"the operator may not read the Secret {name}; {advice}")
+            return _TokenSecret(
+                error=f"the operator may not read the Secret {name}; {advice}",
+                code="UnreadableSecret",
+            )
         if found is None:
-            return _TokenSecret(error=f"there is no Secret {name}; run `sluice token create`")
+            return _TokenSecret(
+                error=f"there is no Secret {name}; run `sluice token create`", code="MissingSecret"
+            )
         version = found["metadata"]["resourceVersion"]
         return _TokenSecret(version=version, data=found.get("data") or {})
 
     def _read_tokens(self, name: str, key: str) -> bytes:
         secret = self._secrets[name]
         if key not in secret.data:
+            if secret.error:
+                raise SpecError(secret.error, code=secret.code)
             missing = f"the Secret {name} has no key {key}; run `sluice token create`"
-            raise SpecError(secret.error or missing)
+            raise SpecError(missing, code="MissingSecretKey")
         return base64.b64decode(secret.data[key])
 
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 from types import MappingProxyType
 
 from sluice_operator.api.v1alpha1 import Spec
+from sluice_operator.message import Message
 from sluice_operator.rollout.gates import find_awaited_gates, find_objectives, find_unproven
 from sluice_operator.rollout.rules.attempts import start_attempt
 from sluice_operator.rollout.rules.promotion import start_promotion
@@ -25,6 +26,7 @@ _CLOCK_RESTARTS = frozenset({PauseReason.INCONCLUSIVE, PauseReason.UNAPPROVED})
 """After these pauses Resume gives the step its whole time again."""
 _NO_STEPS = frozenset({Phase.PREPARING, Phase.PROMOTING})
 """Phases on trial in which there is no step to go on from."""
+_SUSPENDED = Message("Suspended", "Suspended by spec.suspend")
 
 
 def apply_user_action(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
@@ -58,18 +60,30 @@ def _is_rollback(status: Status, action: Action) -> bool:
 
 
 def _build_ignored_event(action: Action, seen: Observation, why: str) -> Event:
-    message = f"{action.verb} of {action.revision} {why}"
+    message = Message(
+        "ActionIgnored",
+        f"{action.verb} of {action.revision} {why}",
+        verb=action.verb,
+        revision=action.revision,
+        detail=why,
+    )
     return Event(at=seen.now, reason="ActionIgnored", message=message, warning=True)
 
 
 def format_superseded(action: Action) -> str:
     """What is said of requests before it that were not carried out yet."""
-    return f"was skipped, because {action.verb} of {action.revision} takes precedence"
+    return Message(
+        "ActionSuperseded",
+        f"was skipped, because {action.verb} of {action.revision} takes precedence",
+        verb=action.verb,
+        revision=action.revision,
+    )
 
 
 def _format_mismatch(status: Status) -> str:
-    judged = status.judged_revision.name if status.judged_revision else "no candidate"
-    return f"is not possible in phase {status.shown_phase} ({judged})"
+    judged = status.judged_revision.name if status.judged_revision else ""
+    text = f"is not possible in phase {status.shown_phase} ({judged or 'no candidate'})"
+    return Message("ActionNotPossible", text, phase=status.shown_phase, revision=judged)
 
 
 def _targets_candidate(status: Status, action: Action) -> bool:
@@ -84,7 +98,8 @@ def _targets_stable(status: Status, action: Action) -> bool:
 
 def _format_cause(action: Action) -> str:
     who = f" by {action.by}" if action.by else ""
-    return f"{action.verb}{who}{f': {action.reason}' if action.reason else ''}"
+    text = f"{action.verb}{who}{f': {action.reason}' if action.reason else ''}"
+    return Message("UserAction", text, verb=action.verb, by=action.by, reason=action.reason)
 
 
 def _pause(spec: Spec, status: Status, action: Action, seen: Observation) -> RuleResult | None:
@@ -150,7 +165,9 @@ def _add_cause(
     """Say first who went on by hand, and which gates had proven nothing by then."""
     left = find_unproven(status, (gate.name for gate in spec.gates))
     without = f" (without proof of {', '.join(left)})" if left else ""
-    stepped = with_event(status, seen.now, "SteppedByHand", _format_cause(action) + without)
+    cause = _format_cause(action)
+    message = Message("SteppedByHand", cause + without, gates=left, detail=cause)
+    stepped = with_event(status, seen.now, "SteppedByHand", message)
     return replace(result, events=(*stepped.events, *result.events))
 
 
@@ -218,9 +235,11 @@ def hold_while_paused(spec: Spec, status: Status, seen: Observation) -> RuleResu
     if not status.on_trial:
         return None
     if status.pause is None:
-        return stay(status, "Suspended by spec.suspend") if spec.suspend else None
+        return stay(status, _SUSPENDED) if spec.suspend else None
     if _is_pause_over(spec, status):
-        return resume_rollout(status, seen, f"No longer paused: {status.pause.reason} is over")
+        reason = status.pause.reason
+        message = Message("PauseEnded", f"No longer paused: {reason} is over", reason=reason)
+        return resume_rollout(status, seen, message)
     return stay(status, status.pause.message)
 
 

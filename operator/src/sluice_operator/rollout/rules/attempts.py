@@ -4,7 +4,8 @@ from dataclasses import replace
 
 from sluice_operator.api.scalars import format_duration
 from sluice_operator.api.v1alpha1 import Spec, StrategyType
-from sluice_operator.rollout.gates import create_gate_states, format_missing_sources
+from sluice_operator.message import Message
+from sluice_operator.rollout.gates import create_gate_states, find_missing_sources
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.promotion import start_promotion
 from sluice_operator.rollout.rules.result import (
@@ -29,23 +30,32 @@ def supersede_candidate(spec: Spec, status: Status, seen: Observation) -> RuleRe
     if not status.on_trial or status.candidate == wanted or status.going_back:
         return None
     if status.stable == wanted:
-        return start_rollback(
-            status, seen.now, Outcome.REVERTED, f"The spec names {wanted.name} again"
-        )
-    return start_rollback(status, seen.now, Outcome.SUPERSEDED, f"The spec now names {wanted.name}")
+        return start_rollback(status, seen.now, Outcome.REVERTED, _format_reverted(wanted))
+    cause = Message("Superseded", f"The spec now names {wanted.name}", revision=wanted.name)
+    return start_rollback(status, seen.now, Outcome.SUPERSEDED, cause)
+
+
+def _format_reverted(wanted: Revision) -> Message:
+    return Message("Reverted", f"The spec names {wanted.name} again", revision=wanted.name)
+
+
+def _format_serving(name: str) -> Message:
+    return Message("Serving", f"{name} answers all requests", revision=name)
+
+
+def _format_waiting(name: str) -> Message:
+    return Message("WaitingForReady", f"Waiting for {name} to be ready", revision=name)
 
 
 def _end_bake_early(status: Status, wanted: Revision, seen: Observation) -> RuleResult | None:
     if wanted.name in status.rejected:
         return None
     if status.previous == wanted:
-        return undo_promotion(
-            status, seen.now, f"The spec names {wanted.name} again", Outcome.REVERTED
-        )
+        return undo_promotion(status, seen.now, _format_reverted(wanted), Outcome.REVERTED)
     over = replace(enter_phase(status, Phase.HEALTHY, seen.now), previous=None)
-    return with_event(
-        over, seen.now, "BakeEnded", f"Bake ended early: the spec now names {wanted.name}"
-    )
+    text = f"Bake ended early: the spec now names {wanted.name}"
+    message = Message("BakeEndedEarly", text, revision=wanted.name)
+    return with_event(over, seen.now, "BakeEnded", message)
 
 
 def deploy_first_model(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
@@ -59,7 +69,7 @@ def deploy_first_model(spec: Spec, status: Status, seen: Observation) -> RuleRes
             enter_phase(first, Phase.INITIALIZING, seen.now),
             seen.now,
             "Initializing",
-            f"Starting {wanted.name}",
+            Message("Initializing", f"Starting {wanted.name}", revision=wanted.name),
         )
     if wanted.name in seen.serving.ready and seen.serving.routes == status.routing.routes:
         return _finish_first_model(spec, status, seen)
@@ -72,7 +82,7 @@ def _finish_first_model(spec: Spec, status: Status, seen: Observation) -> RuleRe
         replace(status, peak_weight=100),
         seen.now,
         Outcome.PROMOTED,
-        "first model",
+        Message("FirstModel", "first model"),
         spec.revision_history_limit,
     )
     serving = replace(
@@ -81,7 +91,7 @@ def _finish_first_model(spec: Spec, status: Status, seen: Observation) -> RuleRe
         candidate=None,
         history=history,
     )
-    return with_event(serving, seen.now, "Adopted", f"{status.candidate.name} answers all requests")
+    return with_event(serving, seen.now, "Adopted", _format_serving(status.candidate.name))
 
 
 def _wait_for_first_model(spec: Spec, status: Status, seen: Observation) -> RuleResult:
@@ -92,17 +102,19 @@ def _wait_for_first_model(spec: Spec, status: Status, seen: Observation) -> Rule
     waited = seen.now - status.since if status.since else spec.progress_deadline * 0
     reason = seen.serving.failed.get(name, "")
     if not reason and waited <= spec.progress_deadline:
-        return stay(status, f"Waiting for {name} to be ready")
+        return stay(status, _format_waiting(name))
     reason = reason or _format_late_start(spec, name, seen)
     failed = enter_phase(status, Phase.FAILED, seen.now)
-    return with_event(failed, seen.now, "Failed", f"{name} cannot serve: {reason}", warning=True)
+    message = Message("Failed", f"{name} cannot serve: {reason}", revision=name, detail=reason)
+    return with_event(failed, seen.now, "Failed", message, warning=True)
 
 
 def _format_late_start(spec: Spec, name: str, seen: Observation) -> str:
     """That a revision is late, and what it waits for, as far as the engine knows."""
     why = seen.serving.waiting.get(name, "")
     late = f"not ready within {format_duration(spec.progress_deadline)}"
-    return f"{late}: {why}" if why else late
+    text, limit = f"{late}: {why}" if why else late, spec.progress_deadline.total_seconds()
+    return Message("ProgressDeadlineExceeded", text, limit=limit, detail=why)
 
 
 def stay_idle(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
@@ -111,9 +123,7 @@ def stay_idle(spec: Spec, status: Status, seen: Observation) -> RuleResult | Non
         return None
     wanted = build_revision(status.deployment, spec)
     if wanted == status.stable:
-        return stay(
-            enter_phase(status, Phase.HEALTHY, seen.now), f"{wanted.name} answers all requests"
-        )
+        return stay(enter_phase(status, Phase.HEALTHY, seen.now), _format_serving(wanted.name))
     if wanted.name in status.rejected:
         return stay(enter_phase(status, Phase.ROLLED_BACK, seen.now), status.message)
     return None
@@ -145,9 +155,9 @@ def start_attempt(spec: Spec, status: Status, candidate: Revision, seen: Observa
         unready_since=None,
         drift_since=None,
     )
-    return with_event(
-        trying, seen.now, "RolloutStarted", f"Attempt {trying.attempt}: {candidate.name}"
-    )
+    text = f"Attempt {trying.attempt}: {candidate.name}"
+    message = Message("RolloutStarted", text, attempt=trying.attempt, revision=candidate.name)
+    return with_event(trying, seen.now, "RolloutStarted", message)
 
 
 def prepare_candidate(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
@@ -159,12 +169,24 @@ def prepare_candidate(spec: Spec, status: Status, seen: Observation) -> RuleResu
     if name in seen.serving.ready:
         if status.going_back or spec.strategy.type is StrategyType.IMMEDIATE:
             return start_promotion(status, seen.now)
-        if unseen := format_missing_sources(spec, seen.windows):
-            waiting = f"Waiting for metrics before sending traffic to {name}: {unseen}"
-            return stay(status, waiting)
+        if unseen := find_missing_sources(spec, seen.windows):
+            return stay(status, _format_missing_sources(name, unseen))
         return advance(spec, status, seen.now, to=0)
     waited = seen.now - status.since if status.since else spec.progress_deadline * 0
     if waited > spec.progress_deadline:
-        cause = f"{name} was {_format_late_start(spec, name, seen)}"
+        late = _format_late_start(spec, name, seen)
+        cause = Message("CandidateNotReady", f"{name} was {late}", revision=name, detail=late)
         return start_rollback(status, seen.now, Outcome.ROLLED_BACK, cause)
-    return stay(status, f"Waiting for {name} to be ready")
+    return stay(status, _format_waiting(name))
+
+
+def _format_missing_sources(name: str, errors: dict[str, str]) -> Message:
+    listed = "; ".join(f"{gate}: {error}" for gate, error in errors.items())
+    text = f"Waiting for metrics before sending traffic to {name}: {listed}"
+    return Message(
+        "WaitingForMetricsSource",
+        text,
+        revision=name,
+        gates=tuple(errors),
+        detail=tuple(errors.values()),
+    )

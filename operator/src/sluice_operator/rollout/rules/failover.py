@@ -8,6 +8,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 from sluice_operator.api.v1alpha1 import Spec
+from sluice_operator.message import Message
 from sluice_operator.rollout.rules.result import RuleResult, pause_rollout
 from sluice_operator.rollout.status import PauseReason, Phase, Status
 from sluice_operator.types import Observation, ServingStatus
@@ -39,17 +40,20 @@ def fail_over_to_candidate(spec: Spec, status: Status, seen: Observation) -> Rul
     candidate = status.candidate.name
     if candidate not in seen.serving.ready or not is_stable_down(status, seen):
         return None
-    message = format_outage(status.stable.name, seen.serving)
+    outage = format_outage(status.stable.name, seen.serving)
+    remedy = f"`promote --full` makes {candidate} stable"
     if status.weight:
         status = replace(status, peak_weight=100)
-        message += f"; {candidate} answers in its place until it does"
+        text = f"{outage}; {candidate} answers in its place until it does; {remedy}"
+        message = Message("StableAway", text, revision=candidate, detail=outage)
     else:
-        message += f", and {candidate} only gets copies of requests"
-    message += f"; `promote --full` makes {candidate} stable"
+        text = f"{outage}, and {candidate} only gets copies of requests; {remedy}"
+        message = Message("StableAwayInShadow", text, revision=candidate, detail=outage)
     return pause_rollout(status, seen.now, PauseReason.STABLE_AWAY, message)
 
 
 def format_outage(name: str, serving: ServingStatus) -> str:
     """That a revision does not answer, and why, as far as the engine knows."""
     why = serving.failed.get(name) or serving.waiting.get(name) or serving.error
-    return f"{name} does not answer" + (f": {why}" if why else "")
+    text = f"{name} does not answer" + (f": {why}" if why else "")
+    return Message("RevisionUnavailable", text, revision=name, detail=why)

@@ -4,6 +4,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from sluice_operator.api.v1alpha1 import Spec
+from sluice_operator.message import Message
 from sluice_operator.rollout.rules.result import (
     RuleResult,
     add_to_history,
@@ -26,7 +27,9 @@ def start_promotion(status: Status, now: datetime) -> RuleResult:
         pause=None,
         drift_since=None,
     )
-    return with_event(going, now, "Promoting", f"{status.candidate.name} gets all traffic")
+    name = status.candidate.name
+    message = Message("Promoting", f"{name} gets all traffic", revision=name)
+    return with_event(going, now, "Promoting", message)
 
 
 def finish_promotion(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
@@ -35,6 +38,7 @@ def finish_promotion(spec: Spec, status: Status, seen: Observation) -> RuleResul
         return None
     assert status.candidate is not None
     candidate = status.candidate
+    cause = Message("AllStepsDone", "all steps done")
     baking = spec.rollback.bake > timedelta(0)
     over = replace(
         enter_phase(status, Phase.BAKING if baking else Phase.HEALTHY, seen.now),
@@ -46,10 +50,11 @@ def finish_promotion(spec: Spec, status: Status, seen: Observation) -> RuleResul
         going_back=False,
         rejected=tuple(name for name in status.rejected if name != candidate.name),
         history=add_to_history(
-            status, seen.now, Outcome.PROMOTED, "all steps done", spec.revision_history_limit
+            status, seen.now, Outcome.PROMOTED, cause, spec.revision_history_limit
         ),
     )
-    return with_event(over, seen.now, "Promoted", f"{candidate.name} is stable now")
+    message = Message("Promoted", f"{candidate.name} is stable now", revision=candidate.name)
+    return with_event(over, seen.now, "Promoted", message)
 
 
 def bake(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
@@ -58,6 +63,9 @@ def bake(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
         return None
     left = spec.rollback.bake - (seen.now - (status.since or seen.now))
     if left > timedelta(0):
-        return stay(status, f"Baking for another {left.total_seconds():.0f} s")
+        seconds = left.total_seconds()
+        message = Message("Baking", f"Baking for another {seconds:.0f} s", seconds=seconds)
+        return stay(status, message)
     over = replace(enter_phase(status, Phase.HEALTHY, seen.now), previous=None)
-    return with_event(over, seen.now, "BakeEnded", "Bake is over; the previous revision is removed")
+    message = Message("BakeEnded", "Bake is over; the previous revision is removed")
+    return with_event(over, seen.now, "BakeEnded", message)

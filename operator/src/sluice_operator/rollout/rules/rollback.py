@@ -4,7 +4,8 @@ from dataclasses import replace
 from datetime import timedelta
 
 from sluice_operator.api.v1alpha1 import Spec
-from sluice_operator.rollout.gates import find_harmful_gate, format_findings
+from sluice_operator.message import Message
+from sluice_operator.rollout.gates import find_harmful_gate, format_verdict
 from sluice_operator.rollout.rules.result import (
     RuleResult,
     add_to_history,
@@ -30,10 +31,11 @@ def remove_when_deleted(spec: Spec, status: Status, seen: Observation) -> RuleRe
     """A deleted deployment loses all routes before its servers stop."""
     if not seen.deleted:
         return None
+    message = Message("Deleted", "Removing routes and servers")
     if status.phase is Phase.TERMINATING:
-        return stay(status, "Removing routes and servers")
+        return stay(status, message)
     leaving = replace(enter_phase(status, Phase.TERMINATING, seen.now), pause=None)
-    return with_event(leaving, seen.now, "Deleted", "Removing routes and servers")
+    return with_event(leaving, seen.now, "Deleted", message)
 
 
 def finish_rollback(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
@@ -45,12 +47,14 @@ def finish_rollback(spec: Spec, status: Status, seen: Observation) -> RuleResult
         return None
     assert status.retreat is not None
     assert status.candidate is not None
+    name = status.candidate.name
     unrouted = status.stable_away and seen.serving.routes == Routes()
     if seen.serving.routes != status.routing.routes and not unrouted:
-        return stay(status, f"Removing {status.candidate.name} from all routes")
+        message = Message("RemovingRoutes", f"Removing {name} from all routes", revision=name)
+        return stay(status, message)
     outcome, cause = status.retreat.outcome, status.retreat.cause
-    refused = (status.candidate.name,) if outcome in _REJECTING else ()
-    kept = tuple(name for name in status.rejected if name not in refused)
+    refused = (name,) if outcome in _REJECTING else ()
+    kept = tuple(one for one in status.rejected if one not in refused)
     over = replace(
         enter_phase(status, Phase.ROLLED_BACK if refused else Phase.HEALTHY, seen.now),
         candidate=None,
@@ -59,9 +63,9 @@ def finish_rollback(spec: Spec, status: Status, seen: Observation) -> RuleResult
         rejected=(*kept, *refused)[-MAX_REJECTED:],
         history=add_to_history(status, seen.now, outcome, cause, spec.revision_history_limit),
     )
-    return with_event(
-        over, seen.now, outcome.value, f"{status.candidate.name} has no traffic: {cause}"
-    )
+    text = f"{name} has no traffic: {cause}"
+    message = Message("CandidateRemoved", text, revision=name, detail=cause)
+    return with_event(over, seen.now, outcome.value, message)
 
 
 def roll_back_on_harm(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
@@ -80,9 +84,10 @@ def _find_harm(spec: Spec, status: Status, seen: Observation) -> str | None:
         return None
     gate = find_harmful_gate(spec, status)
     if gate is not None:
-        return f"Gate {gate.name}: {format_findings(status.gates[gate.name])}"
+        return format_verdict(gate.name, status.gates[gate.name])
     if judged.name in seen.serving.failed:
-        return f"{judged.name} failed: {seen.serving.failed[judged.name]}"
+        name, why = judged.name, seen.serving.failed[judged.name]
+        return Message("CandidateFailed", f"{name} failed: {why}", revision=name, detail=why)
     return _find_long_outage(spec, status, judged, seen)
 
 
@@ -93,11 +98,14 @@ def _find_long_outage(
     since, routes = status.unready_since, seen.serving.routes
     if since is None or routes is None or seen.serving.error:
         return None
-    asked = judged.name in routes.weights or judged.name in routes.mirror
-    if asked or status.phase is Phase.BAKING:
-        limit, what = UNREADY_LIMIT, "had traffic but was not ready"
-    else:
-        limit, what = spec.progress_deadline, "was not ready again"
+    name = judged.name
+    has_traffic = name in routes.weights or name in routes.mirror or status.phase is Phase.BAKING
+    limit = UNREADY_LIMIT if has_traffic else spec.progress_deadline
     if seen.now - since <= limit:
         return None
-    return f"{judged.name} {what} for {limit.total_seconds():.0f} s"
+    seconds = limit.total_seconds()
+    if has_traffic:
+        text = f"{name} had traffic but was not ready for {seconds:.0f} s"
+        return Message("NotReadyWithTraffic", text, revision=name, seconds=seconds)
+    text = f"{name} was not ready again for {seconds:.0f} s"
+    return Message("NotReadyAfterRestart", text, revision=name, seconds=seconds)

@@ -8,6 +8,7 @@ from types import MappingProxyType
 from sluice_operator.api.scalars import format_duration
 from sluice_operator.api.v1alpha1 import OnInconclusive, OnNoData, OnTimeout, Spec, Step
 from sluice_operator.judge.update import reset_safety
+from sluice_operator.message import Message
 from sluice_operator.rollout.gates import find_objectives, find_unproven, format_unproven
 from sluice_operator.rollout.rules.promotion import start_promotion
 from sluice_operator.rollout.rules.result import (
@@ -35,12 +36,9 @@ def advance(
     weight = 100 if to >= len(steps) else steps[to].set_weight or status.weight
     missing = find_unproven(status, find_objectives(spec))
     if missing and weight > spec.strategy.max_weight_before_objectives and not by_hand:
-        return pause_rollout(
-            status,
-            now,
-            PauseReason.UNPROVEN,
-            f"Weight {weight} waits for proof of safety by {', '.join(missing)}",
-        )
+        text = f"Weight {weight} waits for proof of safety by {', '.join(missing)}"
+        message = Message("Unproven", text, weight=weight, gates=missing)
+        return pause_rollout(status, now, PauseReason.UNPROVEN, message)
     if to >= len(steps):
         return start_promotion(status, now)
     return _enter_step(spec, status, now, to)
@@ -63,7 +61,16 @@ def _enter_step(spec: Spec, status: Status, now: datetime, to: int) -> RuleResul
         drift_since=None,
         blind_since=None,
     )
-    title = f"Step {to + 1} of {len(spec.strategy.plan)}: {step.title}"
+    steps = len(spec.strategy.plan)
+    title = Message(
+        "StepStarted",
+        f"Step {to + 1} of {steps}: {step.title}",
+        step=to + 1,
+        steps=steps,
+        name=step.name,
+        kind=step.kinds[0],
+        percent=step.mirror.percent if step.mirror else step.set_weight,
+    )
     return with_event(_reset_safety(going, step), now, "StepStarted", title)
 
 
@@ -86,12 +93,12 @@ def wait_for_router(spec: Spec, status: Status, seen: Observation) -> RuleResult
     if status.drift_since is None:
         return None
     if is_routing_stalled(spec, status, seen.serving, seen.now):
-        message = (
-            "The router does not apply the desired traffic: "
-            f"{seen.serving.error or 'its routes differ'}"
-        )
+        error = seen.serving.error
+        text = f"The router does not apply the desired traffic: {error or 'its routes differ'}"
+        message = Message("TrafficDrift", text, detail=error)
         return pause_rollout(status, seen.now, PauseReason.TRAFFIC_DRIFT, message)
-    return stay(status, f"Waiting for the router to report weight {status.weight}")
+    text = f"Waiting for the router to report weight {status.weight}"
+    return stay(status, Message("WaitingForRouter", text, weight=status.weight))
 
 
 def is_routing_stalled(spec: Spec, status: Status, serving: ServingStatus, now: datetime) -> bool:
@@ -113,16 +120,25 @@ def wait_for_metrics(spec: Spec, status: Status, seen: Observation) -> RuleResul
         for name, state in status.gates.items()
         if state.blind_since and any(gate.name == name for gate in spec.gates)
     ]
-    waiting = f"Waiting for metrics: {'; '.join(state.error for _, state in blind)}"
+    errors = tuple(state.error for _, state in blind)
+    text = f"Waiting for metrics: {'; '.join(errors)}"
+    waiting = Message("WaitingForMetrics", text, detail=errors)
     if seen.now - status.blind_since <= spec.no_data_limit:
         return stay(status, waiting)
     for gate, state in blind:
         if gate.on_no_data is OnNoData.ROLLBACK:
-            limit = format_duration(spec.no_data_limit)
-            cause = f"{gate.name} has had no metrics for {limit}: {state.error}"
+            limit = spec.no_data_limit
+            text = f"{gate.name} has had no metrics for {format_duration(limit)}: {state.error}"
+            cause = Message(
+                "MetricsTimeout",
+                text,
+                gate=gate.name,
+                limit=limit.total_seconds(),
+                detail=state.error,
+            )
             return start_rollback(status, seen.now, Outcome.ROLLED_BACK, cause)
     if any(gate.on_no_data is OnNoData.PAUSE for gate, _ in blind):
-        message = "No metrics for longer than noDataLimit; see the gates"
+        message = Message("NoMetrics", "No metrics for longer than noDataLimit; see the gates")
         return pause_rollout(status, seen.now, PauseReason.NO_METRICS, message)
     return stay(status, waiting)
 
@@ -146,13 +162,13 @@ def _finish_step(spec: Spec, status: Status, step: Step, now: datetime) -> RuleR
 def _run_pause(spec: Spec, status: Status, step: Step, now: datetime) -> RuleResult:
     assert step.pause is not None
     if step.pause.duration is None:
-        return pause_rollout(
-            status, now, PauseReason.STEP, "Waiting for Resume: the step has no duration"
-        )
+        message = Message("WaitingForResume", "Waiting for Resume: the step has no duration")
+        return pause_rollout(status, now, PauseReason.STEP, message)
     left = step.pause.duration - status.time_in_step(now)
     if left <= timedelta(0):
         return _finish_step(spec, status, step, now)
-    return stay(status, f"Pausing for another {_format_seconds(left)}")
+    text = f"Pausing for another {_format_seconds(left)}"
+    return stay(status, Message("Pausing", text, seconds=left.total_seconds()))
 
 
 def _run_analysis(spec: Spec, status: Status, step: Step, now: datetime) -> RuleResult:
@@ -164,14 +180,16 @@ def _run_analysis(spec: Spec, status: Status, step: Step, now: datetime) -> Rule
         return _finish_step(spec, status, step, now)
     if not missing:
         left = analysis.min_duration - spent
-        return stay(status, f"All gates are safe; staying for another {_format_seconds(left)}")
-    if spent < analysis.max_duration:
-        left = analysis.max_duration - spent
-        return stay(
-            status, f"Waiting for {format_unproven(status, missing)}; {_format_seconds(left)} left"
-        )
-    limit = format_duration(analysis.max_duration)
-    message = f"{format_unproven(status, missing)} undecided after {limit}"
+        text = f"All gates are safe; staying for another {_format_seconds(left)}"
+        return stay(status, Message("WaitingForMinDuration", text, seconds=left.total_seconds()))
+    gates, limit = format_unproven(status, missing), analysis.max_duration
+    if spent < limit:
+        left = limit - spent
+        text = f"Waiting for {gates}; {_format_seconds(left)} left"
+        message = Message("WaitingForGates", text, seconds=left.total_seconds(), detail=gates)
+        return stay(status, message)
+    text = f"{gates} undecided after {format_duration(limit)}"
+    message = Message("Inconclusive", text, limit=limit.total_seconds(), detail=gates)
     match analysis.on_inconclusive:
         case OnInconclusive.PAUSE:
             return pause_rollout(status, now, PauseReason.INCONCLUSIVE, message)
@@ -185,8 +203,9 @@ def _run_approval(spec: Spec, status: Status, step: Step, now: datetime) -> Rule
     approval = step.approval
     assert approval is not None
     if approval.timeout is None or status.time_in_step(now) < approval.timeout:
-        return stay(status, "Waiting for approval (Promote)")
-    message = f"No approval within {format_duration(approval.timeout)}"
+        return stay(status, Message("WaitingForApproval", "Waiting for approval (Promote)"))
+    text = f"No approval within {format_duration(approval.timeout)}"
+    message = Message("Unapproved", text, limit=approval.timeout.total_seconds())
     if approval.on_timeout is OnTimeout.ROLLBACK:
         return start_rollback(status, now, Outcome.ROLLED_BACK, message)
     return pause_rollout(status, now, PauseReason.UNAPPROVED, message)

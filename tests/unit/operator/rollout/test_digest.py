@@ -1,0 +1,242 @@
+"""Digests do not depend on wording, and the records of earlier versions replay exactly.
+
+The files in `earlier/` were written by the commits in their names, and must not be regenerated.
+Each line is a journal entry. Those of 01d0ac0 also have the entry of `status.decisions` (`shown`)
+and the status of the ModelDeployment (`stored`). Those of 3f53815 have the texts that differ.
+"""
+
+import hashlib
+import json
+import lzma
+import pickle
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from functools import cache
+from pathlib import Path
+
+import pytest
+from pydantic import TypeAdapter
+from sluice_cli.history.verify_record import find_mismatch
+from sluice_operator.controller.journal import JournalEncoder
+from sluice_operator.controller.reconcile_result import ReconcileResult, decision_to_dict
+from sluice_operator.controller.reconciler import WAITING_FOR_GATEWAY, WAITING_FOR_NAME
+from sluice_operator.controller.restore import parse_status
+from sluice_operator.message import Message, get_code
+from sluice_operator.rollout import digest
+from sluice_operator.rollout.decide import decide
+from sluice_operator.rollout.digest import compute_digest, compute_digest_v1
+from sluice_operator.rollout.frozen_texts import WAITING_CODES, WORDINGS
+from sluice_operator.rollout.gates import format_findings
+from sluice_operator.rollout.replay import (
+    entry_from_dict,
+    replay_entries,
+    status_from_json,
+    status_to_json,
+)
+from sluice_operator.rollout.status import Phase, Status, list_texts
+from support.rollout.specs import NOW, sight, spec, status, window
+from support.rollout.texts import list_codes
+
+COMMITS = ("01d0ac0", "3f53815")
+DIGEST_OF_ALL_V2_DIGESTS = "87cbe1384f14e81a"
+"""If this changes, records with digests of version 2 no longer replay."""
+
+
+@cache
+def read_lines(commit="01d0ac0"):
+    path = Path(__file__).with_name("earlier") / f"passes-{commit}.jsonl.xz"
+    return [json.loads(line) for line in lzma.decompress(path.read_bytes()).splitlines()]
+
+
+@cache
+def read_entries(commit="01d0ac0"):
+    return [entry_from_dict(line) for line in read_lines(commit)]
+
+
+@cache
+def decide_recorded_passes():
+    """Decide each recorded pass with the current code and wording."""
+    return [
+        ReconcileResult(
+            spec=one.spec,
+            before=one.before,
+            seen=one.seen,
+            decision=decide(one.spec, one.before, one.seen),
+        )
+        for one in replay_entries(read_entries())
+    ]
+
+
+def record(encoder, plan, before, seen):
+    """Decide one pass, and return its journal entry and the status."""
+    after = decide(plan, before, seen).status
+    return entry_from_dict(json.loads(encoder.line(plan, before, seen, after, "").text)), after
+
+
+def reword_everything(monkeypatch):
+    create = Message.__new__
+
+    def reword(cls, code, _text, /, **params):
+        return create(cls, code, f"Reworded {code}", **params)
+
+    monkeypatch.setattr(Message, "__new__", reword)
+
+
+def parse_stored(stored):
+    return parse_status(
+        {"metadata": {"name": "churn", "resourceVersion": "9999"}, "status": stored}
+    )
+
+
+@pytest.mark.parametrize("commit", COMMITS)
+@pytest.mark.parametrize("is_reworded", [False, True])
+def test_earlier_records_replay_exactly(commit, is_reworded, monkeypatch):
+    if is_reworded:
+        reword_everything(monkeypatch)
+    replay = list(replay_entries(read_entries(commit)))
+    assert len(replay) == len(read_lines(commit)) > 20
+    assert [one.decision.status.message for one in replay if not one.equal] == []
+
+
+def test_decisions_that_an_earlier_run_shows_are_verified_after_rewording(monkeypatch):
+    reword_everything(monkeypatch)
+    pairs = list(zip(read_lines(), replay_entries(read_entries()), strict=True))
+    assert {find_mismatch(line["shown"], replayed) for line, replayed in pairs} == {""}
+    line, replayed = pairs[0]
+    assert find_mismatch(line["shown"] | {"message": "edited"}, replayed).startswith("message")
+
+
+def test_the_earlier_records_reach_exactly_the_codes_that_have_a_frozen_text():
+    texts = [
+        text
+        for result in decide_recorded_passes()
+        for text in (
+            *(text for _, text in list_texts(result.after)),
+            *(event.message for event in result.decision.events),
+            *(format_findings(state) for state in result.after.gates.values()),
+        )
+    ]
+    codes = set(list_codes(tuple(texts)))
+    assert all(wording.templates.keys() == codes for wording in WORDINGS)
+
+
+def test_every_text_that_a_decision_adds_has_a_code():
+    for result in decide_recorded_passes():
+        inherited = {text for _, text in list_texts(result.before)}
+        added = [text for _, text in list_texts(result.after) if text not in inherited]
+        assert all(map(get_code, [*added, *(event.message for event in result.decision.events)]))
+
+
+def test_rewording_changes_no_digest_of_version_2(monkeypatch):
+    results = decide_recorded_passes()
+    reword_everything(monkeypatch)
+    reworded = [decide(one.spec, one.before, one.seen).status for one in results]
+    assert reworded[0].message != results[0].after.message
+    digests = [compute_digest(one) for one in reworded]
+    assert digests == [compute_digest(one.after) for one in results]
+    assert hashlib.sha256("".join(digests).encode()).hexdigest()[:16] == DIGEST_OF_ALL_V2_DIGESTS
+
+
+def test_errors_of_other_components_are_not_in_the_digest():
+    one, other = (
+        decide(spec(), status(), sight(replace(window(), error=error))).status
+        for error in ("timeout", "timed out")
+    )
+    assert one.gates["errors"].error != other.gates["errors"].error
+    assert compute_digest(one) == compute_digest(other)
+
+
+def nest(inner):
+    return Message("CandidateRemoved", "text", revision="a", detail=inner)
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"message": nest(Message("Pausing", "text", seconds=5.0))},
+        {"message": nest(Message("Baking", "text", seconds=5.000001))},
+        {"message": Message("Failed", "text", **nest(Message("Baking", "", seconds=5.0)).params)},
+        {"message": "text"},
+        {"weight": 11},
+        {"phase": Phase.PROMOTING},
+        {"stable_silent_since": NOW},
+    ],
+    ids=["inner code", "number", "code", "no code", "weight", "phase", "timer"],
+)
+def test_a_changed_decision_changes_the_digest(changes):
+    decided = status(message=nest(Message("Baking", "text", seconds=5.0)))
+    assert compute_digest(replace(decided, **changes)) != compute_digest(decided)
+
+
+def test_a_new_status_field_changes_no_digest(monkeypatch):
+    @dataclass(frozen=True, kw_only=True)
+    class LaterStatus(Status):
+        added: int = 0
+
+    before = compute_digest(Status(deployment="a")), compute_digest_v1(Status(deployment="a"))
+    monkeypatch.setattr(digest, "_STATUS", TypeAdapter(LaterStatus))
+    later = LaterStatus(deployment="a", added=7)
+    assert (compute_digest(later), compute_digest_v1(later)) == before
+
+
+def test_codes_and_parameters_survive_json_and_pickle():
+    for result in decide_recorded_passes():
+        expected = compute_digest(result.after)
+        assert compute_digest(status_from_json(status_to_json(result.after))) == expected
+        assert compute_digest(pickle.loads(pickle.dumps(result.after))) == expected
+
+
+def test_codes_survive_in_the_status_of_the_object():
+    def codes(one):
+        return {path: get_code(text) for path, text in list_texts(replace(one, gates={}))}
+
+    results = [one for one in decide_recorded_passes() if one.decision.events]
+    for result in results:
+        assert codes(parse_stored(result.view.to_dict({"metadata": {}}))) == codes(result.after)
+
+
+def test_a_record_continues_after_an_upgrade_and_replays_after_rewording(monkeypatch):
+    entries = []
+    for line, old in list(zip(read_lines(), decide_recorded_passes(), strict=True))[::4]:
+        entries.append(replace(entry_from_dict(line), before=old.before, spec=old.spec))
+        restored, encoder = parse_stored(line["stored"]), JournalEncoder()
+        for seconds in (1, 2):
+            seen = replace(old.seen, now=old.seen.now + timedelta(seconds=seconds))
+            entry, restored = record(encoder, old.spec, restored, seen)
+            entries.append(entry)
+    reword_everything(monkeypatch)
+    assert {(one.version, one.equal) for one in replay_entries(entries)} == {(1, True), (2, True)}
+
+
+def test_rewording_does_not_look_like_a_gap_in_a_new_record(monkeypatch):
+    first, after = record(JournalEncoder(), spec(), status(), sight())
+    second, _ = record(JournalEncoder(), spec(), after, sight())
+    reword_everything(monkeypatch)
+    assert [(one.equal, one.resumed) for one in replay_entries([first, second])] == [
+        (True, False)
+    ] * 2
+
+
+def test_decisions_that_a_new_run_shows_are_verified_by_code(monkeypatch):
+    seen = sight(replace(window(), stable=None))
+    entry, _ = record(JournalEncoder(), spec(), status(), seen)
+    decision = decide(spec(), status(), seen)
+    shown = decision_to_dict(
+        ReconcileResult(spec=spec(), before=status(), seen=seen, decision=decision)
+    )
+    assert (shown["code"], shown["gates"][0]["errorCode"]) == ("WaitingForMetrics", "MissingCounts")
+    reword_everything(monkeypatch)
+    (replayed,) = replay_entries([entry])
+    assert find_mismatch(shown, replayed) == ""
+    assert find_mismatch(shown | {"code": "Serving"}, replayed).startswith("code")
+
+
+def test_a_wait_that_an_earlier_version_stored_gets_its_code():
+    restored = [parse_stored({"phase": "RolledBack", "message": text}) for text in WAITING_CODES]
+    codes = [get_code(one.message) for one in restored]
+    assert codes == [WAITING_FOR_GATEWAY.code, WAITING_FOR_NAME.code]
+
+
+def test_an_unknown_digest_version_is_rejected():
+    with pytest.raises(ValueError, match="version"):
+        entry_from_dict(read_lines()[0] | {"version": 3})
