@@ -182,7 +182,7 @@ def _build_rows(
     assert origin is not None, "every table that was read has one"
     lines, first = list(origin[:count]), frame.head(count)
     if problems := list(_find_unreadable(first, lines, columns)):
-        raise DataError(_join_problems(problems))
+        raise DataError(_join_problems(problems), code="TypeMismatch")
     for line, row in zip(lines, first.to_dict("records"), strict=True):
         yield Row(line=line, inputs=build_inputs(row, datatypes))
 

@@ -69,7 +69,10 @@ class TableRow:
             LedgerError: One is empty.
         """
         for name in (name for name in columns if not self.values[name]):
-            raise LedgerError(f"{self.location}: {name} is empty; fill it in, or remove the line")
+            raise LedgerError(
+                f"{self.location}: {name} is empty; fill it in, or remove the line",
+                code="EmptyValue",
+            )
 
 
 def read_csv_table(
@@ -89,7 +92,9 @@ def read_csv_table(
     content, state = _read_content(file)
     text = _JOINTS.sub("", _decode(file, content, encoding))
     if not text.strip():
-        raise LedgerError(f"{file}: the file is empty; write it again, or name another one")
+        raise LedgerError(
+            f"{file}: the file is empty; write it again, or name another one", code="EmptyFile"
+        )
     if state.st_size > len(content) or not text.endswith(("\n", "\r")):
         last = text.count("\n") + 1
         _check_is_complete(f"{file}:{last}", len(content), state)
@@ -103,7 +108,10 @@ def _read_content(file: Path) -> tuple[bytes, os.stat_result]:
         content = opened.read(MAX_BYTES + 1)
         state = os.fstat(opened.fileno())
     if len(content) > MAX_BYTES:
-        raise LedgerError(f"{file}: longer than {MAX_BYTES >> 20} MiB; cut it into several files")
+        raise LedgerError(
+            f"{file}: longer than {MAX_BYTES >> 20} MiB; cut it into several files",
+            code="FileTooLarge",
+        )
     return content, state
 
 
@@ -114,7 +122,8 @@ def _check_is_complete(last_line: str, size: int, state: os.stat_result) -> None
     if state.st_size > size:
         raise LedgerError(
             f"{last_line}: the file is still being written; hand it in once it is complete"
-            " (nothing of it was taken)"
+            " (nothing of it was taken)",
+            code="FileStillWritten",
         )
     if time.time() - state.st_mtime < _FRESH_SECONDS:
         print_warning(
@@ -126,7 +135,7 @@ def _check_is_complete(last_line: str, size: int, state: os.stat_result) -> None
 def _decode(file: Path, content: bytes, encoding: str | None) -> str:
     for mark, what in _BINARY_FORMATS:
         if content.startswith(mark):
-            raise LedgerError(f"{file}: is {what}")
+            raise LedgerError(f"{file}: is {what}", code="UnsupportedFileFormat")
     marked = next((found for mark, found in _BYTE_ORDER_MARKS if content.startswith(mark)), None)
     name = marked or encoding or _guess_encoding(content)
     # bytes that are no UTF-8 may stand in a column that is not asked for
@@ -134,10 +143,12 @@ def _decode(file: Path, content: bytes, encoding: str | None) -> str:
     try:
         return content.decode(name, errors).removeprefix("\ufeff")
     except LookupError:
-        raise LedgerError(f"--encoding {name}: unknown; write for example cp1252") from None
+        raise LedgerError(
+            f"--encoding {name}: unknown; write for example cp1252", code="UnknownEncoding"
+        ) from None
     except UnicodeError as broken:
         raise LedgerError(
-            f"{file}: cannot be read as {name} ({broken}); save it as UTF-8"
+            f"{file}: cannot be read as {name} ({broken}); save it as UTF-8", code="InvalidEncoding"
         ) from None
 
 
@@ -162,7 +173,8 @@ def _read_rows(file: Path, text: str, separator: str) -> Iterator[Row]:
             number = reader.line_num + 1
     except csv.Error as broken:
         raise LedgerError(
-            f"{file}:{number}: cannot be read ({broken}); write it as CSV in UTF-8"
+            f"{file}:{number}: cannot be read ({broken}); write it as CSV in UTF-8",
+            code="InvalidCsv",
         ) from broken
 
 
@@ -184,7 +196,9 @@ def _find_header(file: Path, text: str, columns: Sequence[str]) -> tuple[str, in
         if first and has_names
         else f"add a first line with the names of the columns: {names}"
     )
-    raise LedgerError(f"{file}: no column {missing} in the first line{shown}; {advice}")
+    raise LedgerError(
+        f"{file}: no column {missing} in the first line{shown}; {advice}", code="MissingColumn"
+    )
 
 
 def _split_first_line(file: Path, text: str) -> tuple[str, list[str]]:
@@ -241,11 +255,14 @@ def _parse_rows(
 
 def _check_cells(location: str, cells: Sequence[str], width: int) -> None:
     if any(_END_MARK in cell for cell in cells):
-        raise LedgerError(f"{location}: a quote is opened and never closed; write it twice")
+        raise LedgerError(
+            f"{location}: a quote is opened and never closed; write it twice", code="UnclosedQuote"
+        )
     if any(cell.strip() for cell in cells[width:]):
         raise LedgerError(
             f"{location}: has more values than there are columns; put quotes around a value"
-            " with a comma"
+            " with a comma",
+            code="TooManyValues",
         )
 
 
@@ -253,7 +270,8 @@ def _check_agreement(location: str, name: str, cells: Iterator[tuple[str, str]])
     """A column may stand twice, as after a join, if it says the same."""
     if len({cell.strip() for column, cell in cells if column == _normalize_name(name)}) > 1:
         raise LedgerError(
-            f"{location}: the column {name} stands twice, with two values; rename or remove one"
+            f"{location}: the column {name} stands twice, with two values; rename or remove one",
+            code="DuplicateColumn",
         )
 
 
@@ -264,7 +282,8 @@ def _check_is_no_header(location: str, values: Mapping[str, str], columns: Seque
         raise LedgerError(
             f"{location}: {columns[0]} is {text!r}, the name of a column and no id; remove the"
             " line, or hand in each file by itself if several were joined (nothing of this one was"
-            " taken)"
+            " taken)",
+            code="RepeatedHeader",
         )
 
 
@@ -277,6 +296,7 @@ def _parse_values(
         if _UNREADABLE.search(value):
             raise LedgerError(
                 f"{location}: {name} cannot be read as UTF-8; save the file as UTF-8, or name its"
-                " encoding, for example --encoding cp1252"
+                " encoding, for example --encoding cp1252",
+                code="InvalidEncoding",
             )
     return values

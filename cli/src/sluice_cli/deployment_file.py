@@ -51,7 +51,8 @@ def write_deployment(name: str, file: Path | None, workspace: Path) -> None:
     if version is None:
         raise ModelNotFoundError(
             f"{workspace}: no model {name} is registered there; run `sluice train`, or pass the"
-            " right --workspace"
+            " right --workspace",
+            code="ModelNotRegistered",
         )
     uri = f"models:/{name}/{version.version}"
     file = file or Path(f"{name}.yaml")
@@ -63,7 +64,9 @@ def write_deployment(name: str, file: Path | None, workspace: Path) -> None:
         model, advice = _read_model(file), f"name {uri} in it"
         if model and model.uri.startswith(f"models:/{name}@"):
             advice = f"it follows {model.uri}, so apply it"
-        raise ProjectError(f"{file}: exists; {advice}, or give another file with --file") from None
+        raise ProjectError(
+            f"{file}: exists; {advice}, or give another file with --file", code="FileExists"
+        ) from None
     said = f"{file}: written; run `sluice up`, then `sluice apply -f {shown}`"
     console.print(said, markup=False, soft_wrap=True)
 

@@ -77,6 +77,6 @@ def parse_source(given: Mapping[str, str], folder: Path) -> Source:
         if problem.path[0] == "source"
     ]
     if problems:
-        raise ProjectError("\n".join(problems))
+        raise ProjectError("\n".join(problems), code="InvalidSource")
     source: Source = found.sections["source"]
     return source

@@ -24,6 +24,7 @@ def open_home(folder: Path) -> Home:
                 return home
             raise ExternalError(
                 f"{folder}: an earlier version of sluice is up there; run `sluice down`, then"
-                " `sluice up`"
+                " `sluice up`",
+                code="OldVersionRunning",
             ) from busy
     return home

@@ -89,10 +89,13 @@ def record_action(target: Target, name: str, verb: str, reason: str, output: Out
         SpecError: The reason is missing or too long, or the incident does not take the action.
     """
     if verb == IncidentVerb.NOTE and not reason.strip():
-        raise SpecError(f"{name}: a note needs a text; give it with -m")
+        raise SpecError(f"{name}: a note needs a text; give it with -m", code="MissingOption")
     reason = os.fsencode(reason).decode(errors="backslashreplace")
     if len(reason) > MAX_REASON:
-        raise SpecError(f"-m has {len(reason):,} characters; shorten it to {MAX_REASON:,}")
+        raise SpecError(
+            f"-m has {len(reason):,} characters; shorten it to {MAX_REASON:,}",
+            code="MessageTooLong",
+        )
     if target.is_cluster:
         cluster, namespace = log_in(target)
         place, user = Rollouts(cluster=cluster, namespace=namespace), cluster.whoami()
@@ -127,7 +130,9 @@ def append_action(place: Rollouts, name: str, action: IncidentAction) -> Inciden
                 written = place.cluster.replace(INCIDENT, {**body, "spec": spec})
                 return parse_object(Incident, written)
         except ForbiddenError as refused:
-            raise ForbiddenError(f"{refused}; the role sluice-releaser allows it") from refused
+            raise ForbiddenError(
+                f"{refused}; the role sluice-releaser allows it", code=refused.code
+            ) from refused
     raise ConflictError(f"{name}: others keep changing it, so nothing was recorded; try again")
 
 
@@ -135,18 +140,28 @@ def _check_action(incident: Incident, verb: IncidentVerb) -> None:
     name, actions = incident.metadata.name, incident.spec.actions
     is_closed = _is_ending(incident)
     if is_closed and verb is not IncidentVerb.NOTE:
-        raise SpecError(f"{name}: closed already; `sluice incidents note` still adds to its record")
+        raise SpecError(
+            f"{name}: closed already; `sluice incidents note` still adds to its record",
+            code="IncidentClosed",
+        )
     if len(actions) >= MAX_ACTIONS:
-        raise SpecError(f"{name}: its record is full, with {MAX_ACTIONS} actions")
+        raise SpecError(
+            f"{name}: its record is full, with {MAX_ACTIONS} actions", code="TooManyActions"
+        )
     if len(actions) == MAX_ACTIONS - 1 and not is_closed and verb is not IncidentVerb.CLOSE:
-        raise SpecError(f"{name}: the last of its {MAX_ACTIONS} actions is kept for `close`")
+        raise SpecError(
+            f"{name}: the last of its {MAX_ACTIONS} actions is kept for `close`",
+            code="TooManyActions",
+        )
 
 
 def _find_incident(place: Rollouts, name: str) -> Object:
     body = place.cluster.get(INCIDENT, place.namespace, name)
     if body is None:
         known = list_objects(place, INCIDENT)
-        raise SpecError(f"{name}: no such incident; {suggest_names(name, known)}")
+        raise SpecError(
+            f"{name}: no such incident; {suggest_names(name, known)}", code="IncidentNotFound"
+        )
     return body
 
 

@@ -109,7 +109,8 @@ def open_named_ledger(folder: Path, url: str | None) -> Ledger:
         if file and not file.exists():
             raise LedgerError(
                 f"there is no ledger at {file.resolve()}; correct the path after --ledger, or leave"
-                " --ledger out for the ledger of the installation"
+                " --ledger out for the ledger of the installation",
+                code="LedgerNotFound",
             )
         return open_ledger(url)
     home = Home(root=folder)
@@ -157,7 +158,10 @@ def _parse_label(line: TableRow, *, correct: bool) -> Label:
 def _parse_event(line: TableRow) -> KpiEvent:
     value = parse_number(text := line.values["value"])
     if value is None:
-        raise LedgerError(f"{line.location}: value {text!r} is not a number; write it like 12.5")
+        raise LedgerError(
+            f"{line.location}: value {text!r} is not a number; write it like 12.5",
+            code="InvalidNumber",
+        )
     return KpiEvent(
         event_id=_parse_id(line, "event_id"),
         request_id=_parse_id(line, "request_id"),
@@ -174,7 +178,8 @@ def _parse_id(line: TableRow, column: str) -> str:
         raise LedgerError(
             f"{line.location}: {column} is {text!r}, a long number that a spreadsheet has rounded;"
             " import that column as text, or take the file from before (nothing of this one was"
-            " taken)"
+            " taken)",
+            code="RoundedId",
         )
     return text
 
@@ -204,7 +209,7 @@ def _check_long_ids(lines: Iterable[TableRow], column: str) -> Collection[str]:
         " from before"
     )
     if len(ends) >= _PROOF:
-        raise LedgerError(f"{message} (nothing of this one was taken)")
+        raise LedgerError(f"{message} (nothing of this one was taken)", code="RoundedId")
     print_warning(message)
     return first.keys()
 
@@ -218,7 +223,8 @@ def _parse_row(line: TableRow) -> int:
     if whole is None or int(whole[1]) > MAX_ROW:
         raise LedgerError(
             f"{line.location}: row is {text!r}; write the position of the row in its request,"
-            " from 0, or leave it empty"
+            " from 0, or leave it empty",
+            code="InvalidRowIndex",
         )
     return int(whole[1])
 
@@ -269,7 +275,8 @@ def _check_row_numbers(labels: Sequence[LocatedRecord[Label]], *, has_rows: bool
         message = f"{labels[0].location}: the rows of every request count from 1; count from 0"
         if max(rows[longest]) >= _SURE_ROWS:
             raise LedgerError(
-                f"{message}, or add the label of a row 0 (nothing of this file was taken)"
+                f"{message}, or add the label of a row 0 (nothing of this file was taken)",
+                code="OneBasedRowIndex",
             )
         print_warning(f"{message}, unless the first rows are meant to have no label")
 
@@ -285,7 +292,8 @@ def _check_one_label_per_row(labels: Iterable[LocatedRecord[Label]]) -> None:
             raise LedgerError(
                 f"{one.location}: {_format_request_row(one.record)} is {label!r} here and"
                 f" {before!r} in line {line}; keep the line that is true (nothing of this file"
-                " was taken)"
+                " was taken)",
+                code="ConflictingLabels",
             )
 
 
@@ -293,7 +301,9 @@ def _check_records(records: Sequence[LocatedRecord[Record]]) -> None:
     _, refusals = validate_records(one.record for one in records)
     if refusals:
         location, reason = records[refusals[0].index].location, refusals[0].reason
-        raise LedgerError(f"{location}: {reason} (nothing of this file was taken)")
+        raise LedgerError(
+            f"{location}: {reason} (nothing of this file was taken)", code="InvalidRecord"
+        )
 
 
 def submit_records(
@@ -343,7 +353,7 @@ def submit_records(
     if ids and counts["unanswered"] == len(ids):
         _warn_about_ids(what, ids)
     if refused:
-        raise LedgerError(_format_refusals(what, refused))
+        raise LedgerError(_format_refusals(what, refused), code="RecordsRejected")
     return counts["contradicting"]
 
 

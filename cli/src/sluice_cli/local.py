@@ -102,7 +102,8 @@ def _stop_process(pid: int, home: Home) -> None:
         signal.pidfd_send_signal(process, signal.SIGTERM)
         if not select.select([process], [], [], STOP_SECONDS)[0]:
             raise ExternalError(
-                f"pid {pid} has not stopped within {STOP_SECONDS:.0f} s; see {home.root / 'logs'}"
+                f"pid {pid} has not stopped within {STOP_SECONDS:.0f} s; see {home.root / 'logs'}",
+                code="StopTimeout",
             )
     finally:
         os.close(process)
@@ -137,7 +138,8 @@ def _resolve_project(wanted: ModelDeployment, file: Path) -> ModelDeployment:
     if retraining.project and not Path(retraining.project).is_file():
         raise SpecError(
             f"{wanted.metadata.name}: spec.retraining.project: {retraining.project} is no file;"
-            " name the project file, relative to the file that is applied"
+            " name the project file, relative to the file that is applied",
+            code="ProjectFileNotFound",
         )
     spec = wanted.spec.model_copy(update={"retraining": retraining})
     return wanted.model_copy(update={"spec": spec})
@@ -157,7 +159,7 @@ def apply_all(home: Home, wanted: Documents) -> Iterator[str]:
             if one in wanted.deployments:
                 _check_access(home, one.spec.access)
         except SpecError as broken:
-            raise SpecError(f"{one.metadata.name}: {broken}") from broken
+            raise SpecError(f"{one.metadata.name}: {broken}", code=broken.code) from broken
     for template in wanted.templates:
         home.save_template(template)
         yield f"{template.kind.lower()}/{template.metadata.name}"
@@ -168,7 +170,7 @@ def apply_all(home: Home, wanted: Documents) -> Iterator[str]:
 
 def _check_access(home: Home, access: Access | None) -> None:
     if access is None and _is_exposed(home):
-        raise SpecError(*UNDECLARED.problems)
+        raise SpecError(*UNDECLARED.problems, code="AccessUndeclared")
     if access and access.oidc:
         normalize_oidc(access.oidc)
 
@@ -202,7 +204,9 @@ def delete_object(name: str, folder: Path) -> None:
     template = _TEMPLATES.get(kind.lower())
     if template is None:
         known = ", ".join((_DEPLOYMENT, *_TEMPLATES))
-        raise SpecError(f"{name}: there is no kind {kind!r}; the kinds are {known}")
+        raise SpecError(
+            f"{name}: there is no kind {kind!r}; the kinds are {known}", code="UnknownKind"
+        )
     home.delete_template(template, plain)
     print_line(f"{template.lower()}/{plain} deleted")
 
@@ -264,10 +268,11 @@ def wait_until_listening(home: Home, pid: int, ended: Callable[[], bool], log: S
     deadline = time.monotonic() + START_SECONDS
     while (read_json(home.endpoint) or {}).get("pid") != pid:
         if ended():
-            raise ExternalError(f"sluice did not come up:\n{log.last_lines()}")
+            raise ExternalError(f"sluice did not come up:\n{log.last_lines()}", code="StartFailed")
         if time.monotonic() > deadline:
             raise ExternalError(
                 f"sluice was still starting after {START_SECONDS:.0f} s and was stopped; where the"
-                f" machine is busy, run `sluice up --foreground`, which waits:\n{log.last_lines()}"
+                f" machine is busy, run `sluice up --foreground`, which waits:\n{log.last_lines()}",
+                code="StartTimeout",
             )
         time.sleep(0.05)

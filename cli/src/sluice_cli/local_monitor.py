@@ -35,7 +35,8 @@ def run_monitor(home: Home, workspace: Path, metrics_port: int | None) -> Iterat
                 stack.enter_context(closing(serve_metrics(controller, metrics_port, flags=flags)))
             except OSError as refused:
                 raise ExternalError(
-                    f"--metrics-port {metrics_port}: {refused.strerror}; name a free port"
+                    f"--metrics-port {metrics_port}: {refused.strerror}; name a free port",
+                    code="PortTaken",
                 ) from refused
         stop = threading.Event()
         thread = threading.Thread(target=controller.run, args=(stop,), name="monitor", daemon=True)

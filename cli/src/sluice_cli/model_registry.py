@@ -45,7 +45,8 @@ def open_workspace(workspace: Path) -> Any:
     if store is None or not store.exists():
         raise ModelNotFoundError(
             f"{workspace}: nothing was trained there yet; run `sluice train`, or pass the right"
-            " --workspace"
+            " --workspace",
+            code="EmptyWorkspace",
         )
     return connect(uri)
 
@@ -59,13 +60,15 @@ def build_resolver(uri: str) -> Resolve:
         named = parse_version(revision.uri)
         if named is None:
             raise ModelNotFoundError(
-                f"{revision.name}: {revision.uri!r} names no version; write models:/NAME/NUMBER"
+                f"{revision.name}: {revision.uri!r} names no version; write models:/NAME/NUMBER",
+                code="InvalidModelUri",
             )
         version = version_by_number(connect(uri), named.name, named.version)
         if version is None:
             raise ModelNotFoundError(
                 f"{revision.name}: {uri} has no version {named.version} of {named.name}; "
-                "run `sluice train`, or pass the right --workspace"
+                "run `sluice train`, or pass the right --workspace",
+                code="ModelVersionNotFound",
             )
         return _check_digest(revision, folder_of(version), version.digest)
 
@@ -77,10 +80,11 @@ def _check_digest(revision: Revision, folder: Path, digest: str) -> Path:
     try:
         found = read_manifest(folder).digest
     except PackageError as broken:
-        raise ModelNotFoundError(f"{revision.name}: {broken}") from broken
+        raise ModelNotFoundError(f"{revision.name}: {broken}", code=broken.code) from broken
     if digest and found != digest:
         raise ModelNotFoundError(
-            f"{revision.name}: {folder} is {found}, but {digest} was registered; train it again"
+            f"{revision.name}: {folder} is {found}, but {digest} was registered; train it again",
+            code="DigestMismatch",
         )
     return folder
 
@@ -140,12 +144,13 @@ class WorkspaceRegistry:
         if store is not None and not store.exists():
             raise RegistryError(
                 f"{store.parent}: nothing was trained there yet; run `sluice train`, or pass the"
-                " right --workspace to `sluice up`"
+                " right --workspace to `sluice up`",
+                code="EmptyWorkspace",
             )
         try:
             self._client = self._client or connect(self._uri)
         except RegistrationError as away:
-            raise RegistryError(str(away)) from away
+            raise RegistryError(str(away), code=away.code) from away
         from mlflow.exceptions import MlflowException  # noqa: PLC0415 - slow to import
 
         try:

@@ -24,7 +24,10 @@ def export_bundle(
 ) -> None:
     """Write the edge bundle of a package folder or a registered version."""
     if not model:
-        raise ExportError("no model is named; give a package folder, or models:/NAME/NUMBER")
+        raise ExportError(
+            "no model is named; give a package folder, or models:/NAME/NUMBER",
+            code="MissingArgument",
+        )
     if not registry and not (workspace / "mlflow.db").exists():
         registry = os.environ.get(TRACKING_URI, "")
     opened = open_model(ModelChoice(uri=model), registry or tracking_uri(workspace))
@@ -33,7 +36,7 @@ def export_bundle(
         try:
             bundle = export_edge(package, to or Path(name_bundle(_find_name(uri, package))))
         except ExportError as refused:
-            raise ExportError(f"{uri}: {refused}") from refused
+            raise ExportError(f"{uri}: {refused}", code=refused.code) from refused
     if output is Output.JSON:
         print_json({"model": uri, **asdict(bundle)})
         return

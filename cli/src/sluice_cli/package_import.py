@@ -128,9 +128,14 @@ def _prepare_folder(options: ImportOptions) -> Path:
     to = options.to
     parent = to.absolute().parent if to else options.workspace / "packages"
     if parent.resolve().is_relative_to(Path(options.model).resolve()):
-        raise ModelImportError(f"{parent}: is part of the model; give another place with --to")
+        raise ModelImportError(
+            f"{parent}: is part of the model; give another place with --to",
+            code="OutputInsideModel",
+        )
     if to and to.exists() and any(to.iterdir()) and not (to / MANIFEST).exists():
-        raise ModelImportError(f"{to}: holds files already; give a new folder with --to")
+        raise ModelImportError(
+            f"{to}: holds files already; give a new folder with --to", code="FolderNotEmpty"
+        )
     if to is None:
         make_workspace(options.workspace)
     parent.mkdir(parents=True, exist_ok=True)
@@ -143,7 +148,10 @@ def _keep(package: ModelPackage, options: ImportOptions) -> ModelPackage:
         package.folder.rename(to)
     kept = ModelPackage.open(to)
     if kept.digest != package.digest:
-        raise ModelImportError(f"{to}: holds another package; remove it, or give another with --to")
+        raise ModelImportError(
+            f"{to}: holds another package; remove it, or give another with --to",
+            code="FolderNotEmpty",
+        )
     return kept
 
 

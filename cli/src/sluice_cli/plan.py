@@ -42,7 +42,10 @@ def build_plans(file: Path, home: Home) -> list[Plan]:
     """
     found = load_documents(file)
     if not found.deployments:
-        raise SpecError(f"{file}: has no ModelDeployment; add one, or apply the templates alone")
+        raise SpecError(
+            f"{file}: has no ModelDeployment; add one, or apply the templates alone",
+            code="MissingDeployment",
+        )
     warn_about_cluster(find_invalid_names(found.deployments, set(home.deployments())))
     return [
         _build_plan(wanted, home.in_force(wanted.spec, found.gates)) for wanted in found.deployments

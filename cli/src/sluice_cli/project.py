@@ -36,7 +36,9 @@ def require_name(name: str) -> None:
     try:
         require_dns_label(name)
     except ValueError as unfit:
-        raise ProjectError(f"{name!r} cannot be the name of a model: {unfit}") from None
+        raise ProjectError(
+            f"{name!r} cannot be the name of a model: {unfit}", code="InvalidName"
+        ) from None
 
 
 def write_project_file(file: Path, text: str) -> None:
@@ -49,7 +51,9 @@ def write_project_file(file: Path, text: str) -> None:
         with file.open("x", encoding="utf-8") as target:
             target.write(text)
     except FileExistsError:
-        raise ProjectError(f"{file}: exists; remove it, or give another with --file") from None
+        raise ProjectError(
+            f"{file}: exists; remove it, or give another with --file", code="FileExists"
+        ) from None
     except OSError:
         file.unlink(missing_ok=True)  # on a full disk: half a project would be taken for one
         raise

@@ -146,7 +146,8 @@ def upload_sources(options: PipelineOptions) -> list[str]:
     project, base = load_project(options.file), options.load_cluster().settings.base
     if not base.startswith("s3://"):
         raise ProjectError(
-            "cluster.yaml: base: names no place that can be written; state one as s3://bucket/folder"
+            "cluster.yaml: base: names no place that can be written; state one as s3://bucket/folder",
+            code="InvalidStorageBase",
         )
     folder = options.file.parent
     copied = []
@@ -183,7 +184,9 @@ def parse_times(cron: str) -> str:
     """
     times = to_kubeflow_cron(cron)
     if find_next_time(times, datetime.now(UTC)) is None:
-        raise ProjectError(f"{cron!r}: there is no such day; correct day or month")
+        raise ProjectError(
+            f"{cron!r}: there is no such day; correct day or month", code="InvalidSchedule"
+        )
     return times
 
 

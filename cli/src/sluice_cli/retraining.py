@@ -67,7 +67,8 @@ def request_run(target: Target, name: str, options: RetrainOptions, output: Outp
         example = "cronJob: NAME" if target.is_cluster else "project: sluice.yaml"
         raise SpecError(
             f"{name}: the deployment does not say what to train; add `retraining: {{{example}}}` to"
-            " its spec, and apply it again"
+            " its spec, and apply it again",
+            code="RetrainingNotConfigured",
         )
     try:
         spec = TrainingRunSpec(deployment=name, by=by, reason=options.reason, force=options.force)
@@ -127,7 +128,9 @@ def _read_again(api: KubernetesApi, run: Run) -> Run:
         print_warning(f"{away}; trying again")
         return run
     if body is None or deployment is None:
-        raise SpecError(f"{run.name}: the run or its deployment was deleted")
+        raise SpecError(
+            f"{run.name}: the run or its deployment was deleted", code="TrainingRunDeleted"
+        )
     return Run.parse(body)
 
 

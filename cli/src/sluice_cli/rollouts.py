@@ -159,7 +159,8 @@ def follow(target: Target, name: str, timeout: str) -> int:
         while not (is_over(view) and _is_up_to_date(body)):
             if deadline is not None and time.monotonic() > deadline:
                 raise ExternalError(
-                    f"{name}: still {view['phase']} after {timeout}: {view['message']}"
+                    f"{name}: still {view['phase']} after {timeout}: {view['message']}",
+                    code="RolloutTimeout",
                 )
             time.sleep(CLUSTER_REFRESH_SECONDS if target.is_cluster else REFRESH_SECONDS)
             body = rollouts.find(name)
@@ -230,7 +231,8 @@ def _observed_view(target: Target, body: Object) -> RolloutView:
     if "status" not in body:
         next_step = "`sluice doctor` says why" if target.is_cluster else "run `sluice up`"
         raise SpecError(
-            f"{name_of(body)}: applied, but no controller has looked at it; {next_step}"
+            f"{name_of(body)}: applied, but no controller has looked at it; {next_step}",
+            code="NotReconciled",
         )
     view = build_view(body)
     return view if target.is_cluster else mark_if_stopped(view, Home(root=target.home))

@@ -119,7 +119,8 @@ class ServedModel:
         except (httpx.HTTPError, httpx.InvalidURL) as away:
             raise ExternalError(
                 f"{self._shown} does not answer: {away or type(away).__name__}; correct the address"
-                " or start what should answer there"
+                " or start what should answer there",
+                code="EndpointUnavailable",
             ) from away
         try:
             document = answer.json()
@@ -152,7 +153,10 @@ class ServedModel:
         self._warnings.add(text)
 
     def _odd_answer(self) -> ExternalError:
-        return ExternalError(f"{self._shown} answers, but not as a model does; correct the address")
+        return ExternalError(
+            f"{self._shown} answers, but not as a model does; correct the address",
+            code="UnexpectedResponse",
+        )
 
 
 def find_router(folder: Path) -> str:
@@ -165,7 +169,8 @@ def find_router(folder: Path) -> str:
     endpoint = read_json(home.endpoint)
     if endpoint is None or lock_owner_pid(home) is None:
         raise ExternalError(
-            f"{folder}: nothing is up; run `sluice up`, or say with --url where the model answers"
+            f"{folder}: nothing is up; run `sluice up`, or say with --url where the model answers",
+            code="NotRunning",
         )
     return format_url(endpoint.get("host", LOOPBACK), endpoint["port"])
 
@@ -183,7 +188,8 @@ def read_token(file: Path | None) -> str:
     if (file or token) and not re.fullmatch(r"[!-~]+", token):
         raise SluiceError(
             f"{file or TOKEN_VARIABLE} does not hold one token; put there what"
-            " `sluice token create` printed, or a JWT, and nothing else"
+            " `sluice token create` printed, or a JWT, and nothing else",
+            code="InvalidToken",
         )
     return token
 

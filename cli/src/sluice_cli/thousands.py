@@ -53,5 +53,6 @@ def _refuse_open_point(lines: Iterable[TableRow], column: str) -> None:
             raise LedgerError(
                 f"{line.location}: {column} {text!r} may be {text.replace('.', '')} or {text}, and"
                 " the other numbers of the file do not tell; write all with the same decimal sign"
-                " and none between thousands (nothing of this file was taken)"
+                " and none between thousands (nothing of this file was taken)",
+                code="AmbiguousNumber",
             )

@@ -73,7 +73,8 @@ def revoke_tokens(
             which = "token" if token_id is None else "token with that ID"
             raise SpecError(
                 f"{name}: the client has no {which} in {store.describe()}; see"
-                f" `{target.format_command('token', 'list', name)}`"
+                f" `{target.format_command('token', 'list', name)}`",
+                code="TokenNotFound",
             )
         return _join_lines(line for line in lines if token_file.parse_line(line) not in revoked)
 
@@ -114,7 +115,8 @@ def _require_name(what: str, name: str) -> None:
     if not token_file.CLIENT.fullmatch(name):
         raise SpecError(
             f"{name!r} is not a name for a {what}; use up to 63 lower-case letters and digits, with"
-            " hyphens between them"
+            " hyphens between them",
+            code="InvalidName",
         )
 
 

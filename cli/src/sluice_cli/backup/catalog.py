@@ -37,7 +37,7 @@ class Entry:
     name: str
     state: State
     manifest: Manifest | None = None
-    problem: str = ""
+    problem: BackupError | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,7 +60,9 @@ class Backup:
         try:
             opened = self.repository.read(self.name, file.name)
         except MissingError as missing:
-            raise DamagedError(self.name, f"{file.name} is missing") from missing
+            raise DamagedError(
+                self.name, f"{file.name} is missing", code="BackupFileMissing"
+            ) from missing
         with opened as source:
             reader = MeteredReader(source, meter, lambda: self._compare(file, meter))
             yield io.BufferedReader(reader, BLOCK_BYTES)
@@ -78,9 +80,15 @@ class Backup:
 
     def _compare(self, file: File, meter: Meter) -> None:
         if meter.size != file.size:
-            raise DamagedError(self.name, f"{file.name} has {meter.size} bytes, not {file.size}")
+            raise DamagedError(
+                self.name,
+                f"{file.name} has {meter.size} bytes, not {file.size}",
+                code="SizeMismatch",
+            )
         if meter.sha256 != file.sha256:
-            raise DamagedError(self.name, f"{file.name} does not match its checksum")
+            raise DamagedError(
+                self.name, f"{file.name} does not match its checksum", code="ChecksumMismatch"
+            )
 
 
 def build_name(now: datetime) -> str:
@@ -106,9 +114,10 @@ def open_backup(repository: Repository, name: str, report: Report) -> Backup:
     if not found:
         wanted = "complete backup" if name == LATEST else f"backup {name}"
         known = f"the newest is {finished[-1].name}" if finished else "check the location"
-        raise BackupError(f"There is no {wanted}; {known}")
+        raise BackupError(f"There is no {wanted}; {known}", code="BackupNotFound")
     if found[0].manifest is None:
-        raise BackupError(found[0].problem)
+        assert found[0].problem is not None, "only a backup with a problem has no manifest"
+        raise found[0].problem
     for later in entries[entries.index(found[0]) + 1 :] if name == LATEST else ():
         report(f"Backup {later.name} is newer, but incomplete; {found[0].name} is taken")
     return Backup(repository=repository, manifest=found[0].manifest, report=report)
@@ -127,20 +136,24 @@ def _read_entry(repository: Repository, name: str) -> Entry:
         with repository.read(name, MANIFEST) as source:
             manifest = parse_manifest(name, source.read(_LONGEST_MANIFEST))
     except MissingError:
-        problem = (
+        problem = BackupError(
             f"Backup {name} is incomplete: it has no {MANIFEST}, so it was interrupted or is still"
-            " being written. Choose another: sluice backup list"
+            " being written. Choose another: sluice backup list",
+            code="BackupIncomplete",
         )
         return Entry(name=name, state=State.INCOMPLETE, problem=problem)
     except NewerError as newer:
-        return Entry(name=name, state=State.NEWER, problem=str(newer))
+        return Entry(name=name, state=State.NEWER, problem=newer)
     except DamagedError as damaged:
-        return Entry(name=name, state=State.DAMAGED, problem=str(damaged))
+        return Entry(name=name, state=State.DAMAGED, problem=damaged)
     sizes = repository.list_sizes(name)
     for file in manifest.files:
         if (size := sizes.get(file.name)) != file.size:
-            wrong = "is missing" if size is None else f"has {size} bytes, not {file.size}"
-            problem = str(DamagedError(name, f"{file.name} {wrong}"))
+            if size is None:
+                problem = DamagedError(name, f"{file.name} is missing", code="BackupFileMissing")
+            else:
+                cause = f"{file.name} has {size} bytes, not {file.size}"
+                problem = DamagedError(name, cause, code="SizeMismatch")
             # with its manifest: the other parts can still be restored
             return Entry(name=name, state=State.DAMAGED, manifest=manifest, problem=problem)
     return Entry(name=name, state=State.COMPLETE, manifest=manifest)

@@ -117,14 +117,19 @@ class ClusterStore:
         try:
             send(self._cluster, request, _DRY_RUN, self._build_object(saved, backup))
         except NotFoundError as missing:
-            raise BackupError(f"{title}: create the namespace {namespace} first") from missing
+            raise BackupError(
+                f"{title}: create the namespace {namespace} first", code="NamespaceNotFound"
+            ) from missing
         except InvalidError as refused:
-            raise BackupError(f"{title}: {refused}") from refused
+            raise BackupError(f"{title}: {refused}", code=refused.code) from refused
         updated = ("", "status") if _is_deployment(saved) else ("status",) * (kind in RECORDS)
         for subresource in updated:
             if not self._cluster.allowed("update", kind, namespace, subresource):
                 resource = f"{kind.plural}/{subresource}".rstrip("/")
-                raise BackupError(f"{title}: the right to update {resource} is missing; grant it")
+                raise BackupError(
+                    f"{title}: the right to update {resource} is missing; grant it",
+                    code="Forbidden",
+                )
 
     def _build_object(self, saved: Object, backup: Backup) -> Plain:
         """Without what the other cluster gave it: UID, versions, owners, finalizers, status."""

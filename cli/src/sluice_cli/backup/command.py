@@ -49,13 +49,19 @@ class Installation:
             return ClusterStore(cluster, self.namespaces, print_warning)
         if part is Part.BUCKETS:
             if not bucket:
-                raise BackupError("Name the buckets with --bucket, or say --skip buckets")
+                raise BackupError(
+                    "Name the buckets with --bucket, or say --skip buckets", code="MissingOption"
+                )
             return BucketStore(bucket)
         if not self.databases[part]:
-            raise BackupError(f"Name the database with --{part} URL, or say --skip {part}")
+            raise BackupError(
+                f"Name the database with --{part} URL, or say --skip {part}", code="MissingOption"
+            )
         named = [url for one, url in self.databases.items() if one not in self.skipped]
         if named.count(self.databases[part]) > 1:
-            raise BackupError("--ledger and --mlflow name one database; each has its own")
+            raise BackupError(
+                "--ledger and --mlflow name one database; each has its own", code="SharedDatabase"
+            )
         return DatabaseStore(part, self.databases[part])
 
 
@@ -100,7 +106,9 @@ def show(location: str, max_age_hours: float | None, output: Output) -> None:
         limit = _now() - timedelta(hours=max_age_hours)
         whole = (one.manifest for one in entries if one.state is State.COMPLETE)
         if not any(one and one.started_at >= limit for one in whole):
-            raise BackupError(f"No complete backup is younger than {max_age_hours:g} hours")
+            raise BackupError(
+                f"No complete backup is younger than {max_age_hours:g} hours", code="NoRecentBackup"
+            )
 
 
 def verify(location: str, name: str, output: Output) -> None:
@@ -123,12 +131,16 @@ def restore(location: str, name: str, installation: Installation, output: Output
         if file.part not in installation.skipped
     ]
     if not plan:
-        raise BackupError(f"All parts of backup {backup.name} are skipped; nothing is restored")
+        raise BackupError(
+            f"All parts of backup {backup.name} are skipped; nothing is restored",
+            code="AllPartsSkipped",
+        )
     present = {file.part for file in backup.manifest.files}
     if absent := [part for part in Part if part not in {*present, *installation.skipped}]:
         raise BackupError(
             f"Backup {backup.name} was made without {', '.join(absent)}; choose another, or say"
-            f" {' '.join(f'--skip {part}' for part in absent)}"
+            f" {' '.join(f'--skip {part}' for part in absent)}",
+            code="PartNotInBackup",
         )
     with _exit_on_sigterm():
         results = restore_backup(backup, plan)
@@ -145,12 +157,15 @@ def restore(location: str, name: str, installation: Installation, output: Output
 
 def _check_stores(repository: Repository, stores: Sequence[Store]) -> None:
     if not stores:
-        raise BackupError("All parts are skipped; there is nothing to back up")
+        raise BackupError(
+            "All parts are skipped; there is nothing to back up", code="AllPartsSkipped"
+        )
     copied = {store.bucket.address for store in stores if isinstance(store, BucketStore)}
     if isinstance(repository, BucketRepository) and repository.bucket.address in copied:
         raise BackupError(
             f"Cannot keep backups in the bucket {repository.bucket.name}, which is itself backed"
-            " up; name another bucket, best in another store"
+            " up; name another bucket, best in another store",
+            code="InvalidBackupLocation",
         )
 
 
@@ -178,7 +193,7 @@ def _describe(manifest: Manifest) -> dict[str, Any]:
 
 def _describe_entry(entry: Entry) -> dict[str, Any]:
     details = _describe(entry.manifest) if entry.manifest else {}
-    details |= {"problem": entry.problem} if entry.problem else {}
+    details |= {"problem": str(entry.problem)} if entry.problem else {}
     return {"name": entry.name, "state": entry.state.value} | details
 
 

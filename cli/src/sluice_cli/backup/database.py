@@ -96,7 +96,9 @@ class DatabaseStore:
         """One snapshot; readers and writers go on."""
         with self._connect() as connection:
             if mark := _read_mark(connection):
-                raise BackupError(f"{self._title}: {mark}; finish the restore first")
+                raise BackupError(
+                    f"{self._title}: {mark}; finish the restore first", code="RestoreInProgress"
+                )
             server, tables = _read_major_version(connection), _list(connection, _TABLES)
             version = self._read_schema_version(connection)
             ((relations,),) = connection.execute(_RELATIONS).fetchall()
@@ -106,7 +108,8 @@ class DatabaseStore:
         if (client := postgres_tools.read_major_version("pg_dump")) != server:
             raise BackupError(
                 f"{self._title} runs on PostgreSQL {server}, but pg_dump is of {client};"
-                f" for {server}, {postgres_tools.ADVICE}"
+                f" for {server}, {postgres_tools.ADVICE}",
+                code="PostgresClientMismatch",
             )
         # -B: the script of large objects has a COMMIT of its own, and neither service has any
         options = ("--format=custom", "-B", f"--lock-wait-timeout={LOCK_SECONDS}s")
@@ -138,7 +141,8 @@ class DatabaseStore:
             owner = "SELECT pg_has_role(datdba, 'USAGE') FROM pg_database WHERE datname = %s"
             if connection.execute(owner, (connection.info.dbname,)).fetchone() != (True,):
                 raise BackupError(
-                    f"{self._title} does not belong to {connection.info.user}; log in as its owner"
+                    f"{self._title} does not belong to {connection.info.user}; log in as its owner",
+                    code="NotDatabaseOwner",
                 )
 
     def restore(self, backup: Backup, file: File) -> Restored:
@@ -182,7 +186,9 @@ class DatabaseStore:
         except psycopg.Error as failed:
             said = " ".join(str(failed).split())
             advice = f"check --{self.part} and {self._variable}"
-            raise BackupError(f"{self._title}: {said}; {advice}") from failed
+            raise BackupError(
+                f"{self._title}: {said}; {advice}", code="DatabaseFailure"
+            ) from failed
 
     def _build_mark(self, backup: Backup) -> str:
         return f"{_MARK}{backup.name}, part {self.part}"
@@ -190,7 +196,9 @@ class DatabaseStore:
     def _is_restored(self, connection: Connection, backup: Backup) -> bool:
         mark = _read_mark(connection)
         if mark and not mark.endswith(f" {self.part}"):
-            raise BackupError(f"{self._title}: {mark}, so it is not that of {self.part}")
+            raise BackupError(
+                f"{self._title}: {mark}, so it is not that of {self.part}", code="WrongDatabase"
+            )
         return mark == self._build_mark(backup)
 
     def _read_schema_version(self, connection: Connection) -> str:
@@ -203,14 +211,16 @@ class DatabaseStore:
     def _explain_wrong_database(self) -> BackupError:
         return BackupError(
             f"{self._title} has no version in {self._layout.version_table}, so it is not that of"
-            f" {self.part}; check --{self.part}, and that the service has started"
+            f" {self.part}; check --{self.part}, and that the service has started",
+            code="WrongDatabase",
         )
 
     def _check_programs(self, file: File, server: int) -> None:
         if server < file.postgresql:
             raise BackupError(
                 f"{file.name} is from a newer version: PostgreSQL {file.postgresql}."
-                f" {self._title} runs on {server}; restore into {file.postgresql} or later"
+                f" {self._title} runs on {server}; restore into {file.postgresql} or later",
+                code="PostgresServerTooOld",
             )
         for program in ("pg_restore", "psql"):
             client = postgres_tools.read_major_version(program)
@@ -218,7 +228,8 @@ class DatabaseStore:
                 raise BackupError(
                     f"{self._title} runs on PostgreSQL {server} and {file.name} is of"
                     f" {file.postgresql}, but {program} is of {client}; for {server},"
-                    f" {postgres_tools.ADVICE}"
+                    f" {postgres_tools.ADVICE}",
+                    code="PostgresClientMismatch",
                 )
 
     def _check_schema(self, backup: Backup, file: File, present: str) -> None:
@@ -227,12 +238,14 @@ class DatabaseStore:
         if self.part is Part.LEDGER and int(saved) > int(present or max(migrations())):
             raise BackupError(
                 f"{file.name} is from a newer version: it has schema {saved}, and this ledger"
-                f" has {present or max(migrations())}. Upgrade Sluice first"
+                f" has {present or max(migrations())}. Upgrade Sluice first",
+                code="SchemaTooNew",
             )
         if present and present != saved:
             raise BackupError(
                 f"{self._title} has schema {present}, but {file.name} has {saved}. Install the"
-                f" release that made the backup ({backup.manifest.version}), restore, then upgrade"
+                f" release that made the backup ({backup.manifest.version}), restore, then upgrade",
+                code="SchemaMismatch",
             )
 
     def _check_locks(self, connection: Connection, file: File) -> None:
@@ -247,7 +260,8 @@ class DatabaseStore:
         if (needed := math.ceil((file.relations + SPARE_LOCKS) / sessions)) > each:
             raise BackupError(
                 f"{self._title} has too few locks for the {file.relations} tables and indexes of"
-                f" {file.name}: set max_locks_per_transaction to {needed} or more, and restart it"
+                f" {file.name}: set max_locks_per_transaction to {needed} or more, and restart it",
+                code="TooFewLocks",
             )
 
     def _select_data(self, table: tuple[str, str]) -> Composed:
@@ -298,7 +312,8 @@ def _parse_url(part: Part, url: str) -> dict[str, Any]:
             return settings
     raise BackupError(
         f"--{part}: write postgresql://HOST:PORT/DATABASE with USER@ before the host, and put the"
-        f" password into SLUICE_BACKUP_{part.upper()}_PASSWORD, or percent-encode it"
+        f" password into SLUICE_BACKUP_{part.upper()}_PASSWORD, or percent-encode it",
+        code="InvalidDatabaseUrl",
     )
 
 

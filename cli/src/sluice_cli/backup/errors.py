@@ -14,15 +14,18 @@ class MissingError(BackupError):
 class DamagedError(BackupError):
     """A backup is not what its manifest says."""
 
-    def __init__(self, name: str, cause: str) -> None:
-        super().__init__(f"Backup {name} is damaged: {cause}. Choose another: sluice backup list")
+    def __init__(self, name: str, cause: str, *, code: str = "") -> None:
+        super().__init__(
+            f"Backup {name} is damaged: {cause}. Choose another: sluice backup list", code=code
+        )
 
 
 class LiveDataError(BackupError):
     """A restore would replace data."""
 
-    def __init__(self, found: str, part: str) -> None:
+    def __init__(self, found: str, part: str, *, code: str = "") -> None:
         super().__init__(
             f"Cannot restore over live data: {found}. Restore into a new installation,"
-            f" or keep these data with --skip {part}"
+            f" or keep these data with --skip {part}",
+            code=code,
         )

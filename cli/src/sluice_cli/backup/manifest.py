@@ -96,13 +96,18 @@ def parse_manifest(name: str, text: bytes) -> Manifest:
             raise NewerError(
                 f"Backup {name} is from a newer version: Sluice {fields['version']} wrote it in"
                 f" format {fields['format']}, and this is {read_version()} with format {FORMAT}."
-                f" Use Sluice {fields['version']} or later"
+                f" Use Sluice {fields['version']} or later",
+                code="BackupTooNew",
             )
         if fields.pop("sha256") != _hash(fields):
-            raise DamagedError(name, f"{MANIFEST} does not match its checksum")
+            raise DamagedError(
+                name, f"{MANIFEST} does not match its checksum", code="ChecksumMismatch"
+            )
         return Manifest.model_validate(fields | {"name": name})
     except (ValueError, KeyError, TypeError) as unreadable:
-        raise DamagedError(name, f"{MANIFEST} cannot be read") from unreadable
+        raise DamagedError(
+            name, f"{MANIFEST} cannot be read", code="InvalidManifest"
+        ) from unreadable
 
 
 def _hash(fields: dict[str, Any]) -> str:

@@ -21,10 +21,13 @@ def read_major_version(program: str) -> int:
         BackupError: It is not there, or does not run.
     """
     if (path := shutil.which(program)) is None:
-        raise BackupError(f"{program} is not in PATH; install the client programs of PostgreSQL")
+        raise BackupError(
+            f"{program} is not in PATH; install the client programs of PostgreSQL",
+            code="ProgramNotFound",
+        )
     said = subprocess.run([path, "--version"], capture_output=True, text=True, check=False)
     if (found := re.search(r"\(PostgreSQL\) (\d+)", said.stdout)) is None:
-        raise BackupError(f"{path} does not run: {said.stderr.strip()}")
+        raise BackupError(f"{path} does not run: {said.stderr.strip()}", code="ProgramFailed")
     return int(found[1])
 
 
@@ -60,7 +63,8 @@ def run(
             complaints.seek(0)
             said = " ".join(complaints.read(2000).decode(errors="replace").split())
             raise BackupError(
-                f"{title}: {command[0]} failed: {said or f'exit status {process.returncode}'}"
+                f"{title}: {command[0]} failed: {said or f'exit status {process.returncode}'}",
+                code="ProgramFailed",
             )
 
 

@@ -64,7 +64,9 @@ class FolderRepository:
         try:
             return (self.root / backup / file).open("rb")
         except FileNotFoundError as missing:
-            raise MissingError(f"{missing.filename} does not exist") from missing
+            raise MissingError(
+                f"{missing.filename} does not exist", code="FileNotFound"
+            ) from missing
 
     @contextmanager
     def write(self, backup: str, file: str) -> Iterator[Writable]:
@@ -127,7 +129,10 @@ def open_repository(location: str) -> Repository:
         return FolderRepository(Path(location))
     bucket, _, prefix = location.removeprefix("s3://").partition("/")
     if not location.startswith("s3://") or not bucket:
-        raise BackupError(f"Cannot keep backups at {location!r}: name a folder or s3://BUCKET/PATH")
+        raise BackupError(
+            f"Cannot keep backups at {location!r}: name a folder or s3://BUCKET/PATH",
+            code="InvalidBackupLocation",
+        )
     prefix = prefix.strip("/")
     return BucketRepository(Bucket(bucket, VARIABLES), prefix and f"{prefix}/")
 

@@ -51,7 +51,9 @@ class Bucket:
         try:
             self.client = boto3.client("s3", config=config, **given)
         except (BotoCoreError, ValueError) as wrong:
-            raise BackupError(f"Bucket {name}: {wrong}; check {variables}_*") from wrong
+            raise BackupError(
+                f"Bucket {name}: {wrong}; check {variables}_*", code="InvalidS3Settings"
+            ) from wrong
 
     @property
     def address(self) -> str:
@@ -113,14 +115,16 @@ class Bucket:
         except ClientError as refused:
             code = refused.response.get("Error", {}).get("Code", "")
             if code == "NoSuchBucket":
-                raise BackupError(f"Bucket {self.address} does not exist; create it") from refused
+                raise BackupError(
+                    f"Bucket {self.address} does not exist; create it", code="BucketNotFound"
+                ) from refused
             if code in _NO_OBJECT:
-                raise MissingError(f"{where} does not exist") from refused
+                raise MissingError(f"{where} does not exist", code="FileNotFound") from refused
             advice = f"; check {keys}, and their rights" if code in _NO_ACCESS else ""
-            raise BackupError(f"{where}: {refused}{advice}") from refused
+            raise BackupError(f"{where}: {refused}{advice}", code="ObjectStoreRefused") from refused
         except (BotoCoreError, HTTPError) as away:
             advice = f"check {self._variables}_ENDPOINT_URL, {keys}"
-            raise BackupError(f"{where}: {away}; {advice}") from away
+            raise BackupError(f"{where}: {away}; {advice}", code="ObjectStoreUnavailable") from away
 
     def _list_pages(self, **parameters: str) -> Iterator[Any]:
         pages = self.client.get_paginator("list_objects_v2")
@@ -161,7 +165,8 @@ class Download:
             self._body = self._bucket.call("get_object", Key=self._key, Range=rest, **same)["Body"]
         raise BackupError(
             f"{self._bucket.address}/{self._key}: the download breaks off at byte {self._offset}"
-            f" of {self.size}; check the object store, and run the command again"
+            f" of {self.size}; check the object store, and run the command again",
+            code="DownloadInterrupted",
         )
 
 

@@ -41,7 +41,9 @@ def run_demo(project: Path, out: Path, port: int) -> None:
         err_console.print("interrupted; everything that was started has ended")
         raise
     if any(rollout["outcome"] != rollout["expected"] for rollout in summary["rollouts"]):
-        raise ExternalError("the demo did not end as its script says; see the table above")
+        raise ExternalError(
+            "the demo did not end as its script says; see the table above", code="UnexpectedOutcome"
+        )
 
 
 def _run(scenario: DemoScenario, project: Path, out: Path, port: int) -> dict[str, Any]:
@@ -101,7 +103,8 @@ def _run_rollouts(
             if generator.exhausted:
                 raise ExternalError(
                     f"{scenario.traffic.file}: too few rows for the whole demo; add rows, or ask"
-                    " for fewer requests"
+                    " for fewer requests",
+                    code="TooFewRows",
                 )
         live.update(render())
     return finished

@@ -53,7 +53,8 @@ def run_rollout(
         if time.time() - began > act.limit_seconds:
             raise ExternalError(
                 f"{act.name}: not over after {act.limit_seconds:.0f} s: {status.shown_phase}, "
-                f"{status.message}; see {home.root / 'logs'}"
+                f"{status.message}; see {home.root / 'logs'}",
+                code="RolloutTimeout",
             )
         meanwhile()
         time.sleep(POLL_SECONDS)
@@ -80,6 +81,7 @@ def await_record(home: Home, name: str, attempt: int) -> Sequence[ReplayedDecisi
         if time.monotonic() > deadline:
             raise ExternalError(
                 f"{name}: attempt {attempt} is over, but its record has no end after "
-                f"{RECORD_SECONDS:.0f} s; see {home.root / 'logs'}"
+                f"{RECORD_SECONDS:.0f} s; see {home.root / 'logs'}",
+                code="IncompleteRecord",
             )
         time.sleep(POLL_SECONDS)

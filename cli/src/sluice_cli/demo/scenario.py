@@ -78,9 +78,11 @@ class DemoScenario(BaseModel):
         try:
             return cls.model_validate(next(iter(load_yaml_documents(path.read_text())), None))
         except OSError as broken:
-            raise SpecError(f"{path}: cannot be read: {broken.strerror}") from broken
+            raise SpecError(
+                f"{path}: cannot be read: {broken.strerror}", code="UnreadableFile"
+            ) from broken
         except yaml.YAMLError as broken:
-            raise SpecError(f"{path}: is not YAML: {broken}") from broken
+            raise SpecError(f"{path}: is not YAML: {broken}", code="InvalidYaml") from broken
         except ValidationError as broken:
             lines = (f"{path}: {'.'.join(map(str, e['loc']))}: {e['msg']}" for e in broken.errors())
-            raise SpecError("\n".join(lines)) from None
+            raise SpecError("\n".join(lines), code="InvalidScenario") from None

@@ -37,7 +37,8 @@ def reserve_folder_and_port(out: Path, port: int) -> Iterator[None]:
 def _already_running(out: Path, pid: str) -> ExternalError:
     return ExternalError(
         f"{out}: a demo is being played there (pid {pid or 'unknown'}); wait for its end, or "
-        "choose another folder with --out and another port with --port"
+        "choose another folder with --out and another port with --port",
+        code="DemoRunning",
     )
 
 
@@ -47,7 +48,8 @@ def _check_not_running(home: Home) -> None:
     if pid is not None:
         raise ExternalError(
             f"{home.root}: sluice is up there (pid {pid}), and a demo begins anew; run "
-            f"`sluice down --home {home.root}` first, or choose another folder with --out"
+            f"`sluice down --home {home.root}` first, or choose another folder with --out",
+            code="AlreadyRunning",
         )
 
 
@@ -78,7 +80,9 @@ def prepare_data(scenario: DemoScenario, folder: Path) -> None:
                 errors="replace",
             )
         if ran.returncode:
-            raise ExternalError(_format_failure(folder / program, ran))
+            raise ExternalError(
+                _format_failure(folder / program, ran), code="DataPreparationFailed"
+            )
 
 
 def _format_failure(program: Path, ran: "subprocess.CompletedProcess[str]") -> str:

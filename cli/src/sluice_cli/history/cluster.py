@@ -29,7 +29,10 @@ def list_runs(kubeconfig: Path | None, context: str, namespace: str, name: str) 
     with _errors_for_users(place):
         found = list(cluster.list(ROLLOUT_RUN, place, selector=f"{DEPLOYMENT_LABEL}={name}"))
         if not found:
-            raise SpecError(_format_missing(name, place, cluster.list(ROLLOUT_RUN, place)))
+            raise SpecError(
+                _format_missing(name, place, cluster.list(ROLLOUT_RUN, place)),
+                code="RolloutRunNotFound",
+            )
     return found
 
 
@@ -49,10 +52,12 @@ def _errors_for_users(namespace: str) -> Iterator[None]:
     except UnavailableError as away:
         raise UnavailableError(
             f"{away}; see whether `kubectl get rrun --namespace {namespace}` gets an answer, or"
-            " name another cluster with --kubeconfig or --context"
+            " name another cluster with --kubeconfig or --context",
+            code=away.code,
         ) from away
     except ForbiddenError as refused:
         raise ForbiddenError(
             f"{refused}; ask for the right to list rolloutruns.sluice.dev in namespace"
-            f" {namespace}, or name a login that has it with --kubeconfig or --context"
+            f" {namespace}, or name a login that has it with --kubeconfig or --context",
+            code=refused.code,
         ) from refused

@@ -49,5 +49,7 @@ def explain_attempt(  # noqa: PLR0913 - as many as the command has options
 
 def _load_attempt(target: Target, name: str, attempt: int, file: Path | None) -> ReplayedAttempt:
     if not name and file is None:
-        raise SpecError("name the ModelDeployment, or a file with its RolloutRun (-f)")
+        raise SpecError(
+            "name the ModelDeployment, or a file with its RolloutRun (-f)", code="MissingArgument"
+        )
     return load_attempt(file or target, name, attempt)

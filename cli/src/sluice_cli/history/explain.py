@@ -46,12 +46,17 @@ def select_decisions(record: ReplayedAttempt, at: str) -> tuple[NumberedDecision
         return tuple(one for one in numbered if changed_anything(one.replayed))
     if at.isdecimal():
         if not 1 <= int(at) <= len(numbered):
-            raise SpecError(f"--at {at}: the record has decisions 1 to {len(numbered)}")
+            raise SpecError(
+                f"--at {at}: the record has decisions 1 to {len(numbered)}", code="DecisionNotFound"
+            )
         return (numbered[int(at) - 1],)
     moment = _parse_moment(at, numbered[0].replayed.seen.now)
     before = [one for one in numbered if one.replayed.seen.now <= moment]
     if not before:
-        raise SpecError(f"--at {at}: the record begins at {numbered[0].replayed.seen.now}")
+        raise SpecError(
+            f"--at {at}: the record begins at {numbered[0].replayed.seen.now}",
+            code="DecisionNotFound",
+        )
     return (before[-1],)
 
 
@@ -63,7 +68,8 @@ def _parse_moment(text: str, day: datetime) -> datetime:
         moment = datetime.fromisoformat(text)
     except ValueError as wrong:
         raise SpecError(
-            f"--at {text}: neither a number nor a time such as 14:03:27 or 2026-01-31T14:03:27Z"
+            f"--at {text}: neither a number nor a time such as 14:03:27 or 2026-01-31T14:03:27Z",
+            code="InvalidTimestamp",
         ) from wrong
     return moment if moment.tzinfo else moment.replace(tzinfo=UTC)
 

@@ -75,7 +75,9 @@ def _attempt_from_home(home: Home, name: str, attempt: int) -> ReplayedAttempt:
     replay = tuple(home.replay(name, number))
     if not replay:
         home.rollouts.find(name)
-        raise SpecError(f"{name}: attempt {number} has no record in {home.root}")
+        raise SpecError(
+            f"{name}: attempt {number} has no record in {home.root}", code="AttemptNotFound"
+        )
     decisions = [
         decision
         for run in runs
@@ -96,7 +98,9 @@ def _read_runs(path: Path) -> list[Plain]:
     try:
         documents = load_yaml_documents(path.read_text(encoding="utf-8"), MACHINE_FILE_LIMITS)
     except yaml.YAMLError as broken:
-        raise SpecError(f"{path}: is not YAML: {' '.join(str(broken).split())}") from broken
+        raise SpecError(
+            f"{path}: is not YAML: {' '.join(str(broken).split())}", code="InvalidYaml"
+        ) from broken
     maps = (one for one in documents if isinstance(one, dict))
     flat = [item for one in maps for item in one.get("items") or [one]]
     runs: list[Plain] = [
@@ -112,7 +116,8 @@ def _check_complete(run: Plain, path: Path) -> None:
     if "deployment" not in spec or "attempt" not in spec or "name" not in metadata:
         raise SpecError(
             f"{path}: a RolloutRun without metadata.name, spec.deployment or spec.attempt; write"
-            " it with `kubectl get rrun NAME -o yaml`"
+            " it with `kubectl get rrun NAME -o yaml`",
+            code="InvalidRolloutRun",
         )
 
 
@@ -124,12 +129,13 @@ def _attempt_from_runs(
     found = [run for run in mine if run["spec"]["attempt"] == number]
     whole = next((run for run in found if not run["spec"].get("page")), None)
     if whole is None:
-        raise SpecError(_format_missing(runs, name, attempt, location))
+        raise SpecError(_format_missing(runs, name, attempt, location), code="RolloutRunNotFound")
     replay = tuple(replay_entries(entries_of(found)))
     if not replay:
         raise SpecError(
             f"{whole['metadata']['name']}: its journal is empty, so it cannot be replayed;"
-            " operators before this version kept none"
+            " operators before this version kept none",
+            code="EmptyJournal",
         )
     decisions = whole["status"].get("decisions", ())
     return ReplayedAttempt(

@@ -43,7 +43,8 @@ def _parse_moment(decision: Plain, place: int) -> datetime:
         return parse_time(decision["at"])
     except (KeyError, TypeError, ValueError) as wrong:
         raise SpecError(
-            f"status.decisions[{place}].at: is not a time such as 2026-01-31T14:03:27.5Z"
+            f"status.decisions[{place}].at: is not a time such as 2026-01-31T14:03:27.5Z",
+            code="InvalidTimestamp",
         ) from wrong
 
 

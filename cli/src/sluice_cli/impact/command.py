@@ -31,7 +31,10 @@ def show_impact(scope: Scope, kind: ChangeKind, name: str, to: Path | None, outp
         kind is ChangeKind.FILE and name.endswith((".yaml", ".yml")) and Path(name).is_file()
     )
     if to is not None and not is_project:
-        raise ProjectError(f"{name}: no such project file; --to takes an edited copy of one")
+        raise ProjectError(
+            f"{name}: no such project file; --to takes an edited copy of one",
+            code="ProjectFileNotFound",
+        )
     draft = load_project(to) if to else None
     inventory = take_inventory(scope, [Path(name)] if is_project else [])
     changes: dict[ChangeKind, Change] = {
@@ -43,7 +46,7 @@ def show_impact(scope: Scope, kind: ChangeKind, name: str, to: Path | None, outp
     impact = {"kind": kind, "name": hide_passwords(name), **trace_change(changes[kind], inventory)}
     if not impact["projects"] and not impact["models"]:
         lines = [f"{name}: {changes[kind].explain_absence()}", *format_coverage(impact)]
-        raise ProjectError("\n".join(lines))
+        raise ProjectError("\n".join(lines), code="UnknownName")
     if output is Output.JSON:
         print_json(impact)
     else:

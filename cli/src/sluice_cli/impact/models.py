@@ -97,7 +97,9 @@ def _list_versions(uri: str, page_size: int) -> list[Model]:
         search = partial(client.search_model_versions, order_by=["name", "version_number DESC"])
         versions = {(v.name, str(v.version)): v for v in _read_pages(search, page_size)}
     except (MlflowException, OSError) as wrong:
-        raise RegistrationError(f"{uri}: its models cannot be listed: {wrong}") from wrong
+        raise RegistrationError(
+            f"{uri}: its models cannot be listed: {wrong}", code="ModelListingFailed"
+        ) from wrong
     return [
         Model(
             uri=f"models:/{name}/{number}",

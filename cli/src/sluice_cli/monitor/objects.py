@@ -27,7 +27,8 @@ def parse_object(kind: type[Parsed], body: Object) -> Parsed:
         first = wrong.errors()[0]
         raise DamagedError(
             f"{kind.__name__} {name_of(body)}: {'.'.join(map(str, first['loc']))}: {first['msg']};"
-            " correct the object, or use the version of sluice that wrote it"
+            " correct the object, or use the version of sluice that wrote it",
+            code="InvalidObject",
         ) from wrong
 
 

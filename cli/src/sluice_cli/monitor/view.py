@@ -59,7 +59,10 @@ def read_view(target: Target, place: Rollouts, name: str, now: datetime) -> Moni
     """
     deployment = place.cluster.get(MODEL_DEPLOYMENT, place.namespace, name)
     if deployment is None:
-        raise SpecError(f"{name}: no such deployment; {suggest_names(name, place.names())}")
+        raise SpecError(
+            f"{name}: no such deployment; {suggest_names(name, place.names())}",
+            code="DeploymentNotFound",
+        )
     monitor = place.cluster.get(MODEL_MONITOR, place.namespace, name)
     return _build_view(target, name, deployment, monitor, now)
 

@@ -53,7 +53,9 @@ def _find_ledger(options: PredictOptions) -> str:
     if options.ledger:
         file = find_sqlite_file(options.ledger)
         if file and not file.exists():
-            raise LedgerError(f"there is no ledger at {file.resolve()}; correct --ledger")
+            raise LedgerError(
+                f"there is no ledger at {file.resolve()}; correct --ledger", code="LedgerNotFound"
+            )
         return options.ledger
     if options.place.is_cluster:
         return os.environ.get(LEDGER_URL, "")

@@ -54,7 +54,7 @@ def _parse_candidate(name: str, stable: Behaviour) -> SimulatedCandidate:
     except ValueError:
         changes = {}
     if not changes:
-        raise SpecError(f"--candidate {name}: say one of {_FORMATS}")
+        raise SpecError(f"--candidate {name}: say one of {_FORMATS}", code="InvalidCandidate")
     return SimulatedCandidate(name=name, behaviour=replace(stable, **changes), is_worse=True)
 
 

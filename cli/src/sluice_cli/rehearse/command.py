@@ -77,11 +77,17 @@ class RehearseOptions:
         shares = {"--error-rate": errors, "--slow-rate": slow, "--accuracy": self.accuracy}
         for option, share in (shares | {"--disagreement": self.disagreement}).items():
             if not 0 <= share <= 1:
-                raise SpecError(f"{option} {share:g}: give a share between 0 and 1")
+                raise SpecError(
+                    f"{option} {share:g}: give a share between 0 and 1", code="OutOfRange"
+                )
         if rate <= 0:
-            raise SpecError(f"--rate {rate:g}: give more than 0 requests per second")
+            raise SpecError(
+                f"--rate {rate:g}: give more than 0 requests per second", code="OutOfRange"
+            )
         if not 0 < self.mean_error < inf:
-            raise SpecError(f"--mean-error {self.mean_error:g}: give an error over 0")
+            raise SpecError(
+                f"--mean-error {self.mean_error:g}: give an error over 0", code="OutOfRange"
+            )
         stable = Behaviour(
             error_rate=errors,
             slow=slow,
@@ -101,7 +107,7 @@ def _parse_delay(text: str) -> Any:
     try:
         return parse_duration(text)
     except ValueError as wrong:
-        raise SpecError(f"--label-delay {text}: {wrong}") from wrong
+        raise SpecError(f"--label-delay {text}: {wrong}", code="InvalidDuration") from wrong
 
 
 def run_rehearsal(options: RehearseOptions, html: Path | None, output: Output) -> None:

@@ -60,7 +60,10 @@ def measure_baseline(url: str, deployment: ModelDeployment, revision: str = "") 
         prometheus.close()
     who = revision or f"any revision of {deployment.metadata.name}"
     where = access.url_without_password
-    raise SpecError(f"Prometheus at {where} has no requests of {who} in the last day; give --rate")
+    raise SpecError(
+        f"Prometheus at {where} has no requests of {who} in the last day; give --rate",
+        code="NoBaselineTraffic",
+    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -137,7 +140,10 @@ def _count_requests(period: _Period, question: GateQuery) -> Arm:
         asked = replace(question, cursor=cursor)
         (window,) = evidence.windows("", (asked,))
         if window.error or window.candidate is None:
-            raise SpecError(f"Prometheus: {window.error}; give --rate and --error-rate")
+            raise SpecError(
+                f"Prometheus: {window.error}; give --rate and --error-rate",
+                code="PrometheusQueryFailed",
+            )
         total, bad = total + window.candidate.total, bad + window.candidate.bad
         if window.cursor == cursor:
             break

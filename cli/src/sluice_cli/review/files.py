@@ -27,12 +27,20 @@ def export_rows(queue: ReviewQueue, deployment: str, file: Path, limit: int) -> 
         LedgerError: No row waits, the format is unknown, or the file is there already.
     """
     if file.suffix.lower() not in {".csv", ".json"}:
-        raise LedgerError(f"{file}: name it .csv for a spreadsheet, or .json for Label Studio")
+        raise LedgerError(
+            f"{file}: name it .csv for a spreadsheet, or .json for Label Studio",
+            code="UnsupportedFileFormat",
+        )
     if file.exists():
-        raise LedgerError(f"{file}: exists, and may hold labels; remove it, or name another file")
+        raise LedgerError(
+            f"{file}: exists, and may hold labels; remove it, or name another file",
+            code="FileExists",
+        )
     rows = queue.read(deployment)[: limit or None]
     if not rows:
-        raise LedgerError(f"no rows of {deployment} wait for a label; {HOW_TO_FILL}")
+        raise LedgerError(
+            f"no rows of {deployment} wait for a label; {HOW_TO_FILL}", code="EmptyReviewQueue"
+        )
     with name_full_disk(file):
         if _is_json(file):
             config = _write_tasks(queue, rows, file)
@@ -49,7 +57,10 @@ def _write_tasks(queue: ReviewQueue, rows: Sequence[ReviewRow], file: Path) -> P
     classes = list(dict.fromkeys(one for some in known for one in some)) if all(known) else []
     config, text = file.with_suffix(".xml"), label_studio.build_config(classes).encode()
     if config.exists() and config.read_bytes() != text:
-        raise LedgerError(f"{config}: exists with other content; remove it, or name another file")
+        raise LedgerError(
+            f"{config}: exists with other content; remove it, or name another file",
+            code="FileExists",
+        )
     write_atomically(config, text)
     tasks = [label_studio.build_task(row, classes) for row in rows]
     write_atomically(file, json.dumps(tasks, indent=1).encode())
@@ -70,7 +81,8 @@ def read_labels(file: Path, by: str, encoding: str | None) -> list[GivenLabel]:
     if not given:
         raise LedgerError(
             f"{file}: none of its {len(found):,} rows has a label; fill in `label` and save the"
-            " file, or export the annotated tasks from Label Studio"
+            " file, or export the annotated tasks from Label Studio",
+            code="NoLabels",
         )
     if skipped := len(found) - len(given):
         print_warning(f"{file}: no label in {skipped:,} of {len(found):,} rows; they go on waiting")

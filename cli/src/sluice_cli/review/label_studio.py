@@ -78,7 +78,8 @@ def read_export(file: Path, by: str) -> list[GivenLabel]:
         cause = f"no field {odd}" if isinstance(odd, KeyError) else odd
         raise LedgerError(
             f"{location}: cannot be read ({cause}); label the tasks of `sluice review export` with"
-            " its configuration, and export them as JSON or JSON-MIN (nothing was taken)"
+            " its configuration, and export them as JSON or JSON-MIN (nothing was taken)",
+            code="InvalidLabelStudioExport",
         ) from odd
     return labels
 

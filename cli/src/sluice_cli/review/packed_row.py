@@ -37,5 +37,6 @@ def unpack_row(packed: str, location: str) -> ReviewRow:
     except (ValueError, zlib.error):
         raise LedgerError(
             f"{location}: {FIELD} is not what `sluice review export` wrote; take it from the"
-            " exported file (nothing of this one was taken)"
+            " exported file (nothing of this one was taken)",
+            code="InvalidRowReference",
         ) from None

@@ -48,7 +48,9 @@ def serve_page(session: LabellingSession, port: int) -> None:
     try:
         server = PageServer(session, port)
     except OSError as taken:
-        raise LedgerError(f"--port {port}: {taken.strerror}; leave it out for a free one") from None
+        raise LedgerError(
+            f"--port {port}: {taken.strerror}; leave it out for a free one", code="PortTaken"
+        ) from None
     with server, suppress(KeyboardInterrupt):
         print_line(f"{len(session.rows):,} rows wait; open {server.url} (Ctrl-C ends)")
         server.serve_forever()

@@ -86,7 +86,8 @@ def open_queue(home: Path, url: str | None) -> Generator[ReviewQueue]:
     if not url and not (home / "ledger.db").exists():
         raise LedgerError(
             f"there is no ledger in {home.resolve()}; name the folder of the installation with"
-            " --home, or a ledger elsewhere with --ledger"
+            " --home, or a ledger elsewhere with --ledger",
+            code="LedgerNotFound",
         )
     with closing(open_named_ledger(home, url)) as ledger:
         yield ReviewQueue(ledger)
@@ -101,7 +102,9 @@ def find_login() -> str:
     try:
         return getpass.getuser()
     except (KeyError, OSError):
-        raise LedgerError("this user has no login name; say who labels with --by") from None
+        raise LedgerError(
+            "this user has no login name; say who labels with --by", code="UnknownUser"
+        ) from None
 
 
 def format_inputs(row: ReviewRow) -> dict[str, str]:

@@ -28,17 +28,22 @@ class LabellingSession:
     def label(self, number: int, text: str) -> None:
         """Hand in a label; it replaces one of this session, and no other."""
         if number >= len(self.rows) or not text.strip():
-            raise LedgerError("there is no label to save; enter one, or skip the row")
+            raise LedgerError(
+                "there is no label to save; enter one, or skip the row", code="EmptyLabel"
+            )
         row = self.rows[number]
         label = GivenLabel(row, text, self.by).to_label(correct=number in self._own)
         result = self.queue.ledger.take_labels([label])
         if result.refused:
-            raise LedgerError(result.refused[0].reason)
+            raise LedgerError(result.refused[0].reason, code="InvalidRecord")
         if result.contradictions:
             kept = result.contradictions[0].kept
-            raise LedgerError(f"this row got the label {kept!r} meanwhile, which stays; skip it")
+            raise LedgerError(
+                f"this row got the label {kept!r} meanwhile, which stays; skip it",
+                code="ConflictingLabels",
+            )
         if result.erased:
-            raise LedgerError("this request was erased meanwhile; skip it")
+            raise LedgerError("this request was erased meanwhile; skip it", code="RequestErased")
         if result.new:
             self._own.add(number)
         self.given[number] = text
