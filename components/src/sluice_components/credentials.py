@@ -70,7 +70,8 @@ def _read_variable(name: str) -> str:
     if not value:
         raise SecretError(
             f"the variable {name} is not set, and a source needs it; set it, or {name}_FILE to a "
-            "file that holds its value; in a cluster, add it to the Secret of the steps"
+            "file that holds its value; in a cluster, add it to the Secret of the steps",
+            code="MissingVariable",
         )
     return value
 
@@ -93,7 +94,9 @@ def _content(path: str, name: str) -> str:
     try:
         return Path(path).read_text(encoding="utf-8").strip()
     except (OSError, UnicodeDecodeError) as absent:
-        raise SecretError(f"{path}: cannot be read ({absent}); correct {name}_FILE") from absent
+        raise SecretError(
+            f"{path}: cannot be read ({absent}); correct {name}_FILE", code="UnreadableSecret"
+        ) from absent
 
 
 def hide_passwords(text: str) -> str:

@@ -21,10 +21,16 @@ ComponentError
 What the API server refuses or does not answer is a ClusterError of `sluice_kube.errors`, and so is
 a DeployError: a rollout did not end with the model in charge.
 
+Validators raise InvalidValueError, which their callers report as one of these errors.
+
 Anything else that is raised is a bug.
 """
 
+from collections.abc import Iterable
+
 from sluice_kube.errors import ClusterError, RefusedError, UnavailableError
+
+from sluice_components.project.problem import Problem
 
 
 class ComponentError(Exception):
@@ -36,8 +42,22 @@ class ComponentError(Exception):
         """Stable identifier of the cause. The message may change between releases."""
 
 
+class InvalidValueError(ValueError):
+    """A value is invalid. This is a `ValueError` so that pydantic validators can raise it."""
+
+    def __init__(self, message: str, *, code: str = "") -> None:
+        super().__init__(message)
+        self.code = code
+        """Stable identifier of the cause. The message may change between releases."""
+
+
 class ProjectError(ComponentError):
     """The project file is wrong; the message holds every problem with its line."""
+
+    def __init__(self, *args: object, code: str = "", problems: Iterable[Problem] = ()) -> None:
+        super().__init__(*args, code=code)
+        self.problems = tuple(problems)
+        """The code and key of each problem, in file order. Empty if the file was not validated."""
 
 
 class SecretError(ComponentError):
@@ -55,15 +75,16 @@ class ExportError(ComponentError):
 class DataError(ComponentError):
     """The data does not allow the stage to go on."""
 
-    def __init__(self, message: str = "", without_data: str = "") -> None:
+    def __init__(self, message: str = "", without_data: str = "", *, code: str = "") -> None:
         """Keep a second message for tables with personal columns.
 
         Args:
             message: What is wrong.
             without_data: The same without anything that stands in the data, if the message shows
                 some.
+            code: Stable identifier of the cause.
         """
-        super().__init__(message)
+        super().__init__(message, code=code)
         self.without_data = without_data or message
 
 

@@ -4,6 +4,8 @@ import os
 import re
 from typing import Final
 
+from sluice_components.errors import InvalidValueError
+
 IMAGE: Final = os.environ.get("SLUICE_COMPONENTS_IMAGE", "sluice-components:0.1.0")
 """Registry, name and tag; `SLUICE_COMPONENTS_IMAGE` overrides it at compile time."""
 _REFERENCE: Final = re.compile(
@@ -19,11 +21,14 @@ def require_fixed_image(reference: str) -> str:
     """
     found = _REFERENCE.fullmatch(reference)
     if found is None:
-        raise ValueError(f"{reference!r} names no image; write [REGISTRY/]NAME:TAG")
+        raise InvalidValueError(
+            f"{reference!r} names no image; write [REGISTRY/]NAME:TAG", code="InvalidImage"
+        )
     if "@" in reference:
         return reference
     if found["tag"] in {None, "latest"}:
-        raise ValueError(
-            f"{reference!r} may be another image tomorrow; give the tag of a release, or a digest"
+        raise InvalidValueError(
+            f"{reference!r} may be another image tomorrow; give the tag of a release, or a digest",
+            code="MutableImageTag",
         )
     return reference

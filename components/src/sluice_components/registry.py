@@ -84,7 +84,10 @@ def connect(uri: str) -> Any:
     """
     uri = uri or os.environ.get(TRACKING_URI, "")
     if not uri:
-        raise RegistrationError(f"no registry is named; give its URI, or set {TRACKING_URI}")
+        raise RegistrationError(
+            f"no registry is named; give its URI, or set {TRACKING_URI}",
+            code="RegistryNotConfigured",
+        )
     file = sqlite_file(uri)
     with _CONNECTING:
         if file is not None:
@@ -93,7 +96,8 @@ def connect(uri: str) -> Any:
             except (OSError, sqlite3.Error) as wrong:
                 raise RegistrationError(
                     f"{file}: not a registry that can be opened: {wrong}; move the file away or "
-                    "give another place"
+                    "give another place",
+                    code="InvalidRegistry",
                 ) from wrong
         return _open_client(uri)
 
@@ -123,7 +127,8 @@ def _open_client(uri: str) -> Any:
             raise RegistrationError(
                 f"{hide_passwords(uri)}: the registry refuses the login ({_root_cause(wrong)}); "
                 "set MLFLOW_TRACKING_USERNAME and MLFLOW_TRACKING_PASSWORD, or "
-                "MLFLOW_TRACKING_TOKEN"
+                "MLFLOW_TRACKING_TOKEN",
+                code="AuthenticationFailed",
             ) from wrong
         raise RegistryUnavailableError(
             f"{hide_passwords(uri)}: the registry does not answer: {_root_cause(wrong)}; "

@@ -38,6 +38,7 @@ def lock_workspace(root: Path) -> Iterator[None]:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             raise ProjectError(
-                f"{root}: another run is under way there; wait for it, or give --workspace"
+                f"{root}: another run is under way there; wait for it, or give --workspace",
+                code="WorkspaceLocked",
             ) from None
         yield

@@ -121,7 +121,10 @@ def _build_keys(graph: Graph, feature: Feature, known: Array) -> Array:
         graph.learned[str(feature.column)] += known.tolist()
         return known.astype(object)
     if any(isinstance(one, int) and abs(one) >= _EXACT_INTEGERS for one in known.tolist()):
-        raise NotCompiledError(f"column {feature.column!r} has categories too large for a double")
+        raise NotCompiledError(
+            f"column {feature.column!r} has categories too large for a double",
+            code="CategoryTooLarge",
+        )
     note_values(graph, feature, known.astype(np.float64))
     return known.astype(np.float64)
 

@@ -37,7 +37,8 @@ def find_differences(model: Any, columns: Columns, found: Outputs, scale: float 
     except Exception as raised:  # its text may quote a personal value
         raise NotCompiledError(
             f"the original raises {type(raised).__name__} on rows that the schema allows and the "
-            "ONNX model answers; state the ranges and categories that it takes"
+            "ONNX model answers; state the ranges and categories that it takes",
+            code="OriginalModelFailed",
         ) from raised
     kept = Outputs(
         prediction=found.prediction[answered],

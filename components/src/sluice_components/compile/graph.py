@@ -18,6 +18,11 @@ _ML_OPERATORS: Final = frozenset({"LabelEncoder", "TreeEnsemble"})
 class NotCompiledError(Exception):
     """The model gets no compiled form; the message is the reason that its package states."""
 
+    def __init__(self, message: str, *, code: str = "") -> None:
+        super().__init__(message)
+        self.code = code
+        """Stable identifier of the cause. The message may change between releases."""
+
 
 class Graph:
     """Tensors are known by their names; other arguments of a node become constants."""

@@ -32,13 +32,15 @@ _ZERO: Final = float(np.float32(1e-35))
 def convert_lightgbm(graph: Graph, model: Any, features: Features) -> Answer:
     """An estimator or a Booster, up to its best iteration."""
     if getattr(model, "pred_early_stop", False):
-        raise NotCompiledError("`pred_early_stop` of LightGBM has no converter")
+        raise NotCompiledError("`pred_early_stop` of LightGBM has no converter", code="NoConverter")
     booster = getattr(model, "booster_", model)
     text = booster.model_to_string().partition("\nend of trees")[0]
     header, *members = (_parse_fields(part) for part in text.split("\nTree="))
     check_size(sum(2 * int(one["num_leaves"]) - 1 for one in members))
     if booster.pandas_categorical:
-        raise NotCompiledError("categorical splits of LightGBM have no converter")
+        raise NotCompiledError(
+            "categorical splits of LightGBM have no converter", code="NoConverter"
+        )
     targets = int(header["num_tree_per_iteration"])
     trees = [_read_tree(one, place % targets) for place, one in enumerate(members)]
     trees, matrix = select_columns(graph, trees, features)
@@ -68,9 +70,13 @@ def _read_tree(fields: dict[str, str], target: int) -> Tree:
 
     kinds, thresholds = read("decision_type"), read("threshold", np.float64)
     if (kinds & _CATEGORICAL).any():
-        raise NotCompiledError("categorical splits of LightGBM have no converter")
+        raise NotCompiledError(
+            "categorical splits of LightGBM have no converter", code="NoConverter"
+        )
     if (kinds & _ZERO_IS_MISSING).any() or fields.get("is_linear") == "1":
-        raise NotCompiledError("`zero_as_missing` and `linear_tree` of LightGBM have no converter")
+        raise NotCompiledError(
+            "`zero_as_missing` and `linear_tree` of LightGBM have no converter", code="NoConverter"
+        )
     return Tree(
         left=read_children("left_child"),
         right=read_children("right_child"),

@@ -40,7 +40,7 @@ def convert_other_estimator(graph: Graph, estimator: Any, features: Features) ->
 def _embed(graph: Graph, step: Any, features: Features) -> list[str]:
     name = type(step).__name__
     if not type(step).__module__.startswith(_MODULES) or hasattr(step, "estimator_"):
-        raise NotCompiledError(f"{name} has no converter")
+        raise NotCompiledError(f"{name} has no converter", code="NoConverter")
     matrix = build_matrix(graph, features)
     if not get_tags(step).input_tags.allow_nan:
         graph.require_finite(matrix, len(features))
@@ -48,7 +48,7 @@ def _embed(graph: Graph, step: Any, features: Features) -> list[str]:
         converted = _convert(step, len(features))
     except Exception as raised:  # its text may quote learned values
         raise NotCompiledError(
-            f"skl2onnx cannot convert {name} ({type(raised).__name__})"
+            f"skl2onnx cannot convert {name} ({type(raised).__name__})", code="ConversionFailed"
         ) from raised
     return graph.embed(converted.graph, {"X": matrix})
 

@@ -37,7 +37,9 @@ def convert_forest(graph: Graph, forest: Any, features: Features) -> Answer:
 def convert_boosting(graph: Graph, model: Any, features: Features) -> Answer:
     """GradientBoostingClassifier and GradientBoostingRegressor."""
     if model.init not in {None, "zero"}:
-        raise NotCompiledError(f"{type(model).__name__} with `init` has no converter")
+        raise NotCompiledError(
+            f"{type(model).__name__} with `init` has no converter", code="NoConverter"
+        )
     check_size(sum(one.tree_.node_count for one in model.estimators_.flat))
     trees = [
         replace(
@@ -57,7 +59,9 @@ def convert_boosting(graph: Graph, model: Any, features: Features) -> Answer:
 def convert_histogram_boosting(graph: Graph, model: Any, features: Features) -> Answer:
     """HistGradientBoostingClassifier and HistGradientBoostingRegressor."""
     if model.is_categorical_ is not None:
-        raise NotCompiledError(f"categorical splits of {type(model).__name__} have no converter")
+        raise NotCompiledError(
+            f"categorical splits of {type(model).__name__} have no converter", code="NoConverter"
+        )
     stages, baseline = model._predictors, model._baseline_prediction  # noqa: SLF001
     check_size(sum(len(one.nodes) for stage in stages for one in stage))
     trees = [_read_nodes(one.nodes, target) for stage in stages for target, one in enumerate(stage)]
@@ -69,7 +73,9 @@ def convert_histogram_boosting(graph: Graph, model: Any, features: Features) -> 
 def _find_link(model: Any) -> Link:
     link = LINKS.get(type(model._loss.link).__name__)  # noqa: SLF001
     if link is None:
-        raise NotCompiledError(f"the `loss` of this {type(model).__name__} has no converter")
+        raise NotCompiledError(
+            f"the `loss` of this {type(model).__name__} has no converter", code="NoConverter"
+        )
     return link
 
 

@@ -71,7 +71,7 @@ def _convert(model: Any, contract: Contract, graph: ModelProto | None) -> Conver
 
 def _compare(model: Any, contract: Contract, data: Columns, conversion: Conversion) -> Compilation:
     if not len(next(iter(data.values()))):
-        raise NotCompiledError("there are no rows to compare the ONNX model on")
+        raise NotCompiledError("there are no rows to compare the ONNX model on", code="NoRows")
     classes = tuple(np.asarray(model.classes_).tolist()) if contract.classes else ()
     description = {"inputs": conversion.inputs.model_dump(), "classes": classes}
     compiled = CompiledModel(conversion.content, description)

@@ -40,7 +40,8 @@ def check_size(nodes: int) -> None:
     if nodes > MAX_NODES:
         raise NotCompiledError(
             f"its trees have {nodes:,} nodes, and more than {MAX_NODES:,} load too slowly; train "
-            "fewer or smaller trees"
+            "fewer or smaller trees",
+            code="TooManyNodes",
         )
 
 

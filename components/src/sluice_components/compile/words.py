@@ -19,7 +19,9 @@ def convert_words(graph: Graph, step: Any, features: Features) -> Features:
     """CountVectorizer and TfidfVectorizer of single words."""
     for name in _FIXED:
         if getattr(step, name) != getattr(CountVectorizer(), name):
-            raise NotCompiledError(f"{type(step).__name__} with `{name}` has no converter")
+            raise NotCompiledError(
+                f"{type(step).__name__} with `{name}` has no converter", code="NoConverter"
+            )
     (feature,) = features
     words, rows = _add_inputs(graph, step, feature)
     vocabulary = step.get_feature_names_out()
@@ -42,7 +44,9 @@ def convert_words(graph: Graph, step: Any, features: Features) -> Features:
 
 def _add_inputs(graph: Graph, step: Any, feature: Feature) -> tuple[str, str]:
     if feature.fill:
-        raise NotCompiledError(f"words in place of a missing {feature.column!r} have no converter")
+        raise NotCompiledError(
+            f"words in place of a missing {feature.column!r} have no converter", code="NoConverter"
+        )
     if feature.fill is None:
         missing = graph.add("Gather", "missing_texts", [feature.place], axis=1)
         graph.require_finite(graph.add("Where", missing, np.nan, 0.0), 1)

@@ -66,9 +66,13 @@ def _read_baseline(learner: dict[str, Any], link: Link) -> Array:
 def _read_trees(learner: dict[str, Any]) -> list[Tree]:
     booster = learner["gradient_booster"]
     if booster["name"] != "gbtree":
-        raise NotCompiledError(f"the booster {booster['name']} of XGBoost has no converter")
+        raise NotCompiledError(
+            f"the booster {booster['name']} of XGBoost has no converter", code="NoConverter"
+        )
     if "c" in learner["feature_types"]:
-        raise NotCompiledError("categorical splits of XGBoost have no converter")
+        raise NotCompiledError(
+            "categorical splits of XGBoost have no converter", code="NoConverter"
+        )
     members, targets = booster["model"]["trees"], booster["model"]["tree_info"]
     check_size(sum(len(one["left_children"]) for one in members))
     return [_read_tree(one, target) for one, target in zip(members, targets, strict=True)]

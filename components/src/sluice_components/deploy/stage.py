@@ -73,7 +73,8 @@ def deploy(
         if clock() > end:
             raise DeployError(
                 f"{_format_name(deployment)}: no end within {wait_seconds:g} s; "
-                f"{_describe_status(seen)}"
+                f"{_describe_status(seen)}",
+                code="RolloutTimeout",
             )
         time.sleep(_POLL_SECONDS)
     return applied
@@ -108,7 +109,10 @@ def _require_healthy(seen: Object, uri: str) -> Object:
     status = seen["status"]
     if status["phase"] == "Healthy" and status.get("stable", {}).get("uri") == uri:
         return seen
-    raise DeployError(f"{_format_name(seen)}: {uri} is not in charge; {_describe_status(seen)}")
+    raise DeployError(
+        f"{_format_name(seen)}: {uri} is not in charge; {_describe_status(seen)}",
+        code="ModelNotPromoted",
+    )
 
 
 def _format_name(seen: Object) -> str:

@@ -83,7 +83,9 @@ def draft_project(
                 *(f"{name}: several columns have this name" for name in profile.repeated),
             ]
         )
-        raise TargetError(f"no column is left to learn {goal.column.name!r} from: {reasons}")
+        raise TargetError(
+            f"no column is left to learn {goal.column.name!r} from: {reasons}", code="NoFeatures"
+        )
     owner = [role.column for role in roles if role.use is Use.OWNER]
     features = [role.column for role in roles if role.use in {Use.NUMBER, Use.CATEGORY}]
     hints = (

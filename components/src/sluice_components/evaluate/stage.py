@@ -259,17 +259,19 @@ def _predict(challenger: Challenger) -> AnyPredictions:
     except ValueError as wrong:
         raise ModelError(
             f"hold-out: the model refuses it: {wrong}; if it meets categories that training did "
-            "not have, set `features.unseen: ignore` or hold out other rows"
+            "not have, set `features.unseen: ignore` or hold out other rows",
+            code="PredictionFailed",
         ) from wrong
 
 
 def _require_columns(frame: pd.DataFrame, config: EvaluationConfig) -> None:
     if frame.empty:
-        raise SourceError("hold-out: it has no rows; change `split` or `window`")
+        raise SourceError("hold-out: it has no rows; change `split` or `window`", code="NoRows")
     wanted = (*config.features, config.target, *config.slices, *config.protected)
     absent = [name for name in wanted if name not in frame.columns]
     if absent:
         raise SourceError(
             f"hold-out: no column {absent[0]!r}; add it to `schema` and to the source, or take it "
-            "out of the project"
+            "out of the project",
+            code="UnknownColumn",
         )

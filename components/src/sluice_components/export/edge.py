@@ -52,10 +52,12 @@ def export_edge(package: ModelPackage, to: Path) -> EdgeBundle:
         digest = _write_checked(files, to)
     except OSError as failed:
         raise ExportError(
-            f"{to}: cannot be written: {failed.strerror}; choose another folder"
+            f"{to}: cannot be written: {failed.strerror}; choose another folder", code="WriteFailed"
         ) from failed
     except SessionError as failed:
-        raise ExportError(f"no edge bundle: {failed}; package the model again here") from failed
+        raise ExportError(
+            f"no edge bundle: {failed}; package the model again here", code="CompiledModelFailed"
+        ) from failed
     return EdgeBundle(
         folder=to,
         digest=digest,
@@ -76,12 +78,14 @@ def _require_compiled(package: ModelPackage) -> Compilation:
     if found is None:
         raise ExportError(
             "no edge bundle: the package was made before Sluice compiled models; train or import "
-            "the model again"
+            "the model again",
+            code="OutdatedPackage",
         )
     if not found.is_compiled:
         raise ExportError(
             f"no edge bundle: the package has no compiled model: {found.reason}; change that part "
-            "of the model, or use a model server or `sluice predict`"
+            "of the model, or use a model server or `sluice predict`",
+            code="NoCompiledModel",
         )
     return found
 
@@ -89,10 +93,13 @@ def _require_compiled(package: ModelPackage) -> Compilation:
 def _require_free_folder(to: Path) -> None:
     if not to.name.isidentifier() or to.name in _TAKEN_NAMES:
         raise ExportError(
-            f"{to}: Python cannot import a bundle by this name; call it {name_bundle(to.name)}"
+            f"{to}: Python cannot import a bundle by this name; call it {name_bundle(to.name)}",
+            code="InvalidBundleName",
         )
     if to.exists() and not (to.is_dir() and not any(to.iterdir())):
-        raise ExportError(f"{to}: exists already; remove it, or choose another folder")
+        raise ExportError(
+            f"{to}: exists already; remove it, or choose another folder", code="OutputExists"
+        )
 
 
 def _build_files(package: ModelPackage, compilation: Compilation, name: str) -> dict[str, bytes]:

@@ -55,7 +55,9 @@ def measure_quality(
     target, said = contract.target, None
     rows = rows.dropna(subset=target)
     if rows.empty:
-        raise ModelImportError(f"the target {target!r} is empty in the sample; leave out --target")
+        raise ModelImportError(
+            f"the target {target!r} is empty in the sample; leave out --target", code="EmptyTarget"
+        )
     if contract.classes:
         truth = class_texts(rows[target].to_numpy())
         _check_truth(
@@ -82,6 +84,6 @@ def _check_truth(contract: Contract, strange: int, rows: int, warnings: list[str
         "this order with --classes, or correct --target"
     )
     if strange > rows / 2:
-        raise ModelImportError(problem)
+        raise ModelImportError(problem, code="TargetClassMismatch")
     if strange:
         warnings.append(problem)

@@ -62,7 +62,8 @@ def _read_lightgbm(booster: Any, names: Sequence[str], texts: Texts) -> Categori
     if len(columns) != len(lists):
         raise ModelImportError(
             f"has {len(lists)} categorical columns, and the sample does not show which; check the "
-            "types in the sample, or save the model as a pyfunc that makes its categoricals itself"
+            "types in the sample, or save the model as a pyfunc that makes its categoricals itself",
+            code="AmbiguousCategoricalColumns",
         )
     return {name: pd.Index(one) for name, one in zip(columns, lists, strict=True)}
 
@@ -73,7 +74,8 @@ def _read_xgboost(booster: Any, names: Sequence[str], texts: Texts) -> Categorie
     if booster.get_categories().empty():
         raise ModelImportError(
             "has categorical columns, but not which category has which code; train it on a data "
-            "frame with XGBoost 3.1 or later, or save it as a pyfunc that sets the categories"
+            "frame with XGBoost 3.1 or later, or save it as a pyfunc that sets the categories",
+            code="MissingCategoryCodes",
         )
     pairs = zip(names, booster.get_categories(export_to_arrow=True).to_arrow(), strict=True)
     return {name: _decode(name, one, texts) for name, (_, one) in pairs if one is not None}
@@ -97,6 +99,7 @@ def _decode(name: str, stored: pa.Array, texts: Texts) -> "pd.Index[Any]":
         raise ModelImportError(
             f"XGBoost has saved the categories of {name!r} incompletely, since some are not ASCII; "
             f"give a sample with all {len(pieces)} and no others, or save the model as a pyfunc "
-            "that sets them"
+            "that sets them",
+            code="IncompleteCategories",
         )
     return pd.Index(found)

@@ -51,12 +51,14 @@ def require_same_answers(package: ModelPackage, rows: pd.DataFrame, expected: Pr
         if count := count_differences(expected, predictor.predict_columns(columns)):
             raise ModelImportError(
                 f"its package answers {count:,} of {len(rows):,} rows differently, and was not "
-                "kept; make sure that the answers depend on neither chance, time nor earlier calls"
+                "kept; make sure that the answers depend on neither chance, time nor earlier calls",
+                code="PredictionMismatch",
             )
         for row in (slice(place, place + 1) for place in alone):
             found = predictor.predict_columns({name: one[row] for name, one in columns.items()})
             if count_differences(expected, found, row):
                 raise ModelImportError(
                     f"answers row {row.stop} differently when it is asked alone, so its package "
-                    "was not kept; make sure that an answer does not depend on the other rows"
+                    "was not kept; make sure that an answer does not depend on the other rows",
+                    code="RowDependentPrediction",
                 )

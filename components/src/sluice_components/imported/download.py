@@ -24,7 +24,7 @@ def download_model(uri: str, tracking_uri: str, downloads: Path) -> tuple[Path, 
     if ":/" not in uri or uri.startswith("file:"):
         path = registry.folder_at(uri) if uri.startswith("file:") else Path(uri)
         if not path.exists():
-            raise ModelImportError("no such file or folder; correct --from")
+            raise ModelImportError("no such file or folder; correct --from", code="FileNotFound")
         return path, path.resolve().name
     client = _connect(tracking_uri) if uri.startswith(_TRACKED) else None
     # must be set before the import; sends nothing anywhere
@@ -43,7 +43,8 @@ def download_model(uri: str, tracking_uri: str, downloads: Path) -> tuple[Path, 
     except Exception as failed:  # each store's client has errors of its own
         where = f" from {tracking_uri}" if client else ""
         raise ModelImportError(
-            hide_passwords(f"cannot be downloaded{where}: {failed}; check --from and --registry")
+            hide_passwords(f"cannot be downloaded{where}: {failed}; check --from and --registry"),
+            code="DownloadFailed",
         ) from failed
 
 
@@ -52,7 +53,8 @@ def _connect(tracking_uri: str) -> object:
     if store is not None and not store.exists():
         raise ModelImportError(
             f"there is no registry at {store}; name yours with --registry or "
-            f"{registry.TRACKING_URI}"
+            f"{registry.TRACKING_URI}",
+            code="RegistryNotFound",
         )
     return registry.connect(tracking_uri)
 

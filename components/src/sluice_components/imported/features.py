@@ -122,7 +122,8 @@ def _read_graph(tensors: Sequence[Any], stated: Features) -> Features:
     if not set(counts) <= {1, None}:
         raise ModelImportError(
             "has several inputs, of which one has several columns; export it with one matrix, or "
-            "with one input for each column"
+            "with one input for each column",
+            code="UnsupportedInputs",
         )
     names = tuple(tensor.name for tensor in tensors)
     return Features(form="frame", names=names, count=len(names), dtypes=dtypes, is_positional=True)
@@ -133,7 +134,8 @@ def _count_columns(name: str, shape: Sequence[Any]) -> int | None:
     if sizes[2:] or any(sizes[:1]):
         raise ModelImportError(
             f"the input {name} has the shape {list(shape)}; export the model with the shape "
-            "[rows, columns], for any number of rows"
+            "[rows, columns], for any number of rows",
+            code="UnsupportedInputShape",
         )
     return 1 if len(sizes) == 1 else next(iter(sizes[1:]), None)
 
@@ -142,6 +144,7 @@ def _find_dtype(name: str) -> str:
     if name in {"array", "map", "binary", "sparkml_vector"}:
         raise ModelImportError(
             f"an input has the type {name}; save the model with inputs that are single numbers, "
-            "texts, truth values or times"
+            "texts, truth values or times",
+            code="UnsupportedInputType",
         )
     return name if _SAME_IN_PANDAS.fullmatch(name) else _DTYPES.get(name, "")

@@ -57,7 +57,8 @@ def _copy_onnx(path: Path, to: Path) -> None:
         content = onnx.load(path).SerializeToString(deterministic=True)
     except Exception as broken:  # protobuf's and ONNX's own
         raise ModelImportError(
-            f"cannot be loaded as onnx: {format_exception(broken)}; save the model again"
+            f"cannot be loaded as onnx: {format_exception(broken)}; save the model again",
+            code="ModelLoadFailed",
         ) from broken
     to.parent.mkdir(parents=True)
     to.write_bytes(content)
@@ -68,30 +69,38 @@ def _describe_file(path: Path) -> StoredModel:
     if suffix not in _FORMATS:
         raise ModelImportError(
             "its name does not tell the format; give the folder of an MLflow model, or a file that "
-            f"ends in {', '.join(_FORMATS)}"
+            f"ends in {', '.join(_FORMATS)}",
+            code="UnknownModelFormat",
         )
     if not path.stat().st_size:
-        raise ModelImportError("the file is empty; save the model again")
+        raise ModelImportError("the file is empty; save the model again", code="EmptyFile")
     return StoredModel(storage=Storage(format=_FORMATS[suffix], path=f"model{suffix}"))
 
 
 def _describe_folder(folder: Path) -> StoredModel:
     if (folder / CONTRACT).is_file():
-        raise ModelImportError("is a package already; name it in a ModelDeployment as it is")
+        raise ModelImportError(
+            "is a package already; name it in a ModelDeployment as it is", code="AlreadyPackaged"
+        )
     if not (folder / MODEL).is_file():
-        raise ModelImportError(f"has no {MODEL}; give the folder that has one, or a model file")
+        raise ModelImportError(
+            f"has no {MODEL}; give the folder that has one, or a model file",
+            code="MissingModelFile",
+        )
     try:
         document = yaml.safe_load((folder / MODEL).read_bytes())
         signature = tuple(json.loads((document.get("signature") or {}).get("inputs") or "[]"))
         storage = _choose_flavour(document["flavors"])
     except (yaml.YAMLError, AttributeError, KeyError, TypeError, ValueError) as broken:
         raise ModelImportError(
-            f"its {MODEL} cannot be read: {format_exception(broken)}; save the model again"
+            f"its {MODEL} cannot be read: {format_exception(broken)}; save the model again",
+            code="InvalidModelMetadata",
         ) from broken
     for named in map(Path, (storage.path, storage.code)):
         if named.is_absolute() or ".." in named.parts or not (folder / named).exists():
             raise ModelImportError(
-                f"its {MODEL} names {named}, which is not in the folder; save the model again"
+                f"its {MODEL} names {named}, which is not in the folder; save the model again",
+                code="MissingModelFile",
             )
     return StoredModel(storage=storage, signature=signature)
 
@@ -102,7 +111,8 @@ def _choose_flavour(flavours: dict[str, Any]) -> Storage:
     name = next((name for name in known if name in flavours), None)
     if name is None:
         raise ModelImportError(
-            f"has only the flavours {', '.join(flavours)}; save it with one of {', '.join(known)}"
+            f"has only the flavours {', '.join(flavours)}; save it with one of {', '.join(known)}",
+            code="UnsupportedFlavor",
         )
     flavour = flavours[name]
     code = flavour.get("code") or ""

@@ -36,14 +36,16 @@ def find_outputs(
     values = to_matrix(source.call(name, rows))
     if len(values) != len(rows):
         raise ModelImportError(
-            f"gives {len(values):,} answers to {len(rows):,} rows; it must give one for each row"
+            f"gives {len(values):,} answers to {len(rows):,} rows; it must give one for each row",
+            code="PredictionCountMismatch",
         )
     found = None if request.is_regression else _read_outputs(source, name, rows, values)
     found = found or _guess_outputs(name, values, request, warnings)
     if found.prediction is not None and values.shape[1] > 1:
         raise ModelImportError(
             f"gives {values.shape[1]} values for each row that are not the probabilities of "
-            "classes; save a model with one target, and with its softmax if these are logits"
+            "classes; save a model with one target, and with its softmax if these are logits",
+            code="UnsupportedOutputShape",
         )
     return found.model_copy(update={"classes": _name_classes(found.labels, request.classes)})
 
@@ -57,10 +59,12 @@ def _choose_output(source: SourceModel, rows: Any, wanted: str) -> str:
         result = pd.DataFrame(source.call(PREDICT, rows))
         names = [name for name in result if isinstance(name, str)]
         if names[1:] and not wanted and not _are_probabilities(result.to_numpy()):
-            raise ModelImportError(f"gives {format_names(names)}; choose one with --answer")
+            raise ModelImportError(
+                f"gives {format_names(names)}; choose one with --answer", code="AmbiguousOutput"
+            )
     if wanted and wanted not in names:
         advice = f"choose one of {format_names(names)}" if names else "leave out --answer"
-        raise ModelImportError(f"has no output {wanted!r}; {advice}")
+        raise ModelImportError(f"has no output {wanted!r}; {advice}", code="UnknownOutput")
     return wanted or PREDICT
 
 
@@ -124,7 +128,10 @@ def _guess_outputs(
         return Outputs(prediction=name)
     if are_floats and (values % 1).any():
         if values.min() < 0 or values.max() > 1:
-            raise ModelImportError("gives numbers that are no probabilities; leave out --classes")
+            raise ModelImportError(
+                "gives numbers that are no probabilities; leave out --classes",
+                code="NotProbabilities",
+            )
         return _from_probabilities(name, len(_BINARY))
     seen = (False, True) if values.dtype == bool else tuple(sorted(set(values[:, 0].tolist())))
     return Outputs(prediction=name, labels=_complete_labels(seen, request.classes, warnings))
@@ -140,11 +147,14 @@ def _complete_labels(
         lists = [tuple(names)] if are_texts else [_parse_names(names), tuple(range(len(names)))]
         if fitting := [labels for labels in lists if set(seen) <= set(labels)]:
             return fitting[0]
-        raise ModelImportError(f"answers {format_names(seen)}; list all of these in --classes")
+        raise ModelImportError(
+            f"answers {format_names(seen)}; list all of these in --classes", code="UnlistedClasses"
+        )
     if len(seen) == 1 or len(seen) > _MOST_GUESSED_CLASSES:
         raise ModelImportError(
             f"does not list its classes, and gives {len(seen):,} on the sample; list all with "
-            "--classes, or pass --regression if its answers are amounts"
+            "--classes, or pass --regression if its answers are amounts",
+            code="UnknownClasses",
         )
     warnings.append(
         f"the model does not list its classes, and any answer but {format_names(seen)} will count "
@@ -160,7 +170,8 @@ def _name_classes(labels: tuple[Any, ...], names: Sequence[str]) -> tuple[Any, .
     if len(names) != len(labels):
         raise ModelImportError(
             f"has {len(labels)} classes ({format_names(texts)}), and --classes names {len(names)}; "
-            "give one name for each, in this order"
+            "give one name for each, in this order",
+            code="ClassCountMismatch",
         )
     return _parse_names(names)
 

@@ -121,7 +121,8 @@ class SampleTable:
             raise SourceError(
                 f"{self._request.data.title}: {len(refusals.by_row):,} of {len(self._table):,} rows"
                 f" do not fit the model; row {first + 1}: {refusals.by_row[first][0]}; correct or "
-                "remove them"
+                "remove them",
+                code="InvalidSampleRows",
             )
         return rows.reset_index(drop=True)
 
@@ -133,14 +134,19 @@ class SampleTable:
         try:
             return convert_without_doubt(cells, column.type, where, written)
         except DataError as unfit:
-            raise DataError(unfit.without_data if column.personal else str(unfit)) from None
+            raise DataError(
+                unfit.without_data if column.personal else str(unfit), code=unfit.code
+            ) from None
 
     def _find(self, name: str) -> ColumnProfile:
         found = next((one for one in self._seen.values() if one.name.split() == name.split()), None)
         if found is None:
             near = get_close_matches(name, self._seen, n=1)
             hint = f"did you mean {near[0]!r}?" if near else "correct its name"
-            raise SourceError(f"{self._request.data.title}: there is no column {name!r}; {hint}")
+            raise SourceError(
+                f"{self._request.data.title}: there is no column {name!r}; {hint}",
+                code="UnknownColumn",
+            )
         return found
 
     def _choose_names(self, known: Features) -> tuple[str, ...]:
@@ -149,15 +155,22 @@ class SampleTable:
         own = restore_names(known.names, others) if known.is_positional else known.names
         may_rename = (known.is_positional or known.form != "frame") and set(given) != set(own)
         if given and own and given != own and not may_rename:
-            raise ModelImportError(f"names its inputs ({format_names(own)}); leave out --features")
+            raise ModelImportError(
+                f"names its inputs ({format_names(own)}); leave out --features",
+                code="FeaturesAlreadyNamed",
+            )
         names = given or own or others
         if target in names:
-            raise ModelImportError(f"the target {target!r} is one of its inputs; correct --target")
+            raise ModelImportError(
+                f"the target {target!r} is one of its inputs; correct --target",
+                code="TargetIsFeature",
+            )
         if not names or known.count not in {None, len(names)}:
             raise ModelImportError(
                 f"takes {known.count or 'some'} columns, and would get {len(names)} "
                 f"({format_names(names)}); list them in the order of training with --features, or "
-                "name the truth with --target"
+                "name the truth with --target",
+                code="FeatureCountMismatch",
             )
         if not given and not own:
             self.warnings.append(

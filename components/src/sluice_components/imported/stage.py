@@ -95,7 +95,9 @@ def import_model(
     except BaseException as failed:
         shutil.rmtree(to, ignore_errors=True)
         if isinstance(failed, ModelImportError):
-            raise ModelImportError(f"{strip_login(request.model)}: {failed}") from failed
+            raise ModelImportError(
+                f"{strip_login(request.model)}: {failed}", code=failed.code
+            ) from failed
         raise
 
 
@@ -171,7 +173,8 @@ def _load(folder: Path, stored: StoredModel, notes: list[str]) -> tuple[SourceMo
         if not hasattr(source.native, "predict") and stored.storage.format is not Format.ONNX:
             raise ModelImportError(  # noqa: TRY301 - passes below
                 f"holds a {type(source.native).__name__}, which cannot predict; save the fitted "
-                "estimator or pipeline alone"
+                "estimator or pipeline alone",
+                code="NotAnEstimator",
             )
         known = read_features(source, stored.signature)
     except ModelImportError:
@@ -179,12 +182,15 @@ def _load(folder: Path, stored: StoredModel, notes: list[str]) -> tuple[SourceMo
     except ModuleNotFoundError as absent:
         raise ModelImportError(
             f"needs the module {absent.name}, which is not installed here; install it, or log your "
-            "own modules with the model as MLflow's `code_paths`"
+            "own modules with the model as MLflow's `code_paths`",
+            code="MissingModule",
         ) from absent
     except (Exception, SystemExit) as raised:
         raise ModelImportError(
             f"cannot be loaded as {stored.storage.format}: {_format_cause(raised)}; save it again "
-            "with the library versions installed here, and with cloudpickle if it has your own code"
+            "with the library versions installed here, and with cloudpickle if it has your own "
+            "code",
+            code="ModelLoadFailed",
         ) from raised
     other = [w.message for w in caught if isinstance(w.message, InconsistentVersionWarning)]
     if other and not notes:
@@ -238,7 +244,8 @@ def _explain_failure(sample: SampleTable) -> Iterator[None]:
         cause = type(raised).__name__ if is_personal else _format_cause(raised)
         raise ModelImportError(
             f"fails on the sample: {cause}; give rows as the model got them in training, "
-            "best as Parquet, which keeps types"
+            "best as Parquet, which keeps types",
+            code="PredictionFailed",
         ) from raised
 
 

@@ -64,7 +64,8 @@ def _find_sqlite_file(address: str, to: Path) -> str:
     with file.open() as content:
         if not bytes(content.read(len(_SQLITE))) == _SQLITE:
             raise SourceError(
-                f"{address}: this is no SQLite database, and `query` is for databases; remove it"
+                f"{address}: this is no SQLite database, and `query` is for databases; remove it",
+                code="NotADatabase",
             )
         if "://" not in address:
             return address
@@ -118,12 +119,14 @@ def create_engine(address: str, name: str) -> sa.Engine:
         return sa.create_engine(url, connect_args=patience)
     except ModuleNotFoundError as missing:
         raise SourceError(
-            f"{name}: this database needs the package {missing.name}; install it beside Sluice"
+            f"{name}: this database needs the package {missing.name}; install it beside Sluice",
+            code="MissingDatabaseDriver",
         ) from None
     except (ArgumentError, NoSuchModuleError, ValueError):
         raise SourceError(
             f"{name}: this is no address of a database; write for example "
-            "postgresql://reader:$SHOP_PASSWORD@db.example/shop"
+            "postgresql://reader:$SHOP_PASSWORD@db.example/shop",
+            code="InvalidAddress",
         ) from None
 
 
@@ -136,10 +139,12 @@ def connect(engine: sa.Engine, name: str) -> sa.Connection:
         if _REFUSED.search(said):
             raise SourceError(
                 f"{name}: the database refuses the login: {said}; correct the address, or the "
-                "variable that holds the password"
+                "variable that holds the password",
+                code="AuthenticationFailed",
             ) from None
         raise StoreUnavailableError(
-            f"{name}: the database does not answer: {said}; check host and port, and that it runs"
+            f"{name}: the database does not answer: {said}; check host and port, and that it runs",
+            code="DatabaseUnavailable",
         ) from None
 
 
@@ -153,12 +158,16 @@ def _iter_rows(connection: sa.Connection, query: str, name: str) -> Iterator[pa.
         stream_results=True, max_row_buffer=ROWS, no_parameters=True
     ).exec_driver_sql(text)
     if not found.returns_rows:
-        raise SourceError(f"{name}: the query gives no table; write a select in `query`")
+        raise SourceError(
+            f"{name}: the query gives no table; write a select in `query`",
+            code="QueryReturnsNoTable",
+        )
     names = list(found.keys())
     repeated = next((one for one in names if names.count(one) > 1), None)
     if repeated is not None:
         raise SourceError(
-            f"{name}: the query gives two columns {repeated!r}; name one of them anew with `as`"
+            f"{name}: the query gives two columns {repeated!r}; name one of them anew with `as`",
+            code="DuplicateColumn",
         )
     while rows := found.fetchmany(ROWS):
         yield build_rows(names, rows)
@@ -168,7 +177,8 @@ def _ask_for_query(connection: sa.Connection, name: str) -> NoReturn:
     tables = ", ".join(sorted(sa.inspect(connection).get_table_names())[:_SHOWN])
     raise SourceError(
         f"{name}: name a table or write a select in `query`"
-        + (f"; there are the tables {tables}" if tables else "")
+        + (f"; there are the tables {tables}" if tables else ""),
+        code="MissingQuery",
     )
 
 
@@ -176,8 +186,12 @@ def _build_error(failed: DBAPIError, name: str) -> SourceError:
     """Why no more rows come."""
     causes = _format_cause(failed), format_fault(failed.orig)
     if failed.connection_invalidated:
-        return StoreUnavailableError(*(f"{name}: the connection was lost: {one}" for one in causes))
-    return SourceError(*(f"{name}: the query fails: {one}; correct `query`" for one in causes))
+        return StoreUnavailableError(
+            *(f"{name}: the connection was lost: {one}" for one in causes), code="ConnectionLost"
+        )
+    return SourceError(
+        *(f"{name}: the query fails: {one}; correct `query`" for one in causes), code="QueryFailed"
+    )
 
 
 def _format_cause(failed: DBAPIError) -> str:

@@ -76,7 +76,8 @@ def require_unchanged(base: Path | str, sources: Sequence[Source], content: str)
             if _digest_files(watched.enter_context(watch_files(base, source))) != digest:
                 raise SourceError(
                     f"{source.title}: the data have changed since this run began; wait until they "
-                    "are written, and train again"
+                    "are written, and train again",
+                    code="SourceChanged",
                 )
         yield
 

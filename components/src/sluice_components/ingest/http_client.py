@@ -100,13 +100,15 @@ class HttpClient:
             if wait > LONGEST_PAUSE:
                 raise SourceError(
                     f"{self.name}: {problem}, and wants to be asked again in {wait:,.0f} s; run "
-                    "this again then"
+                    "this again then",
+                    code="RetryAfterTooLong",
                 )
             if pause is not None:
                 self._sleep(max(pause, wait))
         raise StoreUnavailableError(
             f"{self.name}: the server does not help: {problem}; check the address, or try again "
-            "later"
+            "later",
+            code="ServerUnavailable",
         )
 
     def _ask(self, address: str) -> urllib3.BaseHTTPResponse:
@@ -128,12 +130,15 @@ class HttpClient:
         except MaxRetryError as ended:
             if isinstance(ended.reason, _BROKEN_OFF):
                 raise ended.reason from None
-            raise SourceError(f"{self.name}: {_describe(ended.reason)}") from None
+            raise SourceError(
+                f"{self.name}: {_describe(ended.reason)}", code="RequestFailed"
+            ) from None
         except _BROKEN_OFF:
             raise
         except (HTTPError, ValueError) as wrong:
             raise SourceError(
-                f"{self.name}: cannot be asked ({type(wrong).__name__}); correct the address"
+                f"{self.name}: cannot be asked ({type(wrong).__name__}); correct the address",
+                code="InvalidAddress",
             ) from None
 
     def _save(self, answer: urllib3.BaseHTTPResponse, to: Path) -> None:
@@ -154,20 +159,27 @@ class HttpClient:
         answer.close()
         said = _name_status(answer)
         if answer.status in _ABSENT:
-            raise AbsentPageError(f"{self.name}: the server answers {said}; correct the address")
+            raise AbsentPageError(
+                f"{self.name}: the server answers {said}; correct the address", code="PageNotFound"
+            )
         if answer.status in _NO_LOGIN:
             raise SourceError(
                 f"{self.name}: the server answers {said}; give it a key with `http_headers: "
                 "{Authorization: Bearer $SHOP_TOKEN}` under the source, or correct the one in the "
-                "variable"
+                "variable",
+                code="AuthenticationFailed",
             )
-        raise SourceError(f"{self.name}: the server answers {said}; correct the address")
+        raise SourceError(
+            f"{self.name}: the server answers {said}; correct the address", code="UnexpectedStatus"
+        )
 
     def _find_server(self, address: str) -> tuple[Any, ...]:
         try:
             url = parse_url(address)
         except HTTPError:
-            raise SourceError(f"{self.name}: this is no address; correct it") from None
+            raise SourceError(
+                f"{self.name}: this is no address; correct it", code="InvalidAddress"
+            ) from None
         return url.scheme, url.host, url.port or {"http": 80, "https": 443}.get(url.scheme or "")
 
 

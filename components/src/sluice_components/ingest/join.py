@@ -35,4 +35,5 @@ def _build_error(
     return JoinError(
         f"{where}: the key {key} {fault}",
         without_data=f"{where}: a key of {', '.join(keys)} {fault}",
+        code="DuplicateJoinKey",
     )

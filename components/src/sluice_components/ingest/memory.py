@@ -61,7 +61,8 @@ def require_memory(files: Sequence[TableFile], columns: int) -> None:
         raise SourceError(
             f"{files[0].name}: about {rows:,} rows of {columns} columns take {format_size(needed)} "
             f"of memory or more, and {format_size(free)} are free; take columns out of `schema` "
-            "that are not needed, read fewer rows, or use a machine with more"
+            "that are not needed, read fewer rows, or use a machine with more",
+            code="InsufficientMemory",
         )
 
 

@@ -31,7 +31,8 @@ def write_pieces(pieces: Iterable[pa.Table], to: Path, name: str, limit: int | N
             raise SourceError(
                 f"{name}: the rows take {format_size(size)} or more, and {format_size(largest)} "
                 "are allowed; ask for fewer rows or columns, or state `max_unpacked: "
-                f"{format_size(2 * size, space='')}` for this source"
+                f"{format_size(2 * size, space='')}` for this source",
+                code="SizeLimitExceeded",
             )
         for field, column in zip(piece.schema, piece.columns, strict=True):
             found = types.setdefault(field.name, set())
@@ -39,7 +40,7 @@ def write_pieces(pieces: Iterable[pa.Table], to: Path, name: str, limit: int | N
         parts.append(to.with_name(f"{to.name}-{len(parts)}"))
         pq.write_table(piece, parts[-1])
     if not parts:
-        raise SourceError(f"{name}: there are no rows; correct what is asked for")
+        raise SourceError(f"{name}: there are no rows; correct what is asked for", code="NoRows")
     schema = pa.schema(
         [
             (name, _join_types(found))

@@ -56,16 +56,20 @@ def find_files(address: str, limit: int | None = None) -> list[TableFile]:
     if found is None:
         raise SourceError(
             f"{address}: no such file; the `path` of a source starts at the folder of the project "
-            "file, or with s3://"
+            "file, or with s3://",
+            code="FileNotFound",
         )
     if not found:
-        raise SourceError(f"{address}: no file is there; correct `path` of the source")
+        raise SourceError(
+            f"{address}: no file is there; correct `path` of the source", code="FileNotFound"
+        )
     start = address.removesuffix(path)
     for info in found:
         if info.path.endswith(_UNFINISHED) and not path.endswith(_UNFINISHED):
             raise SourceError(
                 f"{start}{info.path}: by its name this file is still being written; wait, remove "
-                "it, or end `path` with a pattern such as *.csv"
+                "it, or end `path` with a pattern such as *.csv",
+                code="IncompleteFile",
             )
     return [
         TableFile(
@@ -101,7 +105,8 @@ def upload_file(file: TableFile, to: str) -> None:
     except (BotoCoreError, ClientError, Boto3Error, OSError) as refused:
         raise SourceError(
             f"{to}: cannot be written: {hide_passwords(str(refused))}; check that the "
-            "bucket is there, AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+            "bucket is there, AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+            code="WriteFailed",
         ) from refused
 
 
@@ -131,7 +136,8 @@ def _open_system(address: str) -> tuple[FileSystem, str]:
     if "://" in address:
         raise SourceError(
             f"{address}: only files, s3://, https:// and databases can be read; copy the source to "
-            "one of them"
+            "one of them",
+            code="UnsupportedScheme",
         )
     return LocalFileSystem(), address
 
@@ -142,10 +148,11 @@ def _store_errors(address: str) -> Iterator[None]:
         yield
     except OSError as away:
         if not address.startswith(_S3):
-            raise SourceError(f"{address}: cannot be read: {away}") from away
+            raise SourceError(f"{address}: cannot be read: {away}", code="UnreadableFile") from away
         raise StoreUnavailableError(
             f"{address}: the object store does not answer: {_first_line(away)}; check "
-            "AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+            "AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+            code="ObjectStoreUnavailable",
         ) from away
 
 

@@ -55,7 +55,7 @@ def ingest(
         if not find_personal(columns):
             raise
         # without its cause, which quotes the data as well
-        raise type(wrong)(wrong.without_data) from None
+        raise type(wrong)(wrong.without_data, code=wrong.code) from None
 
 
 def ingest_plain(  # noqa: PLR0913, PLR0917 - what a pipeline hands over
@@ -105,7 +105,8 @@ def _require_free_names(names: Iterable[str], source: Source, joins: Sequence[Jo
             if new in taken:
                 raise JoinError(
                     f"{join.source.title}: the column {new!r} is in {source.title} already;"
-                    f" give it a new name with `rename: {{{old}: …}}`"
+                    f" give it a new name with `rename: {{{old}: …}}`",
+                    code="JoinColumnConflict",
                 )
 
 

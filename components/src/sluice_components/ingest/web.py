@@ -70,7 +70,8 @@ def save_answer(source: Source, client: HttpClient, to: Path) -> None:
     elif source.rows is not None or source.pages is not None:
         raise SourceError(
             f"{client.name}: the answer is no JSON document, so `rows` and `pages` say nothing of "
-            "it; remove them, or correct the address"
+            "it; remove them, or correct the address",
+            code="ResponseNotJson",
         )
 
 
@@ -94,11 +95,15 @@ def _follow(pages: Pages | None, client: HttpClient, first: _Page, file: Path) -
         if following is None:
             return
         if following in asked and not _keeps_cursor(pages, page, following):
-            raise SourceError(f"{page.name} leads back to a page before it; correct `pages`")
+            raise SourceError(
+                f"{page.name} leads back to a page before it; correct `pages`",
+                code="PaginationLoop",
+            )
         if number == MOST_PAGES:
             raise SourceError(
                 f"{page.name} is not the last one, and no more than {MOST_PAGES:,} are read; ask "
-                "for larger pages, or correct `pages`"
+                "for larger pages, or correct `pages`",
+                code="TooManyPages",
             )
         asked.add(following)
         number += 1
@@ -111,7 +116,10 @@ def _follow(pages: Pages | None, client: HttpClient, first: _Page, file: Path) -
             raise
         document = _read_document(name, file)
         if document is None:
-            raise SourceError(f"{name} is no JSON document, as the first one was; try again later")
+            raise SourceError(
+                f"{name} is no JSON document, as the first one was; try again later",
+                code="ResponseNotJson",
+            )
         page = _Page(name=name, asked=following, answer=answer, document=document)
 
 
@@ -140,7 +148,8 @@ def _iter_records(source: Source, pages: Iterable[_Page]) -> Iterator[Records]:
             if len(before) < count and count in _find_totals(page):
                 return
             raise SourceError(
-                f"{page.name} has the same rows as the one before; correct `parameter` of `pages`"
+                f"{page.name} has the same rows as the one before; correct `parameter` of `pages`",
+                code="RepeatedPage",
             )
         yield records
         before, count = records, count + len(records)
@@ -169,7 +178,8 @@ def _require_all_rows(last: _Page, count: int) -> None:
             raise SourceError(
                 f"{last.name}: these are {count:,} rows, and `{place}` says {value:,}; "
                 "say with `pages` how to ask for the others, for example `pages: {parameter: "
-                "page}` and `?page=1` in the address, or `pages: {}` if these are all"
+                "page}` and `?page=1` in the address, or `pages: {}` if these are all",
+                code="MissingPagination",
             )
 
 
@@ -183,7 +193,8 @@ def _find_rows(page: _Page) -> str | None:
     if len(lists) > 1:
         places = " or ".join(f"`rows: {place}`" for place in lists)
         raise SourceError(
-            f"{page.name}: the answer has several lists; name the one with the rows: {places}"
+            f"{page.name}: the answer has several lists; name the one with the rows: {places}",
+            code="AmbiguousRows",
         )
     return next(iter(lists), None)
 
@@ -195,7 +206,8 @@ def _pick_rows(page: _Page, place: str | None) -> Records:
     if isinstance(found, list) and all(isinstance(item, dict) for item in found):
         return found
     raise SourceError(
-        f"{page.name}: `{place}` of the answer is no list of objects; correct `rows` of the source"
+        f"{page.name}: `{place}` of the answer is no list of objects; correct `rows` of the source",
+        code="InvalidRowsPath",
     )
 
 
@@ -213,7 +225,8 @@ def _find_next(pages: Pages | None, page: _Page) -> str | None:
     if not number.isdecimal():
         raise SourceError(
             f"{page.name}: the address has no `{pages.parameter}`; state in `path` where it "
-            f"begins: `?{pages.parameter}=1`, or 0"
+            f"begins: `?{pages.parameter}=1`, or 0",
+            code="MissingPageParameter",
         )
     return _set_parameter(page.answer.address, pages.parameter, int(number) + pages.step)
 
@@ -249,7 +262,9 @@ def _read_next(page: _Page, place: str, parameter: str | None) -> str | None:
         f"{place}, parameter: cursor}}` under the source"
     )
     raise SourceError(
-        f"{fault} (`{place}` is {value!r}); {way_out}", without_data=f"{fault}; {way_out}"
+        f"{fault} (`{place}` is {value!r}); {way_out}",
+        without_data=f"{fault}; {way_out}",
+        code="MissingPagination",
     )
 
 

@@ -211,4 +211,7 @@ def package_plain(
 
 def _require_empty_folder(folder: Path) -> None:
     if folder.exists() and any(folder.iterdir()):
-        raise ModelError(f"{folder}: holds files already; give an empty folder for the package")
+        raise ModelError(
+            f"{folder}: holds files already; give an empty folder for the package",
+            code="OutputExists",
+        )

@@ -120,7 +120,8 @@ class BatchModel:
         if len(sound) and not list(self._predict(sound, failures)):
             raise UnusableModelError(
                 f"{package.folder}: the model loads, but answers no row: "
-                f"{next(iter(failures.by_reason))}; {format_versions(package)}"
+                f"{next(iter(failures.by_reason))}; {format_versions(package)}",
+                code="PredictionFailed",
             )
 
 

@@ -40,7 +40,8 @@ def open_table(job: BatchJob) -> Iterator[Callable[[pa.Schema, Iterable[pa.Table
         cause = failed.orig if engine.name == "sqlite" else format_fault(failed.orig)
         raise OutputError(
             f"{title}: not written: {cause}; check the rights of the login, the types of the "
-            "table's columns and the room on the disk"
+            "table's columns and the room on the disk",
+            code="WriteFailed",
         ) from None
     finally:
         engine.dispose()
@@ -82,7 +83,8 @@ def _lock(connection: sa.Connection, job: BatchJob) -> None:
         key = sa.func.hashtext(job.table if "." in job.table else f"{home}.{job.table}")
         if not connection.scalar(sa.select(sa.func.pg_try_advisory_xact_lock(key))):
             raise OutputError(
-                f"{job.target_title}: another batch is writing it; wait, or name another --table"
+                f"{job.target_title}: another batch is writing it; wait, or name another --table",
+                code="OutputLocked",
             )
 
 
@@ -97,7 +99,8 @@ def _clear(connection: sa.Connection, table: sa.Table, title: str) -> None:
         raise OutputError(
             f"{title}: the table exists with other columns than this batch writes "
             f"({', '.join(sorted(differing))}), so its rows are not replaced; name another "
-            "--table, or drop it"
+            "--table, or drop it",
+            code="TableSchemaMismatch",
         )
     connection.execute(table.delete())
 

@@ -106,7 +106,8 @@ class _Lookup:
             raise type(absent)(
                 f"the source lacks {', '.join(names)}, which training joined from "
                 f"{join.source.title}; add them, or name the project's folder with --base "
-                f"({absent.without_data})"
+                f"({absent.without_data})",
+                code=absent.code,
             ) from None
         self.digest = content_digest(table)
         where = f"{join.source.title}: the column"
@@ -121,7 +122,8 @@ class _Lookup:
         if not self._index.is_unique:
             raise JoinError(
                 f"{join.source.title}: a key of {', '.join(join.on)} stands in more than one row, "
-                "so the join would multiply rows; make the table unique on its keys"
+                "so the join would multiply rows; make the table unique on its keys",
+                code="DuplicateJoinKey",
             )
 
     def find(self, cells: Cells) -> Cells:

@@ -112,10 +112,12 @@ class BatchReport(_Value):
         if not self.summary.rows:
             raise BatchError(
                 f"{self.source}: no row was answered ({next(iter(self.reasons))}); {self.target} "
-                "has the reason of each; correct the source"
+                "has the reason of each; correct the source",
+                code="AllRowsRejected",
             )
         if self.ledger_error:
             raise BatchError(
                 f"{self.target} is complete, but the monitor has not seen the batch: "
-                f"{self.ledger_error}; run it again when the ledger answers: it counts once"
+                f"{self.ledger_error}; run it again when the ledger answers: it counts once",
+                code="BatchNotRecorded",
             )

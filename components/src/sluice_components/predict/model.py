@@ -34,7 +34,8 @@ def choose_stable(deployment: Object) -> ModelChoice:
     if not stable.get("uri"):
         raise UnknownModelError(
             f"{name}: the deployment has no stable revision yet; see `sluice rollout get {name}`, "
-            "or name the model as models:/NAME/NUMBER"
+            "or name the model as models:/NAME/NUMBER",
+            code="NoStableRevision",
         )
     # a revision from before aliases were followed names one that may have moved since
     pinned = (deployment["status"].get("registry") or {}).get("pinned", ())
@@ -86,7 +87,8 @@ def _ask_cluster(choice: ModelChoice) -> ModelChoice:
     found = retry(lambda: connect().get(MODEL_DEPLOYMENT, namespace, name), UnavailableError)
     if found is None:
         raise UnknownModelError(
-            f"{namespace}/{name}: no such deployment; correct its name, or --namespace"
+            f"{namespace}/{name}: no such deployment; correct its name, or --namespace",
+            code="DeploymentNotFound",
         )
     return choose_stable(found)
 
@@ -95,20 +97,23 @@ def _ask_registry(uri: str, tracking_uri: str) -> registry.RegisteredVersion:
     named = _REGISTERED.fullmatch(uri)
     if named is None:
         raise UnknownModelError(
-            f"{uri}: names no version; write models:/NAME/NUMBER or models:/NAME@ALIAS"
+            f"{uri}: names no version; write models:/NAME/NUMBER or models:/NAME@ALIAS",
+            code="InvalidModelUri",
         )
     store = registry.sqlite_file(tracking_uri)
     if store is not None and not store.exists():
         raise UnknownModelError(
             f"{store.parent}: nothing was trained there yet; run `sluice train`, or pass the right "
-            "--workspace or --registry"
+            "--workspace or --registry",
+            code="EmptyWorkspace",
         )
     client = retry(lambda: registry.connect(tracking_uri), RegistryUnavailableError)
     find = registry.version_by_alias if named["alias"] else registry.version_by_number
     found = find(client, named["name"], named["alias"] or named["number"])
     if found is None:
         raise UnknownModelError(
-            f"{uri}: the registry has no such version; `sluice runs` lists those of a workspace"
+            f"{uri}: the registry has no such version; `sluice runs` lists those of a workspace",
+            code="ModelVersionNotFound",
         )
     return found
 
@@ -129,5 +134,6 @@ def _fetch(source: str, tracking_uri: str, downloads: str) -> Path:
     except Exception as failed:  # each store's client has errors of its own
         raise UnknownModelError(
             hide_passwords(f"{source}: the package cannot be downloaded: {failed}")
-            + "; check its address and the keys of the store"
+            + "; check its address and the keys of the store",
+            code="DownloadFailed",
         ) from failed

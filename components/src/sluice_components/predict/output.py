@@ -41,7 +41,8 @@ class OutputTable:
         if clashes := [name for name in kept if name.casefold() in taken]:
             raise OutputError(
                 f"{rows.title}: the column {clashes[0]!r} has the name of one that is added; leave "
-                f"it out with --keep, or name the added ones otherwise: --prefix new_{job.prefix}"
+                f"it out with --keep, or name the added ones otherwise: --prefix new_{job.prefix}",
+                code="OutputColumnConflict",
             )
         self.schema = pa.schema([*self._kept, *added])
 

@@ -66,7 +66,10 @@ class Shadow:
             places = tried.inputs.index.get_indexer(stable.inputs.index)
             if (places < 0).any():
                 reasons = tried.refusals.by_reason - stable.refusals.by_reason
-                raise BatchError(f"it refuses rows that stable answers: {', '.join(reasons)}")
+                raise BatchError(
+                    f"it refuses rows that stable answers: {', '.join(reasons)}",
+                    code="ShadowRejectedRows",
+                )
             numbers = stable.inputs.index.to_numpy() + done + 1
             if (is_mirrored := numbers * percent % 100 < percent).any():
                 outputs = (stable.outputs, tried.outputs.take(places))

@@ -50,7 +50,10 @@ class SourceRows:
         for name in (name for name in names if name not in self.schema.names):
             near = get_close_matches(name, self.schema.names, n=1)
             hint = f"did you mean {near[0]!r}?" if near else "add it, or correct its name"
-            raise SourceError(f"{self.title}: there is no column {name!r}, {purpose}; {hint}")
+            raise SourceError(
+                f"{self.title}: there is no column {name!r}, {purpose}; {hint}",
+                code="UnknownColumn",
+            )
 
 
 @keep_snapshots()
@@ -89,7 +92,8 @@ def read_rows(
         lacking = "only empty rows" if spool.rows else "no rows"
         raise SourceError(
             f"{source.title}: the source has {lacking}, so {job.target_title} was not written; "
-            "check the program that fills the source"
+            "check the program that fills the source",
+            code="NoRows",
         )
     stated = source.model_dump(mode="json", include=set(TableFormat.model_fields))
     digest = digest_json([contents, stated]) if contents else ""

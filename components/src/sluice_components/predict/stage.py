@@ -69,7 +69,7 @@ def predict(
             if not find_personal([*training.columns, *batch.model.columns]):
                 raise
             # without its cause, which quotes the data as well
-            raise type(wrong)(wrong.without_data) from None
+            raise type(wrong)(wrong.without_data, code=wrong.code) from None
         return batch.record(clock())
 
 

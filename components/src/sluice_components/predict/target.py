@@ -38,14 +38,16 @@ def check_target(job: BatchJob) -> None:
         raise OutputError(
             f"{hide_passwords(target).partition('?')[0]}: the target holds a login; set a variable "
             "to the password, and write its name there, in single quotes: "
-            "'postgresql://writer:$SHOP_PASSWORD@host/shop'"
+            "'postgresql://writer:$SHOP_PASSWORD@host/shop'",
+            code="InlineCredentials",
         )
     is_address = "://" in target and not target.startswith(_S3)
     is_file = not is_address and Path(target).suffix.lower() in FORMATS
     if is_file == bool(job.table) or (job.table and target.startswith(_S3)):
         raise OutputError(
             f"{job.target_title}: a target is a file or an s3:// object that ends with "
-            f"{', '.join(FORMATS)}, or a database with --table; --json prints the result as JSON"
+            f"{', '.join(FORMATS)}, or a database with --table; --json prints the result as JSON",
+            code="UnsupportedOutput",
         )
     if not job.table or job.table.casefold() == (source.query or "").strip().casefold():
         require_apart(job, source.path)
@@ -65,7 +67,8 @@ def require_apart(job: BatchJob, path: str) -> None:
     if read in {target, folder} or (folder == beside and fnmatchcase(name, pattern)):
         raise OutputError(
             f"{job.target_title}: the target is what the batch reads, or a part of it; write the "
-            "answers to another place"
+            "answers to another place",
+            code="OutputOverlapsSource",
         )
 
 
@@ -99,13 +102,18 @@ def _open_object(address: str, write: WriteFile) -> Iterator[WriteTable]:
 def _open_file(path: Path, write: WriteFile) -> Iterator[WriteTable]:
     """The hidden file beside the target is also its lock; that of a killed batch is taken over."""
     if path.exists() and not path.is_file():
-        raise OutputError(f"{path}: this is no plain file; name a file as the target")
+        raise OutputError(
+            f"{path}: this is no plain file; name a file as the target", code="NotARegularFile"
+        )
     path.parent.mkdir(parents=True, exist_ok=True)
     part = path.with_name(f".{path.name}.partial")
     descriptor = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o666)
     with io.BufferedWriter(NamedFile(descriptor, path)) as file:
         if not _lock(file.fileno(), part):
-            raise OutputError(f"{path}: another batch is writing it; wait, or name another target")
+            raise OutputError(
+                f"{path}: another batch is writing it; wait, or name another target",
+                code="OutputLocked",
+            )
         try:
             file.truncate()
             with suppress(FileNotFoundError):

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from sluice_package.schema import ColumnType
 
+from sluice_components.errors import InvalidValueError
 from sluice_components.project.field_types import to_naive_utc
 
 if TYPE_CHECKING:  # a project is checked without it
@@ -64,21 +65,31 @@ def parse_comparison(text: str, types: Types) -> Comparison:
     """
     found = _RULE.fullmatch(text.strip())
     if found is None:
-        raise ValueError("must compare a column with another or with a value: `end >= start`")
+        raise InvalidValueError(
+            "must compare a column with another or with a value: `end >= start`",
+            code="InvalidComparison",
+        )
     column, sign, other = found.groups()
     if column not in types:
-        raise ValueError(f"{column!r} is not a column of the schema{_suggest(column, types)}")
+        raise InvalidValueError(
+            f"{column!r} is not a column of the schema{_suggest(column, types)}",
+            code="UnknownColumn",
+        )
     kind = types[column]
     if sign not in {"==", "!="} and kind not in _ORDERED:
-        raise ValueError(f"{column!r} has type {kind}, which has no order; compare with == or !=")
+        raise InvalidValueError(
+            f"{column!r} has type {kind}, which has no order; compare with == or !=",
+            code="UnorderedType",
+        )
     if other not in types:
         return Comparison(
             column=column, sign=sign, other=other, value=_parse_value(other, kind, types)
         )
     if types[other] is not kind and not {kind, types[other]} <= _NUMBERS:
-        raise ValueError(
+        raise InvalidValueError(
             f"{column!r} has type {kind}, and {other!r} has type {types[other]}; "
-            "compare columns of one type"
+            "compare columns of one type",
+            code="ColumnTypeMismatch",
         )
     return Comparison(column=column, sign=sign, other=other)
 
@@ -88,9 +99,10 @@ def _parse_value(text: str, kind: ColumnType, types: Types) -> Any:
         return _PARSERS[kind](text)
     except (ValueError, KeyError):
         quotes = "; write a text in quotes" if kind is ColumnType.STRING else ""
-        raise ValueError(
+        raise InvalidValueError(
             f"{text!r} is neither a column of the schema nor of type {kind}"
-            f"{_suggest(text, types) or quotes}"
+            f"{_suggest(text, types) or quotes}",
+            code="InvalidOperand",
         ) from None
 
 

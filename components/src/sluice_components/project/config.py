@@ -25,6 +25,7 @@ from pydantic_core import PydanticCustomError
 from sluice_package.schema import Column, ColumnType, Schema
 
 from sluice_components.credentials import find_variables, shows_secret, strip_login
+from sluice_components.errors import InvalidValueError
 from sluice_components.project.field_types import (
     ByteCount,
     ColumnName,
@@ -96,8 +97,10 @@ class Source(TableFormat, _Located):
                 "set a variable to the password or key, and write its name there: "
                 "postgresql://reader:$SHOP_PASSWORD@host/shop (on a command line in single quotes)"
             )
-        raise ValueError(
-            "holds a login, which all who see the pipeline or the model card could read; " + way_out
+        raise InvalidValueError(
+            "holds a login, which all who see the pipeline or the model card could read; "
+            + way_out,
+            code="InlineCredentials",
         )
 
     @field_validator("http_headers")
@@ -105,9 +108,10 @@ class Source(TableFormat, _Located):
     def _has_no_key(cls, value: dict[str, str] | None) -> dict[str, str] | None:
         for name, text in (value or {}).items():
             if _SECRET_HEADER.search(name) and not find_variables(text):
-                raise ValueError(
+                raise InvalidValueError(
                     f"{name} holds a key, which all who see the pipeline could read; set a "
-                    f"variable to it, and write its name there: `{name}: Bearer $SHOP_TOKEN`"
+                    f"variable to it, and write its name there: `{name}: Bearer $SHOP_TOKEN`",
+                    code="InlineCredentials",
                 )
         return value
 
@@ -184,7 +188,10 @@ class Target(Section):
     @model_validator(mode="after")
     def _one_task(self) -> Self:
         if self.above is not None and self.task is Task.REGRESSION:
-            raise ValueError("`above` makes two classes of the number; take it out, or `task`")
+            raise InvalidValueError(
+                "`above` makes two classes of the number; take it out, or `task`",
+                code="ConflictingFields",
+            )
         return self
 
 
@@ -207,7 +214,7 @@ class Window(Section):
     @model_validator(mode="after")
     def _has_room(self) -> Self:
         if self.start is not None and self.end is not None and self.start >= self.end:
-            raise ValueError("start must be before end")
+            raise InvalidValueError("start must be before end", code="InvalidRange")
         return self
 
 
@@ -272,9 +279,10 @@ def _parse_function(value: Any) -> Any:
         return {"name": value}
     if isinstance(value, OwnFunction | dict | None):
         return value
-    raise ValueError(
+    raise InvalidValueError(
         "must name a module beside the project file and a function of it, such as"
-        " my_features.add_ratios"
+        " my_features.add_ratios",
+        code="InvalidFunctionName",
     )
 
 
@@ -313,9 +321,14 @@ class Features(Section):
     @model_validator(mode="after")
     def _some(self) -> Self:
         if not self.names:
-            raise ValueError("name at least one numeric or categorical column, date or text")
+            raise InvalidValueError(
+                "name at least one numeric or categorical column, date or text", code="NoFeatures"
+            )
         if self.many is not None and self.unseen is Unseen.REFUSE:
-            raise ValueError("`many` has a mean for unseen categories; take it or `refuse` out")
+            raise InvalidValueError(
+                "`many` has a mean for unseen categories; take it or `refuse` out",
+                code="ConflictingFields",
+            )
         return self
 
     @property
@@ -357,7 +370,10 @@ class TemporalSplit(Section):
     @model_validator(mode="after")
     def _one_rule(self) -> Self:
         if (self.holdout is None) == (self.after is None):
-            raise ValueError("state either `holdout` (a share) or `after` (a date), and only one")
+            raise InvalidValueError(
+                "state either `holdout` (a share) or `after` (a date), and only one",
+                code="ConflictingFields",
+            )
         return self
 
 
@@ -476,9 +492,10 @@ AnyMetric: TypeAlias = Annotated[Metric | RegressionMetric, WrapValidator(_parse
 def _require_class_name(value: str) -> str:
     if re.fullmatch(r"[A-Za-z_]\w*(\.[A-Za-z_]\w*)+", value):
         return value
-    raise ValueError(
+    raise InvalidValueError(
         "must be the full name of a class, such as sklearn.linear_model.LogisticRegression or"
-        " xgboost.XGBClassifier"
+        " xgboost.XGBClassifier",
+        code="InvalidClassName",
     )
 
 
@@ -519,16 +536,20 @@ def is_range(value: Any) -> bool:
 
 def _check_choice(value: Any) -> None:
     if isinstance(value, list) and not value:
-        raise ValueError("an empty list leaves nothing to choose; name a value")
+        raise InvalidValueError(
+            "an empty list leaves nothing to choose; name a value", code="EmptyValue"
+        )
     if not isinstance(value, dict):
         return
     numbers: list[Any] = [value.get(end) for end in ("low", "high")]
     if not is_range(value) or not all(type(number) in {int, float} for number in numbers):
-        raise ValueError("a range looks like {low: 0.01, high: 10, log: true}")
+        raise InvalidValueError(
+            "a range looks like {low: 0.01, high: 10, log: true}", code="InvalidSearchRange"
+        )
     if not numbers[0] < numbers[1]:
-        raise ValueError("`low` must be less than `high`")
+        raise InvalidValueError("`low` must be less than `high`", code="InvalidRange")
     if value.get("log") and numbers[0] <= 0:
-        raise ValueError("with `log`, `low` must be above 0")
+        raise InvalidValueError("with `log`, `low` must be above 0", code="InvalidLogRange")
 
 
 class Candidate(Estimator):
@@ -546,8 +567,8 @@ class Candidate(Estimator):
         for name, choice in value.items():
             try:
                 _check_choice(choice)
-            except ValueError as wrong:
-                raise ValueError(f"{name}: {wrong}") from wrong
+            except InvalidValueError as wrong:
+                raise InvalidValueError(f"{name}: {wrong}", code=wrong.code) from wrong
         return value
 
 
@@ -585,7 +606,7 @@ class Acceptance(Section):
     @model_validator(mode="after")
     def _some_limit(self) -> Self:
         if self.minimum is None and self.maximum is None:
-            raise ValueError("state `minimum`, `maximum` or both")
+            raise InvalidValueError("state `minimum`, `maximum` or both", code="MissingLimit")
         return self
 
 
@@ -620,15 +641,16 @@ class ServingTest(Section):
     @classmethod
     def _is_in_seconds(cls, value: timedelta) -> timedelta:
         if value.microseconds or not timedelta(0) < value <= timedelta(minutes=20):
-            raise ValueError("must be whole seconds from 1s to 20m")
+            raise InvalidValueError("must be whole seconds from 1s to 20m", code="OutOfRange")
         return value
 
     @model_validator(mode="after")
     def _fits_in_memory(self) -> Self:
         if self.requests > min(MAX_TEST_REQUESTS, MAX_TEST_ROWS // self.rows_per_request):
-            raise ValueError(
+            raise InvalidValueError(
                 f"{self.describe()}: a test has at most {MAX_TEST_REQUESTS:,} requests and"
-                f" {MAX_TEST_ROWS:,} rows; shorten `duration`"
+                f" {MAX_TEST_ROWS:,} rows; shorten `duration`",
+                code="ServingTestTooLarge",
             )
         return self
 
@@ -689,7 +711,9 @@ class FairnessCheck(Section):
     @model_validator(mode="after")
     def _some_limit(self) -> Self:
         if not self.limits:
-            raise ValueError("state a largest gap, such as `true_positive_rate: 0.1`")
+            raise InvalidValueError(
+                "state a largest gap, such as `true_positive_rate: 0.1`", code="MissingLimit"
+            )
         return self
 
 
@@ -719,7 +743,10 @@ class Checks(Section):
 
 def _require_free_alias(value: str) -> str:
     if value == "latest" or re.fullmatch(r"v\d+", value):
-        raise ValueError("MLflow keeps `latest` and `v` with a number for itself; choose another")
+        raise InvalidValueError(
+            "MLflow keeps `latest` and `v` with a number for itself; choose another",
+            code="ReservedName",
+        )
     return value
 
 
@@ -734,7 +761,10 @@ class Registration(Section):
 
 def _require_range(value: tuple[float, ...]) -> tuple[float, ...]:
     if len(value) != 2 or value[0] > value[1]:  # noqa: PLR2004 - both ends
-        raise ValueError("must be the least and the greatest value allowed, such as [30, 50]")
+        raise InvalidValueError(
+            "must be the least and the greatest value allowed, such as [30, 50]",
+            code="InvalidRange",
+        )
     return value
 
 
@@ -830,9 +860,10 @@ class Reviewed(Section):
     @classmethod
     def _has_no_login(cls, value: str | None) -> str | None:
         if value is not None and shows_secret(value):
-            raise ValueError(
+            raise InvalidValueError(
                 "holds a login, which all who see the pipeline could read; put the token into"
-                " SLUICE_LEDGER_TOKEN, or the whole URL into SLUICE_LEDGER_URL"
+                " SLUICE_LEDGER_TOKEN, or the whole URL into SLUICE_LEDGER_URL",
+                code="InlineCredentials",
             )
         return value
 

@@ -15,6 +15,8 @@ from pydantic import (
 )
 from pydantic.json_schema import WithJsonSchema
 
+from sluice_components.errors import InvalidValueError
+
 _DURATION = re.compile(r"(?P<amount>\d+)(?P<unit>[smhdw])")
 _DATE = re.compile(r"\d{4}-\d{2}-\d{2}")
 _UNITS = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days", "w": "weeks"}
@@ -48,7 +50,9 @@ def parse_duration(value: Any) -> Any:
         return value
     parts = list(_DURATION.finditer(value))
     if not parts or "".join(part.group() for part in parts) != value:
-        raise ValueError(f"{value!r} is not a duration; write one like 90s, 12h or 7d")
+        raise InvalidValueError(
+            f"{value!r} is not a duration; write one like 90s, 12h or 7d", code="InvalidDuration"
+        )
     amounts = (timedelta(**{_UNITS[p["unit"]]: int(p["amount"])}) for p in parts)
     return sum(amounts, timedelta())
 
@@ -73,7 +77,7 @@ def require_date(value: Any) -> Any:
     """
     if isinstance(value, datetime) or (isinstance(value, str) and _DATE.match(value)):
         return value
-    raise ValueError("must be a date or a time, such as 2013-01-31")
+    raise InvalidValueError("must be a date or a time, such as 2013-01-31", code="InvalidDate")
 
 
 def to_naive_utc(value: datetime) -> datetime:
@@ -90,9 +94,10 @@ def require_dns_label(value: str) -> str:
     if _LABEL.fullmatch(value) and len(value) <= _LABEL_LENGTH:
         return value
     near = re.sub(r"[^a-z0-9]+", "-", value.lower())[:_LABEL_LENGTH].strip("-") or "my-model"
-    raise ValueError(
+    raise InvalidValueError(
         f"names have lower-case letters, digits and dashes, at most {_LABEL_LENGTH};"
-        f" for example {near!r}"
+        f" for example {near!r}",
+        code="InvalidName",
     )
 
 

@@ -36,7 +36,10 @@ def load_project(path: Path | str) -> Project:
         *find_conflicts(sections),
     ]
     if problems:
-        raise ProjectError(format_problems(document, problems))
+        problems = _sort_problems(document, problems)
+        raise ProjectError(
+            format_problems(document, problems), code="InvalidProject", problems=problems
+        )
     project = Project.model_construct(**sections)
     _require_size(project, document.file)
     return project
@@ -51,17 +54,23 @@ def _require_size(project: Project, file: str) -> None:
             f"{file}: the project is too long to be handed to a step: {size:,} characters when "
             f"compressed, and {LONGEST_PACKED:,} fit; take columns out of `schema` that are "
             "neither a feature nor used otherwise, long lists of `categories`, and what"
-            " `features.function` does not need out of its module"
+            " `features.function` does not need out of its module",
+            code="ProjectTooLarge",
         )
+
+
+def _sort_problems(document: Document, problems: Iterable[Problem]) -> list[Problem]:
+    """Return the problems in file order, without duplicates."""
+    places = {problem: document.find_position(problem.path) for problem in problems}
+    return sorted(places, key=lambda problem: (places[problem].line, places[problem].column))
 
 
 def format_problems(document: Document, problems: Iterable[Problem]) -> str:
     """The problems as text, one line each, in the order of the file."""
     placed = [
         (document.find_position(problem.path), problem.message)
-        for problem in dict.fromkeys(problems)
+        for problem in _sort_problems(document, problems)
     ]
-    placed.sort(key=lambda item: (item[0].line, item[0].column))
     return "\n".join(
         f"{document.file}:{place.line}:{place.column}: {place.path}: {message}"
         for place, message in placed

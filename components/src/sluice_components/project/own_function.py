@@ -21,30 +21,47 @@ def read_function(features: Features, folder: Path) -> tuple[Features, list[Prob
         text = (folder / function.file).read_text(encoding="utf-8-sig")
         problems = list(_find_problems(text, function.file, function.function, folder))
     except FileNotFoundError:
-        problems = [f"there is no {function.file} beside the project file; name a module there"]
+        problems = [
+            _problem(
+                f"there is no {function.file} beside the project file; name a module there",
+                code="FileNotFound",
+            )
+        ]
     except SyntaxError as wrong:
-        problems = [f"{function.file}:{wrong.lineno}: {wrong.msg}"]
+        problems = [_problem(f"{function.file}:{wrong.lineno}: {wrong.msg}", code="InvalidSyntax")]
     except (OSError, ValueError) as wrong:
-        problems = [f"{function.file}: {wrong}; give a file of Python in UTF-8"]
+        problems = [
+            _problem(
+                f"{function.file}: {wrong}; give a file of Python in UTF-8", code="UnreadableFile"
+            )
+        ]
     else:
         read = function.model_copy(update={"source": text})
         features = features.model_copy(update={"function": read})
-    return features, [Problem(path=("features", "function"), message=one) for one in problems]
+    return features, problems
 
 
-def _find_problems(text: str, file: str, function: str, folder: Path) -> Iterator[str]:
+def _problem(message: str, *, code: str) -> Problem:
+    return Problem(path=("features", "function"), code=code, message=message)
+
+
+def _find_problems(text: str, file: str, function: str, folder: Path) -> Iterator[Problem]:
     needed = {*list_imports(text)}
     for line, name in list_imports(text, later=True):
         neighbours = (folder / f"{name}.py", folder / name / "__init__.py")
         if name.startswith(".") or any(one.exists() for one in neighbours):
-            yield (
+            yield _problem(
                 f"{file}:{line}: {name} does not travel with the model; put what you need of it"
-                f" into {file}"
+                f" into {file}",
+                code="LocalImport",
             )
         elif (line, name) in needed and find_spec(name) is None:
-            yield f"{file}:{line}: there is no module {name!r}; install it, or do without it"
+            yield _problem(
+                f"{file}:{line}: there is no module {name!r}; install it, or do without it",
+                code="MissingModule",
+            )
     known = [node.name for node in ast.parse(text).body if isinstance(node, ast.FunctionDef)]
     if function not in known:
         near = get_close_matches(function, known, n=1)
         hint = f"did you mean {near[0]!r}?" if near else f"it has {', '.join(known) or 'none'}"
-        yield f"{file} has no function {function!r}; {hint}"
+        yield _problem(f"{file} has no function {function!r}; {hint}", code="UnknownFunction")

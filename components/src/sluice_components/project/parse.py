@@ -5,13 +5,14 @@ from collections.abc import Mapping
 from copy import deepcopy
 from dataclasses import dataclass
 from difflib import get_close_matches
-from functools import cache
+from functools import cache, partial
 from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 from pydantic_core import ErrorDetails
 
 from sluice_components.credentials import shows_secret
+from sluice_components.errors import InvalidValueError
 from sluice_components.project.config import Project
 from sluice_components.project.example_values import format_example
 from sluice_components.project.problem import KeyPath, Problem
@@ -124,7 +125,25 @@ def _to_problems(details: list[ErrorDetails]) -> tuple[Problem, ...]:
 
 def _to_problem(detail: ErrorDetails) -> Problem:
     tag = ("method",) if detail["type"].startswith("union_tag") else ()
-    return Problem(path=(*detail["loc"], *tag), message=_format_message(detail))
+    problem = partial(Problem, path=(*detail["loc"], *tag), message=_format_message(detail))
+    kind, cause = detail["type"], detail.get("ctx", {}).get("error")
+    if kind in {"missing", "union_tag_not_found"}:
+        found = problem(code="MissingField")
+    elif kind in {"extra_forbidden", "invalid_key"}:
+        found = problem(code="UnknownField")
+    elif detail["input"] is None or kind.endswith("too_short"):
+        found = problem(code="EmptyValue")
+    elif isinstance(cause, InvalidValueError):
+        found = problem(code=cause.code)
+    elif kind in {"enum", "literal_error", "union_tag_invalid"}:
+        found = problem(code="InvalidChoice")
+    elif kind.startswith(("greater_than", "less_than")):
+        found = problem(code="OutOfRange")
+    elif kind.endswith(("_type", "_parsing", "_from_float")):
+        found = problem(code="InvalidType")
+    else:
+        found = problem(code="InvalidValue")
+    return found
 
 
 def _format_message(detail: ErrorDetails) -> str:

@@ -11,6 +11,8 @@ class Problem:
     """One thing to put right."""
 
     path: KeyPath
+    code: str
+    """Stable identifier of the cause. The message may change between releases."""
     message: str
     """What is wrong and what would be right, without the place."""
 

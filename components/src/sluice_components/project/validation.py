@@ -11,6 +11,7 @@ from typing import Any
 
 from sluice_package.schema import Column, ColumnType
 
+from sluice_components.errors import InvalidValueError
 from sluice_components.project.comparison import parse_comparison
 from sluice_components.project.config import (
     PERCENTILES,
@@ -76,21 +77,24 @@ def check_schema(columns: tuple[Column, ...]) -> Iterator[Problem]:
     """Columns are named once, and their limits fit their type."""
     seen = set[str]()
     for position, column in enumerate(columns):
-        for key, message in _check_column(column, seen):
-            yield Problem(path=("schema", position, key), message=message)
+        yield from _check_column(column, seen, ("schema", position))
         seen.add(column.name)
 
 
-def _check_column(column: Column, seen: set[str]) -> Iterator[tuple[str, str]]:
+def _check_column(column: Column, seen: set[str], path: KeyPath) -> Found:
     if column.name in seen:
-        yield "name", f"{column.name!r} is in the schema already; keep one"
+        message = f"{column.name!r} is in the schema already; keep one"
+        yield Problem(path=(*path, "name"), code="DuplicateColumn", message=message)
     if column.name == REASONS or column.name.startswith(UNREADABLE):
-        yield "name", f"{column.name!r} is a name that the quarantine uses; rename the column"
+        message = f"{column.name!r} is a name that the quarantine uses; rename the column"
+        yield Problem(path=(*path, "name"), code="ReservedName", message=message)
     for key, limit in (("minimum", column.minimum), ("maximum", column.maximum)):
         if limit is not None and column.type not in _ORDERED:
-            yield key, f"type {column.type} has no {key}; only integer and float have"
+            message = f"type {column.type} has no {key}; only integer and float have"
+            yield Problem(path=(*path, key), code="UnsupportedConstraint", message=message)
     if column.categories is not None and column.type is not ColumnType.STRING:
-        yield "categories", f"type {column.type} has no categories; only string has"
+        message = f"type {column.type} has no categories; only string has"
+        yield Problem(path=(*path, "categories"), code="UnsupportedConstraint", message=message)
 
 
 def check_features(columns: Columns, features: Features) -> Found:
@@ -100,7 +104,11 @@ def check_features(columns: Columns, features: Features) -> Found:
         yield from _check_exists(columns, name, path)
         yield from _check_type(columns, name, _FEATURE_TYPES[str(path[1])], path)
         if name in seen:
-            yield Problem(path=path, message=f"{name!r} is a feature already; name it once")
+            yield Problem(
+                path=path,
+                code="DuplicateFeature",
+                message=f"{name!r} is a feature already; name it once",
+            )
         seen.add(name)
 
 
@@ -118,16 +126,16 @@ def check_personal(columns: Columns, features: Features, target: Target, time: s
                 f"{name!r} is personal, and the model would hold its {held[str(path[1])]}; take it "
                 "out here, or list `categories` that may be known (type string)"
             )
-            yield Problem(path=path, message=message)
+            yield Problem(path=path, code="PersonalFeature", message=message)
     if target.column in named and target.above is None:
         message = (
             f"{target.column!r} is personal, and every answer of the model would be such a value; "
             "learn whether it is `above` a limit, or take `personal` off"
         )
-        yield Problem(path=("target", "column"), message=message)
+        yield Problem(path=("target", "column"), code="PersonalTarget", message=message)
     if time in named:
         message = f"{time!r} is personal, and messages name times; take `personal` off"
-        yield Problem(path=("time",), message=message)
+        yield Problem(path=("time",), code="PersonalTime", message=message)
 
 
 def check_quality(columns: Columns, quality: Quality | None, time: str | None) -> Found:
@@ -150,7 +158,7 @@ def check_quality(columns: Columns, quality: Quality | None, time: str | None) -
     for rule in ("freshness", "frequency"):
         if time is None and getattr(quality, rule) is not None:
             message = f"needs the key 'time'; {_NAME_TIME}"
-            yield Problem(path=("quality", rule), message=message)
+            yield Problem(path=("quality", rule), code="MissingTimeColumn", message=message)
 
 
 def _check_comparisons(columns: Columns, rules: Names) -> Found:
@@ -158,8 +166,8 @@ def _check_comparisons(columns: Columns, rules: Names) -> Found:
     for place, rule in enumerate(rules):
         try:
             parse_comparison(rule, types)
-        except ValueError as wrong:
-            yield Problem(path=("quality", "compare", place), message=str(wrong))
+        except InvalidValueError as wrong:
+            yield Problem(path=("quality", "compare", place), code=wrong.code, message=str(wrong))
 
 
 def check_target(columns: Columns, target: Target) -> Found:
@@ -174,11 +182,14 @@ def check_target(columns: Columns, target: Target) -> Found:
         yield from _check_type(columns, target.column, CLASSES, path, hint)
     if target.interval and not is_regression:
         message = "classes have no interval; take it out, or set `task: regression`"
-        yield Problem(path=("target", "interval"), message=message)
+        yield Problem(
+            path=("target", "interval"), code="IntervalRequiresRegression", message=message
+        )
     renamed = target.name != target.column or target.above is not None
     if renamed and any(column.name == target.name for column in columns):
         yield Problem(
             path=("target", "name"),
+            code="DuplicateColumn",
             message=f"{target.name!r} is a column of the schema already; choose another name",
         )
 
@@ -188,7 +199,7 @@ def check_leaks(target: Target, features: Features) -> Found:
     for path, name in _list_features(features):
         if name in {target.column, target.name}:
             message = f"{name!r} is what the model is to predict; remove it here"
-            yield Problem(path=path, message=message)
+            yield Problem(path=path, code="TargetIsFeature", message=message)
 
 
 def check_time(columns: Columns, time: str | None, window: Window | None, split: Split) -> Found:
@@ -200,7 +211,9 @@ def check_time(columns: Columns, time: str | None, window: Window | None, split:
     yield from _check_type(columns, time, (ColumnType.TIMESTAMP,), ("time",))
     if any(column.name == time and column.nullable for column in columns):
         yield Problem(
-            path=("time",), message=f"{time!r} is nullable in the schema; every row needs a time"
+            path=("time",),
+            code="NullableTime",
+            message=f"{time!r} is nullable in the schema; every row needs a time",
         )
 
 
@@ -215,16 +228,22 @@ def check_owner(columns: Columns, target: Target, split: Split) -> Found:
                 f"{name!r} is what the model is to predict; name the column that says whose row it"
                 " is, or draw rows with `method: random`"
             )
-            yield Problem(path=("split", "by"), message=message)
+            yield Problem(path=("split", "by"), code="TargetIsGroup", message=message)
 
 
 def _check_without_time(window: Window | None, split: Split) -> Found:
     if isinstance(split, TemporalSplit):
         yield Problem(
-            path=("split", "method"), message=f"a temporal split needs the key 'time'; {_NAME_TIME}"
+            path=("split", "method"),
+            code="MissingTimeColumn",
+            message=f"a temporal split needs the key 'time'; {_NAME_TIME}",
         )
     if window is not None:
-        yield Problem(path=("window",), message=f"a window needs the key 'time'; {_NAME_TIME}")
+        yield Problem(
+            path=("window",),
+            code="MissingTimeColumn",
+            message=f"a window needs the key 'time'; {_NAME_TIME}",
+        )
 
 
 def _list_features(features: Features) -> Iterator[tuple[KeyPath, str]]:
@@ -246,7 +265,9 @@ def _check_exists(columns: Columns, name: str, path: KeyPath) -> Found:
         return
     near = get_close_matches(name, names, n=1)
     hint = f"did you mean {near[0]!r}?" if near else "add it there, or remove it here"
-    yield Problem(path=path, message=f"{name!r} is not a column of the schema; {hint}")
+    yield Problem(
+        path=path, code="UnknownColumn", message=f"{name!r} is not a column of the schema; {hint}"
+    )
 
 
 def _check_type(
@@ -257,6 +278,7 @@ def _check_type(
             wanted = " or ".join(types)
             yield Problem(
                 path=path,
+                code="ColumnTypeMismatch",
                 message=f"{name!r} has type {column.type} in the schema;"
                 f" here it must be {wanted}{hint}",
             )
@@ -266,7 +288,9 @@ def check_estimator(estimator: Estimator) -> Iterator[Problem]:
     """The class exists and takes the parameters."""
     found = find_estimator_class(estimator.class_)
     if found is None:
-        yield Problem(path=_ESTIMATOR, message=explain_absence(estimator.class_))
+        yield Problem(
+            path=_ESTIMATOR, code="EstimatorNotFound", message=explain_absence(estimator.class_)
+        )
     elif hasattr(found, "fit"):  # what else it must be depends on the target
         yield from _check_parameters(estimator, found)
 
@@ -293,7 +317,7 @@ def check_task(columns: Columns, target: Target, estimator: Estimator) -> Found:
             f"{estimator.class_} is not a classifier, and {target.name!r} has classes; name one"
             " such as sklearn.linear_model.LogisticRegression, or set `target.task: regression`"
         )
-    yield Problem(path=_ESTIMATOR, message=message)
+    yield Problem(path=_ESTIMATOR, code="EstimatorTaskMismatch", message=message)
 
 
 def check_search(columns: Columns, target: Target, tune: Tune | None) -> Found:
@@ -304,12 +328,12 @@ def check_search(columns: Columns, target: Target, tune: Tune | None) -> Found:
         found = (*check_estimator(candidate), *check_task(columns, target, candidate))
         for problem in found:
             path = ("tune", "estimators", place, *problem.path[1:])
-            yield Problem(path=path, message=problem.message)
+            yield Problem(path=path, code=problem.code, message=problem.message)
     task = find_task(target, columns)
     fitting = tuple(RegressionMetric if task is Task.REGRESSION else Metric)
     if tune.metric is not None and tune.metric not in fitting:
         message = f"a {task} has no {tune.metric}; take one of {', '.join(fitting)}"
-        yield Problem(path=("tune", "metric"), message=message)
+        yield Problem(path=("tune", "metric"), code="MetricTaskMismatch", message=message)
 
 
 def check_metrics(
@@ -329,32 +353,40 @@ def check_metrics(
     for path, rule in rules:
         if rule.metric not in (*fitting, *ServingMetric):
             message = f"a {task} has no {rule.metric}; take one of {', '.join(fitting)}"
-            yield Problem(path=(*path, "metric"), message=message)
+            yield Problem(path=(*path, "metric"), code="MetricTaskMismatch", message=message)
 
 
 def check_serving(acceptance: tuple[Acceptance, ...], load: ServingTest | None) -> Found:
     """Each demand on serving has a load under which it can be met, and missed."""
     for place, rule in enumerate(acceptance):
         if isinstance(rule.metric, ServingMetric):
-            for key, message in _check_serving_rule(rule, PERCENTILES.get(rule.metric), load):
-                yield Problem(path=("acceptance", place, key), message=f"{rule.metric} {message}")
+            yield from _check_serving_rule(rule, PERCENTILES.get(rule.metric), load, place)
 
 
 def _check_serving_rule(
-    rule: Acceptance, percent: int | None, load: ServingTest | None
-) -> Iterator[tuple[str, str]]:
+    rule: Acceptance, percent: int | None, load: ServingTest | None, place: int
+) -> Found:
+    def problem(key: str, message: str, *, code: str) -> Problem:
+        path = ("acceptance", place, key)
+        return Problem(path=path, code=code, message=f"{rule.metric} {message}")
+
     if load is None:
-        yield "metric", "is measured under a load; add `serving_test: {requests_per_second: 20}`"
+        message = "is measured under a load; add `serving_test: {requests_per_second: 20}`"
+        yield problem("metric", message, code="MissingServingTest")
     elif rule.minimum is not None or rule.maximum is None:
-        yield "minimum", "is better when it is lower; state `maximum` alone"
+        message = "is better when it is lower; state `maximum` alone"
+        yield problem("minimum", message, code="MaximumRequired")
     elif percent is None:
         if not 0 <= rule.maximum < 1:
-            yield "maximum", "is a share from 0 to below 1; write 0.01 for 1 %"
+            message = "is a share from 0 to below 1; write 0.01 for 1 %"
+            yield problem("maximum", message, code="OutOfRange")
     elif not 0 < rule.maximum < (timeout := load.timeout.total_seconds() * 1000):
-        yield "maximum", f"needs a limit between 0 and `serving_test.timeout` ({timeout:,.0f} ms)"
+        message = f"needs a limit between 0 and `serving_test.timeout` ({timeout:,.0f} ms)"
+        yield problem("maximum", message, code="OutOfRange")
     elif load.requests < (least := 100 // (100 - percent)):
         way_out = "raise its `duration` or `requests_per_second`"
-        yield "metric", f"needs {least} requests, `serving_test` sends {load.requests}; {way_out}"
+        message = f"needs {least} requests, `serving_test` sends {load.requests}; {way_out}"
+        yield problem("metric", message, code="TooFewRequests")
 
 
 def check_checks(
@@ -365,11 +397,13 @@ def check_checks(
         return
     if checks.baseline is not None:
         for problem in check_metrics(columns, target, (), checks.baseline):
-            yield Problem(path=("checks", "baseline", "metric"), message=problem.message)
+            yield Problem(
+                path=("checks", "baseline", "metric"), code=problem.code, message=problem.message
+            )
     if checks.fairness is not None:
         if not protected:
             message = "there are no groups to compare; name their columns under `protected`"
-            yield Problem(path=("checks", "fairness"), message=message)
+            yield Problem(path=("checks", "fairness"), code="NoProtectedColumns", message=message)
         yield from _check_gaps(checks.fairness, find_task(target, columns))
 
 
@@ -379,7 +413,9 @@ def _check_gaps(fairness: FairnessCheck, task: Task) -> Found:
         message = "a regression has no rates; limit `mean_error`"
     for name in fairness.limits:
         if (name == "mean_error") is not (task is Task.REGRESSION):
-            yield Problem(path=("checks", "fairness", name), message=message)
+            yield Problem(
+                path=("checks", "fairness", name), code="MetricTaskMismatch", message=message
+            )
 
 
 def _check_parameters(estimator: Estimator, found: type[Any]) -> Iterator[Problem]:
@@ -391,13 +427,16 @@ def _check_parameters(estimator: Estimator, found: type[Any]) -> Iterator[Proble
             hint = f"did you mean {near[0]!r}?" if near else f"it takes {', '.join(takes)}"
             yield Problem(
                 path=("estimator", "parameters", name),
+                code="UnknownParameter",
                 message=f"{short} takes no parameter {name!r}; {hint}",
             )
     for name, parameter in takes.items():
         is_needed = parameter.default is parameter.empty and parameter.kind not in _OPEN_KINDS
         if is_needed and name not in estimator.parameters:
             yield Problem(
-                path=("estimator", "parameters"), message=f"{short} needs the parameter {name!r}"
+                path=("estimator", "parameters"),
+                code="MissingParameter",
+                message=f"{short} needs the parameter {name!r}",
             )
 
 
@@ -418,6 +457,7 @@ def _check_renames(position: int, join: Join) -> Iterator[Problem]:
         if old not in join.columns:
             yield Problem(
                 path=("joins", position, "rename", old),
+                code="UnknownJoinColumn",
                 message=f"{old!r} is not among the columns of this join; add it to `columns`",
             )
 
@@ -429,6 +469,7 @@ def _check_names(position: int, join: Join, taken: set[str]) -> Iterator[Problem
             renamed = old in join.rename
             yield Problem(
                 path=("joins", position, *(("rename", old) if renamed else ("columns", place))),
+                code="JoinColumnConflict",
                 message=f"the name {new!r} is taken already; choose another with `rename`",
             )
         names.add(new)
@@ -439,6 +480,7 @@ def _check_use(position: int, join: Join, wanted: set[str]) -> Iterator[Problem]
         if name not in wanted:
             yield Problem(
                 path=("joins", position, "columns", place),
+                code="UnusedJoinColumn",
                 message=f"{name!r} is not in the schema, so it would be dropped;"
                 " add it to the schema or remove it here",
             )

@@ -97,15 +97,18 @@ def read_document(file: Path) -> Document:
         root = loader.get_single_node()
         values = None if root is None else loader.construct_document(root)
     except YamlLimitError as past:
-        raise ProjectError(f"{file.name}: {past}") from past
+        raise ProjectError(f"{file.name}: {past}", code="YamlLimitExceeded") from past
     except ValueError as odd:  # a number of more digits than Python reads
-        raise ProjectError(f"{file.name}: a value cannot be read: {odd}") from odd
+        raise ProjectError(
+            f"{file.name}: a value cannot be read: {odd}", code="InvalidYaml"
+        ) from odd
     except yaml.YAMLError as error:
-        raise ProjectError(_syntax_message(file.name, error)) from error
+        raise ProjectError(_syntax_message(file.name, error), code="InvalidYaml") from error
     if root is None or not isinstance(values, dict):
         raise ProjectError(
             f"{file.name}:1:1: the file holds no project; it must be a mapping of keys such as"
-            " `name:` and `source:`, as `sluice init` writes them"
+            " `name:` and `source:`, as `sluice init` writes them",
+            code="NotAMapping",
         )
     return Document(file=file.name, root=root, values=values)
 
@@ -120,7 +123,9 @@ def parse_value(text: str) -> Any:
         check_yaml_limits(text)
         return _CoreLoader(text).get_single_data()
     except (yaml.YAMLError, ValueError) as wrong:
-        raise ProjectError(f"{text!r}: not YAML: {' '.join(str(wrong).split())}") from wrong
+        raise ProjectError(
+            f"{text!r}: not YAML: {' '.join(str(wrong).split())}", code="InvalidYaml"
+        ) from wrong
 
 
 def find_repeated_keys(node: yaml.Node, path: KeyPath = ()) -> Iterator[Problem]:
@@ -131,20 +136,29 @@ def find_repeated_keys(node: yaml.Node, path: KeyPath = ()) -> Iterator[Problem]
         counts = Counter(str(key.value) for key, _ in node.value)
         for key, count in counts.items():
             if count > 1:
-                yield Problem(path=(*path, key), message=f"stated {count} times; keep one")
+                yield Problem(
+                    path=(*path, key),
+                    message=f"stated {count} times; keep one",
+                    code="DuplicateKey",
+                )
 
 
 def _read_text(file: Path) -> str:
     try:
         return file.read_text(encoding="utf-8")
     except FileNotFoundError as error:
-        raise ProjectError(f"{file}: no such file; `sluice init` writes one") from error
+        raise ProjectError(
+            f"{file}: no such file; `sluice init` writes one", code="FileNotFound"
+        ) from error
     except UnicodeDecodeError as error:
         raise ProjectError(
-            f"{file}: not UTF-8 text (byte {error.start}); save it as UTF-8"
+            f"{file}: not UTF-8 text (byte {error.start}); save it as UTF-8",
+            code="EncodingMismatch",
         ) from error
     except OSError as error:
-        raise ProjectError(f"{file}: cannot be read: {error.strerror}") from error
+        raise ProjectError(
+            f"{file}: cannot be read: {error.strerror}", code="UnreadableFile"
+        ) from error
 
 
 def _syntax_message(file: str, error: yaml.YAMLError) -> str:

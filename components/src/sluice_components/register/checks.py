@@ -25,7 +25,7 @@ def open_complete_package(folder: Path) -> ModelPackage:
         for check in CHECKS:
             check(package)
     except PackageError as wrong:
-        raise RegistrationError(f"{folder}: not registered: {wrong}") from wrong
+        raise RegistrationError(f"{folder}: not registered: {wrong}", code=wrong.code) from wrong
     return package
 
 
@@ -40,7 +40,8 @@ def require_accepted(found: Evaluation, report: Path | None = None) -> None:
     where = f" (report: {report})" if report is not None else ""
     raise AcceptanceError(
         f"not registered: {'; '.join(found.refusals)}{where}; improve the model, or "
-        "change the rule in the project file, and train again"
+        "change the rule in the project file, and train again",
+        code="AcceptanceFailed",
     )
 
 
@@ -54,7 +55,8 @@ def require_serving_report(package: ModelPackage, serving: ServingReport | None)
     if is_asked and (serving is None or serving.digest != package.digest):
         raise RegistrationError(
             f"{package.folder}: not registered: its project has `serving_test`, but this package "
-            "was not tested; hand the report of the step `serving-test` to `register`"
+            "was not tested; hand the report of the step `serving-test` to `register`",
+            code="MissingServingTest",
         )
 
 
@@ -67,7 +69,8 @@ def require_serving_accepted(serving: ServingReport) -> None:
     if serving.refusals:
         raise AcceptanceError(
             f"not registered: {'; '.join(serving.refusals)}; change the model, or `acceptance` or "
-            "`serving_test` in the project file; if the machine was busy, train again"
+            "`serving_test` in the project file; if the machine was busy, train again",
+            code="ServingTestFailed",
         )
 
 
@@ -85,7 +88,8 @@ def require_signature(package: ModelPackage) -> None:
     if not (signature.get("inputs") and signature.get("outputs")):
         raise RegistrationError(
             f"{package.folder}: not registered: {MODEL} has no signature for inputs and outputs; "
-            "save the model with one (the stage `package` does), then seal it again"
+            "save the model with one (the stage `package` does), then seal it again",
+            code="MissingSignature",
         )
 
 
@@ -94,7 +98,8 @@ def require_profile(package: ModelPackage) -> None:
     _require_file(package, PROFILE, "the profile of the training data")
     if package.profile.rows == 0:
         raise RegistrationError(
-            f"{package.folder}: not registered: {PROFILE} is of no rows; profile the training data"
+            f"{package.folder}: not registered: {PROFILE} is of no rows; profile the training data",
+            code="EmptyProfile",
         )
 
 
@@ -111,7 +116,8 @@ def require_evaluation(package: ModelPackage) -> None:
 def _require_file(package: ModelPackage, path: str, what: str) -> None:
     if path not in package.manifest.files:
         raise RegistrationError(
-            f"{package.folder}: not registered: {path} is missing, {what}; package the model again"
+            f"{package.folder}: not registered: {path} is missing, {what}; package the model again",
+            code="MissingPackageFile",
         )
 
 

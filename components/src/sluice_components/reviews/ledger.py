@@ -41,11 +41,15 @@ def find_ledger(base: Path | str, reviewed: Reviewed) -> str | None:
         if file is not None and not Path(base, file).exists():
             raise SourceError(
                 f"reviewed: there is no ledger at {Path(base, file)}; correct `reviewed.ledger` or"
-                f" {URL_VARIABLE}"
+                f" {URL_VARIABLE}",
+                code="LedgerNotFound",
             )
         return url if file is None else sqlite_url(Path(base, file))
     if "://" in str(base):
-        raise SourceError(f"reviewed: no ledger is named; set `reviewed.ledger` or {URL_VARIABLE}")
+        raise SourceError(
+            f"reviewed: no ledger is named; set `reviewed.ledger` or {URL_VARIABLE}",
+            code="LedgerNotConfigured",
+        )
     file = Path(os.environ.get("SLUICE_HOME") or Path(base, ".sluice"), "ledger.db")
     return sqlite_url(file) if file.exists() else None
 
@@ -66,7 +70,9 @@ def read_reviews(base: Path | str, reviewed: Reviewed) -> dict[str, ReviewRow]:
             rows = {_build_key(row): row for row in labelled if row.labelled_by}
     except LedgerError as failed:
         kind = StoreUnavailableError if isinstance(failed, StoreError) else SourceError
-        raise kind(f"cannot read the reviewed rows of {reviewed.deployment}: {failed}") from failed
+        raise kind(
+            f"cannot read the reviewed rows of {reviewed.deployment}: {failed}", code=failed.code
+        ) from failed
     return {key: rows[key] for key in sorted(rows)}
 
 

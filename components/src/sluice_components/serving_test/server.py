@@ -120,7 +120,8 @@ def _wait_until_ready(server: subprocess.Popen[bytes], url: str, log: Path) -> M
     what = f"is not ready after {START_SECONDS} s" if status is None else f"exited with {status}"
     raise ModelServerError(
         f"the model server {what} ({last}); check the memory of the step, and that "
-        f"{find_serving_python()} has sluice-serving, or set {SERVING_PYTHON}"
+        f"{find_serving_python()} has sluice-serving, or set {SERVING_PYTHON}",
+        code="ModelServerStartFailed",
     )
 
 
@@ -131,6 +132,8 @@ def _probe(client: urllib3.PoolManager, url: str) -> ModelServer | None:
         return None
     parameters = (metadata.status == HTTPStatus.OK and metadata.json().get("parameters")) or {}
     if reason := parameters.get("refused"):
-        raise ModelServerError(f"the model server refuses the package: {reason}")
+        raise ModelServerError(
+            f"the model server refuses the package: {reason}", code="ModelLoadFailed"
+        )
     found = ModelServer(url=f"{url}/infer", engine=parameters.get("engine", "original"))
     return found if ready.status == HTTPStatus.OK else None

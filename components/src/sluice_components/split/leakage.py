@@ -40,7 +40,8 @@ def _check_shared_rows(train: pd.DataFrame, holdout: pd.DataFrame) -> None:
         raise LeakageError(
             f"{int(shared.sum())} held-out rows are also training rows, the first being {example};"
             " a hold-out must be new to the model: remove the repeated rows from the source, or"
-            " divide by another `split`"
+            " divide by another `split`",
+            code="HoldoutOverlap",
         )
 
 
@@ -53,7 +54,8 @@ def _check_shared_owners(train: pd.DataFrame, holdout: pd.DataFrame, by: list[st
         raise LeakageError(
             f"{int(shared.sum())} held-out rows have an owner that training has seen, the first"
             f" being {first}; divide the rows by owner, as `split:"
-            " {method: grouped}` does"
+            " {method: grouped}` does",
+            code="GroupOverlap",
         )
 
 
@@ -66,5 +68,6 @@ def _check_time_order(
         raise LeakageError(
             f"the column {train.name!r} overlaps the split: {late} training rows are as late as"
             f" {last}, but the hold-out begins at {first} and the gap is {gap}; begin the hold-out"
-            " later (`split.after`, `split.holdout`), or make `split.gap` shorter"
+            " later (`split.after`, `split.holdout`), or make `split.gap` shorter",
+            code="TimeOverlap",
         )

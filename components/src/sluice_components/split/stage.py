@@ -111,7 +111,8 @@ def _select_window(frame: pd.DataFrame, plan: SplitPlan) -> pd.DataFrame:
     if not inside.any():
         raise SourceError(
             f"no row lies in the window from {window.start} to {window.end}: the column"
-            f" {plan.time!r} goes from {times.min()} to {times.max()}"
+            f" {plan.time!r} goes from {times.min()} to {times.max()}",
+            code="EmptyWindow",
         )
     return frame[inside]
 

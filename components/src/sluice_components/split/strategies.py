@@ -44,7 +44,9 @@ def split_by_time(times: "pd.Series[pd.Timestamp]", split: TemporalSplit) -> Row
         raise LeakageError(
             f"a hold-out from {first} on (times go from {times.min()} to {times.max()}, the gap is"
             f" {split.gap}) leaves {row_split.train.sum()} rows for training and"
-            f" {row_split.holdout.sum()} held out; both sides need rows: change `split` or `window`"
+            f" {row_split.holdout.sum()} held out; both sides need rows: change `split` or"
+            " `window`",
+            code="EmptySplit",
         )
     return row_split
 
@@ -82,7 +84,9 @@ def split_stratified(
             rows, test_size=split.holdout, stratify=classes, random_state=seed
         )
     except ValueError as error:
-        raise TargetError(f"{len(rows)} different rows cannot be split: {error}") from error
+        raise TargetError(
+            f"{len(rows)} different rows cannot be split: {error}", code="TooFewRows"
+        ) from error
     holdout = np.isin(group, held_out)
     return RowSplit(train=~holdout, holdout=holdout)
 
@@ -121,7 +125,8 @@ def _draw_owners(
     except ValueError as error:
         raise TargetError(
             f"{owners} owners, by {', '.join(split.by)}, cannot be split: {error}; name another"
-            " column under `split.by`"
+            " column under `split.by`",
+            code="TooFewGroups",
         ) from error
 
 
@@ -131,5 +136,6 @@ def _require_two_rows_per_class(classes: NDArray[np.object_], target: str) -> No
         lonely = values[counts.argmin()]
         raise TargetError(
             f"the class {lonely} of the target {target!r} has a single row (equal rows count once);"
-            " a stratified split needs two at least: add rows or leave the class out"
+            " a stratified split needs two at least: add rows or leave the class out",
+            code="ClassTooSmall",
         )

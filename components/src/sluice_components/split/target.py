@@ -19,7 +19,8 @@ def add_target(frame: pd.DataFrame, target: Target) -> pd.DataFrame:
     if known.empty:
         raise TargetError(
             f"the target {target.column!r} is missing in all {len(frame)} rows; choose another"
-            " `target.column`, or a `window` in which the outcome is known"
+            " `target.column`, or a `window` in which the outcome is known",
+            code="EmptyTarget",
         )
     values = known[target.column]
     if target.above is not None:
@@ -45,5 +46,6 @@ def require_two_classes(part: pd.DataFrame, target: Target, where: str) -> None:
         what = "value" if target.task is Task.REGRESSION else "class"
         raise TargetError(
             f"the target {target.name!r}{limit} has only the {what} {classes[0]} in the"
-            f" {len(part)} rows of the {where}; choose another limit, window or split"
+            f" {len(part)} rows of the {where}; choose another limit, window or split",
+            code="SingleClass",
         )

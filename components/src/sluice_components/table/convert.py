@@ -66,7 +66,10 @@ def convert_column(
     """
     column = simplify_type(column)
     if not has_text(column.type):
-        raise ContractError(f"{where} has the type {column.type}, which no column may have")
+        raise ContractError(
+            f"{where} has the type {column.type}, which no column may have",
+            code="UnsupportedColumnType",
+        )
     column = _without_nan(column)
     values = _values(column, wanted, written or TableFormat())
     unreadable = _unreadable(column, values, wanted)
@@ -100,7 +103,9 @@ def convert_without_doubt(
         f"as `last_year: {_LAST_SURE_YEAR}`"
     )
     raise ContractError(
-        f"{fault} ({cell!r}: {year - 100} or {year}); {way_out}", without_data=f"{fault}; {way_out}"
+        f"{fault} ({cell!r}: {year - 100} or {year}); {way_out}",
+        without_data=f"{fault}; {way_out}",
+        code="AmbiguousYear",
     )
 
 
@@ -157,6 +162,7 @@ def _require_some_of_type(
         raise ContractError(
             f"{fault} (the first is {first!r}); {find_deciding_key(first, wanted) or way_out}",
             without_data=f"{fault}; {way_out}",
+            code="ColumnTypeMismatch",
         )
 
 

@@ -93,7 +93,8 @@ def _mark_end(stream: Any, file: TableFile, layout: Layout) -> ConvertedStream:
         if block.endswith(bytes(_LEAST_ZEROS)):
             raise SourceError(
                 f"{file.name}: zeros stand in place of text, so the file is not whole; wait until "
-                "it is written, or write it again"
+                "it is written, or write it again",
+                code="IncompleteFile",
             )
         return block or next(marks, b"")
 
@@ -203,7 +204,8 @@ def _arrow_errors(file: TableFile, layout: Layout) -> Iterator[Any]:
     except UnicodeDecodeError as wrong:
         raise SourceError(
             f"{file.name}: the file is not written in {layout.encoding}, or not whole; correct "
-            "`encoding`, or leave it out"
+            "`encoding`, or leave it out",
+            code="EncodingMismatch",
         ) from wrong
     except pa.ArrowInvalid as wrong:
         if odd:
@@ -215,12 +217,14 @@ def _arrow_errors(file: TableFile, layout: Layout) -> Iterator[Any]:
 
 def _refuse_text(file: TableFile, wrong: pa.ArrowInvalid) -> SourceError:
     what = str(wrong).partition("\n")[0][:200]
-    message = f"{file.name}: cannot be read as a table of text"
-    if "straddl" in what:
-        message = f"{file.name}: a row is megabytes long; look for a quote that is never closed"
     if "invalid UTF8" in what:
         message = f"{file.name}: only a part of the file is UTF-8; save it again as UTF-8"
-    return SourceError(f"{message}: {what}", without_data=message)
+        return SourceError(f"{message}: {what}", without_data=message, code="MixedEncoding")
+    if "straddl" in what:
+        message = f"{file.name}: a row is megabytes long; look for a quote that is never closed"
+        return SourceError(f"{message}: {what}", without_data=message, code="RowTooLong")
+    message = f"{file.name}: cannot be read as a table of text"
+    return SourceError(f"{message}: {what}", without_data=message, code="InvalidDelimitedText")
 
 
 def _iter_text_lines(file: TableFile, layout: Layout) -> Iterator[str]:
@@ -250,7 +254,8 @@ def _refuse_open_quote(file: TableFile, layout: Layout) -> SourceError:
         start = end
     return SourceError(
         f"{file.name}:{start + 1}: a quote is opened and never closed; close it, or wait until "
-        "the file is written"
+        "the file is written",
+        code="UnclosedQuote",
     )
 
 
@@ -267,7 +272,11 @@ def _build_error(file: TableFile, layout: Layout, row: Any) -> SourceError:
         f"correct the line, put text that holds {layout.separator!r} in quotes, or wait until the "
         "file is written"
     )
-    return SourceError(f"{fault}: {text!r}; {way_out}", without_data=f"{fault}; {way_out}")
+    return SourceError(
+        f"{fault}: {text!r}; {way_out}",
+        without_data=f"{fault}; {way_out}",
+        code="FieldCountMismatch",
+    )
 
 
 def _iter_blank_separated(
@@ -288,7 +297,8 @@ def _iter_blank_separated(
     except csv.Error as wrong:
         raise SourceError(
             f"{file.name}:{layout.first_line + reader.line_num}: {wrong}; put text that holds "
-            "blanks between two quotes, or wait until the file is written"
+            "blanks between two quotes, or wait until the file is written",
+            code="InvalidDelimitedText",
         ) from wrong
 
 

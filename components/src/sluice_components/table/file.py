@@ -82,7 +82,7 @@ class TableFile:
             SourceError: There is none.
         """
         if not path.is_file():
-            raise SourceError(f"{path}: no such file")
+            raise SourceError(f"{path}: no such file", code="FileNotFound")
         facts = path.stat()
         return cls(
             name=str(path),
@@ -118,7 +118,8 @@ class TableFile:
             raise SourceError(
                 f"{self.name}: unpacked it has {format_size(size)} or more, and "
                 f"{format_size(self.largest)} are allowed; if that is right, state `max_unpacked: "
-                f"{format_size(2 * size, space='')}` for this source"
+                f"{format_size(2 * size, space='')}` for this source",
+                code="SizeLimitExceeded",
             )
 
 
@@ -240,12 +241,14 @@ def find_type(file: TableFile) -> FileType:
     text = head.removeprefix(codecs.BOM_UTF8).lstrip()
     for magic, what in _NO_TABLES.items():
         if text.startswith(magic):
-            raise SourceError(f"{file.name}: this is {what}")
+            raise SourceError(f"{file.name}: this is {what}", code="NotATable")
     text = (
         text.replace(b"\0", b"").lstrip(codecs.BOM_UTF16).lstrip() if b"\0" in text else text
     )  # UTF-16
     if _WEB_PAGE.match(text):
-        raise SourceError(f"{file.name}: this is a web page; a download may have needed a login")
+        raise SourceError(
+            f"{file.name}: this is a web page; a download may have needed a login", code="NotATable"
+        )
     is_list = text[:2] in {b"[{", b"[\n", b"[\r", b"[ ", b"[["} or text.rstrip() == b"[]"
     if is_list or text[:1] == b"{":
         return FileType.JSON
@@ -257,7 +260,10 @@ def _require_unpacked(file: TableFile, found: FileType) -> None:
     with file.open() as stream:
         start = bytes(stream.read(_TYPE_BYTES))
     if found is not FileType.AVRO and start != read_head(file, _TYPE_BYTES):
-        raise SourceError(f"{file.name}: this is a packed {found.title()} file; unpack it first")
+        raise SourceError(
+            f"{file.name}: this is a packed {found.title()} file; unpack it first",
+            code="UnsupportedCompression",
+        )
 
 
 def read_head(file: TableFile, size: int = _HEAD_BYTES) -> bytes:
@@ -267,7 +273,9 @@ def read_head(file: TableFile, size: int = _HEAD_BYTES) -> bytes:
         SourceError: The file is empty.
     """
     if file.size == 0:
-        raise SourceError(f"{file.name}: the file is empty; write it again, or name another one")
+        raise SourceError(
+            f"{file.name}: the file is empty; write it again, or name another one", code="EmptyFile"
+        )
     with open_content(file) as stream:
         return bytes(stream.read(size))
 
@@ -286,10 +294,13 @@ def open_content(file: TableFile) -> Iterator[LimitedStream]:
             with _unpacked(file, packed, magic) as stream:
                 yield LimitedStream(stream, file)
     except PermissionError as closed:
-        raise SourceError(f"{file.name}: permission denied; make the file readable") from closed
+        raise SourceError(
+            f"{file.name}: permission denied; make the file readable", code="PermissionDenied"
+        ) from closed
     except _BROKEN as broken:
         raise SourceError(
-            f"{file.name}: the file is broken or not whole: {broken}; write it again"
+            f"{file.name}: the file is broken or not whole: {broken}; write it again",
+            code="CorruptFile",
         ) from broken
 
 
@@ -319,7 +330,9 @@ def _open_member(file: TableFile, archive: zipfile.ZipFile, member: str) -> Any:
     except RuntimeError as refused:
         is_unknown = isinstance(refused, NotImplementedError)
         why = "is packed by a method that Python lacks" if is_unknown else "has a password"
-        raise SourceError(f"{file.name}: the archive {why}; unpack it first") from refused
+        raise SourceError(
+            f"{file.name}: the archive {why}; unpack it first", code="UnsupportedArchive"
+        ) from refused
 
 
 def _read_gzip_size(packed: Any) -> int:
@@ -342,7 +355,8 @@ def _member(file: TableFile, packed: Any) -> str | None:
         shown = ", ".join(sorted(names)[:5])
         raise SourceError(
             f"{file.name}: the archive must hold one file; it holds {len(members)} ({shown}); "
-            "unpack it, and name one of them or their folder"
+            "unpack it, and name one of them or their folder",
+            code="AmbiguousArchive",
         )
     file.require_size(members[0].file_size)
     return members[0].filename

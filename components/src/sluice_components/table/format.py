@@ -6,6 +6,8 @@ from typing import Annotated, Final, Literal, Self
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, field_validator, model_validator
 
+from sluice_components.errors import InvalidValueError
+
 MISSING_WORDS: Final = ("", "NA", "N/A", "NaN", "nan", "NULL", "null")
 """Texts that stand for a missing value unless a source states others."""
 
@@ -36,14 +38,18 @@ def _known_encoding(value: str) -> str:
     try:
         codecs.lookup(value)
     except LookupError:
-        raise ValueError("is no encoding; write utf-8, utf-16, cp1252 or latin-1") from None
+        raise InvalidValueError(
+            "is no encoding; write utf-8, utf-16, cp1252 or latin-1", code="UnknownEncoding"
+        ) from None
     return value
 
 
 def _known_dates(value: str) -> str:
     if value in {"day-first", "month-first"} or "%" in value:
         return value
-    raise ValueError("must be day-first, month-first or a pattern such as '%d.%m.%Y'")
+    raise InvalidValueError(
+        "must be day-first, month-first or a pattern such as '%d.%m.%Y'", code="InvalidDateFormat"
+    )
 
 
 class TableFormat(BaseModel):
@@ -80,13 +86,18 @@ class TableFormat(BaseModel):
     @classmethod
     def _is_plain(cls, value: str | None) -> str | None:
         if value is not None and not value.isascii():
-            raise ValueError(f"{value!r} parts no fields; save the file with `;`, a tab or `|`")
+            raise InvalidValueError(
+                f"{value!r} parts no fields; save the file with `;`, a tab or `|`",
+                code="InvalidSeparator",
+            )
         return value
 
     @model_validator(mode="after")
     def _signs_differ(self) -> Self:
         if self.decimal is not None and self.decimal == self.thousands:
-            raise ValueError("decimal and thousands must be different signs")
+            raise InvalidValueError(
+                "decimal and thousands must be different signs", code="ConflictingFields"
+            )
         return self
 
     @property

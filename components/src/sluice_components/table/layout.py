@@ -76,9 +76,12 @@ def find_layout(file: TableFile, stated: TableFormat, expected: Collection[str] 
     separator = separator or _find_separator(text, expected)
     rows = split_rows(text, separator)
     if not rows and skip:
-        raise SourceError(f"{file.name}: no table begins below line {skip}; correct `skip`")
+        raise SourceError(
+            f"{file.name}: no table begins below line {skip}; correct `skip`",
+            code="SkipBeyondTable",
+        )
     if not rows:
-        raise SourceError(f"{file.name}: the file holds nothing but blank lines")
+        raise SourceError(f"{file.name}: the file holds nothing but blank lines", code="EmptyFile")
     layout = _place_table(rows, encoding, separator, stated, expected)
     late_quote = rf'(?:^|{re.escape(separator)}) +"'
     has_late_quotes = separator != BLANKS and re.search(late_quote, text, re.MULTILINE) is not None
@@ -135,7 +138,8 @@ def _require_one_encoding(file: TableFile, head: bytes, wrong: UnicodeDecodeErro
     if _UTF8_LETTER.search(head) or _UTF8_LETTER.search(wrong.object):
         raise SourceError(
             f"{file.name}: only a part of the file is UTF-8: it is cut off, joined from several, "
-            "or of another encoding; save it again as UTF-8, or state `encoding` under the source"
+            "or of another encoding; save it again as UTF-8, or state `encoding` under the source",
+            code="MixedEncoding",
         ) from wrong
 
 
@@ -185,12 +189,14 @@ def _decode(file: TableFile, head: bytes, encoding: str) -> str:
     except UnicodeDecodeError as wrong:
         raise SourceError(
             f"{file.name}: the file is not written in {encoding} (byte {wrong.start}); correct "
-            "`encoding`, or leave it out"
+            "`encoding`, or leave it out",
+            code="EncodingMismatch",
         ) from wrong
     if "\x00" in text:
         raise SourceError(
             f"{file.name}: this is no table but a file of another kind, or text with the character "
-            "NUL in it; save it again as CSV"
+            "NUL in it; save it again as CSV",
+            code="NotATable",
         )
     return text.removeprefix("\ufeff")
 

@@ -132,7 +132,7 @@ def profile_table(files: Sequence[TableFile], stated: TableFormat) -> TableProfi
     names = find_columns(files[0], found)
     columns, sample = _look_at_cells(files, found)
     if sample.rows == 0:
-        raise SourceError(f"{files[0].name}: the file has columns but no rows")
+        raise SourceError(f"{files[0].name}: the file has columns but no rows", code="NoRows")
     style, number_doubts = _settle_numbers(list(columns.values()), found)
     order, date_doubts = _settle_dates(list(columns.values()), found)
     types = {name: column.find_type(order) for name, column in columns.items()}

@@ -150,7 +150,8 @@ def _leaves(fields: Any, prefix: str = "") -> Iterator[str]:
 def _broken_parquet(file: TableFile, broken: Exception) -> SourceError:
     what = str(broken).partition("\n")[0]
     return SourceError(
-        f"{file.name}: cannot be read as a Parquet file: {what}; write the file again"
+        f"{file.name}: cannot be read as a Parquet file: {what}; write the file again",
+        code="CorruptFile",
     )
 
 
@@ -170,7 +171,8 @@ def _read(
     if table.num_rows == 0:
         raise SourceError(
             f"{opened.file.name}: the file has columns but no rows; write the data into it again, "
-            "or name another file as `path`"
+            "or name another file as `path`",
+            code="NoRows",
         )
     return table.rename_columns(list(columns)), lines
 
@@ -234,7 +236,8 @@ def find_places(opened: OpenedFile, columns: Sequence[str]) -> list[int]:
         wanted = " ".join(column.split())
         if names.count(wanted) > 1:
             raise SourceError(
-                f"{opened.file.name}: the column {column!r} stands twice in the header; rename one"
+                f"{opened.file.name}: the column {column!r} stands twice in the header; rename one",
+                code="DuplicateColumn",
             )
         if wanted not in names:
             fault = f"{opened.file.name}: there is no column {column!r}"
@@ -245,6 +248,7 @@ def find_places(opened: OpenedFile, columns: Sequence[str]) -> list[int]:
             raise SourceError(
                 f"{fault}; {hint or f'its columns are {shown}'}",
                 without_data=f"{fault}; {hint or 'correct its name in the schema or in the file'}",
+                code="UnknownColumn",
             )
         places.append(names.index(wanted))
     return places

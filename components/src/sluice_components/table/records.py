@@ -82,7 +82,8 @@ def _iter_list(file: TableFile, stream: TextIO) -> Iterator[dict[str, Any]]:
     if text[at:].strip() != "]":
         raise SourceError(
             f"{file.name}: record {count + 1} of the list is no JSON object, or megabytes long; "
-            "correct it, or wait until the file is written"
+            "correct it, or wait until the file is written",
+            code="InvalidRecord",
         )
 
 
@@ -92,12 +93,14 @@ def _explain_text_errors(file: TableFile, encoding: str) -> Iterator[None]:
         yield
     except UnicodeDecodeError as wrong:
         raise SourceError(
-            f"{file.name}: the file is not written in {encoding}, or not whole; correct `encoding`"
+            f"{file.name}: the file is not written in {encoding}, or not whole; correct `encoding`",
+            code="EncodingMismatch",
         ) from wrong
     except RecursionError:
         raise SourceError(
             f"{file.name}: objects are nested too deeply to become columns; write each row as one "
-            "flat object"
+            "flat object",
+            code="NestingTooDeep",
         ) from None
 
 
@@ -113,11 +116,12 @@ def _parse_text(file: TableFile, text: str) -> Records:
             return _parse_lines(file, lines)  # names the first line that is none
         raise SourceError(
             f"{file.name}:{wrong.lineno}: not JSON: {wrong.msg}; correct the line; if it is the "
-            "last one, the file may not be whole"
+            "last one, the file may not be whole",
+            code="InvalidJson",
         ) from wrong
     records = find_records(document)
     if not records:
-        raise SourceError(f"{file.name}: the document holds no list of records")
+        raise SourceError(f"{file.name}: the document holds no list of records", code="NoRecords")
     return Records(table=build_table(records), lines=list(range(1, len(records) + 1)))
 
 
@@ -144,7 +148,7 @@ def iter_avro(file: TableFile) -> Iterator[Any]:
                 yield from block
         except (ValueError, EOFError, TypeError, KeyError, IndexError) as broken:
             raise SourceError(
-                f"{file.name}: the Avro file is broken or not whole: {broken}"
+                f"{file.name}: the Avro file is broken or not whole: {broken}", code="CorruptFile"
             ) from broken
 
 
@@ -266,10 +270,13 @@ def _parse_line(file: TableFile, number: int, line: str) -> dict[str, Any]:
     except json.JSONDecodeError as wrong:
         raise SourceError(
             f"{file.name}:{number}: not JSON: {wrong.msg}; correct the line, or wait until the "
-            "file is written"
+            "file is written",
+            code="InvalidJson",
         ) from wrong
     if not isinstance(record, dict):
-        raise SourceError(f"{file.name}:{number}: a record must be an object in braces")
+        raise SourceError(
+            f"{file.name}:{number}: a record must be an object in braces", code="InvalidRecord"
+        )
     return record
 
 

@@ -36,14 +36,15 @@ def read_workbook(file: TableFile, stated: TableFormat, expected: Collection[str
     ]
     rows = [(number, row) for number, row in rows if any(cell is not None for cell in row)]
     if not rows:
-        raise SourceError(f"{file.name}: the workbook holds no table")
+        raise SourceError(f"{file.name}: the workbook holds no table", code="EmptyWorkbook")
     texts = [_format_row(row) for _, row in rows[:_HEADER_ROWS]]
     first, has_header = find_header(texts, expected) if stated.skip is None else (0, True)
     if stated.header is not None:
         if len(stated.header) > len(texts[first]):
             raise SourceError(
                 f"{file.name}: `header` names {len(stated.header)} columns, and the sheet has "
-                f"{len(texts[first])}; correct `header`"
+                f"{len(texts[first])}; correct `header`",
+                code="HeaderMismatch",
             )
         names, has_header = list(stated.header), False
     else:
@@ -115,12 +116,14 @@ def _read_rows(file: TableFile, sheet: str | None) -> list[list[Any]]:
             if _is_encrypted(file):
                 raise _refuse_password(file) from broken
             raise SourceError(
-                f"{file.name}: the workbook is broken or not whole: {broken}; save it again"
+                f"{file.name}: the workbook is broken or not whole: {broken}; save it again",
+                code="CorruptFile",
             ) from broken
         if sheet is not None and sheet not in book.sheet_names:
             raise SourceError(
                 f"{file.name}: there is no sheet {sheet!r}; its sheets are "
-                f"{', '.join(book.sheet_names)}"
+                f"{', '.join(book.sheet_names)}",
+                code="UnknownSheet",
             )
         narrow = list[list[Any]]()
         for name in [sheet] if sheet is not None else book.sheet_names:
@@ -129,7 +132,8 @@ def _read_rows(file: TableFile, sheet: str | None) -> list[list[Any]]:
             except calamine.CalamineError as broken:
                 raise SourceError(
                     f"{file.name}: the sheet {name!r} cannot be read: {broken}; delete what stands "
-                    "far away from the table, or save the sheet as CSV"
+                    "far away from the table, or save the sheet as CSV",
+                    code="UnreadableSheet",
                 ) from broken
             if _has_columns(rows):
                 return rows
@@ -145,7 +149,8 @@ def _has_columns(rows: Sequence[Cells]) -> bool:
 
 def _refuse_password(file: TableFile) -> SourceError:
     return SourceError(
-        f"{file.name}: the workbook has a password; open it, and save it without one"
+        f"{file.name}: the workbook has a password; open it, and save it without one",
+        code="PasswordProtected",
     )
 
 

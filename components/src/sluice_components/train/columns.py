@@ -97,7 +97,8 @@ def _count_words(values: "pd.Series[Any]", limit: int) -> int:
     except ValueError as wrong:
         raise TrainingError(
             f"training rows: text {values.name!r} has no words of two letters or more; take it out "
-            "of `features.text`, or name it under `categorical`"
+            "of `features.text`, or name it under `categorical`",
+            code="EmptyVocabulary",
         ) from wrong
     return len(found.vocabulary_)
 

@@ -22,14 +22,18 @@ def build_estimator(estimator: Estimator, seed: int) -> Any:
     """
     kind = find_estimator_class(estimator.class_)
     if kind is None:
-        raise ProjectError(f"estimator.class: {explain_absence(estimator.class_)}")
+        raise ProjectError(
+            f"estimator.class: {explain_absence(estimator.class_)}", code="EstimatorNotFound"
+        )
     parameters = dict(estimator.parameters)
     if "random_state" in list_parameters(kind):
         parameters.setdefault("random_state", seed)
     try:
         made = kind(**parameters)
     except TypeError as wrong:
-        raise ProjectError(f"estimator.parameters: {kind.__name__}: {wrong}") from wrong
+        raise ProjectError(
+            f"estimator.parameters: {kind.__name__}: {wrong}", code="InvalidEstimatorParameters"
+        ) from wrong
     _require_interface(made, estimator.class_)
     return made
 
@@ -39,12 +43,14 @@ def _require_interface(made: Any, name: str) -> None:
     if absent:
         raise ProjectError(
             f"estimator.class: {name} has no method `{absent[0]}`, so it is no estimator with "
-            "scikit-learn's interface; name one, e.g. sklearn.linear_model.LogisticRegression"
+            "scikit-learn's interface; name one, e.g. sklearn.linear_model.LogisticRegression",
+            code="NotAnEstimator",
         )
     try:
         get_tags(made)
     except AttributeError as wrong:
         raise ProjectError(
             f"estimator.class: {name} was made for another version of scikit-learn ({wrong}); "
-            "install a newer version of its library"
+            "install a newer version of its library",
+            code="IncompatibleEstimator",
         ) from wrong

@@ -7,7 +7,7 @@ import numpy as np
 import pandas as pd
 from sluice_package.model_code import import_text, name_module
 
-from sluice_components.errors import TrainingError
+from sluice_components.errors import InvalidValueError, TrainingError
 from sluice_components.project.config import Features, OwnFunction
 from sluice_components.train.own_columns import find_line
 
@@ -32,8 +32,10 @@ def build_own_step(function: OwnFunction, inputs: pd.DataFrame) -> Any:
     own = step.OwnColumns(_import_function(function), function.file, types)
     try:
         _require_row_by_row(own.fit(inputs), inputs)
+    except InvalidValueError as wrong:
+        raise TrainingError(f"features.function: {wrong}", code=wrong.code) from wrong
     except ValueError as wrong:
-        raise TrainingError(f"features.function: {wrong}") from wrong
+        raise TrainingError(f"features.function: {wrong}", code="FunctionFailed") from wrong
     return own
 
 
@@ -58,13 +60,15 @@ def _import_function(function: OwnFunction) -> Any:
         is_absent = isinstance(wrong, ModuleNotFoundError)
         way_out = "; install it where steps run and models are served" if is_absent else ""
         raise TrainingError(
-            f"features.function: {function.file}:{line}: {type(wrong).__name__}: {wrong}{way_out}"
+            f"features.function: {function.file}:{line}: {type(wrong).__name__}: {wrong}{way_out}",
+            code="FunctionImportFailed",
         ) from wrong
     place = getattr(found, "__module__", ""), getattr(found, "__qualname__", "")
     if place != (name, function.function):
         raise TrainingError(
             f"features.function: {function.file}: a decorator hides {function.function}, so that no"
-            " server would find it; use functools.wraps in the decorator, or take it off"
+            " server would find it; use functools.wraps in the decorator, or take it off",
+            code="FunctionHiddenByDecorator",
         )
     return found
 
@@ -79,9 +83,10 @@ def _require_row_by_row(own: Any, inputs: pd.DataFrame) -> None:
         again, before = own.transform(inputs.iloc[rows]), whole.iloc[rows]
         for name in own.numbers_:
             if not _is_same(again[name], before[name], rounding.get(name)):
-                raise ValueError(
+                raise InvalidValueError(
                     f"{own.find_place()}: {name!r} is another value when fewer rows are asked"
-                    " about; compute it from each row alone, for a request has one"
+                    " about; compute it from each row alone, for a request has one",
+                    code="RowDependentFunction",
                 )
 
 

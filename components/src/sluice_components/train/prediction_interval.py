@@ -51,7 +51,8 @@ def choose_calibration_rows(
     raise TrainingError(
         f"training rows: {len(frame)} are too few for intervals that hold {coverage:.15g} of the"
         f" truths: {size} would be needed to calibrate them; lower `target.interval`,"
-        " or set it to 0 for none"
+        " or set it to 0 for none",
+        code="TooFewRows",
     )
 
 
@@ -69,7 +70,8 @@ def calibrate(
         raise TrainingError(
             f"the rows that calibrate the intervals are refused by the model: {wrong}; if it meets"
             " categories that its own rows did not have, set `features.unseen: ignore`, or"
-            " `target.interval: 0` for no intervals"
+            " `target.interval: 0` for no intervals",
+            code="PredictionFailed",
         ) from wrong
     return PredictionInterval(
         coverage=coverage, margin=find_margin(truth - predicted, coverage), rows=len(truth)

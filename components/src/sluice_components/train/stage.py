@@ -178,7 +178,8 @@ def drop_features(frame: pd.DataFrame, plan: Plain) -> tuple[Plain, Plain]:
         reasons = "; ".join(f"{one.column!r}: {one.reason}" for one in found.columns[:3])
         raise TrainingError(
             f"features.select: none of the {len(found.columns)} features helps to predict"
-            f" {target!r} ({reasons}); name others under `features`, or take `select` out"
+            f" {target!r} ({reasons}); name others under `features`, or take `select` out",
+            code="NoUsefulFeatures",
         )
     return {**plan, "features": as_parameter(left)}, {"selection": pack_report(found)}
 
@@ -188,26 +189,30 @@ def _require_columns(frame: pd.DataFrame, names: tuple[str, ...]) -> None:
     if absent:
         raise SourceError(
             f"training rows: no column {absent[0]!r}; add it to `schema` and to the source, "
-            "or take it out of `features`"
+            "or take it out of `features`",
+            code="UnknownColumn",
         )
 
 
 def _require_learnable_rows(frame: pd.DataFrame, features: Features, target: str) -> None:
     if frame.empty:
         raise TrainingError(
-            "training rows: there are none; widen `window`, or look into the quarantine table"
+            "training rows: there are none; widen `window`, or look into the quarantine table",
+            code="NoRows",
         )
     for name in features.names:
         if frame[name].isna().all():
             raise TrainingError(
                 f"training rows: feature {name!r} has no value in any of {len(frame)} rows; "
-                "take it out of `features`, or repair the source"
+                "take it out of `features`, or repair the source",
+                code="EmptyFeature",
             )
     if frame[target].nunique() < 2:  # noqa: PLR2004 - two classes are the least to tell apart
         only = ", ".join(str(value) for value in frame[target].dropna().unique())
         raise TargetError(
             f"training rows: target {target!r} has one class only ({only or 'no value'}); "
-            "there is nothing to tell apart: change `target` or `window`"
+            "there is nothing to tell apart: change `target` or `window`",
+            code="SingleClass",
         )
 
 
@@ -220,7 +225,8 @@ def _fit(model: Any, inputs: pd.DataFrame, truth: Any, estimator: Estimator) -> 
         except Exception as wrong:  # libraries have errors of their own
             raise TrainingError(
                 f"{estimator.class_} could not be fitted: {_first_line(wrong)}; "
-                f"its parameters were {_format_parameters(estimator.parameters)}"
+                f"its parameters were {_format_parameters(estimator.parameters)}",
+                code="FitFailed",
             ) from wrong
     return tuple(dict.fromkeys(_first_line(one.message) for one in caught))
 

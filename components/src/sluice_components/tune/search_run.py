@@ -146,7 +146,8 @@ def _start_workers(cores: int) -> Iterator[Executor]:
     except BrokenProcessPool as broken:
         raise TrainingError(
             f"a process of the search was killed, probably for lack of memory: {cores} trials run"
-            " at a time; run fewer, with LOKY_MAX_CPU_COUNT=1 or in a cluster a lower `cpu_limit`"
+            " at a time; run fewer, with LOKY_MAX_CPU_COUNT=1 or in a cluster a lower `cpu_limit`",
+            code="SearchProcessKilled",
         ) from broken
     finally:
         for name, value in before.items():

@@ -191,7 +191,9 @@ def _choose_best(results: Sequence[Result], setup: SearchSetup) -> Estimator:
     ended = [one for one in results if len(one.scores.folds) == setup.trials.folds]
     if not ended:
         reason = next((one.scores.error for one in results if one.scores.error), "none has ended")
-        raise TrainingError(f"no trial of the search has succeeded: {reason}")
+        raise TrainingError(
+            f"no trial of the search has succeeded: {reason}", code="AllTrialsFailed"
+        )
     first = setup.first
     return max(ended, key=lambda one: (one.scores.mean, one.estimator == first)).estimator
 

@@ -172,7 +172,8 @@ def _score_fold(trials: Trials, estimator: Estimator, number: int) -> float:
     if value is None:
         raise TrainingError(
             f"{trials.metric} cannot be measured of {estimator.class_}; name another metric under "
-            "`tune`"
+            "`tune`",
+            code="UnsupportedMetric",
         )
     return -value if trials.metric in LESS_IS_BETTER else value
 
@@ -188,7 +189,8 @@ def _predict(model: Any, held: pd.DataFrame, trials: Trials) -> Any:
     except ValueError as wrong:
         raise TrainingError(
             "the model refuses rows of another fold; if these have categories that its own rows "
-            "lack, set `features.unseen: ignore`"
+            "lack, set `features.unseen: ignore`",
+            code="PredictionFailed",
         ) from wrong
 
 
@@ -212,7 +214,8 @@ def choose_folds(frame: pd.DataFrame, trials: Trials) -> Iterator[tuple[Mask, Ma
         if not (learned.any() and held.any()):
             raise TrainingError(
                 f"training rows: {len(frame)} are too few for {trials.folds} folds; lower "
-                "`tune.folds`"
+                "`tune.folds`",
+                code="TooFewRows",
             )
         yield learned, held
 
@@ -236,7 +239,9 @@ def _draw_folds(frame: pd.DataFrame, trials: Trials) -> Iterator[tuple[Mask, Mas
     try:
         parts = list(drawn.split(first, frame[trials.target].to_numpy()[first]))
     except ValueError as wrong:
-        raise TrainingError(f"training rows: {wrong}; lower `tune.folds`") from wrong
+        raise TrainingError(
+            f"training rows: {wrong}; lower `tune.folds`", code="InvalidFolds"
+        ) from wrong
     for _, held in parts:
         chosen = np.isin(group, held)
         yield ~chosen, chosen

@@ -35,6 +35,7 @@ Plain = dict[str, Any]
 
 ORIGIN: Final = "found_at"
 """Column of the quarantine with the file and the line of a row: `customers.csv:57`."""
+_WRONG_TYPE: Final = "not of type "
 
 
 def validate(  # noqa: PLR0913 - two tables out, and three kinds of rules
@@ -59,7 +60,7 @@ def validate(  # noqa: PLR0913 - two tables out, and three kinds of rules
     frame = cast_to_schema(table, schema)
     body = frame[[name for name in frame.columns if not name.startswith(UNREADABLE)]]
     found = validate_table(body, schema)
-    _fail_if_unusable(list(found.column_errors), raw)
+    _fail_if_unusable(list(found.column_errors), raw, code="SchemaMismatch")
     violations = [
         *_find_unreadable_cells(frame, schema),
         *_without_unreadable_cells(found.violations, frame),
@@ -68,7 +69,9 @@ def validate(  # noqa: PLR0913 - two tables out, and three kinds of rules
     violations += find_repeated_keys(body, rules.quality.unique, violations, schema)
     violations = _hide_cells(violations, schema)
     missing = _missing_shares(frame, schema)
-    _fail_if_unusable([*_find_sparse_columns(frame, schema, missing)], raw)
+    _fail_if_unusable(
+        [*_find_sparse_columns(frame, schema, missing)], raw, code="TooManyMissingValues"
+    )
     reasons = reasons_per_row(len(frame), violations)
     kept = body[[column.name for column in schema.columns]]
     good, bad = _split_by_validity(kept, reasons, schema)
@@ -80,7 +83,7 @@ def validate(  # noqa: PLR0913 - two tables out, and three kinds of rules
     summaries = (write_frame(good, clean), write_frame(bad, quarantine))
     report = build_report(len(frame), summaries, violations, missing, figures)
     _require_enough_rows(report, max_quarantined)
-    _fail_if_unusable([*_find_broken_figures(figures)], raw)
+    _fail_if_unusable([*_find_broken_figures(figures)], raw, code="QualityRuleFailed")
     return report
 
 
@@ -135,7 +138,7 @@ def _find_unreadable_cells(frame: pd.DataFrame, schema: Schema) -> Iterator[Rule
             bad = texts[texts.notna()]
             yield RuleViolation(
                 column=column.name,
-                rule=f"not of type {column.type}",
+                rule=f"{_WRONG_TYPE}{column.type}",
                 rows=bad.index.to_numpy(dtype=np.int64),
                 cells=np.array([repr(text) for text in bad], dtype=object),
             )
@@ -215,9 +218,9 @@ def _split_by_validity(
     return good.astype(types), bad
 
 
-def _fail_if_unusable(errors: list[str], raw: Path) -> None:
+def _fail_if_unusable(errors: list[str], raw: Path, *, code: str) -> None:
     if errors:
-        raise ContractError(f"{raw}: the data set is refused: " + "; and ".join(errors))
+        raise ContractError(f"{raw}: the data set is refused: " + "; and ".join(errors), code=code)
 
 
 def _require_valid_rows(good: int, violations: Sequence[RuleViolation]) -> None:
@@ -226,7 +229,8 @@ def _require_valid_rows(good: int, violations: Sequence[RuleViolation]) -> None:
         raise ContractError(
             f"no row keeps the contract; the most frequent reason is `{worst.name}`"
             f" ({len(worst.rows)} rows, the first with"
-            f"{_format_cell(worst.cells[0]) or ' nothing'}); correct the data or the schema"
+            f"{_format_cell(worst.cells[0]) or ' nothing'}); correct the data or the schema",
+            code="NoValidRows",
         )
 
 
@@ -248,14 +252,15 @@ def _require_enough_rows(report: ValidationReport, max_quarantined: float) -> No
         raise ContractError(
             f"{report.quarantined:,} of {report.rows:,} rows ({share:.0%}) break the schema, and "
             f"`max_quarantined` allows {max_quarantined:.0%}: "
-            f"{format_reasons(report.reasons, report.examples)}; {_find_way_out(report)}"
+            f"{format_reasons(report.reasons, report.examples)}; {_find_way_out(report)}",
+            code="TooManyQuarantined",
         )
 
 
 def _find_way_out(report: ValidationReport) -> str:
     """The key that decides a cell that can be read in two ways, or else the usual advice."""
     for reason, cell in report.examples.items():
-        kind = reason.rpartition("not of type ")[2]
+        kind = reason.rpartition(_WRONG_TYPE)[2]
         if kind in set(ColumnType) and (
             key := find_deciding_key(cell.strip("'"), ColumnType(kind))
         ):

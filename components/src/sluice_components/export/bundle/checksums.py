@@ -11,6 +11,11 @@ CHECKSUMS: Final = "SHA256SUMS"
 class DamagedBundleError(Exception):
     """The files are not those that were exported, or not those that were asked for."""
 
+    def __init__(self, message: str, *, code: str = "") -> None:
+        super().__init__(message)
+        self.code = code
+        """Stable identifier of the cause. The message may change between releases."""
+
 
 def format_checksums(files: Mapping[str, bytes]) -> bytes:
     """The list for these contents, given by path."""
@@ -27,12 +32,18 @@ def read_verified(folder: Path, needed: Iterable[str]) -> tuple[str, dict[str, b
     for line in listed.decode(errors="replace").splitlines():
         expected, _, path = line.partition("  ")
         if not path or not path.isprintable():
-            raise _build_error(folder / CHECKSUMS, "is not a list of checksums")
+            raise _build_error(
+                folder / CHECKSUMS, "is not a list of checksums", code="InvalidChecksums"
+            )
         files[path] = _read(folder / path)
         if _hash(files[path]) != expected:
-            raise _build_error(folder / path, f"content differs from {CHECKSUMS}")
+            raise _build_error(
+                folder / path, f"content differs from {CHECKSUMS}", code="ChecksumMismatch"
+            )
     if missing := [path for path in needed if path not in files]:
-        raise _build_error(folder / CHECKSUMS, f"does not list {missing[0]}")
+        raise _build_error(
+            folder / CHECKSUMS, f"does not list {missing[0]}", code="MissingChecksum"
+        )
     return f"sha256:{_hash(listed)}", files
 
 
@@ -44,8 +55,10 @@ def _read(file: Path) -> bytes:
     try:
         return file.read_bytes()
     except OSError as failed:
-        raise _build_error(file, f"cannot be read: {failed.strerror}") from failed
+        raise _build_error(
+            file, f"cannot be read: {failed.strerror}", code="UnreadableFile"
+        ) from failed
 
 
-def _build_error(file: Path, problem: str) -> DamagedBundleError:
-    return DamagedBundleError(f"{file}: {problem}; copy or export the bundle again")
+def _build_error(file: Path, problem: str, *, code: str) -> DamagedBundleError:
+    return DamagedBundleError(f"{file}: {problem}; copy or export the bundle again", code=code)

@@ -34,7 +34,8 @@ class Model:
         if digest is not None and digest != self.digest:
             raise DamagedBundleError(
                 f"{folder}: the bundle is {self.digest}, but {digest!r} was asked for; give the "
-                "digest that its export printed, or copy the bundle of that digest"
+                "digest that its export printed, or copy the bundle of that digest",
+                code="DigestMismatch",
             )
         description = json.loads(files[DESCRIPTION])
         self.package: str = description["package"]
