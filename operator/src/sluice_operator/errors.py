@@ -10,14 +10,59 @@ SluiceError
    └─ ClusterError              the API server did not do what was asked (`sluice_kube.errors`)
       └─ DamagedError             the object's file cannot be read (on a laptop)
 
+Validators raise `InvalidValueError`, which is a `ValueError`.
 Anything else that is raised is a bug.
 """
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from typing import Self
 
 from sluice_kube.errors import ClusterError, ExternalError, SluiceError
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Problem:
+    """One validation failure in a document."""
+
+    code: str
+    """Stable identifier of the cause."""
+    field: str
+    """Path of the invalid field or of its parent. Empty if the whole document is invalid."""
+    message: str
+    rule: str = ""
+    """Name of the violated admission rule, if any."""
+
+    def with_prefix(self, prefix: str) -> Self:
+        """Return a copy in which every line of the message starts with the prefix."""
+        return replace(self, message=prefix + self.message.replace("\n", f"\n{prefix}"))
+
+
+class InvalidValueError(ValueError):
+    """A field or setting has an invalid value. Validators raise it for pydantic to collect."""
+
+    def __init__(self, *args: object, code: str = "InvalidValue") -> None:
+        super().__init__(*args)
+        self.code = code
+
+
 class SpecError(SluiceError):
     """The object is wrong; the message names the field and the way out."""
+
+    _problems: tuple[Problem, ...] = ()
+
+    @classmethod
+    def from_problems(cls, problems: Iterable[Problem]) -> Self:
+        """Return an error with one line per problem and the code of the first problem."""
+        found = tuple(problems)
+        error = cls("\n".join(problem.message for problem in found), code=found[0].code)
+        error._problems = found
+        return error
+
+    @property
+    def problems(self) -> tuple[Problem, ...]:
+        """The individual validation failures."""
+        return self._problems or (Problem(code=self.code, field="", message=str(self)),)
 
 
 class UnsupportedRoutingError(SpecError):

@@ -13,7 +13,7 @@ from sluice_operator.api.v1alpha1 import (
     TemplateRef,
 )
 from sluice_operator.api.validation.validate import validate_spec
-from sluice_operator.errors import SpecError
+from sluice_operator.errors import Problem, SpecError
 
 Template = GateTemplate | ClusterGateTemplate
 Templates = Mapping[tuple[TemplateKind, str], tuple[Gate, ...]]
@@ -49,14 +49,14 @@ def merge_template_gates(spec: Spec, templates: Templates) -> Spec:
     if not spec.gate_templates:
         return spec
     if missing := tuple(_find_missing(spec, templates)):
-        raise MissingTemplateError("\n".join(missing))
+        raise MissingTemplateError.from_problems(missing)
     borrowed = (gate for ref in spec.gate_templates for gate in templates[_key(ref)])
     gates = {gate.name: gate for gate in spec.gates}
     for gate in borrowed:
         gates.setdefault(gate.name, gate)
     whole = spec.model_copy(update={"gates": tuple(gates.values()), "gate_templates": ()})
     if broken := tuple(_find_violations(whole)):
-        raise SpecError("\n".join(f"with its gateTemplates: {problem}" for problem in broken))
+        raise SpecError.from_problems(one.with_prefix("with its gateTemplates: ") for one in broken)
     return whole
 
 
@@ -64,16 +64,23 @@ def _key(ref: TemplateRef) -> tuple[TemplateKind, str]:
     return ref.kind, ref.name
 
 
-def _find_missing(spec: Spec, templates: Templates) -> Iterator[str]:
+def _find_missing(spec: Spec, templates: Templates) -> Iterator[Problem]:
     for i, ref in enumerate(spec.gate_templates):
         if _key(ref) not in templates:
-            yield (
-                f"spec.gateTemplates[{i}]: there is no {ref.kind} {ref.name!r}; create it, or "
-                "remove the name"
+            field = f"spec.gateTemplates[{i}]"
+            yield Problem(
+                code="MissingTemplate",
+                field=field,
+                message=f"{field}: there is no {ref.kind} {ref.name!r}; create it, or "
+                "remove the name",
             )
 
 
-def _find_violations(whole: Spec) -> Iterator[str]:
+def _find_violations(whole: Spec) -> Iterator[Problem]:
     yield from validate_spec(whole)
     if len(whole.gates) > MAX_GATES:
-        yield f"spec.gates: {len(whole.gates)} in all; at most {MAX_GATES}; remove some"
+        yield Problem(
+            code="TooManyGates",
+            field="spec.gates",
+            message=f"spec.gates: {len(whole.gates)} in all; at most {MAX_GATES}; remove some",
+        )

@@ -4,6 +4,7 @@ import json
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -20,7 +21,7 @@ from sluice_operator.api.v1alpha1 import (
     TemplateKind,
 )
 from sluice_operator.api.validation.validate import validate_gates, validate_spec
-from sluice_operator.errors import SpecError
+from sluice_operator.errors import InvalidValueError, Problem, SpecError
 
 _T = TypeVar("_T", bound=BaseModel)
 _DEPENDENT_ERROR = "default_factory_not_called"
@@ -57,7 +58,10 @@ def load(path: Path) -> ModelDeployment:
     """
     found = load_documents(path).deployments
     if len(found) != 1:
-        raise SpecError(f"{path}: has {len(found)} ModelDeployments; expected one")
+        raise SpecError(
+            f"{path}: has {len(found)} ModelDeployments; expected one",
+            code="UnexpectedDeploymentCount",
+        )
     return found[0]
 
 
@@ -71,7 +75,9 @@ def load_documents(path: Path) -> Documents:
     try:
         return _parse_documents([document for document in documents if document is not None])
     except SpecError as broken:
-        raise SpecError("\n".join(f"{path}: {line}" for line in str(broken).split("\n"))) from None
+        raise SpecError.from_problems(
+            one.with_prefix(f"{path}: ") for one in broken.problems
+        ) from None
 
 
 def _read_yaml(path: Path) -> tuple[Any, ...]:
@@ -81,16 +87,21 @@ def _read_yaml(path: Path) -> tuple[Any, ...]:
     try:
         return load_yaml_documents(path.read_text(encoding="utf-8"))
     except OSError as broken:
-        raise SpecError(f"{path}: cannot be read: {broken.strerror}") from broken
+        raise SpecError(
+            f"{path}: cannot be read: {broken.strerror}", code="UnreadableFile"
+        ) from broken
     except UnicodeDecodeError as broken:
         line = broken.object.count(b"\n", 0, broken.start) + 1
         raise SpecError(
-            f"{path}: is not text in UTF-8 (line {line}); save it with the encoding UTF-8"
+            f"{path}: is not text in UTF-8 (line {line}); save it with the encoding UTF-8",
+            code="InvalidEncoding",
         ) from broken
     except YamlLimitError as broken:
-        raise SpecError(f"{path}: {broken}") from broken
+        raise SpecError(f"{path}: {broken}", code="YamlLimitExceeded") from broken
     except yaml.YAMLError as broken:
-        raise SpecError(f"{path}: is not YAML: {_describe_syntax(broken)}") from broken
+        raise SpecError(
+            f"{path}: is not YAML: {_describe_syntax(broken)}", code="InvalidYaml"
+        ) from broken
 
 
 def _describe_syntax(broken: yaml.YAMLError) -> str:
@@ -106,15 +117,15 @@ def _describe_syntax(broken: yaml.YAMLError) -> str:
 
 def _parse_documents(documents: list[Any]) -> Documents:
     """All of them, or all that is wrong with them; of several, each is named by its number."""
-    parsed, problems = list[ModelDeployment | Template](), list[str]()
+    parsed, problems = list[ModelDeployment | Template](), list[Problem]()
     for number, document in enumerate(documents or [None], start=1):
         where = f"document {number}: " if len(documents) > 1 else ""
         try:
             parsed.append(_parse_document(document))
         except SpecError as broken:
-            problems += (f"{where}{line}" for line in str(broken).split("\n"))
+            problems += (one.with_prefix(where) for one in broken.problems)
     if problems:
-        raise SpecError("\n".join(problems))
+        raise SpecError.from_problems(problems)
     return Documents(
         deployments=tuple(one for one in parsed if isinstance(one, ModelDeployment)),
         templates=tuple(one for one in parsed if not isinstance(one, ModelDeployment)),
@@ -127,20 +138,24 @@ def _parse_document(document: Any) -> ModelDeployment | Template:
         return parse_template(document)
     if kind not in (None, "ModelDeployment"):
         known = ", ".join(("ModelDeployment", *TemplateKind))
-        raise SpecError(f"kind: {kind!r} is none that is read here; the kinds are {known}")
+        raise SpecError(
+            f"kind: {kind!r} is none that is read here; the kinds are {known}", code="UnknownKind"
+        )
     wanted = parse(document)
     stated = {key: value for key, value in document["spec"].items() if key in _PROTECTIONS}
     if problems := list(_check_empty_keys(stated, "spec")):
-        raise SpecError("\n".join(problems))
+        raise SpecError.from_problems(problems)
     return wanted
 
 
-def _check_empty_keys(fields: Mapping[str, Any], at: str) -> Iterator[str]:
+def _check_empty_keys(fields: Mapping[str, Any], at: str) -> Iterator[Problem]:
     for key, value in fields.items():
         if value is None:
-            yield (
-                f"{at}.{key}: has no value, and so no effect; give it one ({{}} for the defaults,"
-                " [] for an empty list), or remove it"
+            yield Problem(
+                code="EmptyField",
+                field=f"{at}.{key}",
+                message=f"{at}.{key}: has no value, and so no effect; give it one ({{}} for the"
+                " defaults, [] for an empty list), or remove it",
             )
         elif isinstance(value, Mapping):
             yield from _check_empty_keys(value, f"{at}.{key}")
@@ -155,10 +170,12 @@ def parse(document: Any) -> ModelDeployment:
         SpecError: One line for each problem.
     """
     if not isinstance(document, Mapping):
-        raise SpecError("expected a ModelDeployment object; see manifests/samples/")
+        raise SpecError(
+            "expected a ModelDeployment object; see manifests/samples/", code="NotAnObject"
+        )
     wanted = _validate(ModelDeployment, document)
     if broken_rules := validate_spec(wanted.spec):
-        raise SpecError("\n".join(broken_rules))
+        raise SpecError.from_problems(broken_rules)
     return wanted
 
 
@@ -174,7 +191,7 @@ def parse_template(document: Mapping[str, Any]) -> Template:
     else:
         template = _validate(ClusterGateTemplate, document)
     if broken_rules := validate_gates(template.spec.gates):
-        raise SpecError("\n".join(broken_rules))
+        raise SpecError.from_problems(broken_rules)
     return template
 
 
@@ -184,7 +201,7 @@ def _validate(model: type[_T], document: Mapping[str, Any]) -> _T:
         return model.model_validate_json(plain, strict=True)
     except ValidationError as broken:
         told = (error for error in broken.errors() if error["type"] != _DEPENDENT_ERROR)
-        raise SpecError("\n".join(_format_error(error, model) for error in told)) from None
+        raise SpecError.from_problems(_to_problem(error, model) for error in told) from None
 
 
 def _without_nulls(value: Any) -> Any:
@@ -192,6 +209,22 @@ def _without_nulls(value: Any) -> Any:
     if isinstance(value, Mapping):
         return {str(k): _without_nulls(child) for k, child in value.items() if child is not None}
     return [_without_nulls(child) for child in value] if isinstance(value, list) else value
+
+
+def _to_problem(error: Any, model: type[BaseModel]) -> Problem:
+    """Convert a pydantic error to a problem."""
+    problem = partial(
+        Problem, field=_format_path(error["loc"]), message=_format_error(error, model)
+    )
+    if isinstance(cause := error.get("ctx", {}).get("error"), InvalidValueError):
+        return problem(code=cause.code)
+    if error["type"] == "extra_forbidden":
+        return problem(code="UnknownField")
+    if error["type"] == "missing":
+        return problem(code="MissingField")
+    if error["type"].endswith("_type"):
+        return problem(code="InvalidType")
+    return problem(code="InvalidValue")
 
 
 def _format_error(error: Any, model: type[BaseModel]) -> str:

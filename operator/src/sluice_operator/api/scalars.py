@@ -7,6 +7,8 @@ from typing import Annotated, Any
 from pydantic import AfterValidator, BeforeValidator, Field, PlainSerializer, WithJsonSchema
 from pydantic_core.core_schema import ValidationInfo
 
+from sluice_operator.errors import InvalidValueError
+
 _UNITS = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 0.001}
 _PART = re.compile(r"(\d+(?:\.\d+)?)(ms|h|m|s)")
 DURATION = r"^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$"
@@ -37,10 +39,15 @@ def parse_duration(text: Any) -> timedelta:
     if isinstance(text, timedelta):
         return text
     if not isinstance(text, str) or len(text) > DURATION_LENGTH or not _matches(DURATION, text):
-        raise ValueError(f"{text!r} is not a duration; write for example 30s, 10m or 1h30m")
+        raise InvalidValueError(
+            f"{text!r} is not a duration; write for example 30s, 10m or 1h30m",
+            code="InvalidDuration",
+        )
     span = timedelta(seconds=sum(float(n) * _UNITS[unit] for n, unit in _PART.findall(text)))
     if span > LONGEST:
-        raise ValueError(f"{text} is longer than a year; write at most 8760h")
+        raise InvalidValueError(
+            f"{text} is longer than a year; write at most 8760h", code="DurationTooLong"
+        )
     return span
 
 
@@ -86,7 +93,10 @@ def _number(value: Any, info: ValidationInfo, pattern: str, longest: int) -> flo
     if info.mode == "python" and isinstance(value, int | float):
         return float(value)
     if not isinstance(value, str) or len(value) > longest or not _matches(pattern, value):
-        raise ValueError(f'{value!r} is not a decimal number in quotes; write for example "1.5"')
+        raise InvalidValueError(
+            f'{value!r} is not a decimal number in quotes; write for example "1.5"',
+            code="InvalidDecimal",
+        )
     return float(value)
 
 
@@ -103,7 +113,10 @@ def known_scheme(uri: str) -> str:
         ValueError: It does not say by what means the package is fetched.
     """
     if not _matches(URI, uri):
-        raise ValueError(f"{uri!r} has no scheme; write for example models:/churn/3 or s3://b/p")
+        raise InvalidValueError(
+            f"{uri!r} has no scheme; write for example models:/churn/3 or s3://b/p",
+            code="MissingUriScheme",
+        )
     return uri
 
 

@@ -72,7 +72,10 @@ class _Builder:
         if "anyOf" in given:
             options = [option for option in given["anyOf"] if option != _NO_NULL]
             if len(options) != 1:
-                raise SchemaError(f"anyOf of {len(options)} types; a field has one type, or none")
+                raise SchemaError(
+                    f"anyOf of {len(options)} types; a field has one type, or none",
+                    code="UnsupportedUnion",
+                )
             given = options[0] | {key: value for key, value in given.items() if key != "anyOf"}
         if "$ref" in given:
             beside = {key: value for key, value in given.items() if key != "$ref"}
@@ -87,7 +90,10 @@ class _Builder:
             return {}
         make = self._makers.get(keyword)
         if make is None:
-            raise SchemaError(f"{where}: no structural schema can say {keyword}: {value!r}")
+            raise SchemaError(
+                f"{where}: no structural schema can say {keyword}: {value!r}",
+                code="UnsupportedSchemaKeyword",
+            )
         return make(value, where)
 
     @property

@@ -129,7 +129,7 @@ def window_from_stats(question: GateQuery, stats: EnvoyStats) -> Window:
         elif question.metric in EnvoyEvidence.METRICS:
             now = count_errors(stats.values, revisions)
         else:
-            raise SpecError(f"Envoy does not know {question.metric}")  # noqa: TRY301
+            raise SpecError(f"Envoy does not know {question.metric}", code="UnsupportedMetric")  # noqa: TRY301
     except (SpecError, ExternalError) as broken:
         return question.no_data(str(broken))
     return window_since_cursor(question, now)
@@ -176,7 +176,8 @@ def count_slow_requests(
         for edge, seconds in zip(edges, edges_seconds, strict=True):
             if edge not in buckets:
                 raise ExternalError(
-                    describe_missing_edge(TIME, seconds, [known / 1000 for known in buckets])
+                    describe_missing_edge(TIME, seconds, [known / 1000 for known in buckets]),
+                    code="ThresholdNotABucket",
                 )
 
     def slow(revision: str) -> tuple[int, tuple[int, ...]]:

@@ -32,7 +32,8 @@ def edges_near_p99(fast: Mapping[float, float]) -> tuple[float, ...]:
     if total <= 0 or not edges:
         raise ExternalError(
             "cannot choose a latency threshold: the stable model has served no requests yet; wait,"
-            " or set threshold on the gate"
+            " or set threshold on the gate",
+            code="NoStableTraffic",
         )
     main = min(range(len(edges)), key=lambda place: (_distance(fast[edges[place]], total), place))
     order = sorted(range(len(edges)), key=lambda place: (abs(place - main), place))
@@ -48,7 +49,9 @@ def parse_edge(text: str) -> float:
     try:
         return float(text)
     except ValueError:
-        raise ExternalError(f"a bucket ends at {text!r}, which is not a number") from None
+        raise ExternalError(
+            f"a bucket ends at {text!r}, which is not a number", code="InvalidBucketBound"
+        ) from None
 
 
 def threshold_seconds(question: GateQuery) -> float:
@@ -58,7 +61,10 @@ def threshold_seconds(question: GateQuery) -> float:
         SpecError: It has none.
     """
     if question.threshold is None:
-        raise SpecError(f"gate {question.gate} has no threshold; give one, for example 250ms")
+        raise SpecError(
+            f"gate {question.gate} has no threshold; give one, for example 250ms",
+            code="MissingThreshold",
+        )
     return question.threshold / timedelta(seconds=1)
 
 

@@ -165,7 +165,8 @@ def _refuse_classifiers(classifiers: tuple[str, ...]) -> None:
         verb = "predicts" if len(classifiers) == 1 else "predict"
         raise SpecError(
             f"{' and '.join(classifiers)} {verb} classes, which have no mean error; write metric:"
-            f" {Metric.ACCURACY}"
+            f" {Metric.ACCURACY}",
+            code="MetricTaskMismatch",
         )
 
 
@@ -182,7 +183,8 @@ def _to_means(
             raise SpecError(
                 f"{one.infinite:,} labelled answers of {revision} are infinitely wrong: they are no"
                 " finite number, or their label is out of all bounds; correct such labels, or write"
-                " error.highest, as which each of them counts"
+                " error.highest, as which each of them counts",
+                code="InfiniteLoss",
             )
     stable, candidate = (
         KpiSums(count=count, total=one.total, squares=one.squares)
@@ -198,7 +200,9 @@ def sum_business_kpi(ledger: Ledger, name: str, question: GateQuery) -> Window:
         SpecError: The question names no key figure.
     """
     if question.kpi is None:
-        raise SpecError(f"gate {question.gate} names no key figure; give kpi.name")
+        raise SpecError(
+            f"gate {question.gate} names no key figure; give kpi.name", code="MissingKpi"
+        )
     kpi = question.kpi
     figure = KpiDefinition(name=kpi.name, lowest=kpi.lowest, highest=kpi.highest)
     stable, candidate = (
@@ -229,7 +233,10 @@ def _maturity_queries(
         SpecError: The question does not say at which age answers are counted.
     """
     if question.maturity is None:
-        raise SpecError(f"gate {question.gate} does not say how long to wait; give maturity")
+        raise SpecError(
+            f"gate {question.gate} does not say how long to wait; give maturity",
+            code="MissingMaturity",
+        )
     seconds = question.maturity / timedelta(seconds=1)
     present = ledger.present_tick()
     starts = _parse_numbers(question.cursor, 2)
@@ -388,7 +395,8 @@ def _choose_edges(found: ScoreDeciles, question: GateQuery) -> tuple[float, ...]
     problem = alike if found.scores >= ENOUGH_ANSWERS else few
     raise SpecError(
         f"{problem} {question.answer.lower()}, so there are no deciles yet; if that stays so, write"
-        f" another `answer` than {question.answer}"
+        f" another `answer` than {question.answer}",
+        code="NoDeciles",
     )
 
 
@@ -479,7 +487,8 @@ class LedgerEvidence:
 def _refuse_metric(ledger: Ledger, name: str, question: GateQuery) -> Window:
     raise SpecError(
         f"the ledger does not know {question.metric}, {question.comparison}; it knows"
-        f" {', '.join(LedgerEvidence.METRICS)}"
+        f" {', '.join(LedgerEvidence.METRICS)}",
+        code="UnsupportedMetric",
     )
 
 

@@ -40,7 +40,8 @@ def normalize_jwks(text: str) -> str:
     if not signing:
         raise SpecError(
             'spec.access.oidc.jwks has no signing key; write JSON of the form {"keys": [...]}, as'
-            " the provider publishes it"
+            " the provider publishes it",
+            code="MissingSigningKey",
         )
     return json.dumps({"keys": [_normalize_key(i, key) for i, key in signing.items()]})
 
@@ -60,7 +61,8 @@ def normalize_ca_bundle(text: str) -> str:
     except (ValueError, x509.InvalidVersion) as damaged:
         raise SpecError(
             "spec.access.oidc.caBundle cannot be read; write PEM certificates, each from"
-            " -----BEGIN CERTIFICATE----- on"
+            " -----BEGIN CERTIFICATE----- on",
+            code="InvalidCaBundle",
         ) from damaged
     return "".join(one.public_bytes(Encoding.PEM).decode() for one in certificates)
 
@@ -69,7 +71,8 @@ def _normalize_key(index: int, key: dict[str, Any]) -> dict[str, str]:
     where = f"spec.access.oidc.jwks: keys[{index}]"
     if key.keys() & {"d", "k"}:
         raise SpecError(
-            f"{where} is a secret key; replace it at the provider, and list public keys"
+            f"{where} is a secret key; replace it at the provider, and list public keys",
+            code="SecretKeyInJwks",
         )
     kept = {name: key[name] for name in _MEMBERS if name in key}
     try:
@@ -79,7 +82,8 @@ def _normalize_key(index: int, key: dict[str, Any]) -> dict[str, str]:
     if not is_usable:
         raise SpecError(
             f"{where} is damaged or not supported; list RSA keys of 2048 to 8192 bits, or keys on"
-            " the curves P-256, P-384, P-521 or Ed25519"
+            " the curves P-256, P-384, P-521 or Ed25519",
+            code="UnsupportedSigningKey",
         )
     return kept
 

@@ -110,9 +110,11 @@ def _parse_access(body: Object) -> Access | None:
     except ValidationError as invalid:
         error = invalid.errors()[0]
         where = ".".join(map(str, ("spec.access", *error["loc"])))
-        raise SpecError(f"{where}: {error['msg']}; correct the ModelDeployment") from invalid
+        raise SpecError(
+            f"{where}: {error['msg']}; correct the ModelDeployment", code="InvalidAccess"
+        ) from invalid
     if problem := next(validate_access(access), ""):
-        raise SpecError(problem)
+        raise SpecError(problem, code="InvalidAccess")
     return access
 
 

@@ -187,7 +187,9 @@ class FolderApiServer:
         """See `KubernetesApi.replace_status`."""
         self._check_kind(kind)
         if kind in WITHOUT_STATUS:
-            raise KindNotInstalledError(f"{kind.plural}.{kind.group} has no status subresource")
+            raise KindNotInstalledError(
+                f"{kind.plural}.{kind.group} has no status subresource", code="NoStatusSubresource"
+            )
         with self._locked():
             record = self._read_current(kind, body)
             status = copy_as_json(body.get("status"))
@@ -307,7 +309,8 @@ class FolderApiServer:
                 yield
         except OSError as refused:
             raise UnavailableError(
-                f"{self.root}: {refused.strerror or refused}; free space, or check its rights"
+                f"{self.root}: {refused.strerror or refused}; free space, or check its rights",
+                code="StorageUnavailable",
             ) from refused
 
     @contextmanager
@@ -335,17 +338,20 @@ class FolderApiServer:
         except OSError as refused:
             raise UnavailableError(
                 f"{path}: cannot be read: {refused.strerror or refused}; check whose it is, and its"
-                " rights"
+                " rights",
+                code="UnreadableFile",
             ) from refused
         except (ValueError, KeyError, TypeError, AttributeError) as damaged:
             raise DamagedError(
                 f"{path}: is damaged ({_describe_damage(damaged)}); restore it, or move it away to"
-                f" start {key[1]} anew"
+                f" start {key[1]} anew",
+                code="CorruptFile",
             ) from damaged
         if record.system["name"] != key[1]:
             raise DamagedError(
                 f"{path}: is a copy of {record.system['name']}, and no object of its own; move it"
-                " away"
+                " away",
+                code="CopiedObjectFile",
             )
         return record
 
@@ -410,7 +416,8 @@ class FolderApiServer:
         left, before = (one.fields["metadata"].get("finalizers", {}) for one in (after, record))
         if not left.keys() <= before.keys():
             raise InvalidError(
-                f"{format_name(kind, object_key(record.body))}: metadata.finalizers: it is deleted"
+                f"{format_name(kind, object_key(record.body))}: metadata.finalizers: it is deleted",
+                code="ObjectBeingDeleted",
             )
         return self._save(kind, after) if left else self._remove(kind, after)
 

@@ -177,6 +177,8 @@ class Controller:
             try:
                 self.tell(status, event)
             except Exception as broken:
-                raise UnavailableError(f"Could not tell of an event: {broken!r}") from broken
+                raise UnavailableError(
+                    f"Could not tell of an event: {broken!r}", code="EventDeliveryFailed"
+                ) from broken
         level = logging.WARNING if event.warning else logging.INFO
         _log.log(level, "%s %s: %s", status.deployment, event.reason, event.message)

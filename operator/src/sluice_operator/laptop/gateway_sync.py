@@ -30,12 +30,16 @@ def read_token_file(path: Path) -> bytes | None:
     try:
         found = path.stat()
         if not stat.S_ISREG(found.st_mode) or found.st_size > MAX_TOKEN_FILE_BYTES:
-            raise SpecError(f"{path} is not a file of at most 1 MiB; move it away")
+            raise SpecError(
+                f"{path} is not a file of at most 1 MiB; move it away", code="InvalidTokenFile"
+            )
         return path.read_bytes()
     except FileNotFoundError:
         return None
     except OSError as refused:
-        raise SpecError(f"{path} cannot be read: {refused.strerror}; check its rights") from refused
+        raise SpecError(
+            f"{path} cannot be read: {refused.strerror}; check its rights", code="UnreadableFile"
+        ) from refused
 
 
 @dataclass(slots=True)
@@ -85,7 +89,7 @@ class GatewaySync:
             self._files[path] = WatchedTokenFile(_read_or_explain(path))
         content = self._files[path].in_force
         if isinstance(content, str):
-            raise SpecError(content)
+            raise SpecError(content, code="TokenFileUnavailable")
         return content
 
 

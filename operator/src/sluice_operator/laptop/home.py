@@ -129,11 +129,14 @@ class Home:
         namespace = NAMESPACE if TEMPLATES[kind].namespaced else ""
         if self.objects.get(TEMPLATES[kind], namespace, name) is None:
             known = ", ".join(sorted(one for _, one in self.objects.keys(TEMPLATES[kind])))
-            raise SpecError(f"{name}: no such {kind}; there is {known or 'none'}")
+            raise SpecError(
+                f"{name}: no such {kind}; there is {known or 'none'}", code="ObjectNotFound"
+            )
         if users := ", ".join(self._deployments_using(kind, name)):
             raise SpecError(
                 f"{kind} {name}: still used by {users}; take it out of spec.gateTemplates"
-                " there, or delete the deployment first"
+                " there, or delete the deployment first",
+                code="TemplateInUse",
             )
         self.objects.delete(TEMPLATES[kind], namespace, name)
 

@@ -20,5 +20,6 @@ def read_record(path: Path) -> Iterator[Entry]:
         except (ValueError, KeyError, TypeError) as damaged:
             raise SpecError(
                 f"{path}:{number}: is no line of a record ({type(damaged).__name__}); what was"
-                " decided there cannot be replayed"
+                " decided there cannot be replayed",
+                code="CorruptRecord",
             ) from damaged

@@ -76,7 +76,8 @@ def _migrate_deployment(home: Home, path: Path) -> None:
         status = status_from_json(file.read_text())
     except ValueError as broken:
         raise SpecError(
-            f"{file}: is damaged ({type(broken).__name__}); move it away to start {name} anew"
+            f"{file}: is damaged ({type(broken).__name__}); move it away to start {name} anew",
+            code="CorruptFile",
         ) from broken
     body = home.rollouts.find(name)
     spec = _effective_spec(home, wanted.spec, status)

@@ -138,7 +138,9 @@ class LocalEngine:
         require_supported(name, routing)
         with self._lock:
             if self._closing:
-                raise ServingEngineError(f"{name}: the engine is being ended; start it again")
+                raise ServingEngineError(
+                    f"{name}: the engine is being ended; start it again", code="EngineStopping"
+                )
             self._traffic.set_desired(name, routing)
         self._wake_up()
 
@@ -171,7 +173,7 @@ class LocalEngine:
             state = self._envoy_supervisor.state
             if state.failed or time.monotonic() > deadline:
                 why = state.failed or state.last_end or self._envoy.last_output()
-                raise ServingEngineError(f"Envoy does not start: {why}")
+                raise ServingEngineError(f"Envoy does not start: {why}", code="EnvoyStartFailed")
             time.sleep(0.02)
 
     def _wake_up(self) -> None:

@@ -128,4 +128,6 @@ class EnvoyAdmin:
             answer.raise_for_status()
             return answer.json()
         except (httpx.HTTPError, ValueError) as broken:
-            raise ServingEngineError(f"Envoy at {self.url} does not answer: {broken!r}") from broken
+            raise ServingEngineError(
+                f"Envoy at {self.url} does not answer: {broken!r}", code="EnvoyUnreachable"
+            ) from broken

@@ -41,7 +41,8 @@ def require_free_port(port: int, option: str, host: str = LOOPBACK) -> None:
         return
     if refused.errno in {errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT}:
         raise ServingEngineError(
-            f"{host} is not an address of this machine; pass one with --host, or 0.0.0.0 for all"
+            f"{host} is not an address of this machine; pass one with --host, or 0.0.0.0 for all",
+            code="InvalidHost",
         )
     raise PortTakenError(
         f"{host}:{port} is taken by another program;"
@@ -102,7 +103,8 @@ class PortPool:
                     return port
         raise ServingEngineError(
             f"no free port on {LOOPBACK} in {self._ports.start}-{self._ports.stop - 1};"
-            " end programs that listen there"
+            " end programs that listen there",
+            code="NoFreePort",
         )
 
     def release(self, port: int) -> None:

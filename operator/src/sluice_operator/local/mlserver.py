@@ -112,7 +112,7 @@ def _read_digest(spec: ModelServerSpec) -> str:
     try:
         return read_manifest(spec.model).digest
     except PackageError as broken:
-        raise ModelNotFoundError(f"{spec.revision.name}: {broken}") from broken
+        raise ModelNotFoundError(f"{spec.revision.name}: {broken}", code=broken.code) from broken
 
 
 def _write(file: Path, content: dict[str, Any]) -> None:

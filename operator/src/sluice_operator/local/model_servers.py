@@ -44,7 +44,8 @@ def resolve_path(revision: Revision) -> Path:
     if parts.scheme not in {"", "file"}:
         raise ModelNotFoundError(
             f"{revision.name}: model URI {revision.uri!r} is neither a path nor file://;"
-            " this engine was started without a resolver for it"
+            " this engine was started without a resolver for it",
+            code="UnsupportedModelUri",
         )
     folder = Path(unquote(parts.path)).absolute()
     if not folder.is_dir():

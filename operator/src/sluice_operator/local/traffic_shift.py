@@ -48,11 +48,14 @@ def require_supported(name: str, routing: DesiredTraffic) -> None:
     for what in (name, *(revision.name for revision in routing.revisions)):
         if not NAME.fullmatch(what):
             raise UnsupportedRoutingError(
-                f"name {what!r}: not a DNS label; use lower-case letters, digits and hyphens"
+                f"name {what!r}: not a DNS label; use lower-case letters, digits and hyphens",
+                code="InvalidName",
             )
     for field, percent in (("weight", routing.weight), ("mirror", routing.mirror)):
         if not 0 <= percent <= WHOLE_PERCENT:
-            raise UnsupportedRoutingError(f"{field}: {percent} is not between 0 and 100")
+            raise UnsupportedRoutingError(
+                f"{field}: {percent} is not between 0 and 100", code="PercentOutOfRange"
+            )
 
 
 def revisions_gaining_traffic(wanted: Routes, present: Routes) -> frozenset[str]:

@@ -31,7 +31,8 @@ def write_watched_json(file: Path, content: Mapping[str, Any]) -> None:
         _create_reserve(file)
     except OSError as broken:
         raise ServingEngineError(
-            f"{file}: cannot write: {broken.strerror or broken}; free space or check its rights"
+            f"{file}: cannot write: {broken.strerror or broken}; free space or check its rights",
+            code="UnwritableFile",
         ) from broken
 
 

@@ -107,21 +107,25 @@ class MlflowRegistry:
                 method, f"{self._url}{API}/{path}", params=query, json=body
             )
         except httpx.HTTPError as broken:
-            raise RegistryError(f"{self._shown} does not answer: {broken!r}") from broken
+            raise RegistryError(
+                f"{self._shown} does not answer: {broken!r}", code="RegistryUnreachable"
+            ) from broken
         try:
             said = answer.json()
         except ValueError as garbled:  # a proxy, or MLflow's own login
             text = f"{answer.status_code} {answer.text[:120]!r}"
             if answer.status_code in {httpx.codes.UNAUTHORIZED, httpx.codes.FORBIDDEN}:
                 raise LoginRefusedError(f"{self._shown} refuses it: {text}") from garbled
-            raise RegistryError(f"{self._shown} does not answer with JSON, but {text}") from garbled
+            raise RegistryError(
+                f"{self._shown} does not answer with JSON, but {text}", code="InvalidJson"
+            ) from garbled
         if answer.status_code == httpx.codes.OK:
             return said
         told = said if isinstance(said, dict) else {}
         code = str(told.get("error_code", answer.status_code))
         why = f"{code}: {told.get('message', '')}"
         if answer.status_code not in PERMANENT_ERRORS:
-            raise RegistryError(f"{self._shown} fails: {why}")
+            raise RegistryError(f"{self._shown} fails: {why}", code="RegistryRequestFailed")
         error = NotRegisteredError if code in NOT_FOUND_CODES else RegistryRefusedError
         raise error(f"{self._shown} refuses it: {why}")
 
@@ -131,5 +135,6 @@ class MlflowRegistry:
             yield
         except (KeyError, TypeError, AttributeError) as odd:
             raise RegistryError(
-                f"{self._shown} answers without {field}; is SLUICE_MLFLOW_URL that of an MLflow?"
+                f"{self._shown} answers without {field}; is SLUICE_MLFLOW_URL that of an MLflow?",
+                code="UnexpectedResponse",
             ) from odd

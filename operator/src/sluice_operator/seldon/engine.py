@@ -282,7 +282,8 @@ class SeldonEngine:
             raise ConflictError(
                 f"{self._target.deployment}: outdated traffic update ignored (number"
                 f" {routing.epoch}, the {self._version.traffic.kind} has {newest}); another replica"
-                " is ahead"
+                " is ahead",
+                code="StaleTrafficUpdate",
             )
 
     def _epoch(self, objects: Objects) -> int:

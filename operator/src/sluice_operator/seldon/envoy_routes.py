@@ -118,8 +118,12 @@ class EnvoyRoutes:
         """See `RouterReport.routes`."""
         readings = [reader.snapshot() for reader in self._caches_for(target.namespace)]
         broken = [reading.error for reading in readings if reading.error]
-        if broken or not readings:
-            raise RouterError("; ".join(broken) or "no Envoy is known; set SLUICE_ENVOY_ADMIN_URLS")
+        if broken:
+            raise RouterError("; ".join(broken), code="RoutesUnavailable")
+        if not readings:
+            raise RouterError(
+                "no Envoy is known; set SLUICE_ENVOY_ADMIN_URLS", code="EnvoyNotConfigured"
+            )
         since = self._expired.get((target.namespace, target.deployment))
         if since is not None and any(reading.began < since for reading in readings):
             return None
@@ -164,7 +168,8 @@ def _resolve_host(url: str) -> tuple[str, ...]:
         found = socket.getaddrinfo(parts.hostname, parts.port or 80, type=socket.SOCK_STREAM)
     except OSError as unknown:
         raise RouterError(
-            f"Envoy at {url}: its host has no address ({unknown}); correct SLUICE_ENVOY_ADMIN_URLS"
+            f"Envoy at {url}: its host has no address ({unknown}); correct SLUICE_ENVOY_ADMIN_URLS",
+            code="UnresolvedHost",
         ) from unknown
     hosts = sorted({str(info[4][0]) for info in found})
     old = [host for host in hosts if ":" not in host]

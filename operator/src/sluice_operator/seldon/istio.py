@@ -49,12 +49,16 @@ def parse_routes(body: Object, deployment: str) -> Routes:
     except (AttributeError, KeyError, TypeError, ValueError) as odd:
         raise RouterError(
             f"VirtualService {deployment} has a route that Seldon does not write ({odd!r}); if"
-            " it was edited, undo that"
+            " it was edited, undo that",
+            code="UnexpectedRoute",
         ) from odd
     if not tables:
         return Routes()
     if any(table != tables[0] for table in tables):
-        raise RouterError(f"VirtualService {deployment}: REST and gRPC have different routes")
+        raise RouterError(
+            f"VirtualService {deployment}: REST and gRPC have different routes",
+            code="RouteMismatch",
+        )
     return tables[0]
 
 

@@ -39,7 +39,8 @@ class ModelUriResolver:
             raise ModelUnknownError(
                 f"model.uri {revision.uri}: MLflow serves {uri} itself, where Seldon cannot fetch"
                 " it; start the tracking server with --no-serve-artifacts and an artifact root"
-                " that Seldon reaches, for example s3://bucket/path"
+                " that Seldon reaches, for example s3://bucket/path",
+                code="ProxiedArtifacts",
             )
         return to_seldon_uri(uri)
 
@@ -53,15 +54,18 @@ class ModelUriResolver:
         if self.registry is None:
             raise ModelUnknownError(
                 f"model.uri {uri}: the operator knows no MLflow; set SLUICE_MLFLOW_URL,"
-                " or name the folder itself, for example s3://bucket/path"
+                " or name the folder itself, for example s3://bucket/path",
+                code="RegistryNotConfigured",
             )
         try:
             version = wanted.version or self.registry.get_alias(wanted.name, wanted.alias).number
             return self.registry.get_source(wanted.name, version)
         except RegistryRefusedError as refused:
-            raise ModelUnknownError(f"model.uri {uri}: {refused}") from refused
+            raise ModelUnknownError(f"model.uri {uri}: {refused}", code=refused.code) from refused
         except RegistryError as away:
-            raise StorageUnknownError(f"model.uri {uri}: {away}{_MEANWHILE}") from away
+            raise StorageUnknownError(
+                f"model.uri {uri}: {away}{_MEANWHILE}", code=away.code
+            ) from away
 
 
 def parse_registry_uri(uri: str) -> RegisteredModel:
@@ -75,5 +79,6 @@ def parse_registry_uri(uri: str) -> RegisteredModel:
     if found := parse_alias(uri) or parse_version(uri):
         return found
     raise ModelUnknownError(
-        f"model.uri {uri}: write models:/NAME/VERSION with a number, or models:/NAME@ALIAS"
+        f"model.uri {uri}: write models:/NAME/VERSION with a number, or models:/NAME@ALIAS",
+        code="InvalidModelUri",
     )

@@ -66,7 +66,8 @@ class ObjectWriter:
         if is_terminating(present):
             raise ConflictError(
                 f"{self._format_name(desired.kind, desired.name)} is still being deleted;"
-                " Seldon's operator and scheduler must run to finish that"
+                " Seldon's operator and scheduler must run to finish that",
+                code="ObjectBeingDeleted",
             )
         body = patched_object(present, desired, self._target)
         if body is None:
@@ -154,7 +155,7 @@ class ObjectWriter:
             raise KindNotInstalledError(self._not_installed(kind)) from missing
         except InvalidError as refused:
             raise InvalidError(
-                f"{self._format_name(kind, name)} is refused: {refused}"
+                f"{self._format_name(kind, name)} is refused: {refused}", code=refused.code
             ) from refused
         except ClusterError as failed:
             failed.args = (f"{self._format_name(kind, name)}: {failed}", *failed.args[1:])

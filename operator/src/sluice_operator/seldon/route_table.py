@@ -81,7 +81,8 @@ def _requested_model(route: Json) -> str:
     except (KeyError, TypeError, ValueError) as odd:
         name = route.get("name", "without name") if isinstance(route, dict) else route
         raise RouterError(
-            f"Envoy has a route {name!r} that does not ask for one {REQUESTED}: {odd!r}"
+            f"Envoy has a route {name!r} that does not ask for one {REQUESTED}: {odd!r}",
+            code="UnexpectedRoute",
         ) from odd
     return asked
 
@@ -254,10 +255,14 @@ class RouteTable:
         try:
             for name, rules in parse_route_dump(text, parser):
                 if name not in tables:
-                    raise RouterError(f"Envoy has a route table {name!r} unknown to us")
+                    raise RouterError(
+                        f"Envoy has a route table {name!r} unknown to us", code="UnknownRouteTable"
+                    )
                 tables[name] = _group_by_model(rules)
         except (AttributeError, KeyError, StopIteration, TypeError, ValueError) as odd:
-            raise RouterError(f"not a dump of Envoy's routes: {odd!r}") from odd
+            raise RouterError(
+                f"not a dump of Envoy's routes: {odd!r}", code="InvalidRouteDump"
+            ) from odd
         for model in {*tables[DATA], *tables[MIRROR]}:
             self._note(model, tables[DATA].get(model, ()), tables[MIRROR].get(model, ()))
 
@@ -274,7 +279,9 @@ class RouteTable:
         """
         if deployment in self._errors:
             said = self._errors[deployment]
-            raise RouterError(f"Envoy's routes for {deployment} are not Seldon's: {said}")
+            raise RouterError(
+                f"Envoy's routes for {deployment} are not Seldon's: {said}", code="UnexpectedRoute"
+            )
         return self._routes.get(deployment, Routes())
 
     def _note(self, model: str, data: Sequence[EnvoyRoute], mirror: Sequence[EnvoyRoute]) -> None:

@@ -25,23 +25,30 @@ def require_supported(deployment: str, routing: DesiredTraffic) -> None:
     for name in (deployment, *(revision.name for revision in routing.revisions)):
         if not NAME.fullmatch(name):
             raise UnsupportedRoutingError(
-                f"name {name!r}: not a DNS label; use lower-case letters, digits and hyphens"
+                f"name {name!r}: not a DNS label; use lower-case letters, digits and hyphens",
+                code="InvalidName",
             )
     if any(revision.name == deployment for revision in routing.revisions):
         raise UnsupportedRoutingError(
-            f"{deployment}: a revision bears the deployment's own name, which users call"
+            f"{deployment}: a revision bears the deployment's own name, which users call",
+            code="RevisionNameConflict",
         )
     for field, percent in (("weight", routing.weight), ("mirror", routing.mirror)):
         if not 0 <= percent <= WHOLE:
-            raise UnsupportedRoutingError(f"{field}: {percent} is not between 0 and 100")
+            raise UnsupportedRoutingError(
+                f"{field}: {percent} is not between 0 and 100", code="PercentOutOfRange"
+            )
         if percent and (routing.candidate is None or routing.stable is None):
             raise UnsupportedRoutingError(
-                f"{field}: {percent} percent of nothing; it takes a stable revision and a candidate"
+                f"{field}: {percent} percent of nothing; it takes a stable revision and a"
+                " candidate",
+                code="MissingRevision",
             )
     if routing.weight and routing.mirror:
         raise UnsupportedRoutingError(
             f"weight {routing.weight} and mirror {routing.mirror} at once: Seldon names a revision"
-            " either as candidate or as mirror; put a step `mirror: {percent: 0}` before setWeight"
+            " either as candidate or as mirror; put a step `mirror: {percent: 0}` before setWeight",
+            code="WeightWithMirror",
         )
 
 

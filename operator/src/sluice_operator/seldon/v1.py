@@ -373,7 +373,8 @@ def _check_ambassador(target: DeploymentTarget, predictors: list[Plain]) -> None
     if target.backend.ingress is Ingress.AMBASSADOR and idle:
         raise UnsupportedRoutingError(
             f"backend.ingress: Ambassador cannot keep {', '.join(idle)} without traffic: Seldon"
-            " drops a weight of 0, and Ambassador then divides evenly; set it to Istio"
+            " drops a weight of 0, and Ambassador then divides evenly; set it to Istio",
+            code="UnsupportedZeroWeight",
         )
 
 

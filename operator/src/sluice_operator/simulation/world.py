@@ -67,7 +67,7 @@ class World:
         for revision in routing.revisions:
             self.running.setdefault(revision.name, (revision.uri, self.now))
         if self.router_down:
-            raise ServingEngineError("router does not answer")
+            raise ServingEngineError("router does not answer", code="RouterUnreachable")
         if not self._blocked(routing) and not self.router_deaf:
             self.routes = routing.routes
         keep = {r.name for r in routing.revisions} | {*self.routes.weights, *self.routes.mirror}

@@ -1,6 +1,6 @@
 """All rules of admission, and which of them a spec breaks."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 from sluice_operator.api.v1alpha1 import Gate, Spec
 from sluice_operator.api.validation.access import ACCESS, check_unique_clients
@@ -18,6 +18,7 @@ from sluice_operator.api.validation.monitor import INCIDENT, MONITOR, check_uniq
 from sluice_operator.api.validation.retraining import RETRAINING
 from sluice_operator.api.validation.rule import WITH_GATES, Rule
 from sluice_operator.api.validation.strategy import STEP, STRATEGY
+from sluice_operator.errors import Problem
 
 DURATION_RULE = Rule(
     name="durations-end",
@@ -63,38 +64,45 @@ RULES: tuple[Rule, ...] = (
 )
 
 
-def validate_spec(spec: Spec) -> tuple[str, ...]:
-    """Every broken rule in words; empty for a spec that can be carried out."""
+def validate_spec(spec: Spec) -> tuple[Problem, ...]:
+    """Return every rule violation. The result is empty for a valid spec."""
     broken = (problem for rule in RULES for problem in find_violations(rule, spec))
     return (
-        *check_unique_names(spec.gates),
-        *check_unique_kpis(spec),
-        *check_unique_clients(spec.access),
+        *_report_duplicates("spec.gates", check_unique_names(spec.gates)),
+        *_report_duplicates("spec.monitor.kpis", check_unique_kpis(spec)),
+        *_report_duplicates("spec.access.limits.clients", check_unique_clients(spec.access)),
         *broken,
     )
 
 
-def find_violations(rule: Rule, spec: Spec) -> Iterator[str]:
-    """Every place at which a spec breaks one rule, in words."""
+def find_violations(rule: Rule, spec: Spec) -> Iterator[Problem]:
+    """Yield one problem for each place where the spec violates the rule."""
     if rule.check is not None:
-        yield from rule.check(spec)
-    if rule.check_gate is not None:
-        yield from _check_gates(rule.check_gate, spec.gates)
+        yield from (_report_violation(rule, rule.at, message) for message in rule.check(spec))
+    yield from _check_gates(rule, spec.gates)
 
 
-def validate_gates(gates: tuple[Gate, ...]) -> tuple[str, ...]:
-    """Every rule that the gates of a template break by themselves."""
-    checks = (rule.check_gate for rule in RULES if rule.check_gate is not None)
-    broken = (problem for check in checks for problem in _check_gates(check, gates))
+def validate_gates(gates: tuple[Gate, ...]) -> tuple[Problem, ...]:
+    """Return the rule violations that the gates of a template cause on their own."""
+    broken = (problem for rule in RULES for problem in _check_gates(rule, gates))
+    exceeded = (*check_family_alpha(gates), *limit_table_gates(gates))
     return (
-        *check_unique_names(gates),
+        *_report_duplicates("spec.gates", check_unique_names(gates)),
         *broken,
-        *check_family_alpha(gates),
-        *limit_table_gates(gates),
+        *(Problem(code="RuleViolation", field="spec.gates", message=one) for one in exceeded),
     )
 
 
-def _check_gates(check: Callable[[Gate], str], gates: tuple[Gate, ...]) -> Iterator[str]:
+def _check_gates(rule: Rule, gates: tuple[Gate, ...]) -> Iterator[Problem]:
     for i, gate in enumerate(gates):
-        if words := check(gate):
-            yield f"spec.gates[{i}] ({gate.name}){words}"
+        if rule.check_gate is not None and (words := rule.check_gate(gate)):
+            field = f"spec.gates[{i}]"
+            yield _report_violation(rule, field, f"{field} ({gate.name}){words}")
+
+
+def _report_violation(rule: Rule, field: str, message: str) -> Problem:
+    return Problem(code="RuleViolation", field=field, message=message, rule=rule.name)
+
+
+def _report_duplicates(field: str, messages: Iterator[str]) -> Iterator[Problem]:
+    return (Problem(code="DuplicateName", field=field, message=message) for message in messages)

@@ -146,7 +146,9 @@ class PrometheusClient:
             return self._post(form)
         except httpx.HTTPError as broken:
             said = hide_passwords(f"{self._shown} does not answer: {broken!r}")
-            error = PrometheusAwayError(said + (_UNTRUSTED if _DISTRUST in said else ""))
+            error = PrometheusAwayError(
+                said + (_UNTRUSTED if _DISTRUST in said else ""), code="PrometheusUnreachable"
+            )
             self._down = (self.monotonic() + self._access.backoff_seconds, error)
             raise error from None
 
@@ -154,7 +156,7 @@ class PrometheusClient:
         """One thread has waited for an answer in vain; others need not."""
         down = self._down
         if down is not None and self.monotonic() < down[0]:
-            raise PrometheusAwayError(str(down[1]))
+            raise PrometheusAwayError(str(down[1]), code=down[1].code)
 
     def _post(self, form: Mapping[str, str]) -> bytes:
         deadline = self.monotonic() + self._access.timeout_seconds
@@ -174,7 +176,7 @@ class PrometheusClient:
             advice = self._access.explain_refusal(answer.status_code, said) or _describe_redirect(
                 answer
             )
-            error = refused(f"{self._shown} answers {said}{advice}")
+            error = refused(f"{self._shown} answers {said}{advice}", code="PrometheusRequestFailed")
             if (seconds := parse_retry_after(answer.headers)) and refused is PrometheusAwayError:
                 self._down = (self.monotonic() + seconds, error)
             raise error
@@ -208,7 +210,8 @@ class PrometheusClient:
         if size > MAX_RESPONSE_BYTES:
             raise PrometheusError(
                 f"Prometheus answers more than {MAX_RESPONSE_BYTES >> 20} MiB; narrow the series"
-                " down by labels (docs/evidence.md)"
+                " down by labels (docs/evidence.md)",
+                code="ResponseTooLarge",
             )
 
     def _update_offset(self, date: str) -> None:

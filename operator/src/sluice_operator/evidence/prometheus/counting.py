@@ -63,7 +63,7 @@ class SampleHistory:
         arms = self._select_counters(self.snapshot)
         problems = (group.problem for groups in arms.values() for group in groups)
         if problem := next(filter(None, problems), ""):
-            raise PrometheusError(f"{self.query.family.metric}{problem}")
+            raise PrometheusError(f"{self.query.family.metric}{problem}", code="InvalidSeries")
         return arms
 
     def counters_since(self, cursor: Cursor) -> tuple[CountersByRevision, int]:
@@ -97,7 +97,8 @@ class SampleHistory:
         if warm < self.warm_ms:
             raise PrometheusAwayError(
                 f"Prometheus has scraped {self.query.family.metric} for {warm / 1000:.0f} s only;"
-                f" counting begins after {self.warm_ms / 1000:.0f} s"
+                f" counting begins after {self.warm_ms / 1000:.0f} s",
+                code="InsufficientHistory",
             )
 
     def values_before(self, cursor: Cursor) -> Mapping[Labels, float] | None:
@@ -122,7 +123,9 @@ class SampleHistory:
         found = {name: self._select_own(snapshot.groups.get(name, ())) for name in self.revisions}
         for group in (group for groups in found.values() for group in groups):
             if problem := self.query.problem(group):
-                raise PrometheusError(self._describe_missing_bucket() or problem)
+                raise PrometheusError(
+                    self._describe_missing_bucket() or problem, code="UnusableSeries"
+                )
         return found
 
     def _select_own(self, groups: Sequence[CounterGroup]) -> Sequence[CounterGroup]:
@@ -232,7 +235,8 @@ def _count_requests(name: str, history: SampleHistory, gained: Gains) -> Arm:
     if not 0 <= arm.bad <= arm.total:
         raise PrometheusError(
             f"{history.query.family.metric} of {name} contradicts itself: {arm.bad} bad requests of"
-            f" {arm.total}; is one server scraped twice?"
+            f" {arm.total}; is one server scraped twice?",
+            code="InconsistentCounters",
         )
     return arm
 
@@ -249,12 +253,14 @@ def require_recent_samples(
     newest = max((group.newest for group in groups), default=None)
     if newest is None:
         raise PrometheusError(
-            f"Prometheus has no {metric} of {name}; has it had a request, and is it scraped?"
+            f"Prometheus has no {metric} of {name}; has it had a request, and is it scraped?",
+            code="MissingSeries",
         )
     if newest <= cursor.at and history.snapshot.now - newest > STALE_MS:
         raise PrometheusError(
             f"Prometheus has no {metric} of {name} since {format_time(newest)};"
-            " is it still scraped?"
+            " is it still scraped?",
+            code="StaleSeries",
         )
 
 

@@ -124,7 +124,8 @@ def _combine(name: str, arm: Arm, failed: CountResult | None) -> Arm:
     if bad > arm.total:
         raise PrometheusError(
             f"more bad events than events of {name}: {bad} of {arm.total}; does every bad one count"
-            " in counters.total, too, and are both exported by the same processes?"
+            " in counters.total, too, and are both exported by the same processes?",
+            code="InconsistentCounters",
         )
     return Arm(total=arm.total, bad=bad)
 
@@ -134,7 +135,8 @@ def _parse_selector(selector: str, label: str) -> CustomCounterQuery:
     if found is None or not _LABEL.fullmatch(label):
         raise SpecError(
             f"counters: {selector!r} with the label {label!r} does not select one metric; write"
-            ' for example checkout_failures_total{shop="north"} and the label\'s plain name'
+            ' for example checkout_failures_total{shop="north"} and the label\'s plain name',
+            code="InvalidSelector",
         )
     matchers = (found[2] or "").strip().rstrip(",")
     return CustomCounterQuery(

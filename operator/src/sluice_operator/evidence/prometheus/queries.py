@@ -162,4 +162,6 @@ def build_query(question: GateQuery, metrics: MetricNames) -> CounterQuery:
         return LatencyQuery(metrics.seconds, (threshold_seconds(question),))
     if question.metric == Metric.FEATURE_DRIFT:
         return InputBinQuery(RUNTIME_BINS, question.candidate)
-    raise SpecError(f"Prometheus does not know {question.metric}; ask another source")
+    raise SpecError(
+        f"Prometheus does not know {question.metric}; ask another source", code="UnsupportedMetric"
+    )

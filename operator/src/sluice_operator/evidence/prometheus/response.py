@@ -55,7 +55,10 @@ class LabelInterner:
         """
         metric = item.get("metric")
         if not isinstance(metric, dict):
-            raise PrometheusError(f"Prometheus returned a series without labels: {_quote(item)}")
+            raise PrometheusError(
+                f"Prometheus returned a series without labels: {_quote(item)}",
+                code="MissingSeriesLabels",
+            )
         try:
             written = tuple(metric.items())
             known = self._known.get(written)
@@ -104,10 +107,15 @@ def parse_values(body: bytes, fits: Callable[[float], bool] = is_count) -> dict[
     for item in _parse_result(body, "vector"):
         labels, sample = _parse_labels(item), item.get("value")
         if sample is None:
-            raise PrometheusError(f"{format_labels(labels)} is not a plain counter: {_quote(item)}")
+            raise PrometheusError(
+                f"{format_labels(labels)} is not a plain counter: {_quote(item)}",
+                code="NotACounter",
+            )
         _, value = _parse_sample(sample)
         if not fits(value):
-            raise PrometheusError(f"{format_labels(labels)} {describe_invalid_value(value)}")
+            raise PrometheusError(
+                f"{format_labels(labels)} {describe_invalid_value(value)}", code="InvalidSample"
+            )
         found.append((labels, value))
     _require_unique_series(labels for labels, _ in found)
     return dict(found)
@@ -121,7 +129,9 @@ def parse_scalar(body: bytes) -> float:
     """
     time, value = _parse_sample(_parse_data(body, "scalar"))
     if not isfinite(value):
-        raise PrometheusError(f"Prometheus says that its time is {value} at {time}")
+        raise PrometheusError(
+            f"Prometheus says that its time is {value} at {time}", code="InvalidServerTime"
+        )
     return value
 
 
@@ -137,7 +147,9 @@ def format_error(body: bytes) -> str:
 def _parse_result(body: bytes, kind: str) -> list[dict[str, Any]]:
     result = _parse_data(body, kind)
     if not isinstance(result, list) or not all(isinstance(item, dict) for item in result):
-        raise PrometheusError(f"Prometheus returned a {kind} that is not a list of series")
+        raise PrometheusError(
+            f"Prometheus returned a {kind} that is not a list of series", code="UnexpectedResponse"
+        )
     return result
 
 
@@ -146,15 +158,21 @@ def _parse_data(body: bytes, kind: str) -> Any:
         answer = orjson.loads(body)
     except ValueError as broken:
         raise PrometheusError(
-            f"Prometheus did not return JSON ({broken}): {format_error(body)}; is that its URL?"
+            f"Prometheus did not return JSON ({broken}): {format_error(body)}; is that its URL?",
+            code="InvalidJson",
         ) from None
     if not isinstance(answer, dict) or answer.get("status") != "success":
-        raise PrometheusError(f"Prometheus reports {format_error(body)}")
+        raise PrometheusError(f"Prometheus reports {format_error(body)}", code="QueryFailed")
     if warnings := answer.get("warnings"):
-        raise PrometheusError(f"Prometheus warns that data may be missing: {_quote(warnings)}")
+        raise PrometheusError(
+            f"Prometheus warns that data may be missing: {_quote(warnings)}", code="PartialResponse"
+        )
     data = answer.get("data")
     if not isinstance(data, dict) or data.get("resultType") != kind or "result" not in data:
-        raise PrometheusError(f"Prometheus was asked for a {kind} and answers {_quote(data)}")
+        raise PrometheusError(
+            f"Prometheus was asked for a {kind} and answers {_quote(data)}",
+            code="UnexpectedResponse",
+        )
     return data["result"]
 
 
@@ -169,11 +187,16 @@ def _has_news(item: dict[str, Any], newest: int) -> bool:
 def _parse_one_series(labels: Labels, item: dict[str, Any]) -> Series:
     samples = item.get("values")
     if not isinstance(samples, list) or not samples or "histograms" in item:
-        raise PrometheusError(f"{format_labels(labels)} is not a plain counter: {_quote(item)}")
+        raise PrometheusError(
+            f"{format_labels(labels)} is not a plain counter: {_quote(item)}", code="NotACounter"
+        )
     pairs = [_parse_sample(sample) for sample in samples]
     times, values = zip(*pairs, strict=True)
     if any(later <= earlier for earlier, later in pairwise(times)):
-        raise PrometheusError(f"{format_labels(labels)} goes back in time: {_quote(samples)}")
+        raise PrometheusError(
+            f"{format_labels(labels)} goes back in time: {_quote(samples)}",
+            code="SamplesOutOfOrder",
+        )
     invalid = [time for time, value in pairs if not is_count(value)]
     return Series(
         labels=labels,
@@ -190,13 +213,18 @@ def _parse_sample(sample: Any) -> tuple[int, float]:
             return round(time * 1000), float(text)
     except (TypeError, ValueError, OverflowError):
         pass
-    raise PrometheusError(f"Prometheus returned an invalid sample: {_quote(sample)}")
+    raise PrometheusError(
+        f"Prometheus returned an invalid sample: {_quote(sample)}", code="InvalidSample"
+    )
 
 
 def _parse_labels(item: dict[str, Any]) -> Labels:
     metric = item.get("metric")
     if not isinstance(metric, dict) or not all(isinstance(v, str) for v in metric.values()):
-        raise PrometheusError(f"Prometheus returned a series without labels: {_quote(item)}")
+        raise PrometheusError(
+            f"Prometheus returned a series without labels: {_quote(item)}",
+            code="MissingSeriesLabels",
+        )
     return tuple(sorted(pair for pair in metric.items() if pair[0] != "__name__"))
 
 
@@ -204,7 +232,9 @@ def _require_unique_series(every: Iterable[Labels]) -> None:
     seen: set[Labels] = set()
     for labels in every:
         if labels in seen:
-            raise PrometheusError(f"Prometheus answers {format_labels(labels)} twice")
+            raise PrometheusError(
+                f"Prometheus answers {format_labels(labels)} twice", code="DuplicateSeries"
+            )
         seen.add(labels)
 
 

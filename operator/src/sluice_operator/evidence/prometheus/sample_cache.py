@@ -172,7 +172,7 @@ class SampleCache:
                 self._lock.release()
         if self._error is not None:
             # an error that several threads raise would gather the traces of all
-            raise type(self._error)(str(self._error))
+            raise type(self._error)(str(self._error), code=self._error.code)
         assert self._snapshot is not None
         return self._snapshot
 

@@ -27,6 +27,7 @@ from pydantic import (
     model_validator,
 )
 
+from sluice_operator.errors import InvalidValueError
 from sluice_operator.evidence.prometheus.response import PrometheusAwayError
 from sluice_operator.text import hide_passwords
 
@@ -44,13 +45,15 @@ def split_list(text: object) -> object:
 
 def _check_headers(words: tuple[str, ...]) -> tuple[str, ...]:
     if not all(_HEADER.fullmatch(word) for word in words):
-        raise ValueError("write NAME: VALUE, for example X-Scope-OrgID: shop")
+        raise InvalidValueError(
+            "write NAME: VALUE, for example X-Scope-OrgID: shop", code="InvalidHeader"
+        )
     return words
 
 
 def _check_labels(words: tuple[str, ...]) -> tuple[str, ...]:
     if not all(_LABEL.fullmatch(word) for word in words):
-        raise ValueError("write NAME=VALUE, for example cluster=eu-1")
+        raise InvalidValueError("write NAME=VALUE, for example cluster=eu-1", code="InvalidLabel")
     return words
 
 
@@ -117,7 +120,8 @@ class PrometheusConfig:
         except (OSError, ssl.SSLError) as broken:
             raise PrometheusAwayError(
                 f"The certificates for Prometheus cannot be read from {self.ca_file}: {broken};"
-                " it must hold the CA in PEM"
+                " it must hold the CA in PEM",
+                code="UnreadableCertificate",
             ) from None
 
     def ca_version(self) -> int:
@@ -154,11 +158,13 @@ class PrometheusConfig:
         except (OSError, UnicodeDecodeError) as broken:
             why = getattr(broken, "strerror", "") or "it is no text"
             raise PrometheusAwayError(
-                f"The {what} for Prometheus cannot be read from {file}: {why}"
+                f"The {what} for Prometheus cannot be read from {file}: {why}",
+                code="UnreadableCredentials",
             ) from None
         if not text or not text.isprintable():
             raise PrometheusAwayError(
-                f"The {what} for Prometheus in {file} is {'not one line' if text else 'empty'}"
+                f"The {what} for Prometheus in {file} is {'not one line' if text else 'empty'}",
+                code="InvalidCredentialsFile",
             )
         return text
 
@@ -190,7 +196,10 @@ class PrometheusSettings(BaseModel):
     @model_validator(mode="after")
     def _one_login(self) -> Self:
         if self.prometheus_token_file and self.prometheus_password_file:
-            raise ValueError("give a token file or a password file for Prometheus, not both")
+            raise InvalidValueError(
+                "give a token file or a password file for Prometheus, not both",
+                code="ConflictingCredentials",
+            )
         return self
 
     def access(self, timeout_seconds: float) -> PrometheusConfig:

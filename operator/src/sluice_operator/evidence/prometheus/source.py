@@ -259,7 +259,8 @@ class PrometheusEvidence:
         if not shares:
             raise PrometheusError(
                 f"Prometheus has no {PROFILE_SHARES} of {revision}; is it served by Sluice's"
-                " runtime, and scraped?"
+                " runtime, and scraped?",
+                code="MissingSeries",
             )
         names = tuple(sorted(shares.keys() | gained.keys()))
         return CategoryCounts(
@@ -271,7 +272,10 @@ class PrometheusEvidence:
 
     def _count_custom(self, question: GateQuery) -> Window:
         if question.counters is None:
-            raise SpecError(f"gate {question.gate} names no counters; give counters.bad and .total")
+            raise SpecError(
+                f"gate {question.gate} names no counters; give counters.bad and .total",
+                code="MissingCounters",
+            )
         total, bad = (
             self._sample_history(question, query, {}) for query in parse_counters(question.counters)
         )
@@ -311,7 +315,8 @@ class PrometheusEvidence:
         if history.snapshot.newest is None:
             raise PrometheusError(
                 f"Prometheus has no sample of {history.query.family.metric}; does it scrape the"
-                " servers?"
+                " servers?",
+                code="MissingSeries",
             )
 
     def _parse_cursor(self, text: str, now: int) -> Cursor | None:
