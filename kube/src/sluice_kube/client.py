@@ -296,7 +296,9 @@ class KubernetesClient:
                 preload_content=not stream,
             )
         except HTTPError as away:
-            raise UnavailableError(f"no answer from {self.host} ({away})") from away
+            raise UnavailableError(
+                f"no answer from {self.host} ({away})", code="ConnectionFailed"
+            ) from away
 
     def _delete(self, kind: Kind, namespace: str, name: str, options: Plain) -> None:
         request = RequestInfo(verb="delete", kind=kind, namespace=namespace, name=name)
@@ -340,7 +342,7 @@ class KubernetesClient:
                 if method == "GET"
                 else "it may or may not have been carried out"
             )
-            raise UnavailableError(f"{request}: {away}; {outcome}") from away
+            raise UnavailableError(f"{request}: {away}; {outcome}", code=away.code) from away
         self._log_warnings(request, response)
         if response.code >= HTTPStatus.MULTIPLE_CHOICES:
             raise self._refusal(request, response)
@@ -359,7 +361,9 @@ class KubernetesClient:
         left = self._retry_not_before - time.monotonic()
         if left > 0:
             raise UnavailableError(
-                f"{request}: not asked, for the API server wants {left:.0f} s of rest", left
+                f"{request}: not asked, for the API server wants {left:.0f} s of rest",
+                left,
+                code="RateLimited",
             )
 
     def _log_warnings(self, request: RequestInfo, response: Response) -> None:
@@ -415,7 +419,8 @@ def _parse_json(request: RequestInfo, data: bytes) -> Any:
     except ValueError as garbled:
         beginning = data[:80].decode(errors="replace")
         raise UnavailableError(
-            f"{request}: the answer is no JSON but {beginning!r}; is this the API server's port?"
+            f"{request}: the answer is no JSON but {beginning!r}; is this the API server's port?",
+            code="InvalidResponse",
         ) from garbled
 
 

@@ -58,7 +58,9 @@ class Connection:
         try:
             api.update_params_for_auth(headers, [], ["BearerToken"])
         except LOGIN_ERRORS as lost:
-            raise LoginError(f"the login to {self.host} cannot be renewed: {lost}") from lost
+            raise LoginError(
+                f"the login to {self.host} cannot be renewed: {lost}", code="LoginRenewalFailed"
+            ) from lost
         return headers
 
     def _renew_login(self, refused: ApiClient) -> bool:

@@ -142,7 +142,8 @@ def _conflict(response: ErrorResponse) -> ClusterError:
 def _unauthorized(response: ErrorResponse) -> ClusterError:
     return ForbiddenError(
         f"{response.request}: the API server does not know who we are ({response.message}); renew "
-        "the token of the ServiceAccount or the login of the kubeconfig"
+        "the token of the ServiceAccount or the login of the kubeconfig",
+        code="Unauthorized",
     )
 
 
@@ -150,15 +151,15 @@ def _forbidden(response: ErrorResponse) -> ClusterError:
     """Admission forbids, too; only what RBAC forbids can be granted."""
     message = response.message
     if " cannot " not in message:
-        return ForbiddenError(f"{response.request}: {message}")
+        return ForbiddenError(f"{response.request}: {message}", code="AdmissionDenied")
     way_out = response.role if _SERVICE_ACCOUNT in message else "grant it to that user"
-    return ForbiddenError(f"{response.request}: {message}; {way_out}")
+    return ForbiddenError(f"{response.request}: {message}; {way_out}", code="Forbidden")
 
 
 def _invalid(response: ErrorResponse) -> ClusterError:
     causes = _details(response).get("causes") or ()
     named = "; ".join(f"{c.get('field') or 'object'}: {c.get('message')}" for c in causes)
-    return InvalidError(f"{response.request}: {named or response.message}")
+    return InvalidError(f"{response.request}: {named or response.message}", code="InvalidObject")
 
 
 def _server_error(response: ErrorResponse) -> ClusterError:
@@ -185,7 +186,9 @@ def parse_retry_after(headers: Mapping[str, str]) -> float:
 def _unavailable(response: ErrorResponse) -> ClusterError:
     seconds = parse_retry_after(response.headers) or RETRY_AFTER_SECONDS
     return UnavailableError(
-        f"{response.request}: HTTP {response.code}, {response.message}", seconds
+        f"{response.request}: HTTP {response.code}, {response.message}",
+        seconds,
+        code="ApiServerUnavailable",
     )
 
 

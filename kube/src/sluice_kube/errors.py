@@ -1,6 +1,7 @@
 """What can go wrong with an API server, named by who must act.
 
 SluiceError
+├─ KubeconfigError            a kubeconfig cannot be used; `login` reports it as LoginError
 └─ ExternalError              trying again may help
    └─ ClusterError              the API server did not do what was asked
       ├─ LoginError               there is no login to a cluster
@@ -25,6 +26,10 @@ class SluiceError(Exception):
         super().__init__(*args)
         self.code = code or type(self).__name__.removesuffix("Error")
         """Stable identifier of the cause. The message may change between releases."""
+
+
+class KubeconfigError(SluiceError, ValueError):
+    """A kubeconfig has a setting that is missing or cannot be used."""
 
 
 class ExternalError(SluiceError):

@@ -13,6 +13,8 @@ from urllib.parse import quote
 
 import yaml
 
+from sluice_kube.errors import KubeconfigError
+
 VARIABLE = "KUBECONFIG"
 _DEFAULT = "~/.kube/config"
 
@@ -57,7 +59,10 @@ def read_kubeconfig(kubeconfig: Path | None = None, context: str = "") -> Kubeco
     current = (document.get("current-context") for document in documents.values())
     name = context or next(filter(None, current), "")
     if not name:
-        raise ValueError("no context is chosen; do so with `kubectl config use-context NAME`")
+        raise KubeconfigError(
+            "no context is chosen; do so with `kubectl config use-context NAME`",
+            code="NoCurrentContext",
+        )
     _, chosen = _find(documents, "context", name)
     _, cluster = _find(documents, "cluster", chosen.get("cluster"))
     file, user = _find(documents, "user", chosen.get("user"))
@@ -77,7 +82,10 @@ def _list_impersonation(user: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     """Source: k8s.io/client-go transport/round_trippers.go, `impersonatingRoundTripper`."""
     if not user.get("as"):
         if stray := [key for key in ("as-uid", "as-groups", "as-user-extra") if user.get(key)]:
-            raise ValueError(f"`{stray[0]}` needs `as`, the name of the user to act as")
+            raise KubeconfigError(
+                f"`{stray[0]}` needs `as`, the name of the user to act as",
+                code="MissingImpersonatedUser",
+            )
         return
     yield "Impersonate-User", str(user["as"])
     if user.get("as-uid"):

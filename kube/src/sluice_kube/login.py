@@ -19,7 +19,7 @@ from kubernetes.config import ConfigException, load_incluster_config, load_kube_
 from typing_extensions import override
 from urllib3 import make_headers
 
-from sluice_kube.errors import LoginError
+from sluice_kube.errors import KubeconfigError, LoginError
 from sluice_kube.kubeconfig import Kubeconfig, has_files, read_kubeconfig
 from sluice_kube.proxy import find_proxy
 
@@ -64,7 +64,8 @@ class Login(Configuration):  # type: ignore[misc]  # the library has no types
         if renewed.host != self.host:
             raise LoginError(
                 f"the login to {self.host} cannot be renewed: context {self.context} now names"
-                f" {renewed.host}; start again to use that cluster"
+                f" {renewed.host}; start again to use that cluster",
+                code="ClusterChanged",
             )
         return renewed
 
@@ -86,9 +87,10 @@ def login(kubeconfig: Path | None = None, context: str = "") -> Login:
             load_kube_config(known.files, known.context, client_configuration=configuration)
             _add_missing(configuration, known)
     except LOGIN_ERRORS as missing:
-        raise LoginError(
+        raise _login_error(
+            missing,
             f"{kubeconfig or 'no login to a cluster'}: {missing}; give --kubeconfig, set "
-            "KUBECONFIG, or run in a pod with a ServiceAccount"
+            "KUBECONFIG, or run in a pod with a ServiceAccount",
         ) from missing
     return configuration
 
@@ -104,7 +106,9 @@ def default_namespace(kubeconfig: Path | None = None, context: str = "") -> str:
     try:
         named = read_kubeconfig(kubeconfig, context).namespace
     except LOGIN_ERRORS as missing:
-        raise LoginError(f"{kubeconfig or 'kubeconfig'}: {missing}; give --namespace") from missing
+        raise _login_error(
+            missing, f"{kubeconfig or 'kubeconfig'}: {missing}; give --namespace"
+        ) from missing
     # so does kubectl in a pod, whatever cluster the kubeconfig is about
     own = "" if kubeconfig or context else own_namespace()
     return named or own or "default"
@@ -113,6 +117,12 @@ def default_namespace(kubeconfig: Path | None = None, context: str = "") -> str:
 def own_namespace() -> str:
     """The namespace of the Pod that this runs in; empty outside of a cluster."""
     return _NAMESPACE_OF_POD.read_text().strip() if _NAMESPACE_OF_POD.exists() else ""
+
+
+def _login_error(cause: Exception, message: str) -> LoginError:
+    if isinstance(cause, KubeconfigError):
+        return LoginError(message, code=cause.code)
+    return LoginError(message, code="CredentialsUnavailable")
 
 
 def _is_pod(kubeconfig: Path | None, context: str) -> bool:
@@ -125,7 +135,10 @@ def _add_missing(configuration: Login, known: Kubeconfig) -> None:
     """What the library lacks: `as`, the system's CAs, token files, proxies, failed commands."""
     configuration.context, configuration.impersonation = known.context, known.impersonation
     if known.command and not (configuration.api_key or configuration.cert_file):
-        raise ValueError(f"`{known.command}`, which has to log in, has failed; run it to see why")
+        raise KubeconfigError(
+            f"`{known.command}`, which has to log in, has failed; run it to see why",
+            code="CredentialPluginFailed",
+        )
     configuration.ssl_ca_cert = configuration.ssl_ca_cert or ssl.get_default_verify_paths().cafile
     if known.token_file is not None:
         configuration.refresh_api_key_hook = partial(_read_token, known.token_file)

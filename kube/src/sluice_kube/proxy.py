@@ -6,6 +6,8 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from urllib.parse import urlsplit
 from urllib.request import getproxies_environment
 
+from sluice_kube.errors import KubeconfigError
+
 _KNOWN = ("http://", "https://")
 
 
@@ -21,9 +23,10 @@ def find_proxy(server: str, proxy_url: str = "") -> str:
     """
     if proxy_url:
         if not proxy_url.startswith(_KNOWN):
-            raise ValueError(
+            raise KubeconfigError(
                 f"proxy-url {proxy_url}: only proxies at http:// and https:// can be used; or run"
-                " `kubectl proxy`, and have a context with its address as the server"
+                " `kubectl proxy`, and have a context with its address as the server",
+                code="UnsupportedProxy",
             )
         return proxy_url
     proxies, address = getproxies_environment(), urlsplit(server)

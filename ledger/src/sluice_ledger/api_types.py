@@ -88,6 +88,10 @@ class RefusedOut(_Said):
     index: int
     """Position in the request, from 0."""
     reason: str
+    code: str = ""
+    """Stable identifier of the cause. The text of `reason` may change between releases."""
+    field: str = ""
+    """The first invalid field; empty if the cause is not one field."""
 
 
 class ContradictionOut(_Said):
@@ -324,3 +328,5 @@ class ErrorOut(_Said):
 
     error: str
     """What, where and what to do next."""
+    code: str = ""
+    """Stable identifier of the cause. The text of `error` may change between releases."""

@@ -110,19 +110,23 @@ def sha256_digest(text: str) -> bytes:
     return hashlib.sha256(text.encode()).digest()
 
 
-def explain_refusal(
-    one: Label, parsers: Sequence[LabelParser | None], *, answered_only: bool
-) -> str:
-    """Why a label is not kept; empty if it is.
+def find_refusal(
+    one: Label, index: int, parsers: Sequence[LabelParser | None], *, answered_only: bool
+) -> Refusal | None:
+    """Return why a label is not kept, or None if it is.
 
     Args:
         one: The label.
+        index: Its position among the submitted records.
         parsers: How each who has answered the row reads labels; None where that is not declared.
         answered_only: Whether there has to be an answer.
     """
     if answered_only and not parsers:
-        return f"request_id {one.request_id!r} belongs to no answer so far"
-    return refusal_reason(one.label, parsers)
+        reason = f"request_id {one.request_id!r} belongs to no answer so far"
+        return Refusal(index=index, reason=reason, code="UnknownRequestId", field="request_id")
+    if reason := refusal_reason(one.label, parsers):
+        return Refusal(index=index, reason=reason, code="InvalidLabel", field="label")
+    return None
 
 
 def add_refusals(taken: BatchResult, refusals: Sequence[Refusal]) -> BatchResult:

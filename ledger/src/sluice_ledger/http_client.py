@@ -125,7 +125,8 @@ class _ResponseTotals:
         self.contradictions += [Contradiction(**one.model_dump()) for one in result.contradictions]
         self.unpredicted |= dict.fromkeys(result.unpredicted)
         self.refusals += [
-            Refusal(index=positions[one.index], reason=one.reason) for one in result.refused
+            Refusal(index=positions[one.index], reason=one.reason, code=one.code, field=one.field)
+            for one in result.refused
         ]
         self.refused += max(result.refused_in_all, len(result.refused))
 
@@ -339,7 +340,9 @@ class HttpLedger(HttpMonitoring, ClosableLedger):
     ) -> _ResponseTotals:
         # nothing that may be kept is so long, and it would hold up all that come with it
         refusals = [
-            Refusal(index=index, reason=f"is {len(line)} characters long in JSON")
+            Refusal(
+                index=index, reason=f"is {len(line)} characters long in JSON", code="RecordTooLarge"
+            )
             for index, line in enumerate(lines)
             if len(line) > longest
         ]
@@ -414,7 +417,8 @@ class HttpLedger(HttpMonitoring, ClosableLedger):
             cause = str(broken) or type(broken).__name__
             way_out = _UNTRUSTED if _DISTRUST in cause else _UNREACHED
             raise StoreError(
-                f"{self._url}{path}{self._via}: no answer: {cause}; {way_out}"
+                f"{self._url}{path}{self._via}: no answer: {cause}; {way_out}",
+                code="ConnectionFailed",
             ) from broken
 
     def _auth_headers(self) -> dict[str, str]:
@@ -422,7 +426,8 @@ class HttpLedger(HttpMonitoring, ClosableLedger):
         if not (token.isascii() and token.isprintable()):
             raise LedgerError(
                 f"the ledger's token holds letters that no token has; write it anew into the file"
-                f" that {TOKEN_FILE_VARIABLE} names, or into {TOKEN_VARIABLE}"
+                f" that {TOKEN_FILE_VARIABLE} names, or into {TOKEN_VARIABLE}",
+                code="MalformedToken",
             )
         return {"authorization": f"Bearer {token}"} if token else {}
 
@@ -442,9 +447,14 @@ class HttpLedger(HttpMonitoring, ClosableLedger):
         if response.status_code in RETRIABLE_STATUSES or response.is_server_error:
             asked = response.headers.get("retry-after", "")
             seconds = float(asked) if asked.isdecimal() else 0.0
-            raise StoreError(f"{message}; trying again may help", seconds)
-        too_long = response.status_code == httpx.codes.REQUEST_ENTITY_TOO_LARGE
-        raise (_BodyTooLargeError if too_long else LedgerError)(message)
+            raise StoreError(f"{message}; trying again may help", seconds, code="LedgerUnavailable")
+        if response.status_code == httpx.codes.REQUEST_ENTITY_TOO_LARGE:
+            raise _BodyTooLargeError(message, code="BodyTooLarge")
+        if response.status_code == httpx.codes.UNAUTHORIZED:
+            raise LedgerError(message, code="Unauthorized")
+        if response.status_code == httpx.codes.FORBIDDEN:
+            raise LedgerError(message, code="Forbidden")
+        raise LedgerError(message, code="RejectedRequest")
 
     def _parse(self, response: httpx.Response, kind: type[ResponseModel]) -> ResponseModel:
         try:
@@ -452,7 +462,8 @@ class HttpLedger(HttpMonitoring, ClosableLedger):
         except ValidationError as odd:
             raise StoreError(
                 f"{self._url}{self._via}: this is no answer of a ledger ({response.status_code},"
-                f" {response.text[:80]!r}); check the URL"
+                f" {response.text[:80]!r}); check the URL",
+                code="InvalidResponse",
             ) from odd
 
 
@@ -489,7 +500,7 @@ def _format_block(block: PredictionBlock) -> list[str]:
 
 
 def _refuse_record(reason: str) -> api_types.TakenOut:
-    refused = (api_types.RefusedOut(index=0, reason=reason),)
+    refused = (api_types.RefusedOut(index=0, reason=reason, code="RecordTooLarge"),)
     return api_types.TakenOut(new=0, known=0, contradicting=0, erased=0, refused=refused)
 
 
@@ -510,5 +521,6 @@ def _read_token(path: Path) -> str:
     except OSError as broken:
         raise StoreError(
             f"{path}: cannot read the ledger's token: {broken.strerror}; {TOKEN_FILE_VARIABLE}"
-            " must name a file that this process may read"
+            " must name a file that this process may read",
+            code="TokenFileUnreadable",
         ) from broken

@@ -334,7 +334,8 @@ class Spool:
         return SpoolError(
             f"{self._folder}: cannot {verb}: {broken.strerror or broken}"
             f" ({_free_bytes(self._folder)} bytes free);"
-            " free space or pass another spool folder, nothing kept before is lost"
+            " free space or pass another spool folder, nothing kept before is lost",
+            code="SpoolFailed",
         )
 
 

@@ -41,7 +41,8 @@ def open_ledger(url: str) -> Ledger:
         raise LedgerError(
             f"ledger URL {_hide_password(url)!r}: not of the form sqlite:///PATH,"
             " http://HOST:PORT or postgresql+psycopg://USER@HOST/DATABASE; write for example"
-            " sqlite:///ledger.db, or sqlite:////srv/sluice/ledger.db for a path from the root"
+            " sqlite:///ledger.db, or sqlite:////srv/sluice/ledger.db for a path from the root",
+            code="InvalidLedgerUrl",
         )
     return SqliteLedger(path)
 
@@ -65,7 +66,8 @@ def _open_postgres(url: str) -> Ledger:
 def _missing_extra(extra: str, missing: ModuleNotFoundError) -> LedgerError:
     return LedgerError(
         f"this ledger URL needs the package {missing.name}, which is not installed here; install"
-        f" sluice-ledger[{extra}]"
+        f" sluice-ledger[{extra}]",
+        code="MissingLibrary",
     )
 
 

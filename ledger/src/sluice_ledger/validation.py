@@ -211,7 +211,7 @@ def validate_records(records: Iterable[Kept]) -> tuple[list[Kept], tuple[Refusal
         try:
             _VALIDATORS[type(record)].validate_python(record, from_attributes=True)
         except ValidationError as wrong:
-            refusals.append(Refusal(index=index, reason=format_errors(wrong)))
+            refusals.append(build_refusal(index, wrong))
         else:
             fit.append(_normalize_label(record))
     return fit, tuple(refusals)
@@ -226,8 +226,8 @@ def check_document(place: str, key: DocumentKey, body: str) -> None:
     try:
         _DocumentFields.model_validate({**key.to_dict(), "body": body})
     except ValidationError as wrong:
-        reason = f"{key.kind} document: {format_errors(wrong)}"
-        raise RefusedError(place, (Refusal(index=0, reason=reason),)) from None
+        refusal = build_refusal(0, wrong, prefix=f"{key.kind} document: ")
+        raise RefusedError(place, (refusal,)) from None
 
 
 def _normalize_label(record: Kept) -> Kept:
@@ -236,6 +236,15 @@ def _normalize_label(record: Kept) -> Kept:
         label: object = record.label
         return record if isinstance(label, str) else replace(record, label=canonical_text(label))
     return record
+
+
+def build_refusal(index: int, wrong: ValidationError, prefix: str = "") -> Refusal:
+    """Return the refusal of a record that failed validation."""
+    first = wrong.errors(include_url=False, include_input=False, include_context=False)[0]
+    field = ".".join(map(str, first["loc"]))[:MAX_REASON_LENGTH]
+    return Refusal(
+        index=index, reason=prefix + format_errors(wrong), code="InvalidRecord", field=field
+    )
 
 
 def format_errors(wrong: ValidationError, skip: int = 0) -> str:

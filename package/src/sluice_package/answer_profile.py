@@ -36,7 +36,8 @@ class AnswerProfile(BaseModel):
         if confidence is not None and len(confidence) != len(predictions):
             raise ProfileError(
                 f"{len(predictions)} predictions come with {len(confidence)} confidences; give one "
-                "for each"
+                "for each",
+                code="LengthMismatch",
             )
         return cls(
             rows=len(predictions),
@@ -59,7 +60,10 @@ class AnswerProfile(BaseModel):
             ProfileError: Only one of them has confidences, or the predictions differ in kind.
         """
         if (self.confidence is None) != (other.confidence is None):
-            raise ProfileError("Confidence is in one profile only; profile answers of one model")
+            raise ProfileError(
+                "Confidence is in one profile only; profile answers of one model",
+                code="IncompatibleProfiles",
+            )
         confidence = None
         if self.confidence is not None and other.confidence is not None:
             confidence = self.confidence.merge(other.confidence)

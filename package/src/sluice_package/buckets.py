@@ -143,7 +143,8 @@ def build_counts(precision: int, buckets: dict[int, int]) -> BucketCounts:
     if not MIN_PRECISION <= precision <= MAX_PRECISION:
         raise ProfileError(
             f"Precision {precision} is not between {MIN_PRECISION} and {MAX_PRECISION}; profile the"
-            " data again"
+            " data again",
+            code="InvalidPrecision",
         )
     keys = np.array(sorted(buckets), dtype=np.int64)
     counts = np.array([buckets[key] for key in keys.tolist()], dtype=np.int64)

@@ -4,6 +4,7 @@ from typing import Any, Self
 
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 
+from sluice_package.errors import ContractError
 from sluice_package.schema import Column, ColumnType, Schema
 
 
@@ -41,16 +42,20 @@ class Contract(BaseModel):
     @model_validator(mode="after")
     def _target_is_no_input(self) -> Self:
         if any(column.name == self.target for column in self.input.columns):
-            raise ValueError(
+            raise ContractError(
                 f"target {self.target!r} is among the input columns; a model that is given the "
-                "answer learns nothing: take it out of the input"
+                "answer learns nothing: take it out of the input",
+                code="TargetAmongInputs",
             )
         return self
 
     @model_validator(mode="after")
     def _interval_is_around_a_number(self) -> Self:
         if self.classes and self.interval is not None:
-            raise ValueError("classes have no interval; leave out `interval` or `classes`")
+            raise ContractError(
+                "classes have no interval; leave out `interval` or `classes`",
+                code="IntervalWithClasses",
+            )
         return self
 
     @property

@@ -5,6 +5,7 @@ PackageError
 ├─ DamagedManifestError     the manifest cannot be read as one; nothing else was looked at
 ├─ UnsupportedFormatError   the package was written in a format that this version cannot read
 ├─ DifferentContentError    a file differs from the manifest, or the digest from the expected one
+├─ ContractError            a contract or its schema contradicts itself
 ├─ SealError                the folder cannot become a package
 └─ ProfileError             values cannot be profiled, or two profiles do not fit together
 """
@@ -33,6 +34,10 @@ class UnsupportedFormatError(PackageError):
 
 class DifferentContentError(PackageError):
     """The content is not what was sealed, or not what was expected."""
+
+
+class ContractError(PackageError, ValueError):
+    """A contract or a schema is inconsistent. Pydantic wraps it in a `ValidationError`."""
 
 
 class SealError(PackageError):

@@ -54,12 +54,14 @@ def _unpickle(package: ModelPackage) -> Any:
         raise UnusableModelError(
             f"{package.folder}: {path} cannot be unpickled here: it needs the library {library}, "
             "which this server lacks; install it at the version that the package's "
-            "requirements.txt names, or train without it and without modules of your own"
+            "requirements.txt names, or train without it and without modules of your own",
+            code="MissingLibrary",
         ) from absent
     except (Exception, SystemExit) as raised:
         raise UnusableModelError(
             f"{package.folder}: {path} cannot be unpickled here: {format_exception(raised)};"
-            f" {format_versions(package)}, without modules of your own"
+            f" {format_versions(package)}, without modules of your own",
+            code="ModelLoadFailed",
         ) from raised
 
 
@@ -72,12 +74,14 @@ def _load_imported(package: ModelPackage) -> Any:
         library = _escape_line(str(absent.name)).partition(".")[0]
         raise UnusableModelError(
             f"{package.folder}: the model needs the module {library}, which this server lacks; "
-            "install it there, or log your own modules with the model as MLflow's `code_paths`"
+            "install it there, or log your own modules with the model as MLflow's `code_paths`",
+            code="MissingLibrary",
         ) from absent
     except (Exception, SystemExit) as raised:
         raise UnusableModelError(
             f"{package.folder}: the model cannot be loaded here: {format_exception(raised)}; "
-            f"{format_versions(package)}"
+            f"{format_versions(package)}",
+            code="ModelLoadFailed",
         ) from raised
 
 
@@ -102,16 +106,22 @@ def _find_pickle(package: ModelPackage) -> str:
     form = flavour.get("serialization_format", "pickle")
     if form not in PICKLE_FORMATS:
         raise _unsupported_model_error(
-            package, f"serialization_format is {form}; save it as pickle or cloudpickle"
+            package,
+            f"serialization_format is {form}; save it as pickle or cloudpickle",
+            code="UnsupportedSerialization",
         )
     if flavour.get("code") and not package.code:
         raise _unsupported_model_error(
-            package, "it brings code_paths; register own modules with cloudpickle instead"
+            package,
+            "it brings code_paths; register own modules with cloudpickle instead",
+            code="UnsupportedCodePaths",
         )
     path = flavour.get("pickled_model")
     if not isinstance(path, str):
         raise _unsupported_model_error(
-            package, "flavors.sklearn.pickled_model is missing; save the model again"
+            package,
+            "flavors.sklearn.pickled_model is missing; save the model again",
+            code="MissingModelFile",
         )
     return path
 
@@ -122,17 +132,21 @@ def _load_sklearn_flavour(package: ModelPackage) -> dict[str, Any]:
         flavour = document["flavors"]["sklearn"]
     except (yaml.YAMLError, KeyError, TypeError) as wrong:
         raise _unsupported_model_error(
-            package, "there is no sklearn flavour; save a scikit-learn model"
+            package, "there is no sklearn flavour; save a scikit-learn model", code="MissingFlavour"
         ) from wrong
     if not isinstance(flavour, dict):
         raise _unsupported_model_error(
-            package, "the sklearn flavour is no mapping; save the model again"
+            package,
+            "the sklearn flavour is no mapping; save the model again",
+            code="InvalidFlavour",
         )
     return flavour
 
 
-def _unsupported_model_error(package: ModelPackage, problem: str) -> UnusableModelError:
-    return UnusableModelError(f"{package.folder}: {MODEL}: {problem}")
+def _unsupported_model_error(
+    package: ModelPackage, problem: str, *, code: str
+) -> UnusableModelError:
+    return UnusableModelError(f"{package.folder}: {MODEL}: {problem}", code=code)
 
 
 def _escape_line(text: str) -> str:

@@ -45,12 +45,14 @@ class ModelPackage:
         if expect_digest is not None and manifest.digest != expect_digest:
             raise DifferentContentError(
                 f"{root}: the package is {manifest.digest}, but {expect_digest} was asked for; "
-                "give the digest of this package, or the package of that digest"
+                "give the digest of this package, or the package of that digest",
+                code="DigestMismatch",
             )
         difference = find_first_difference(root, manifest.files)
         if difference is not None:
             raise DifferentContentError(
-                f"{root}: {difference}; this is not what was sealed: fetch or build it again"
+                f"{root}: {difference}; this is not what was sealed: fetch or build it again",
+                code="ContentMismatch",
             )
         return cls(folder=root, manifest=manifest)
 
@@ -72,11 +74,14 @@ class ModelPackage:
         """
         expected = self.manifest.files.get(path)
         if expected is None:
-            raise DifferentContentError(f"{self.folder}: no {path} in the package; build it again")
+            raise DifferentContentError(
+                f"{self.folder}: no {path} in the package; build it again", code="FileNotInPackage"
+            )
         content = (self.folder / path).read_bytes()
         if hashlib.sha256(content).hexdigest() != expected:
             raise DifferentContentError(
-                f"{self.folder}: {path} changed while the package was in use; fetch it again"
+                f"{self.folder}: {path} changed while the package was in use; fetch it again",
+                code="ContentMismatch",
             )
         return content
 
@@ -134,5 +139,6 @@ class ModelPackage:
         except ValidationError as wrong:
             raise DifferentContentError(
                 f"{self.folder}: {path} was sealed but is no {kind.__name__}: {wrong}; "
-                "package the model again"
+                "package the model again",
+                code="InvalidPackageFile",
             ) from wrong

@@ -122,7 +122,7 @@ class CompiledPredictor(BasePredictor):
         try:
             predictions, confidences = self._model.predict(columns)
         except SessionError as failed:
-            raise NoAnswerError(str(failed)) from failed
+            raise NoAnswerError(str(failed), code=failed.code) from failed
         if self._interval is not None:
             return self._add_interval(np.array(predictions))
         return Predictions(predictions=predictions, confidences=confidences)
@@ -159,13 +159,18 @@ class Predictor(BasePredictor):
         try:
             predictions = self._predict(frame)
         except (Exception, SystemExit) as raised:
-            raise NoAnswerError(f"the model raised {type(raised).__name__}") from raised
+            raise NoAnswerError(
+                f"the model raised {type(raised).__name__}", code="ModelRaised"
+            ) from raised
         if len(predictions.predictions) != len(frame):
             raise NoAnswerError(
-                f"the model returned {len(predictions.predictions)} answers to {len(frame)} rows"
+                f"the model returned {len(predictions.predictions)} answers to {len(frame)} rows",
+                code="LengthMismatch",
             )
         if self._classes is None and not np.isfinite(predictions.predictions).all():
-            raise NoAnswerError("the model returned a number that is not finite")
+            raise NoAnswerError(
+                "the model returned a number that is not finite", code="NonFinitePrediction"
+            )
         return predictions
 
     def _predict(self, frame: pd.DataFrame) -> Predictions:
@@ -257,7 +262,8 @@ def _find_final_estimator(model: Any) -> Any:
 def _check_classes(model: Any, contract: Contract) -> NDArray[Any] | None:
     if not hasattr(model, "predict"):
         raise UnusableModelError(
-            f"the model is a {type(model).__name__}, which cannot predict; package an estimator"
+            f"the model is a {type(model).__name__}, which cannot predict; package an estimator",
+            code="NotAnEstimator",
         )
     if not contract.classes:
         return None
@@ -265,7 +271,8 @@ def _check_classes(model: Any, contract: Contract) -> NDArray[Any] | None:
     if _format_classes(classes.tolist()) != contract.classes:
         raise UnusableModelError(
             f"the model knows the classes {_format_classes(classes.tolist())}, its contract names "
-            f"{contract.classes}; package the model with its own contract"
+            f"{contract.classes}; package the model with its own contract",
+            code="ClassMismatch",
         )
     return classes
 

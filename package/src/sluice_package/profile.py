@@ -40,7 +40,10 @@ class Profile(BaseModel):
         """
         if self.columns.keys() != other.columns.keys():
             odd = sorted(self.columns.keys() ^ other.columns.keys())
-            raise ProfileError(f"Column {odd[0]} is in one profile only; profile the same columns")
+            raise ProfileError(
+                f"Column {odd[0]} is in one profile only; profile the same columns",
+                code="IncompatibleProfiles",
+            )
         both = {
             n: merge_sketches(f"Column {n}", s, other.columns[n]) for n, s in self.columns.items()
         }
@@ -52,7 +55,10 @@ def _merge_answers(left: AnswerProfile | None, right: AnswerProfile | None) -> A
     if left is not None and right is not None:
         return left.merge(right)
     if left is not right:
-        raise ProfileError("Answers are in one profile only; merge profiles of one kind")
+        raise ProfileError(
+            "Answers are in one profile only; merge profiles of one kind",
+            code="IncompatibleProfiles",
+        )
     return None
 
 
@@ -64,7 +70,9 @@ def profile_frame(frame: pd.DataFrame, schema: Schema) -> Profile:
     """
     absent = [column.name for column in schema.columns if column.name not in frame.columns]
     if absent:
-        raise ProfileError(f"Column {absent[0]} is not in the data; the schema asks for it")
+        raise ProfileError(
+            f"Column {absent[0]} is not in the data; the schema asks for it", code="MissingColumn"
+        )
     sketches = {c.name: _sketch_column(frame[c.name], c) for c in schema.columns}
     return Profile(rows=len(frame), columns=sketches)
 
@@ -75,7 +83,8 @@ def _sketch_column(values: Values, column: Column) -> NumberSketch | CategorySke
     except (TypeError, ValueError) as wrong:
         raise ProfileError(
             f"Column {column.name}: {wrong}; its type is {column.type}, so repair the values or "
-            "the type in the schema"
+            "the type in the schema",
+            code="TypeMismatch",
         ) from wrong
     return _hide_values(sketch, column) if column.personal else sketch
 

@@ -5,6 +5,8 @@ from typing import Self
 
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 
+from sluice_package.errors import ContractError
+
 
 class ColumnType(StrEnum):
     """What the values of a column are."""
@@ -41,9 +43,10 @@ class Column(BaseModel):
     @model_validator(mode="after")
     def _bounds_are_in_order(self) -> Self:
         if self.minimum is not None and self.maximum is not None and self.minimum > self.maximum:
-            raise ValueError(
+            raise ContractError(
                 f"column {self.name!r}: minimum {self.minimum} is above maximum {self.maximum}; "
-                "exchange them"
+                "exchange them",
+                code="InvalidRange",
             )
         return self
 
@@ -60,5 +63,7 @@ class Schema(BaseModel):
         names = [column.name for column in self.columns]
         twice = [name for name in names if names.count(name) > 1]
         if twice:
-            raise ValueError(f"column {twice[0]!r} stands twice; name each column once")
+            raise ContractError(
+                f"column {twice[0]!r} stands twice; name each column once", code="DuplicateColumn"
+            )
         return self

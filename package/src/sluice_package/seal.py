@@ -59,7 +59,8 @@ def seal(  # noqa: PLR0913 - these six are what a package is made of
 def _require_model(root: Path) -> None:
     if not (root / MODEL).is_file():
         raise SealError(
-            f"{root}: no {MODEL} there; save the model into the folder in MLflow's layout first"
+            f"{root}: no {MODEL} there; save the model into the folder in MLflow's layout first",
+            code="MissingModelFile",
         )
 
 
@@ -68,7 +69,8 @@ def _require_complete_profile(contract: Contract, profile: Profile) -> None:
     if lacking:
         raise SealError(
             f"The profile lacks {', '.join(lacking)}; profile the training data with "
-            "`profile_frame(frame, contract.profiled)`, which covers every input and the output"
+            "`profile_frame(frame, contract.profiled)`, which covers every input and the output",
+            code="IncompleteProfile",
         )
 
 
@@ -76,14 +78,19 @@ def _to_json_bytes(path: str, document: object) -> bytes:
     try:
         return canonical_json(document) + b"\n"
     except (TypeError, ValueError) as wrong:
-        raise SealError(f"{path}: {wrong}; give plain JSON values (NaN is none)") from wrong
+        raise SealError(
+            f"{path}: {wrong}; give plain JSON values (NaN is none)", code="InvalidJson"
+        ) from wrong
 
 
 def _write_manifest(root: Path) -> str:
     paths = sorted(content_paths(root))
     links = [path for path in paths if (root / path).is_symlink()]
     if links:
-        raise SealError(f"{root / links[0]}: a link; replace it with the file that it stands for")
+        raise SealError(
+            f"{root / links[0]}: a link; replace it with the file that it stands for",
+            code="SymbolicLink",
+        )
     manifest = manifest_of({path: sha256_of_file(root / path) for path in paths})
     write_atomically(root / MANIFEST, canonical_json(manifest.model_dump()) + b"\n")
     return manifest.digest

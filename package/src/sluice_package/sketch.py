@@ -25,4 +25,7 @@ def merge_sketches(
         case CategorySketch(), CategorySketch():
             return left.merge(right)
         case _:
-            raise ProfileError(f"{name} is a {left.kind} here and a {right.kind} there")
+            raise ProfileError(
+                f"{name} is a {left.kind} here and a {right.kind} there",
+                code="IncompatibleProfiles",
+            )

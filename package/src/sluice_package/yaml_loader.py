@@ -32,6 +32,10 @@ MACHINE_FILE_LIMITS: Final = YamlLimits(characters=256 * 2**20, values=50_000_00
 class YamlLimitError(yaml.YAMLError):
     """The text is YAML, but past a limit; the message says which, and where."""
 
+    def __init__(self, message: str, *, code: str = "YamlLimit") -> None:
+        super().__init__(message)
+        self.code = code
+
 
 def load_yaml_documents(text: str, limits: YamlLimits = USER_FILE_LIMITS) -> tuple[Any, ...]:
     """The plain values of every document in a text.
@@ -43,7 +47,9 @@ def load_yaml_documents(text: str, limits: YamlLimits = USER_FILE_LIMITS) -> tup
     try:
         return tuple(yaml.load_all(text, _Loader))
     except (ValueError, OverflowError) as odd:  # dates and numbers that there are not
-        raise YamlLimitError(f"a value that cannot be read: {odd}") from odd
+        raise YamlLimitError(
+            f"a value that cannot be read: {odd}", code="InvalidYamlValue"
+        ) from odd
 
 
 def check_yaml_limits(text: str, limits: YamlLimits = USER_FILE_LIMITS) -> None:
@@ -53,7 +59,9 @@ def check_yaml_limits(text: str, limits: YamlLimits = USER_FILE_LIMITS) -> None:
         yaml.YAMLError: It is no YAML, or past a limit.
     """
     if len(text) > limits.characters:
-        raise YamlLimitError(f"{len(text):,} characters; at most {limits.characters:,} are read")
+        raise YamlLimitError(
+            f"{len(text):,} characters; at most {limits.characters:,} are read", code="YamlTooLong"
+        )
     count = _ValueCounter(limits.values)
     for event in yaml.parse(text, _Loader):
         count.take(event)
@@ -88,7 +96,8 @@ class _ValueCounter:
     def _begin(self, event: yaml.CollectionStartEvent) -> None:
         if len(self._open) == MAX_DEPTH:
             raise YamlLimitError(
-                f"{_format_position(event)}: nested more than {MAX_DEPTH} levels deep"
+                f"{_format_position(event)}: nested more than {MAX_DEPTH} levels deep",
+                code="YamlTooDeep",
             )
         self._open.append((event.anchor, self._values))
         self._add(1, event)
@@ -96,7 +105,8 @@ class _ValueCounter:
     def _size(self, event: yaml.AliasEvent) -> int:
         if any(anchor == event.anchor for anchor, _ in self._open):
             raise YamlLimitError(
-                f"{_format_position(event)}: the alias *{event.anchor} stands within itself"
+                f"{_format_position(event)}: the alias *{event.anchor} stands within itself",
+                code="RecursiveYamlAlias",
             )
         return self._sizes.get(event.anchor or "", 1)  # the loader names one that is unknown
 
@@ -109,7 +119,8 @@ class _ValueCounter:
         if self._values > self._most:
             raise YamlLimitError(
                 f"{_format_position(event)}: more than {self._most:,} values, each alias counted "
-                "as all that it stands for"
+                "as all that it stands for",
+                code="TooManyYamlValues",
             )
 
 

@@ -99,20 +99,25 @@ def _wait_until_ready(
             _require_running(worker)
             if stopping.wait(POLL_SECONDS):
                 return False
-    raise StartError(f"the worker was not ready within {START_SECONDS:g} s; its log says more")
+    raise StartError(
+        f"the worker was not ready within {START_SECONDS:g} s; its log says more",
+        code="WorkerStartTimeout",
+    )
 
 
 def _is_ready(address: WorkerAddress, client: httpx.Client) -> bool:
     health = check_health(address, client)
     if health.refused:
-        raise StartError(health.refused)
+        raise StartError(health.refused, code="RefusedPackage")
     return health.ready
 
 
 def _require_running(group: ProcessGroup) -> None:
     code = group.exit_code
     if code is not None:
-        raise StartError(f"the {group.name} ended with status {code}; its log says why")
+        raise StartError(
+            f"the {group.name} ended with status {code}; its log says why", code="ProcessExited"
+        )
 
 
 def _listen_for_stop() -> threading.Event:

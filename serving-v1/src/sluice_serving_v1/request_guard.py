@@ -44,7 +44,8 @@ def check_length() -> None:
         while request.stream.read(_PIECE):
             pass
         raise RejectedRequestError(
-            f"The body has more than {most} bytes; send fewer rows at once, or set {BODY_BYTES}"
+            f"The body has more than {most} bytes; send fewer rows at once, or set {BODY_BYTES}",
+            code="BodyTooLarge",
         )
 
 
@@ -72,4 +73,6 @@ def answer_unknown_path(wrong: HTTPException) -> tuple[Response, int]:
 
 def answer_unreadable(wrong: Exception) -> tuple[Response, int]:
     """The answer to a body that is no JSON, or nested without end."""
-    return answer_failure(RejectedRequestError(f"The body is no JSON that can be read: {wrong}"))
+    return answer_failure(
+        RejectedRequestError(f"The body is no JSON that can be read: {wrong}", code="InvalidJson")
+    )

@@ -30,7 +30,9 @@ def to_v2_request(message: object, datatypes: Mapping[str, str]) -> Message:
         RejectedRequestError: The message is neither of these.
     """
     if not isinstance(message, dict):
-        raise RejectedRequestError("The message is no JSON object; send a SeldonMessage")
+        raise RejectedRequestError(
+            "The message is no JSON object; send a SeldonMessage", code="InvalidBody"
+        )
     request = _from_json_data(message) if "jsonData" in message else _from_data(message, datatypes)
     puid = _parse_meta(message).get("puid")
     return {"id": str(puid), **request} if puid else request
@@ -50,14 +52,18 @@ def to_seldon_message(request: Message, answer: Message) -> Message:
 def _parse_meta(message: Message) -> Message:
     meta = message.get("meta") or {}
     if not isinstance(meta, dict):
-        raise RejectedRequestError("meta: is no JSON object; leave it out or send {}")
+        raise RejectedRequestError(
+            "meta: is no JSON object; leave it out or send {}", code="InvalidField"
+        )
     return meta
 
 
 def _from_json_data(message: Message) -> Message:
     request = message["jsonData"]
     if not isinstance(request, dict) or not isinstance(request.get("inputs"), list):
-        raise RejectedRequestError("jsonData: is no V2 request; send an object with inputs")
+        raise RejectedRequestError(
+            "jsonData: is no V2 request; send an object with inputs", code="InvalidField"
+        )
     return request
 
 
@@ -65,14 +71,16 @@ def _from_data(message: Message, datatypes: Mapping[str, str]) -> Message:
     data = message.get("data")
     if not isinstance(data, dict):
         raise RejectedRequestError(
-            "data: is missing; send data with names and ndarray, or jsonData with a V2 request"
+            "data: is missing; send data with names and ndarray, or jsonData with a V2 request",
+            code="MissingField",
         )
     rows = _parse_rows(data)
     names = _parse_names(data, datatypes)
     for number, row in enumerate(rows):
         if len(row) != len(names):
             raise RejectedRequestError(
-                f"data.ndarray: row {number} has {len(row)} values, data.names has {len(names)}"
+                f"data.ndarray: row {number} has {len(row)} values, data.names has {len(names)}",
+                code="LengthMismatch",
             )
     columns = zip(*rows, strict=True)
     return {"inputs": [_build_input(n, c, datatypes) for n, c in zip(names, columns, strict=True)]}
@@ -82,7 +90,8 @@ def _parse_names(data: Message, datatypes: Mapping[str, str]) -> list[str]:
     names = data.get("names")
     if not isinstance(names, list) or not names or not all(isinstance(n, str) for n in names):
         raise RejectedRequestError(
-            f"data.names: is missing; name the column of each value: {', '.join(datatypes)}"
+            f"data.names: is missing; name the column of each value: {', '.join(datatypes)}",
+            code="MissingField",
         )
     return names
 
@@ -92,13 +101,16 @@ def _parse_rows(data: Message) -> Rows:
         return _parse_tensor(data["tensor"])
     rows = data.get("ndarray")
     if not isinstance(rows, list):
-        raise RejectedRequestError("data.ndarray: is missing; send a list of rows")
+        raise RejectedRequestError(
+            "data.ndarray: is missing; send a list of rows", code="MissingField"
+        )
     if not rows:
-        raise RejectedRequestError("data.ndarray: has no rows; send at least one")
+        raise RejectedRequestError("data.ndarray: has no rows; send at least one", code="NoRows")
     for number, row in enumerate(rows):
         if not isinstance(row, list):
             raise RejectedRequestError(
-                f"data.ndarray: row {number} is {_format_value(row)}, not a list of values"
+                f"data.ndarray: row {number} is {_format_value(row)}, not a list of values",
+                code="NotAList",
             )
     return rows
 
@@ -115,7 +127,8 @@ def _parse_tensor(tensor: object) -> Rows:
     )
     if not fits:
         raise RejectedRequestError(
-            "data.tensor: shape and values do not fit; send shape [rows, columns] and all values"
+            "data.tensor: shape and values do not fit; send shape [rows, columns] and all values",
+            code="ShapeMismatch",
         )
     assert isinstance(values, list)
     assert isinstance(shape, list)

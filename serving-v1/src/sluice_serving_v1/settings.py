@@ -39,11 +39,15 @@ class Settings:
         """
         package = _parse_parameters(environ.get(PARAMETERS) or "[]").get("model_uri")
         if not package:
-            raise StartError(f"{PARAMETERS} has no model_uri; start this as a prepackaged server")
+            raise StartError(
+                f"{PARAMETERS} has no model_uri; start this as a prepackaged server",
+                code="MissingModelUri",
+            )
         python = Path(environ.get(WORKER_PYTHON, ""))
         if not os.access(python, os.X_OK) or python.is_dir():
             raise StartError(
-                f"{WORKER_PYTHON} is {str(python)!r}, no program; set it to the python of serving/"
+                f"{WORKER_PYTHON} is {str(python)!r}, no program; set it to the python of serving/",
+                code="InvalidWorkerPython",
             )
         return cls(
             package=Path(package).absolute(),
@@ -58,5 +62,6 @@ def _parse_parameters(text: str) -> dict[str, str]:
         return {item["name"]: str(item["value"]) for item in json.loads(text)}
     except (ValueError, TypeError, KeyError) as wrong:
         raise StartError(
-            f"{PARAMETERS} is {text!r}, not a JSON list of objects with name and value"
+            f"{PARAMETERS} is {text!r}, not a JSON list of objects with name and value",
+            code="InvalidParameters",
         ) from wrong

@@ -35,7 +35,8 @@ class WorkerClient:
         """
         if URL_VARIABLE not in environ or METRICS_URL_VARIABLE not in environ:
             raise WorkerAwayError(
-                f"{URL_VARIABLE} is not set; start the wrapper with sluice-serve-v1"
+                f"{URL_VARIABLE} is not set; start the wrapper with sluice-serve-v1",
+                code="MissingWorkerUrl",
             )
         return cls(environ[URL_VARIABLE], environ[METRICS_URL_VARIABLE])
 
@@ -54,7 +55,9 @@ class WorkerClient:
         try:
             answer = self._client.post(f"{self._url}/infer", content=content, headers=sent)
         except httpx.TransportError as broken:
-            raise WorkerAwayError(f"The model's process does not answer: {broken!r}") from broken
+            raise WorkerAwayError(
+                f"The model's process does not answer: {broken!r}", code="ConnectionFailed"
+            ) from broken
         if answer.is_success:
             document: dict[str, Any] = answer.json()
             return document
@@ -104,7 +107,9 @@ class WorkerClient:
         try:
             return self._client.get(url).raise_for_status()
         except httpx.HTTPError as broken:
-            raise WorkerAwayError(f"The model's process does not answer: {broken}") from broken
+            raise WorkerAwayError(
+                f"The model's process does not answer: {broken}", code="ConnectionFailed"
+            ) from broken
 
 
 def _is_ours(line: str) -> bool:

@@ -3,6 +3,7 @@
 ServingError
 ├─ RefusedPackageError    this package can never be served here; a person must act
 ├─ SettingsError          the server folder is wrong; a person must act
+├─ OutputSpecError        spec.outputs does not fit the model; a person must act
 ├─ RejectedRequestError   the caller must change the request: HTTP 422, gRPC INVALID_ARGUMENT
 └─ FailedModelError       the model did not answer: HTTP 500, gRPC INTERNAL
    ├─ OverloadedModelError   it had no thread for the request: HTTP 503, gRPC UNAVAILABLE
@@ -24,6 +25,7 @@ __all__ = [
     "FailedModelError",
     "MissedDeadlineError",
     "ModelTimeoutError",
+    "OutputSpecError",
     "OverloadedModelError",
     "RefusedPackageError",
     "RejectedRequestError",
@@ -51,6 +53,10 @@ class RefusedPackageError(ServingError):
 
 class SettingsError(ServingError):
     """`settings.json` or `model-settings.json` asks for something that cannot be."""
+
+
+class OutputSpecError(ServingError, ValueError):
+    """`spec.outputs` does not fit the model."""
 
 
 class RejectedRequestError(ServingError, InvalidInputError):
@@ -84,6 +90,6 @@ class MissedDeadlineError(FailedModelError):
     status = HTTPStatus.GATEWAY_TIMEOUT
     advice = "raise it, or add replicas"
 
-    def __init__(self, late_seconds: float = 0) -> None:
-        super().__init__("the answer came after spec.fallback.timeout")
+    def __init__(self, late_seconds: float = 0, *, code: str = "") -> None:
+        super().__init__("the answer came after spec.fallback.timeout", code=code)
         self.late_seconds = late_seconds

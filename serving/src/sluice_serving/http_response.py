@@ -139,4 +139,4 @@ def _format_validation_errors(details: Sequence[Mapping[str, Any]]) -> str:
 def _to_problems(details: Sequence[Mapping[str, Any]]) -> Iterator[RequestProblem]:
     for detail in details[: MAX_PROBLEMS + 1]:
         place = ".".join(str(part) for part in detail["loc"] if part != "body")
-        yield RequestProblem(field=place or "body", text=str(detail["msg"]))
+        yield RequestProblem(field=place or "body", text=str(detail["msg"]), code="InvalidField")

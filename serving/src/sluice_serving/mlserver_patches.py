@@ -156,7 +156,10 @@ def _patch_grpc_conversion() -> None:
             return original(message)
         except ValidationError as wrong:
             line = format_problems(
-                [RequestProblem(field="parameters", text=e["msg"]) for e in wrong.errors()]
+                [
+                    RequestProblem(field="parameters", text=e["msg"], code="InvalidField")
+                    for e in wrong.errors()
+                ]
             )
             raise MLServerError(line, HTTPStatus.UNPROCESSABLE_ENTITY) from wrong
 

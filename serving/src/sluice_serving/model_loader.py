@@ -21,4 +21,4 @@ def load_model(package: ModelPackage) -> Any:
     try:
         return model_loader.load_model(package)
     except UnusableModelError as unusable:
-        raise RefusedPackageError(str(unusable)) from unusable.__cause__
+        raise RefusedPackageError(str(unusable), code=unusable.code) from unusable.__cause__

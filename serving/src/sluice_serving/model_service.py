@@ -213,7 +213,8 @@ def require_working_model(
         raised = failures[0].__cause__ or failures[0]
         raise RefusedPackageError(
             f"{package.folder}: the model loads, but answers no request:"
-            f" {format_exception(raised)}; {format_versions(package)}"
+            f" {format_exception(raised)}; {format_versions(package)}",
+            code="WarmUpFailed",
         ) from raised
 
 
@@ -246,11 +247,15 @@ def check_request_id(request_id: str, field: str) -> None:
     bad = next((one for one in doubtful if category(one) in _UNSAFE_CATEGORIES), None)
     if bad is not None:
         text = f"has the character {format_value(bad)}; send an id without control characters"
-        raise RejectedRequestError([RequestProblem(field=field, text=text)])
+        raise RejectedRequestError(
+            [RequestProblem(field=field, text=text, code="InvalidRequestId")]
+        )
     length = len(request_id.encode())
     if length > MAX_ID_BYTES:
         text = f"has {length} bytes in UTF-8; send at most {MAX_ID_BYTES}"
-        raise RejectedRequestError([RequestProblem(field=field, text=text)])
+        raise RejectedRequestError(
+            [RequestProblem(field=field, text=text, code="RequestIdTooLong")]
+        )
 
 
 def _select_outputs(outputs: list[Any], asked: Sequence[Any] | None) -> list[Any]:

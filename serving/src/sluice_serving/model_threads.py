@@ -60,7 +60,11 @@ class _Worker(threading.Thread):
             except Exception as raised:  # noqa: BLE001 - raised again in the request
                 future.set_exception(raised)
             except BaseException as raised:  # noqa: BLE001 - would end the event loop
-                future.set_exception(FailedModelError(f"the model raised {type(raised).__name__}"))
+                future.set_exception(
+                    FailedModelError(
+                        f"the model raised {type(raised).__name__}", code="ModelRaised"
+                    )
+                )
         return True
 
 
@@ -112,13 +116,17 @@ class ModelThreads:
 
     async def _wait_for_turn(self, seconds: float) -> _Worker:
         if self._waiting >= self._max_waiting:
-            raise OverloadedModelError(f"{self._waiting} requests already wait for the model")
+            raise OverloadedModelError(
+                f"{self._waiting} requests already wait for the model", code="QueueFull"
+            )
         self._waiting += 1
         try:
             async with asyncio.timeout(seconds):
                 return await self._take_turn()
         except TimeoutError:
-            raise OverloadedModelError(f"the model was busy for {seconds:g} s") from None
+            raise OverloadedModelError(
+                f"the model was busy for {seconds:g} s", code="ModelBusy"
+            ) from None
         finally:
             self._waiting -= 1
 
@@ -136,7 +144,9 @@ class ModelThreads:
         if self._idle:
             return self._idle.pop()
         if self.stuck_seconds:
-            raise OverloadedModelError(f"the model hangs in all of its {MAX_THREADS} threads")
+            raise OverloadedModelError(
+                f"the model hangs in all of its {MAX_THREADS} threads", code="ModelStuck"
+            )
         self._workers = [one for one in self._workers if one.is_alive()]
         if len(self._workers) == MAX_THREADS:
             return None

@@ -12,6 +12,7 @@ from pydantic import ValidationError
 from sluice_package.package import ModelPackage
 from sluice_package.predictor import BasePredictor, Predictions
 
+from sluice_serving.errors import OutputSpecError
 from sluice_serving.metrics import LABELS
 from sluice_serving.output_limits import (
     ClassLimits,
@@ -113,5 +114,7 @@ class OutputGuard:
         if not self._contract.classes:
             return build_number_limits(spec, self._contract, self._profile)
         if spec.min_confidence is not None and not self._predictor.has_confidence:
-            raise ValueError("the model gives no probabilities; remove minConfidence")
+            raise OutputSpecError(
+                "the model gives no probabilities; remove minConfidence", code="NoProbabilities"
+            )
         return build_class_limits(spec, self._contract, self._profile, self._predictor.datatype)

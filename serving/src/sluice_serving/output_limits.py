@@ -14,6 +14,8 @@ from sluice_package.number_sketch import NumberSketch
 from sluice_package.predictor import Predictions
 from sluice_package.profile import Profile
 
+from sluice_serving.errors import OutputSpecError
+
 MIN_REFUSED_SHARE = 0.01
 HOLDOUT_FACTOR = 2
 """Unless the spec states a share, this many times that of the hold-out may be refused."""
@@ -100,15 +102,21 @@ def build_number_limits(spec: OutputSpec, contract: Contract, profile: Profile) 
     """An end that the spec leaves out is that of the targets in training.
 
     Raises:
-        ValueError: The spec does not fit this model.
+        OutputSpecError: The spec does not fit this model.
     """
     if spec.classes or spec.min_confidence is not None:
-        raise ValueError("the model predicts numbers; remove classes and minConfidence")
+        raise OutputSpecError(
+            "the model predicts numbers; remove classes and minConfidence",
+            code="ClassLimitsOnRegression",
+        )
     lowest, highest = _read_range(profile.columns.get(contract.target))
     minimum = lowest if spec.minimum is None else spec.minimum
     maximum = highest if spec.maximum is None else spec.maximum
     if minimum > maximum:
-        raise ValueError("the range lies outside of all targets; give both minimum and maximum")
+        raise OutputSpecError(
+            "the range lies outside of all targets; give both minimum and maximum",
+            code="InvalidRange",
+        )
     replacement = None if spec.replacement is None else _parse_value(spec.replacement, "FP64")
     return NumberLimits(minimum=minimum, maximum=maximum, replacement=replacement)
 
@@ -119,15 +127,19 @@ def build_class_limits(
     """The spec may name classes that only another revision knows.
 
     Raises:
-        ValueError: The spec does not fit this model.
+        OutputSpecError: The spec does not fit this model.
     """
     if spec.minimum is not None or spec.maximum is not None:
-        raise ValueError("the model predicts classes; remove minimum and maximum")
+        raise OutputSpecError(
+            "the model predicts classes; remove minimum and maximum", code="RangeOnClassification"
+        )
     named = {_parse_value(text, datatype) for text in spec.classes or contract.classes}
     allowed = [text for text in contract.classes if _parse_value(text, datatype) in named]
     if not allowed:
         known = ", ".join(map(repr, contract.classes[:_MAX_NAMED_CLASSES]))
-        raise ValueError(f"classes names no class of the model, such as {known}")
+        raise OutputSpecError(
+            f"classes names no class of the model, such as {known}", code="UnknownClass"
+        )
     counts = _read_counts(profile.columns.get(contract.target))
     commonest = max(allowed, key=lambda text: counts.get(text, 0))
     replacement = commonest if spec.replacement is None else spec.replacement
@@ -157,7 +169,10 @@ def _parse_value(text: str, datatype: str) -> Any:
             return float(text)
     except (KeyError, ValueError):
         pass
-    raise ValueError(f"the model answers {datatype}, which {text!r} is not; write such a value")
+    raise OutputSpecError(
+        f"the model answers {datatype}, which {text!r} is not; write such a value",
+        code="TypeMismatch",
+    )
 
 
 def _fill(values: list[Any], flags: list[bool], filler: Any) -> list[Any]:

@@ -36,7 +36,7 @@ class Predictor(predictor.Predictor):
         try:
             super().__init__(model, contract)
         except UnusableModelError as unusable:
-            raise RefusedPackageError(str(unusable)) from unusable.__cause__
+            raise RefusedPackageError(str(unusable), code=unusable.code) from unusable.__cause__
         self._contract = contract
 
     def build_target(self, deployment: str, revision: str) -> Target:
@@ -53,7 +53,7 @@ class Predictor(predictor.Predictor):
         try:
             return super().predict(frame)
         except NoAnswerError as failed:
-            raise FailedModelError(str(failed)) from failed.__cause__
+            raise FailedModelError(str(failed), code=failed.code) from failed.__cause__
 
 
 def load_predictor(package: ModelPackage, *, compiled: bool) -> BasePredictor:
@@ -65,7 +65,7 @@ def load_predictor(package: ModelPackage, *, compiled: bool) -> BasePredictor:
     try:
         return predictor.load_predictor(package, compiled=compiled)
     except UnusableModelError as unusable:
-        raise RefusedPackageError(str(unusable)) from unusable.__cause__
+        raise RefusedPackageError(str(unusable), code=unusable.code) from unusable.__cause__
 
 
 def build_target(
@@ -91,4 +91,4 @@ def predict_columns(loaded: BasePredictor, columns: Columns) -> Predictions:
     try:
         return loaded.predict_columns(columns)
     except NoAnswerError as failed:
-        raise FailedModelError(str(failed)) from failed.__cause__
+        raise FailedModelError(str(failed), code=failed.code) from failed.__cause__

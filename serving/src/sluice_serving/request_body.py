@@ -50,6 +50,7 @@ def parse_body(body: bytes, headers: Mapping[str, str]) -> RequestBody:
                 JSON_LENGTH_HEADER,
                 f"is {format_value(length)}, but the body has {len(body)} bytes; send how "
                 "many of them are JSON",
+                code="InvalidJsonLength",
             )
     document: Document = _parse_json(body[:head])
     tensors = _read_plain_tensors(document, has_binary_data=False) if head == len(body) else None
@@ -72,7 +73,9 @@ def _read_plain_tensors(document: Any, *, has_binary_data: bool) -> PlainTensors
 def _check_content_type(content_type: str) -> None:
     media = content_type.partition(";")[0].strip().lower()
     if media not in _ACCEPTED_TYPES and not media.endswith("+json"):
-        raise _rejected_error("content-type", f"is {format_value(media)}; send {_JSON}")
+        raise _rejected_error(
+            "content-type", f"is {format_value(media)}; send {_JSON}", code="UnsupportedContentType"
+        )
 
 
 def _parse_json(text: bytes) -> Any:
@@ -87,26 +90,36 @@ def _parse_json(text: bytes) -> Any:
             way_out = "it begins as gzip does, so send the header content-encoding: gzip"
         elif "UTF-8" in wrong.msg:
             way_out = f"send UTF-8 without a byte order mark, or {binary}"
-        raise _rejected_error("body", f"is not JSON: {wrong}; {way_out}") from wrong
+        raise _rejected_error(
+            "body", f"is not JSON: {wrong}; {way_out}", code="InvalidJson"
+        ) from wrong
 
 
 def _find_problems(document: Any) -> Iterator[RequestProblem]:
     """What MLServer would refuse, said in a line."""
     if not isinstance(document, dict):
-        yield RequestProblem(field="body", text='is not an object; send {"inputs": […]}')
+        yield RequestProblem(
+            field="body", text='is not an object; send {"inputs": […]}', code="InvalidBody"
+        )
         return
     if not isinstance(document.get("id"), str | None):
-        yield RequestProblem(field="id", text=f"is {format_value(document['id'])}, not a text")
+        yield RequestProblem(
+            field="id",
+            text=f"is {format_value(document['id'])}, not a text",
+            code="InvalidRequestId",
+        )
     yield from _find_parameter_problems("parameters", document)
     for name, required in (("inputs", True), ("outputs", False)):
         tensors = document.get(name)
         if tensors is None and not required:
             continue
         if not isinstance(tensors, list):
-            yield RequestProblem(field=name, text="is not a list of tensors")
+            yield RequestProblem(field=name, text="is not a list of tensors", code="InvalidField")
         elif len(tensors) > MAX_INPUTS:
             yield RequestProblem(
-                field=name, text=f"has {len(tensors)} tensors; send at most {MAX_INPUTS}"
+                field=name,
+                text=f"has {len(tensors)} tensors; send at most {MAX_INPUTS}",
+                code="TooManyTensors",
             )
         else:
             for place, tensor in enumerate(tensors):
@@ -116,30 +129,40 @@ def _find_problems(document: Any) -> Iterator[RequestProblem]:
 def _find_tensor_problems(field: str, tensor: Any, *, has_values: bool) -> Iterator[RequestProblem]:
     if not isinstance(tensor, dict):
         yield RequestProblem(
-            field=field, text="is not an object with name, shape, datatype and data"
+            field=field,
+            text="is not an object with name, shape, datatype and data",
+            code="InvalidField",
         )
         return
     yield from _find_parameter_problems(f"{field}.parameters", tensor)
     if not isinstance(tensor.get("name"), str):
-        yield RequestProblem(field=f"{field}.name", text="is missing, or not a text")
+        yield RequestProblem(
+            field=f"{field}.name", text="is missing, or not a text", code="InvalidField"
+        )
     if not has_values:
         return
     shape = tensor.get("shape")
     if not isinstance(shape, list) or len(shape) > MAX_DIMENSIONS:
-        yield RequestProblem(field=f"{field}.shape", text="is missing, or no shape; send [rows]")
+        yield RequestProblem(
+            field=f"{field}.shape", text="is missing, or no shape; send [rows]", code="InvalidShape"
+        )
     datatype = tensor.get("datatype")
     if not isinstance(datatype, str) or datatype not in DATATYPES:
         known = ", ".join(DATATYPES)
         yield RequestProblem(
-            field=f"{field}.datatype", text=f"is {format_value(datatype)}, not one of {known}"
+            field=f"{field}.datatype",
+            text=f"is {format_value(datatype)}, not one of {known}",
+            code="InvalidDatatype",
         )
     if "data" not in tensor and BINARY_SIZE not in (tensor.get("parameters") or {}):
-        yield RequestProblem(field=f"{field}.data", text="is missing; send the values as a list")
+        yield RequestProblem(
+            field=f"{field}.data", text="is missing; send the values as a list", code="MissingField"
+        )
 
 
 def _find_parameter_problems(field: str, owner: Document) -> Iterator[RequestProblem]:
     if not isinstance(owner.get("parameters"), dict | None):
-        yield RequestProblem(field=field, text="is not an object")
+        yield RequestProblem(field=field, text="is not an object", code="InvalidField")
 
 
 def _fill_binary_data(tensors: list[Document], raw: bytes) -> None:
@@ -154,18 +177,20 @@ def _fill_binary_data(tensors: list[Document], raw: bytes) -> None:
             text = (
                 f"{BINARY_SIZE} is {format_value(size)}, but {left} bytes are left behind the JSON"
             )
-            raise _rejected_error(tensor["name"], text)
+            raise _rejected_error(tensor["name"], text, code="InvalidBinaryData")
         try:
             values = unpack_tensor(tensor["datatype"], tensor["shape"], raw[place : place + size])
         except InvalidBytesError as unfit:
-            raise _rejected_error(tensor["name"], str(unfit)) from unfit
+            raise _rejected_error(tensor["name"], str(unfit), code="InvalidBinaryData") from unfit
         tensor["data"] = values
         place += size
     if place != len(raw):
         raise _rejected_error(
-            "body", f"{len(raw) - place} bytes behind the JSON belong to no input"
+            "body",
+            f"{len(raw) - place} bytes behind the JSON belong to no input",
+            code="InvalidBinaryData",
         )
 
 
-def _rejected_error(field: str, text: str) -> RejectedRequestError:
-    return RejectedRequestError([RequestProblem(field=field, text=text)])
+def _rejected_error(field: str, text: str, *, code: str) -> RejectedRequestError:
+    return RejectedRequestError([RequestProblem(field=field, text=text, code=code)])

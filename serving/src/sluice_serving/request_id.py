@@ -49,7 +49,11 @@ def identify_request(body_id: str | None, headers: Mapping[str, Any]) -> Request
     if len(request_id) > MAX_ID_LENGTH:
         text = f"has {len(request_id)} characters; send at most {MAX_ID_LENGTH}"
         raise RejectedRequestError(
-            [RequestProblem(field="id" if sent else REQUEST_ID_HEADER, text=text)]
+            [
+                RequestProblem(
+                    field="id" if sent else REQUEST_ID_HEADER, text=text, code="RequestIdTooLong"
+                )
+            ]
         )
     return RequestIdentity(
         request_id=request_id,

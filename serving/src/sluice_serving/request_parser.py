@@ -116,7 +116,7 @@ class RequestParser:
             try:
                 values[name] = _extract_values(tensor, self._types[name])
             except InvalidValueError as unfit:
-                problems.append(RequestProblem(field=name, text=str(unfit)))
+                problems.append(RequestProblem(field=name, text=str(unfit), code=unfit.code))
         return values
 
 
@@ -131,11 +131,14 @@ def _extract_values(tensor: Tensor, kind: ColumnType) -> list[Any]:
     if datatype not in _DATATYPES[kind]:
         wanted = _DATATYPES[kind][0]
         raise InvalidValueError(
-            f"datatype {format_value(datatype)} is not for a column of type {kind}; send {wanted}"
+            f"datatype {format_value(datatype)} is not for a column of type {kind}; send {wanted}",
+            code="InvalidDatatype",
         )
     values = getattr(tensor.data, "root", tensor.data)
     if not isinstance(values, list):
-        raise InvalidValueError(f"data is {format_value(values)}, not a list of values")
+        raise InvalidValueError(
+            f"data is {format_value(values)}, not a list of values", code="NotAList"
+        )
     if values and isinstance(values[0], list):
         values = _flatten(values)
     return _check_shape(values, tensor.shape)
@@ -145,16 +148,21 @@ def _flatten(values: list[Any]) -> list[Any]:
     bad = [row for row, v in enumerate(values) if not (isinstance(v, list) and len(v) == 1)]
     if bad:
         raise InvalidValueError(
-            f"row {bad[0]}: {format_value(values[bad[0]])} is not one value in a list"
+            f"row {bad[0]}: {format_value(values[bad[0]])} is not one value in a list",
+            code="InvalidShape",
         )
     return [value for (value,) in values]
 
 
 def _check_shape(values: list[Any], shape: list[int]) -> list[Any]:
     if len(shape) not in {1, 2} or shape[1:] not in ([], [1]):
-        raise InvalidValueError(f"shape is {format_value(shape)}; send [rows] or [rows, 1]")
+        raise InvalidValueError(
+            f"shape is {format_value(shape)}; send [rows] or [rows, 1]", code="InvalidShape"
+        )
     if shape[0] != len(values):
-        raise InvalidValueError(f"shape says {shape[0]} rows, data has {len(values)}")
+        raise InvalidValueError(
+            f"shape says {shape[0]} rows, data has {len(values)}", code="ShapeMismatch"
+        )
     if not values:
-        raise InvalidValueError(NO_ROWS)
+        raise InvalidValueError(NO_ROWS, code="NoRows")
     return values

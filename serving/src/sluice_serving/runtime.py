@@ -166,7 +166,7 @@ class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
             rows = await self._scheduler.predict(payload, identity)
             return service.respond(payload, identity, rows, self.name)
         except MemoryError as full:
-            raise FailedModelError(OUT_OF_MEMORY) from full
+            raise FailedModelError(OUT_OF_MEMORY, code="OutOfMemory") from full
 
     def _end_process_if_stuck(self) -> None:
         """Where no probe asks for liveness, a process that has ended is started again."""

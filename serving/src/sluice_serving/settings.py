@@ -75,7 +75,8 @@ def _parse_parameters(text: str) -> dict[str, str]:
         return {name: value for name, value in given.items() if name != _MODEL_URI}
     except (ValueError, TypeError, KeyError) as wrong:
         raise SettingsError(
-            f"{PARAMETERS} is {text!r}, not a JSON list of objects with name and value"
+            f"{PARAMETERS} is {text!r}, not a JSON list of objects with name and value",
+            code="InvalidParameters",
         ) from wrong
 
 
@@ -142,7 +143,9 @@ def load_settings(
             f"{'.'.join(str(part) for part in error['loc'])}: {error['msg']}".removeprefix(": ")
             for error in wrong.errors()
         )
-        raise SettingsError(f"model-settings.json: parameters.extra: {problems}") from wrong
+        raise SettingsError(
+            f"model-settings.json: parameters.extra: {problems}", code="InvalidSettings"
+        ) from wrong
 
 
 def read_on_refused_package(extra: Mapping[str, Any]) -> OnRefusedPackage:
@@ -163,10 +166,12 @@ def check_mlserver_settings(max_batch_size: int) -> None:
     if max_batch_size > 1:
         raise SettingsError(
             f"model-settings.json: max_batch_size is {max_batch_size}; leave it out, for a batch "
-            "of requests loses their ids"
+            "of requests loses their ids",
+            code="BatchingUnsupported",
         )
     if multiprocessing.parent_process() is not None:
         raise SettingsError(
             "settings.json: parallel_workers is not 0 (MLServer's default is 1); set it to 0 and "
-            "run more server processes for more throughput"
+            "run more server processes for more throughput",
+            code="ParallelWorkersUnsupported",
         )

@@ -19,7 +19,7 @@ from sluice_ledger.batch import (
     Contradiction,
     RecordBatch,
     UnpredictedLabels,
-    explain_refusal,
+    find_refusal,
     sha256_digest,
 )
 from sluice_ledger.errors import Refusal
@@ -134,8 +134,8 @@ class Aggregator:
         key = RowKey(one.request_id, one.row)
         answers = self._existing.answers.get(key, {})
         parsers = [self._label_parser(by, answer) for by, answer in answers.items()]
-        if reason := explain_refusal(one, parsers, answered_only=self._answered_only):
-            self._refused.append(Refusal(index=index, reason=reason))
+        if refusal := find_refusal(one, index, parsers, answered_only=self._answered_only):
+            self._refused.append(refusal)
             return "refused"
         kept = self._existing.labels.get(key)
         if kept is None:

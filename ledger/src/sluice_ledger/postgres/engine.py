@@ -49,10 +49,10 @@ def build_engine(url: str) -> Engine:
     try:
         parsed = make_url(url)
         if parsed.drivername != "postgresql+psycopg":
-            raise LedgerError(_WRONG_URL)
+            raise LedgerError(_WRONG_URL, code="InvalidLedgerUrl")
         return create_engine(parsed, connect_args=_CONNECT, pool_pre_ping=True, pool_timeout=20)
     except (SQLAlchemyError, ValueError) as wrong:
-        raise LedgerError(_WRONG_URL) from wrong
+        raise LedgerError(_WRONG_URL, code="InvalidLedgerUrl") from wrong
 
 
 # the URL itself is not repeated: it may hold a password

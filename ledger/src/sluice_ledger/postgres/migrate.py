@@ -36,7 +36,8 @@ def migrate(connection: Connection) -> int:
     if done - set(known):
         raise StoreError(
             f"the database holds version {max(done)} of the ledger, this program writes version"
-            f" {max(known)}; use another database, or a program at least as new as its writer"
+            f" {max(known)}; use another database, or a program at least as new as its writer",
+            code="UnsupportedSchemaVersion",
         )
     for version in sorted(set(known) - done):
         connection.exec_driver_sql(known[version])

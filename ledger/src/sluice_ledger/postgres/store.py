@@ -316,7 +316,8 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
             if connection.execute(text("SHOW fsync")).scalar_one() != "on":
                 raise StoreError(
                     f"{self._name}: the server runs with fsync = off, so a crash of its machine"
-                    " would lose what the ledger has promised to keep; set fsync = on"
+                    " would lose what the ledger has promised to keep; set fsync = on",
+                    code="FsyncDisabled",
                 )
             before = migrate(connection)
             day = max(lookup.lock_writer(connection).day, self._today())
@@ -389,7 +390,8 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
             raise StoreError(
                 f"{self._name}: cannot {verb}: {_format_database_error(broken)}; what the ledger"
                 " held before is intact: check that the database can be reached and has space, then"
-                " try again"
+                " try again",
+                code="DatabaseFailed",
             ) from broken
 
 

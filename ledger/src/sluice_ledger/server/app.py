@@ -5,6 +5,7 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import asdict, replace
+from http import HTTPStatus
 
 from fastapi import Depends, FastAPI, Request
 from fastapi.exceptions import RequestValidationError
@@ -138,29 +139,36 @@ def _add_health(app: FastAPI, service: Service) -> None:
 def _add_error_handlers(app: FastAPI) -> None:
     @app.exception_handler(HttpError)
     async def refused(_: Request, why: HttpError) -> JSONResponse:
-        return JSONResponse({"error": why.error}, status_code=why.status, headers=why.headers)
+        return JSONResponse(
+            {"error": why.error, "code": why.code}, status_code=why.status, headers=why.headers
+        )
 
     @app.exception_handler(StoreError)
     async def away(_: Request, why: StoreError) -> JSONResponse:
         headers = {"retry-after": str(RETRY_SECONDS)}
-        return JSONResponse({"error": str(why)}, status_code=503, headers=headers)
+        return JSONResponse({"error": str(why), "code": why.code}, status_code=503, headers=headers)
 
     @app.exception_handler(TokensError)
     async def no_tokens(_: Request, why: TokensError) -> JSONResponse:
         logger.error("Refused a request: %s", why)
-        return JSONResponse({"error": "the file of tokens is broken"}, status_code=503)
+        return JSONResponse(
+            {"error": "the file of tokens is broken", "code": why.code}, status_code=503
+        )
 
     @app.exception_handler(HTTPException)
     async def unknown(request: Request, why: HTTPException) -> JSONResponse:
         error = f"{request.method} {request.url.path}: {why.detail}; see /v1/openapi.json"
-        return JSONResponse({"error": error}, status_code=why.status_code, headers=why.headers)
+        code = HTTPStatus(why.status_code).phrase.replace(" ", "")
+        return JSONResponse(
+            {"error": error, "code": code}, status_code=why.status_code, headers=why.headers
+        )
 
     @app.exception_handler(RequestValidationError)
     async def odd(_: Request, why: RequestValidationError) -> JSONResponse:
         problems = "; ".join(
             f"{'.'.join(map(str, one['loc']))}: {one['msg']}" for one in why.errors()
         )
-        return JSONResponse({"error": problems}, status_code=400)
+        return JSONResponse({"error": problems, "code": "InvalidParameters"}, status_code=400)
 
 
 def _count_requests(app: FastAPI, metrics: Metrics) -> None:

@@ -104,7 +104,8 @@ class TokenStore:
             raise TokensError(
                 f'{self._path}: {format_errors(wrong)}; write {{"tokens": [{{"name": …,'
                 ' "sha256": …, "scopes": ["write"]}]}, as `python -m sluice_ledger.server token`'
-                " prints it"
+                " prints it",
+                code="InvalidTokenFile",
             ) from None
 
     def _file_stamp(self) -> tuple[int, int]:
@@ -117,7 +118,8 @@ class TokenStore:
     def _read_error(self, broken: OSError) -> TokensError:
         return TokensError(
             f"{self._path}: cannot read the tokens: {broken.strerror}; SLUICE_LEDGER_TOKENS_FILE"
-            " must name a file that this process may read"
+            " must name a file that this process may read",
+            code="TokenFileUnreadable",
         )
 
 

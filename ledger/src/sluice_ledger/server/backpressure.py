@@ -30,6 +30,7 @@ class BodyMemoryLimit:
                 f"{self._room - self._free} bytes of other requests wait for the database; come"
                 f" again in {RETRY_SECONDS} s: nothing of this request was kept",
                 retry_after=RETRY_SECONDS,
+                code="Overloaded",
             )
         self._free -= size
         self._metrics.waiting_bytes.set(self._room - self._free)

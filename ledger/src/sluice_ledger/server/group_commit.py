@@ -49,7 +49,11 @@ class GroupCommitter:
         done: Future[BatchResult] = Future()
         with self._changed:
             if self._closing:
-                done.set_exception(StoreError("the ledger is about to end; try another replica"))
+                done.set_exception(
+                    StoreError(
+                        "the ledger is about to end; try another replica", code="ShuttingDown"
+                    )
+                )
             else:
                 self._queue.append(_Submission(records, done))
                 self._changed.notify()

@@ -70,15 +70,22 @@ def require_scope(
     async def allow(request: Request) -> None:
         scheme, _, token = request.headers.get("authorization", "").partition(" ")
         if scheme.lower() != "bearer" or not token.strip():
-            raise HttpError(401, "no token: send the header Authorization: Bearer TOKEN")
+            raise HttpError(
+                401, "no token: send the header Authorization: Bearer TOKEN", code="MissingToken"
+            )
         holder = service.tokens.find_entry(token.strip())
         if holder is None:
-            raise HttpError(401, "invalid token; ask the ledger's administrator for a valid one")
+            raise HttpError(
+                401,
+                "invalid token; ask the ledger's administrator for a valid one",
+                code="InvalidToken",
+            )
         if not any(set(one) <= set(holder.scopes) for one in choices):
             raise HttpError(
                 403,
                 f"token {holder.name}: has the scopes {', '.join(holder.scopes)}, but"
                 f" {request.method} {request.url.path} needs {needed}",
+                code="MissingScope",
             )
 
     return allow
@@ -87,9 +94,13 @@ def require_scope(
 def _check_size(request: Request, most: int) -> int:
     length = request.headers.get("content-length", "")
     if not length.isdecimal():
-        raise HttpError(411, "no Content-Length: send the body in one piece")
+        raise HttpError(
+            411, "no Content-Length: send the body in one piece", code="MissingContentLength"
+        )
     if int(length) > most:
-        raise HttpError(413, f"body: {length} bytes; send at most {most} at once")
+        raise HttpError(
+            413, f"body: {length} bytes; send at most {most} at once", code="BodyTooLarge"
+        )
     return int(length)
 
 
@@ -103,7 +114,9 @@ async def read_body(request: Request, service: Service) -> AsyncIterator[bytes]:
                 body = await request.body()
         except TimeoutError:
             raise HttpError(
-                408, f"body: {size} bytes did not arrive within {BODY_SECONDS:.0f} s"
+                408,
+                f"body: {size} bytes did not arrive within {BODY_SECONDS:.0f} s",
+                code="BodyTimeout",
             ) from None
         yield body
 
@@ -113,7 +126,7 @@ def parse_model(model: type[Body], body: bytes) -> Body:
     try:
         return model.model_validate_json(body)
     except ValidationError as wrong:
-        raise HttpError(400, f"body: {format_errors(wrong)}") from None
+        raise HttpError(400, f"body: {format_errors(wrong)}", code="InvalidBody") from None
 
 
 def build_response(result: BatchResult, refused: Sequence[Refusal]) -> JSONResponse:

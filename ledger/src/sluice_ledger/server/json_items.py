@@ -43,16 +43,22 @@ def parse_items(body: bytes, body_format: BodyFormat) -> list[Any]:
         HttpError: There are too many, or the body is something else.
     """
     if body.count(b"{") + body.count(b"[") > _MAX_VALUES:
-        raise HttpError(413, f"body: more than {_MAX_VALUES} objects; {_WAY_OUT}")
+        raise HttpError(
+            413, f"body: more than {_MAX_VALUES} objects; {_WAY_OUT}", code="TooManyRecords"
+        )
     items: list[Any] = []
     try:
         text = body.decode(json.detect_encoding(body), "surrogatepass")
         for item in _iterate_items(text, body_format):
             items.append(item)
             if len(items) > MAX_RECORDS:
-                raise HttpError(413, f"body: more than {MAX_RECORDS} records; {_WAY_OUT}")
+                raise HttpError(
+                    413, f"body: more than {MAX_RECORDS} records; {_WAY_OUT}", code="TooManyRecords"
+                )
     except (ValueError, RecursionError) as wrong:
-        raise HttpError(400, f"body: not JSON in UTF-8 {body_format.form}") from wrong
+        raise HttpError(
+            400, f"body: not JSON in UTF-8 {body_format.form}", code="InvalidBody"
+        ) from wrong
     return items
 
 

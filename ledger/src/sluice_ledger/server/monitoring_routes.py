@@ -180,6 +180,8 @@ def _put_document(
     try:
         return service.connection.ledger().put_document(key, body.decode(), version)
     except UnicodeDecodeError:
-        raise HttpError(400, "body: not UTF-8; send the document as JSON in UTF-8") from None
+        raise HttpError(
+            400, "body: not UTF-8; send the document as JSON in UTF-8", code="InvalidBody"
+        ) from None
     except RefusedError as refused:
-        raise HttpError(400, refused.refusals[0].reason) from None
+        raise HttpError(400, refused.refusals[0].reason, code=refused.code) from None

@@ -30,7 +30,7 @@ from sluice_ledger.server.auth import Scope
 from sluice_ledger.server.cloudevents import parse_event
 from sluice_ledger.server.errors import HttpError
 from sluice_ledger.server.json_items import parse_items
-from sluice_ledger.validation import format_errors
+from sluice_ledger.validation import build_refusal
 
 Read = TypeVar("Read", bound=BaseModel)
 
@@ -82,7 +82,9 @@ def parse_body(record_type: RecordType, content_type: str, body: bytes) -> Parse
     body_format = _FORMATS.get(media)
     if body_format is None:
         raise HttpError(
-            415, f"content-type {media!r}: write {JSON}, or {CLOUD_EVENT} or {CLOUD_EVENTS}"
+            415,
+            f"content-type {media!r}: write {JSON}, or {CLOUD_EVENT} or {CLOUD_EVENTS}",
+            code="UnsupportedContentType",
         )
 
     def parse(item: Any) -> Any:
@@ -106,10 +108,12 @@ def validate_items(
             fit[index] = parse(one)
         except ValidationError as wrong:
             # a reason costs more than the record; those that are not told need none
-            reason = format_errors(wrong) if len(refused) < MAX_REPORTED else ""
-            refused.append(Refusal(index=index, reason=reason))
+            is_reported = len(refused) < MAX_REPORTED
+            refused.append(
+                build_refusal(index, wrong) if is_reported else Refusal(index=index, reason="")
+            )
         except ValueError as wrong:
-            refused.append(Refusal(index=index, reason=str(wrong)))
+            refused.append(Refusal(index=index, reason=str(wrong), code="InvalidCloudEvent"))
     return fit, tuple(refused)
 
 

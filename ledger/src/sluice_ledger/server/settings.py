@@ -64,7 +64,7 @@ def settings_of(environment: Mapping[str, str]) -> Settings:
         lines = [
             _format_problem(str(one["loc"][0]), one["type"], one["msg"], given) for one in problems
         ]
-        raise SettingsError("\n".join(lines)) from None
+        raise SettingsError("\n".join(lines), code="InvalidSettings") from None
 
 
 def _format_problem(field: str, error_type: str, message: str, given: Mapping[str, str]) -> str:

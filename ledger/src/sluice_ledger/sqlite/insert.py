@@ -16,7 +16,7 @@ from sluice_ledger.batch import (
     BatchResult,
     Contradiction,
     UnpredictedLabels,
-    explain_refusal,
+    find_refusal,
 )
 from sluice_ledger.errors import Refusal
 from sluice_ledger.label_parser import (
@@ -129,8 +129,8 @@ class BatchInsert:
         key = (one.request_id, one.row)
         answers = self.connection.execute(_ANSWERED_BY, key).fetchall()
         parsers = [self.parsers.get(answer) for answer in answers]
-        if reason := explain_refusal(one, parsers, answered_only=self.answered_only):
-            self.refused.append(Refusal(index=self.index, reason=reason))
+        if refusal := find_refusal(one, self.index, parsers, answered_only=self.answered_only):
+            self.refused.append(refusal)
             return
         kept = self.connection.execute(_KEPT_LABEL, key).fetchone()
         if kept is None:

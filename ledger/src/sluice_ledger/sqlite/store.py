@@ -318,7 +318,8 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         else:
             raise StoreError(
                 f"{self._path}: holds version {version} of the ledger, this program writes version"
-                f" {VERSION}; pass another file, or use the program that wrote it"
+                f" {VERSION}; pass another file, or use the program that wrote it",
+                code="UnsupportedSchemaVersion",
             )
 
     @override
@@ -408,11 +409,13 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         if _get_code(broken) in {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB}:
             return StoreError(
                 f"{self._path}: cannot {verb}: {broken}; restore it from a copy, or move it away"
-                " with its -wal and -shm files to begin an empty ledger"
+                " with its -wal and -shm files to begin an empty ledger",
+                code="DatabaseCorrupt",
             )
         return StoreError(
             f"{self._path}: cannot {verb}: {_explain(broken, self._path)}; what the ledger held"
-            " before is intact"
+            " before is intact",
+            code="DatabaseFailed",
         )
 
 

@@ -29,6 +29,10 @@ BOOLEANS: Types = frozenset({bool, int, float, type(None)})
 class InvalidValueError(Exception):
     """A value does not fit its column; the message names the row."""
 
+    def __init__(self, message: str, *, code: str = "InvalidValue") -> None:
+        super().__init__(message)
+        self.code = code
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ColumnRule:
@@ -66,12 +70,15 @@ def parser_for(column: ColumnRule, learned: Collection[str] = ()) -> Parser:
 def _parse_integers(column: ColumnRule, values: list[Any]) -> Array:
     if set(map(type, values)) == {int} and not column.nullable:
         return _check_range(column, values, _to_int64(values))
-    _check_types(values, NUMBERS, "is not an integer")
+    _check_types(values, NUMBERS, "is not an integer", code="NotAnInteger")
     numbers = _to_float64(values)
     _raise_for_rows(
-        values, (numbers != np.floor(numbers)) & ~np.isnan(numbers), "is not an integer"
+        values,
+        (numbers != np.floor(numbers)) & ~np.isnan(numbers),
+        "is not an integer",
+        code="NotAnInteger",
     )
-    _raise_for_rows(values, np.abs(numbers) > 2.0**63, "does not fit into 64 bits")
+    _raise_for_rows(values, np.abs(numbers) > 2.0**63, "does not fit into 64 bits", code="Overflow")
     checked = _check_range(column, values, _require_no_missing(column, values, numbers))
     return checked if column.nullable else _to_int64(values)
 
@@ -80,7 +87,7 @@ def _parse_floats(column: ColumnRule, values: list[Any]) -> Array:
     numbers = _pack_floats(values)
     if numbers is not None:
         return _check_range(column, values, numbers)
-    _check_types(values, NUMBERS, "is not a number")
+    _check_types(values, NUMBERS, "is not a number", code="NotANumber")
     return _check_range(column, values, _require_no_missing(column, values, _to_float64(values)))
 
 
@@ -104,7 +111,7 @@ def _build_text_parser(column: ColumnRule, known: frozenset[str]) -> Parser:
     def read(values: list[Any]) -> Array:
         with suppress(KeyError, TypeError):
             return np.fromiter(map(shared.__getitem__, values), object, len(values))
-        texts = _decode_texts(values, "is not a text in UTF-8")
+        texts = _decode_texts(values, "is not a text in UTF-8", code="NotAString")
         if known and not known.issuperset(texts):
             texts = [_strip_unknown(text, known) for text in texts]
         array = np.array(texts, dtype=object)
@@ -115,7 +122,10 @@ def _build_text_parser(column: ColumnRule, known: frozenset[str]) -> Parser:
         if categories is not None and not categories.issuperset(texts):
             strange = np.array([text not in categories and text is not None for text in texts])
             _raise_for_rows(
-                texts, strange, f"is not one of {format_names(column.categories or ())}"
+                texts,
+                strange,
+                f"is not one of {format_names(column.categories or ())}",
+                code="UnknownCategory",
             )
         return array
 
@@ -131,31 +141,36 @@ def _strip_unknown(text: str | None, known: frozenset[str]) -> str | None:
 
 
 def _parse_booleans(column: ColumnRule, values: list[Any]) -> Array:
-    _check_types(values, BOOLEANS, "is neither true nor false")
+    _check_types(values, BOOLEANS, "is neither true nor false", code="NotABoolean")
     if set(map(type, values)) == {bool} and not column.nullable:
         return np.array(values, dtype=np.bool_)
     numbers = _require_no_missing(column, values, _to_float64(values))
     _raise_for_rows(
-        values, ~(np.isnan(numbers) | np.isin(numbers, (0, 1))), "is neither true nor false"
+        values,
+        ~(np.isnan(numbers) | np.isin(numbers, (0, 1))),
+        "is neither true nor false",
+        code="NotABoolean",
     )
     return numbers if column.nullable else numbers.astype(np.bool_)
 
 
 def _parse_times(column: ColumnRule, values: list[Any]) -> Array:
-    texts = _decode_texts(values, "is not a time in ISO 8601")
+    texts = _decode_texts(values, "is not a time in ISO 8601", code="NotATimestamp")
     distinct = {text: parse_time(text) for text in set(texts)}
     times = np.array([distinct[text] for text in texts], dtype="datetime64[us]")
     gaps = np.array([text is None for text in texts])
-    _raise_for_rows(texts, np.isnat(times) & ~gaps, "is not a time in ISO 8601")
+    _raise_for_rows(
+        texts, np.isnat(times) & ~gaps, "is not a time in ISO 8601", code="NotATimestamp"
+    )
     _check_missing(column, values, gaps)
     return times
 
 
-def _decode_texts(values: list[Any], what: str) -> list[Any]:
+def _decode_texts(values: list[Any], what: str, *, code: str) -> list[Any]:
     if TEXTS.issuperset(map(type, values)):
         return values
     texts = [_decode_text(value) for value in values]
-    _check_types(texts, TEXTS, what)
+    _check_types(texts, TEXTS, what, code=code)
     return texts
 
 
@@ -175,7 +190,7 @@ def _to_int64(values: list[Any]) -> Array:
     except OverflowError:
         bad = [row for row, value in enumerate(values) if not -(2**63) <= value < 2**63]
         raise InvalidValueError(
-            format_row_error(bad, values, "does not fit into 64 bits")
+            format_row_error(bad, values, "does not fit into 64 bits"), code="Overflow"
         ) from None
 
 
@@ -187,9 +202,9 @@ def _to_float64(values: list[Any]) -> NDArray[np.float64]:
             row for row, value in enumerate(values) if value is not None and abs(value) > MAX_FLOAT
         ]
         raise InvalidValueError(
-            format_row_error(bad, values, "does not fit into 64 bits")
+            format_row_error(bad, values, "does not fit into 64 bits"), code="Overflow"
         ) from None
-    _raise_for_rows(values, np.isinf(numbers), "is not finite")
+    _raise_for_rows(values, np.isinf(numbers), "is not finite", code="NotFinite")
     return numbers
 
 
@@ -200,31 +215,41 @@ def _require_no_missing(column: ColumnRule, values: list[Any], numbers: Array) -
 
 def _check_missing(column: ColumnRule, values: list[Any], gaps: Array) -> None:
     if not column.nullable:
-        _raise_for_rows(values, gaps, "is missing, and the column allows no missing values")
+        _raise_for_rows(
+            values, gaps, "is missing, and the column allows no missing values", code="MissingValue"
+        )
 
 
 def _check_range(column: ColumnRule, values: list[Any], numbers: Array) -> Array:
     # NaN compares as false, so missing values pass
     if column.minimum is not None:
         _raise_for_rows(
-            values, numbers < column.minimum, f"is below the minimum {column.minimum:.15g}"
+            values,
+            numbers < column.minimum,
+            f"is below the minimum {column.minimum:.15g}",
+            code="BelowMinimum",
         )
     if column.maximum is not None:
         _raise_for_rows(
-            values, numbers > column.maximum, f"is above the maximum {column.maximum:.15g}"
+            values,
+            numbers > column.maximum,
+            f"is above the maximum {column.maximum:.15g}",
+            code="AboveMaximum",
         )
     return numbers
 
 
-def _check_types(values: list[Any], allowed: Types, what: str) -> None:
+def _check_types(values: list[Any], allowed: Types, what: str, *, code: str) -> None:
     if not allowed.issuperset(map(type, values)):
         bad = [row for row, value in enumerate(values) if type(value) not in allowed]
-        raise InvalidValueError(format_row_error(bad, values, what))
+        raise InvalidValueError(format_row_error(bad, values, what), code=code)
 
 
-def _raise_for_rows(values: list[Any], bad: Array, what: str) -> None:
+def _raise_for_rows(values: list[Any], bad: Array, what: str, *, code: str) -> None:
     if bad.any():
-        raise InvalidValueError(format_row_error(np.flatnonzero(bad).tolist(), values, what))
+        raise InvalidValueError(
+            format_row_error(np.flatnonzero(bad).tolist(), values, what), code=code
+        )
 
 
 _PARSERS: dict[str, Callable[[ColumnRule, list[Any]], Array]] = {

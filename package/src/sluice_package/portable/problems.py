@@ -16,6 +16,8 @@ class RequestProblem:
 
     field: str
     text: str
+    code: str = "InvalidValue"
+    """Stable identifier of the cause. The message may change between releases."""
 
     def __str__(self) -> str:  # type: ignore[explicit-override]  # Python 3.11 has none
         return f"{format_name(self.field)}: {self.text}"
@@ -23,6 +25,9 @@ class RequestProblem:
 
 class InvalidInputError(ValueError):
     """The input does not fit the contract; the message names each field and its problem."""
+
+    code = "InvalidInput"
+    """Each of `problems` has a code of its own."""
 
     def __init__(self, problems: list[RequestProblem]) -> None:
         super().__init__(format_problems(problems))

@@ -29,6 +29,10 @@ _FATAL_ONLY: Final = 4
 class SessionError(Exception):
     """The compiled model does not load, has no answer, or not the one that was sealed."""
 
+    def __init__(self, message: str, *, code: str = "CompiledModelFailed") -> None:
+        super().__init__(message)
+        self.code = code
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Outputs:
@@ -78,7 +82,9 @@ class CompiledModel:
         try:
             self._session = open_session(content)
         except Exception as raised:  # its errors have no common base
-            raise SessionError(f"ONNX Runtime cannot load the model: {raised}") from raised
+            raise SessionError(
+                f"ONNX Runtime cannot load the model: {raised}", code="CompiledModelLoadFailed"
+            ) from raised
         self._description = description
         self._inputs = description["inputs"]
         self._outputs = [output.name for output in self._session.get_outputs()]
@@ -95,7 +101,8 @@ class CompiledModel:
         if outputs.refused.any():
             raise SessionError(
                 f"row {int(outputs.refused.argmax())} has an unknown category, a missing value or"
-                " a number so large that the model has no answer"
+                " a number so large that the model has no answer",
+                code="UnsupportedRow",
             )
         if self.classes is None:
             return outputs.prediction.tolist(), None
@@ -127,7 +134,8 @@ class CompiledModel:
         if count := int((differences > TOLERANCE).sum()):
             raise SessionError(
                 f"ONNX Runtime {import_runtime().__version__} answers {count} of {len(differences)}"
-                f" check rows differently than {self._description['runtime']} did at packaging"
+                f" check rows differently than {self._description['runtime']} did at packaging",
+                code="CompiledModelMismatch",
             )
 
     def _run_in_parts(self, columns: Columns) -> list[Array]:
@@ -153,7 +161,9 @@ class CompiledModel:
                 tensors = {name: replace_surrogates(one) for name, one in tensors.items()}
                 return list(self._session.run(self._outputs, tensors))
         except Exception as raised:
-            raise SessionError(f"the model raised {type(raised).__name__}") from raised
+            raise SessionError(
+                f"the model raised {type(raised).__name__}", code="ModelRaised"
+            ) from raised
 
 
 def measure_differences(expected: Outputs, found: Outputs, scale: float | None) -> Array:

@@ -55,7 +55,11 @@ class TableParser:
         """
         known = {name: values[name] for name in self._parsers if name in values}
         problems = self.find_name_problems(list(values)) if len(known) < len(self._parsers) else []
-        problems += [RequestProblem(field=name, text=NO_ROWS) for name in known if not known[name]]
+        problems += [
+            RequestProblem(field=name, text=NO_ROWS, code="NoRows")
+            for name in known
+            if not known[name]
+        ]
         return self.parse_known({name: rows for name, rows in known.items() if rows}, problems)
 
     def parse_known(self, values: Values, found: Sequence[RequestProblem]) -> Columns:
@@ -71,7 +75,7 @@ class TableParser:
             try:
                 columns[name] = self._parsers[name](values[name])
             except InvalidValueError as unfit:
-                problems.append(RequestProblem(field=name, text=str(unfit)))
+                problems.append(RequestProblem(field=name, text=str(unfit), code=unfit.code))
         if problems:
             raise InvalidInputError(problems)
         return columns if matrix is None else MatrixColumns(self._layout, matrix, columns)
@@ -84,11 +88,20 @@ class TableParser:
         unknown = [name for name in given if missing and name not in self._parsers]
         room = max(0, MAX_PROBLEMS - len(twice) - len(missing))
         return [
-            *(RequestProblem(field=name, text="is given more than once") for name in twice),
-            *(RequestProblem(field=name, text="is missing") for name in missing),
-            *(RequestProblem(field=name, text=self._suggest_name(name)) for name in unknown[:room]),
             *(
-                RequestProblem(field=name, text="is not a field of this model")
+                RequestProblem(field=name, text="is given more than once", code="DuplicateField")
+                for name in twice
+            ),
+            *(
+                RequestProblem(field=name, text="is missing", code="MissingField")
+                for name in missing
+            ),
+            *(
+                RequestProblem(field=name, text=self._suggest_name(name), code="UnknownField")
+                for name in unknown[:room]
+            ),
+            *(
+                RequestProblem(field=name, text="is not a field of this model", code="UnknownField")
                 for name in unknown[room:]
             ),
         ]
@@ -144,7 +157,11 @@ def _find_length_problems(values: Values) -> list[RequestProblem]:
     first = next(iter(values))
     rows = len(values[first])
     return [
-        RequestProblem(field=name, text=f"has {len(column)} rows, but {first} has {rows}")
+        RequestProblem(
+            field=name,
+            text=f"has {len(column)} rows, but {first} has {rows}",
+            code="LengthMismatch",
+        )
         for name, column in values.items()
         if len(column) != rows
     ]
