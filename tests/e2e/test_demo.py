@@ -10,16 +10,15 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.cli.plain_log import assert_plain_log
 
 ROOT = Path(__file__).parents[2]
 SLUICE = Path(sys.executable).with_name("sluice")
 
 
-def run_demo(out: Path, *options: str) -> "subprocess.Popen[str]":
+def run_demo(out: Path, *options: str) -> "subprocess.Popen[bytes]":
     command = [SLUICE, "demo", ROOT / "examples" / "flights", "--out", out, *options]
-    return subprocess.Popen(
-        command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
-    )
+    return subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
 
 @pytest.fixture(scope="module")
@@ -36,7 +35,8 @@ def played(tmp_path_factory: pytest.TempPathFactory, busy: float) -> Iterator[Pa
     out = tmp_path_factory.mktemp("demo")
     demo = run_demo(out, "--port", "19100")
     said, _ = demo.communicate(timeout=800)
-    assert demo.returncode == 0, said[-4000:]
+    assert demo.returncode == 0, said[-4000:].decode(errors="replace")
+    (out / "output.log").write_bytes(said)
     yield out
     assert left_behind(out) == []
 
@@ -92,6 +92,11 @@ def test_the_demo_takes_four_minutes_at_most_where_nothing_else_is_at_work(summa
 
 def test_every_decision_replays_to_the_bit(summary):
     assert all(one["replays_identically"] for one in summary["rollouts"])
+
+
+def test_redirected_output_is_a_readable_log(played):
+    # Decode the bytes, because text mode would translate carriage returns.
+    assert_plain_log((played / "output.log").read_bytes().decode())
 
 
 def test_the_report_stands_alone(played):

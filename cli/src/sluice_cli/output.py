@@ -30,6 +30,12 @@ UNWRAPPED_WIDTH: Final = 100_000
 class PlainConsole(Console):
     """Shows control characters in what it prints: no file and no name may steer the terminal."""
 
+    @property
+    @override
+    def is_terminal(self) -> bool:
+        """Return False for a file or a pipe, even if `FORCE_COLOR` is set."""
+        return super().is_terminal and bool(self._force_terminal or self.file.isatty())
+
     @property  # type: ignore[explicit-override]  # mypy misses it where there is a setter
     @override
     def size(self) -> ConsoleDimensions:
@@ -82,6 +88,14 @@ err_console = PlainConsole(stderr=True, highlight=False)
 def print_line(text: str) -> None:
     """One sentence on one line, however long: scripts and logs read it, too."""
     console.print(text, soft_wrap=True)
+
+
+def print_heading(text: str) -> None:
+    """Print a section heading, with a horizontal rule only on a terminal."""
+    if console.is_terminal:
+        console.rule(Text(text), align="left")
+    else:
+        console.print(Text(f"\n{text}"), soft_wrap=True)
 
 
 def print_warning(text: str) -> None:

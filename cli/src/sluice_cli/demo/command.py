@@ -2,7 +2,7 @@
 
 import json
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -14,15 +14,15 @@ from sluice_kube.errors import ExternalError
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.laptop.home import Home, write_text_atomically
 
-from sluice_cli.demo.live_view import render_screen
+from sluice_cli.demo.live_view import log_rollout, render_screen
 from sluice_cli.demo.load_generator import LoadGenerator
 from sluice_cli.demo.requests import build_requests
 from sluice_cli.demo.rollout import FinishedRollout, run_rollout
-from sluice_cli.demo.scenario import DemoScenario
+from sluice_cli.demo.scenario import DemoScenario, ScenarioRollout
 from sluice_cli.demo.summary import build_summary
 from sluice_cli.demo.workspace import copy_project, prepare_data, reserve_folder_and_port
 from sluice_cli.local import child_server
-from sluice_cli.output import console, err_console, print_line
+from sluice_cli.output import console, err_console, print_heading, print_line
 
 REFRESH_PER_SECOND = 4
 
@@ -63,7 +63,7 @@ def _train_models(scenario: DemoScenario, folder: Path, out: Path) -> None:
     from sluice_cli.training import train_with_progress  # noqa: PLC0415 - slow to import
 
     for act in (scenario.opening, *scenario.acts):
-        console.rule(f"train {act.name}", align="left")
+        print_heading(f"train {act.name}")
         train_with_progress(folder / act.project, out / "workspace")
 
 
@@ -93,20 +93,31 @@ def _run_rollouts(
 ) -> list[FinishedRollout]:
     finished: list[FinishedRollout] = []
 
-    def render() -> Any:
-        return render_screen(home, generator, scenario.deployment, scenario.acts, finished)
+    def run(act: ScenarioRollout, update: Callable[[], None]) -> None:
+        finished.append(run_rollout(home, act, folder / act.deployment, update))
+        if generator.exhausted:
+            raise ExternalError(
+                f"{scenario.traffic.file}: too few rows for the whole demo; add rows, or ask"
+                " for fewer requests",
+                code="TooFewRows",
+            )
+
+    if not console.is_terminal:
+        for act in scenario.acts:
+            with log_rollout(home, generator, scenario.deployment, act) as update:
+                run(act, update)
+        return finished
 
     with Live(console=console, refresh_per_second=REFRESH_PER_SECOND) as live:
+
+        def redraw() -> None:
+            live.update(
+                render_screen(home, generator, scenario.deployment, scenario.acts, finished)
+            )
+
         for act in scenario.acts:
-            update = lambda: live.update(render())  # noqa: E731 - one line, used at once
-            finished.append(run_rollout(home, act, folder / act.deployment, update))
-            if generator.exhausted:
-                raise ExternalError(
-                    f"{scenario.traffic.file}: too few rows for the whole demo; add rows, or ask"
-                    " for fewer requests",
-                    code="TooFewRows",
-                )
-        live.update(render())
+            run(act, redraw)
+        redraw()
     return finished
 
 

@@ -1,6 +1,7 @@
-"""What is on the terminal while a demo runs."""
+"""Progress of a running demo: a live screen on a terminal, plain lines in a log."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 
 from rich.console import Group, RenderableType
 from rich.table import Table
@@ -10,8 +11,9 @@ from sluice_operator.laptop.home import Home
 from sluice_cli.demo.load_generator import LoadGenerator, ResponseSeen
 from sluice_cli.demo.rollout import FinishedRollout
 from sluice_cli.demo.scenario import ScenarioRollout
-from sluice_cli.output import TitledPanel
-from sluice_cli.rollout_view import build_view, render_rollout
+from sluice_cli.output import TitledPanel, console, print_heading
+from sluice_cli.rollout_view import RolloutView, build_view, render_rollout
+from sluice_cli.rollouts import show_changes
 
 RECENT_SECONDS = 5.0
 
@@ -29,6 +31,22 @@ def render_screen(
     if "status" in body:
         parts.append(render_rollout(build_view(body)))
     return Group(*parts)
+
+
+@contextmanager
+def log_rollout(
+    home: Home, generator: LoadGenerator, deployment: str, act: ScenarioRollout
+) -> Iterator[Callable[[], None]]:
+    """Log one rollout in plain lines. Yield a function that logs a change of phase or step."""
+
+    def read() -> RolloutView:
+        return build_view(home.rollouts.find(deployment))
+
+    print_heading(f"rollout {act.name}: {act.story}")
+    with show_changes(read()) as update:
+        yield lambda: update(read())
+        update(read())
+    console.print(_responses_panel(generator))
 
 
 def _rollouts_table(acts: Sequence[ScenarioRollout], finished: Sequence[FinishedRollout]) -> Table:

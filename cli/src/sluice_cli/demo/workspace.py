@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from rich.text import Text
 from sluice_kube.errors import ExternalError
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import exclusive_lock, lock_owner_pid
@@ -70,7 +71,10 @@ def prepare_data(scenario: DemoScenario, folder: Path) -> None:
         ExternalError: One of them failed; the message has its last words.
     """
     for program in scenario.prepare:
-        with console.status(f"preparing data: {program}"):
+        activity = Text(f"preparing data: {program}")
+        if not console.is_terminal:
+            console.print(activity, soft_wrap=True)
+        with console.status(activity):
             ran = subprocess.run(
                 [sys.executable, program],
                 cwd=folder,

@@ -7,14 +7,6 @@ from pathlib import Path
 from typing import Any
 
 import typer
-from rich.progress import (
-    BarColumn,
-    MofNCompleteColumn,
-    Progress,
-    TextColumn,
-    TimeElapsedColumn,
-    TimeRemainingColumn,
-)
 from sluice_operator.api.gate_templates import resolve_spec
 from sluice_operator.api.load import load, load_documents
 from sluice_operator.api.scalars import parse_duration
@@ -30,6 +22,7 @@ from sluice_cli.output import console, err_console, print_json
 from sluice_cli.rehearse.advice import build_advice, format_seconds
 from sluice_cli.rehearse.candidate import parse_candidates
 from sluice_cli.rehearse.parallel import TrialPlan, run_trials
+from sluice_cli.rehearse.progress import show_count
 from sluice_cli.rehearse.prometheus_baseline import measure_baseline
 from sluice_cli.rehearse.report import RehearsalReport, write_report
 from sluice_cli.rehearse.statistics import TrialStatistics
@@ -144,13 +137,11 @@ def run_rehearsal(options: RehearseOptions, html: Path | None, output: Output) -
 
 def _run_trials(samples: Sequence[TrialStatistics], plan: TrialPlan) -> bool:
     """Run all rollouts; whether they came to their end without an interrupt."""
-    columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn())
-    with Progress(*columns, TimeElapsedColumn(), TimeRemainingColumn(), console=err_console) as bar:
-        task = bar.add_task("rehearsing", total=plan.runs * len(samples))
+    with show_count("rehearsing", plan.runs * len(samples)) as advance:
         try:
             for number, _, ending in run_trials(plan):
                 samples[number].endings.append(ending)
-                bar.advance(task)
+                advance()
         except KeyboardInterrupt:
             err_console.print("interrupted; this is what there is so far")
             return False

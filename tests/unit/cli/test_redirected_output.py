@@ -1,0 +1,113 @@
+"""Commands with live output write plain whole lines to a file or a pipe, and only on change."""
+
+from io import StringIO
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from sluice_cli import output
+from sluice_cli.demo import command, rollout
+from sluice_cli.demo.scenario import DemoScenario
+from sluice_cli.demo.workspace import prepare_data
+from sluice_cli.output import PlainConsole, TitledPanel, err_console, print_heading
+from sluice_cli.rehearse.progress import LOG_LINES, show_count
+from sluice_operator.rollout.status import Phase
+from sluice_pipelines.progress import Step, StepState, show_progress
+from support.cli.demo_played import act, answer
+from support.cli.plain_log import assert_plain_log
+from support.local.simulated import FAILING, NAME, SimulatedLaptop
+
+
+@pytest.fixture(autouse=True, params=["", "FORCE_COLOR", "TTY_COMPATIBLE"])
+def _environment(request, monkeypatch):
+    if request.param:
+        monkeypatch.setenv(request.param, "1")
+
+
+@pytest.fixture
+def run_rollouts(tmp_path, monkeypatch):
+    """Run the demo's rollout loop on a simulated rollout that fails."""
+    laptop = SimulatedLaptop.at(tmp_path).wants("v1").until(Phase.HEALTHY)
+
+    def simulate(home, planned, deployment, update):
+        laptop.wants("v2", FAILING)
+        for phase in (Phase.PREPARING, Phase.PROGRESSING):
+            laptop.until(phase)
+            update()
+            update()
+        laptop.until(Phase.ROLLED_BACK)
+        attempt = laptop.status.history[-1]
+        return rollout.FinishedRollout(act=planned, attempt=attempt, began=0, ended=1, replay=())
+
+    monkeypatch.setattr(command, "run_rollout", simulate)
+    scenario = DemoScenario.model_construct(deployment=NAME, acts=(act(),))
+    generator = SimpleNamespace(responses=[answer(1.0)], labels=0, exhausted=False)
+    return lambda: command._run_rollouts(scenario, tmp_path, laptop.home, generator)
+
+
+def test_a_heading_is_a_plain_line(capsys):
+    print_heading("train [v1]")
+    assert capsys.readouterr().out == "\ntrain [v1]\n"
+
+
+def test_a_heading_has_a_rule_on_a_terminal(monkeypatch):
+    text = StringIO()
+    monkeypatch.setattr(output, "console", PlainConsole(file=text, force_terminal=True, width=40))
+    print_heading("train v1")
+    assert "─" in text.getvalue()
+
+
+def test_a_panel_has_no_frame():
+    text = StringIO()
+    PlainConsole(file=text).print(TitledPanel("churn", "gate"))
+    assert text.getvalue() == "churn\ngate\n"
+
+
+def test_a_spinner_writes_nothing(capsys):
+    with err_console.status("importing") as status:
+        status.update("registering")
+    assert tuple(capsys.readouterr()) == ("", "")
+
+
+def test_the_demo_logs_each_preparation_program(tmp_path, capsys):
+    (tmp_path / "one.py").touch()
+    prepare_data(DemoScenario.model_construct(prepare=(Path("one.py"),)), tmp_path)
+    (line,) = assert_plain_log(capsys.readouterr().out)
+    assert "one.py" in line
+
+
+def test_the_demo_logs_each_phase_once_and_then_the_result(run_rollouts, capsys):
+    run_rollouts()
+    out, err = capsys.readouterr()
+    phases = [line.split()[0].rstrip(":") for line in assert_plain_log(err)]
+    assert phases == [Phase.PREPARING, Phase.PROGRESSING]
+    assert Phase.ROLLED_BACK in assert_plain_log(out)
+    assert act().story in out
+
+
+def test_the_demo_redraws_its_screen_on_a_terminal(run_rollouts, monkeypatch):
+    text = StringIO()
+    terminal = PlainConsole(file=text, force_terminal=True, width=120, height=50)
+    monkeypatch.setattr(command, "console", terminal)
+    run_rollouts()
+    assert Phase.ROLLED_BACK in text.getvalue()
+    assert "╭" in text.getvalue()
+
+
+def test_training_logs_each_finished_step_once():
+    text = StringIO()
+    with show_progress(PlainConsole(file=text)) as show:
+        for state in (StepState.RUNNING, StepState.DONE, StepState.DONE):
+            show((Step(name="ingest", state=state),))
+    (line,) = assert_plain_log(text.getvalue())
+    assert line.split()[:2] == ["ingest", StepState.DONE]
+
+
+@pytest.mark.parametrize("total", [1, 3, 205])
+def test_a_rehearsal_logs_few_progress_lines(total, capsys):
+    with show_count("runs", total) as advance:
+        for _ in range(total):
+            advance()
+    lines = assert_plain_log(capsys.readouterr().err)
+    assert len(lines) == len(set(lines)) == min(total, LOG_LINES)
+    assert lines[-1] == f"runs {total}/{total}"
