@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Final
 
 _TRACEBACK: Final = "Traceback (most recent call last):"
@@ -20,19 +21,11 @@ _OURS: Final = (
 _MORE_MEMORY: Final = (
     "take columns out of `schema` that are not needed, read fewer rows, or use a machine with more"
 )
-_SHORTAGES: Final = (
-    (
-        re.compile(r"No space left on device|disk is full|Disk quota exceeded"),
-        "the disk is full; make room, or give a --workspace on another one",
-    ),
-    (
-        re.compile(
-            r"MemoryError|Unable to allocate|Cannot allocate|bad_alloc|alloc of size .* failed"
-        ),
-        f"ran out of memory; {_MORE_MEMORY}",
-    ),
+_DISK_FULL: Final = re.compile(r"No space left on device|disk is full|Disk quota exceeded")
+_OUT_OF_MEMORY: Final = re.compile(
+    r"MemoryError|Unable to allocate|Cannot allocate|bad_alloc|alloc of size .* failed"
 )
-"""How libraries say that the machine is too small, and what to do."""
+"""How libraries report that the machine is too small."""
 
 
 class PipelineError(Exception):
@@ -82,36 +75,65 @@ class KubeflowNotFoundError(KubeflowError):
 class RunFailedError(KubeflowError):
     """A run in Kubeflow has ended otherwise than well."""
 
+    def __init__(self, *args: object, steps: Sequence[str] = (), code: str = "") -> None:
+        super().__init__(*args, code=code)
+        self.steps = tuple(steps)
+        """Names of the steps that failed."""
+
 
 class PipelineFailedError(PipelineError):
     """A step failed; the message names the step, the reason and the log."""
 
-    def __init__(self, step: str, reason: str, log: str) -> None:
+    def __init__(self, step: str, reason: str, log: str, *, code: str = "") -> None:
         """Keep the parts for callers that show them in their own way."""
-        super().__init__(f"{step}: {reason} (log: {log})")
+        super().__init__(f"{step}: {reason} (log: {log})", code=code)
         self.step = step
         self.reason = reason
         self.log = log
 
 
+@dataclass(frozen=True, slots=True)
+class StepFailure:
+    """The cause of a failed step, as far as its log shows it."""
+
+    message: str
+    code: str
+
+
 def find_error_in_log(lines: Sequence[str]) -> str:
     """Why the step failed: the message of our own errors, or the kind and message of others."""
+    return find_failure_in_log(lines).message
+
+
+def find_failure_in_log(lines: Sequence[str]) -> StepFailure:
+    """Return the message and the code of a failed step.
+
+    A traceback has only the class of an error, so our errors get the default code of their class.
+    """
     told = next((line.strip() for line in reversed(lines) if POD_MARK in line), "")
     if told:
-        return told.partition(POD_MARK)[2]
+        return StepFailure(told.partition(POD_MARK)[2], code="PodFailed")
     raised = _find_last_exception(lines)
     if raised is None:
         last = next((line.strip() for line in reversed(lines) if line.strip(" -")), "")
-        return (
+        return StepFailure(
             "was ended by the system, most likely for want of memory; "
-            f"{_MORE_MEMORY} (its last words: {last or 'none'})"
+            f"{_MORE_MEMORY} (its last words: {last or 'none'})",
+            code="StepKilled",
         )
     kind, message = raised
+    name = kind.rpartition(".")[2]
     if kind.startswith(_OURS):
-        return message
-    said = f"{kind.rpartition('.')[2]}: {message}"
-    way_out = next((way for sign, way in _SHORTAGES if sign.search(said)), None)
-    return said if way_out is None else f"{way_out} ({said})"
+        return StepFailure(message, code=name.removesuffix("Error"))
+    text = f"{name}: {message}"
+    if _DISK_FULL.search(text):
+        return StepFailure(
+            f"the disk is full; make room, or give a --workspace on another one ({text})",
+            code="DiskFull",
+        )
+    if _OUT_OF_MEMORY.search(text):
+        return StepFailure(f"ran out of memory; {_MORE_MEMORY} ({text})", code="OutOfMemory")
+    return StepFailure(text, code="StepFailed")
 
 
 def _find_last_exception(lines: Sequence[str]) -> tuple[str, str] | None:

@@ -27,13 +27,15 @@ def read_project(recorded: ModelPackage) -> Project:
     if recorded.is_imported:
         raise RecordError(
             f"{file}: the model was trained elsewhere, so it cannot be made again here; run "
-            "`sluice package --from` again, and compare the digests"
+            "`sluice package --from` again, and compare the digests",
+            code="ImportedModel",
         )
     values = recorded.lineage.get("parameters", {}).get("values")
     if not values:
         raise RecordError(
             f"{file}: `parameters.values` is missing, so the model cannot be made again; run "
-            "`sluice train`, and verify the new version"
+            "`sluice train`, and verify the new version",
+            code="MissingParameters",
         )
     try:
         return Project.model_validate(values)
@@ -41,7 +43,8 @@ def read_project(recorded: ModelPackage) -> Project:
         first = wrong.errors()[0]
         raise RecordError(
             f"{file}: parameters.values.{format_path(first['loc'])}: {first['msg']}; another "
-            "version of Sluice wrote it: verify the model with that one"
+            "version of Sluice wrote it: verify the model with that one",
+            code="IncompatibleRecord",
         ) from wrong
 
 

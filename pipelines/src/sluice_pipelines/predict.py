@@ -76,7 +76,8 @@ def locate_in_cluster(job: BatchJob, settings: ClusterSettings) -> BatchJob:
             return found
         raise ProjectError(
             f"{path}: lies on this machine, where no Pod sees it; write s3://bucket/key, or state "
-            "`base: s3://bucket/folder` or `claims` in cluster.yaml"
+            "`base: s3://bucket/folder` or `claims` in cluster.yaml",
+            code="LocalPathInCluster",
         )
 
     return job.model_copy(

@@ -24,7 +24,7 @@ from sluice_components.workspace import lock_workspace, make_workspace
 
 from sluice_pipelines.cache import content_key, prepare_cache
 from sluice_pipelines.child_processes import stop_children_on_interrupt
-from sluice_pipelines.errors import PipelineFailedError, find_error_in_log
+from sluice_pipelines.errors import PipelineFailedError, find_failure_in_log
 from sluice_pipelines.forked_steps import run_steps_in_forks
 from sluice_pipelines.git import find_commit
 from sluice_pipelines.kfp_output import (
@@ -201,8 +201,9 @@ def capture_kfp_output(
             parser.interrupt()  # what ran beside the step that failed
             if not parser.failed:
                 raise
+            failure = find_failure_in_log(parser.tail)
             raise PipelineFailedError(
-                parser.failed, find_error_in_log(parser.tail), str(log)
+                parser.failed, failure.message, str(log), code=failure.code
             ) from failed
         except BaseException:
             parser.interrupt()

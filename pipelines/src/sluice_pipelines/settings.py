@@ -6,15 +6,17 @@ resources, and where data and registry are.
 
 import re
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, Final
 
 import yaml
 from pydantic import AfterValidator, Field, ValidationError, field_validator, model_validator
 from sluice_components.credentials import find_passwords, has_password, strip_login
-from sluice_components.errors import ProjectError
+from sluice_components.errors import InvalidValueError, ProjectError
 from sluice_components.image import IMAGE, require_fixed_image
 from sluice_components.project.field_types import Duration, Section
+from sluice_components.project.problem import Problem
 from sluice_components.rbac import SERVICE_ACCOUNT
 from sluice_package.yaml_loader import load_yaml_documents
 
@@ -117,10 +119,15 @@ class ClusterSettings(Section):
     def _known_steps(self) -> "ClusterSettings":
         unknown = sorted(set(self.steps) - set(STEPS))
         if unknown:
-            raise ValueError(f"steps: {unknown[0]!r} is none of {', '.join(STEPS)}")
+            raise InvalidValueError(
+                f"steps: {unknown[0]!r} is none of {', '.join(STEPS)}", code="UnknownStep"
+            )
         for name, step in self.steps.items():
             if name != "tune" and "parallel" in step.model_fields_set:
-                raise ValueError(f"steps.{name}.parallel: only `tune` is divided; take it out")
+                raise InvalidValueError(
+                    f"steps.{name}.parallel: only `tune` is divided; take it out",
+                    code="UnsupportedParallelism",
+                )
         return self
 
     @field_validator(*_ADDRESSES)
@@ -206,8 +213,11 @@ def parse_settings(values: Any, where: str) -> ClusterSettings:
     try:
         return ClusterSettings.model_validate(values)
     except ValidationError as wrong:
-        lines = (_format_error(where, error) for error in wrong.errors(include_url=False))
-        raise ProjectError("\n".join(lines)) from wrong
+        problems = [_to_problem(error) for error in wrong.errors(include_url=False)]
+        lines = (_format_problem(where, problem) for problem in problems)
+        raise ProjectError(
+            "\n".join(lines), code="InvalidClusterSettings", problems=problems
+        ) from wrong
 
 
 def read_manifest(settings: ClusterSettings, folder: Path) -> dict[str, Any]:
@@ -222,11 +232,14 @@ def read_manifest(settings: ClusterSettings, folder: Path) -> dict[str, Any]:
     manifest = _read_yaml(path)
     found = manifest if isinstance(manifest, dict) else {}
     if found.get("kind") != "ModelDeployment" or "name" not in found.get("metadata", {}):
-        raise ProjectError(f"{path}: holds no ModelDeployment with a name; write one")
+        raise ProjectError(
+            f"{path}: holds no ModelDeployment with a name; write one", code="InvalidManifest"
+        )
     for place in find_passwords(found):
         raise ProjectError(
             f"{path}: {place}: holds a login, which everybody who sees the pipeline could read; "
-            "keep it in a Secret"
+            "keep it in a Secret",
+            code="InlineCredentials",
         )
     return {key: found[key] for key in ("metadata", "spec") if key in found} | {
         "spec": found.get("spec") or {}
@@ -238,16 +251,38 @@ def _read_yaml(path: Path) -> Any:
     try:
         documents = load_yaml_documents(path.read_text(encoding="utf-8"))
     except OSError as absent:
-        raise ProjectError(f"{path}: cannot be read: {absent.strerror}") from absent
+        raise ProjectError(
+            f"{path}: cannot be read: {absent.strerror}", code="UnreadableFile"
+        ) from absent
     except UnicodeDecodeError as wrong:
-        raise ProjectError(f"{path}: not UTF-8 text; save it as UTF-8") from wrong
+        raise ProjectError(
+            f"{path}: not UTF-8 text; save it as UTF-8", code="InvalidEncoding"
+        ) from wrong
     except yaml.YAMLError as wrong:
-        raise ProjectError(f"{path}: not YAML: {' '.join(str(wrong).split())}") from wrong
+        raise ProjectError(
+            f"{path}: not YAML: {' '.join(str(wrong).split())}", code="InvalidYaml"
+        ) from wrong
     if len(documents) > 1:
-        raise ProjectError(f"{path}: holds {len(documents)} documents; keep one")
+        raise ProjectError(
+            f"{path}: holds {len(documents)} documents; keep one", code="MultipleDocuments"
+        )
     return documents[0] if documents else None
 
 
-def _format_error(where: str, error: Any) -> str:
-    place = ".".join(str(step) for step in error["loc"])
-    return f"{where}: {place or 'file'}: {error['msg']}"
+def _to_problem(error: Any) -> Problem:
+    problem = partial(Problem, path=error["loc"], message=error["msg"])
+    cause = error.get("ctx", {}).get("error")
+    if isinstance(cause, InvalidValueError):
+        return problem(code=cause.code)
+    if error["type"] == "missing":
+        return problem(code="MissingField")
+    if error["type"] == "extra_forbidden":
+        return problem(code="UnknownField")
+    if error["type"].startswith(("greater_than", "less_than")):
+        return problem(code="OutOfRange")
+    return problem(code="InvalidValue")
+
+
+def _format_problem(where: str, problem: Problem) -> str:
+    place = ".".join(str(step) for step in problem.path)
+    return f"{where}: {place or 'file'}: {problem.message}"

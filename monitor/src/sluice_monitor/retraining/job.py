@@ -68,10 +68,11 @@ class JobLauncher:
         except ForbiddenError as refused:
             raise LaunchError(
                 f"the Job was refused: {refused}; see whether the chart's"
-                f" operator.monitor.retraining is enabled and its namespaces include {namespace}"
+                f" operator.monitor.retraining is enabled and its namespaces include {namespace}",
+                code="JobForbidden",
             ) from refused
         except InvalidError as refused:
-            raise LaunchError(f"the Job was refused: {refused}") from refused
+            raise LaunchError(f"the Job was refused: {refused}", code="JobRejected") from refused
         return f"kubectl logs --namespace {namespace} job/{name}"
 
     def poll(self, namespace: str, name: str) -> Report | None:
@@ -105,19 +106,27 @@ class JobLauncher:
     def _read_template(self, task: Task) -> Object:
         namespace, name = namespace_of(task.deployment), task.retraining.cron_job
         if name is None:
-            raise LaunchError("spec.retraining.cronJob is missing; name a suspended CronJob there")
+            raise LaunchError(
+                "spec.retraining.cronJob is missing; name a suspended CronJob there",
+                code="MissingCronJob",
+            )
         found, deployment = self._api.get(CRON_JOB, namespace, name), name_of(task.deployment)
         about = f"CronJob {name} in namespace {namespace}"
         if found is None:
-            raise LaunchError(f"there is no {about}; create it, or correct spec.retraining.cronJob")
+            raise LaunchError(
+                f"there is no {about}; create it, or correct spec.retraining.cronJob",
+                code="CronJobNotFound",
+            )
         if found["metadata"].get("labels", {}).get(RETRAINS_LABEL) != deployment:
             raise LaunchError(
-                f"{about} is not meant for this deployment; label it {RETRAINS_LABEL}={deployment}"
+                f"{about} is not meant for this deployment; label it {RETRAINS_LABEL}={deployment}",
+                code="CronJobLabelMismatch",
             )
         if not found["spec"].get("suspend"):
             raise LaunchError(
                 f"{about} starts Jobs by itself; set its spec.suspend to true, and write the times"
-                " in spec.retraining.schedule"
+                " in spec.retraining.schedule",
+                code="CronJobNotSuspended",
             )
         template: Object = found["spec"]["jobTemplate"]
         return template

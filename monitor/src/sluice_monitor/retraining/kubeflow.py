@@ -71,6 +71,7 @@ def _end_leftover(kubeflow: Kubeflow, run: str) -> None:
         if time.monotonic() >= deadline:
             raise KubeflowError(
                 "another run is under way and does not end when it is terminated; delete it in"
-                f" Kubeflow: {kubeflow.find_run_url(run)}"
+                f" Kubeflow: {kubeflow.find_run_url(run)}",
+                code="RunNotTerminated",
             )
         time.sleep(PollSettings().poll_seconds)

@@ -60,7 +60,9 @@ class ProcessLauncher:
                 if task.request.is_check:
                     (folder / _CHECK_MARK).touch()
             except OSError as error:
-                raise LaunchError(f"{folder}: cannot be written: {error.strerror}") from error
+                raise LaunchError(
+                    f"{folder}: cannot be written: {error.strerror}", code="WriteFailed"
+                ) from error
             self._threads[name] = Thread(
                 target=self._supervise, args=(task, command, folder), name=name, daemon=True
             )
@@ -87,10 +89,16 @@ class ProcessLauncher:
 
     def _build_command(self, task: Task, folder: Path) -> list[str]:
         if task.retraining.project is None:
-            raise LaunchError("spec.retraining.project is missing; name the project file there")
+            raise LaunchError(
+                "spec.retraining.project is missing; name the project file there",
+                code="MissingRetrainingProject",
+            )
         project = self._home.root.absolute().parent / task.retraining.project
         if not project.is_file():
-            raise LaunchError(f"{project}: no such file; correct spec.retraining.project")
+            raise LaunchError(
+                f"{project}: no such file; correct spec.retraining.project",
+                code="ProjectFileNotFound",
+            )
         request = f"{REQUEST_VARIABLE}={task.request.model_dump_json()}"
         ledger = f"SLUICE_LEDGER_URL={self._home.ledger_url}"
         # `Process` drops these, but the worker has to import what `sluice train` does

@@ -56,7 +56,8 @@ class Run:
             first = wrong.errors()[0]
             field = ".".join(map(str, first["loc"]))
             raise SpecError(
-                f"TrainingRun {name_of(body)}: {field}: {first['msg']}; correct or delete it"
+                f"TrainingRun {name_of(body)}: {field}: {first['msg']}; correct or delete it",
+                code="InvalidTrainingRun",
             ) from wrong
 
     @property

@@ -4,7 +4,6 @@ import errno
 import fcntl
 import logging
 import os
-import re
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -47,10 +46,13 @@ _OUTAGES: Final = (
     KubeflowUnavailableError,
     KubeflowAccessError,
 )
-_OUTAGE_WORDS: Final = re.compile(
-    "does not answer|connection was lost|disk is full|another run is under way"
+_OUTAGE_CODES: Final = frozenset(
+    {"StoreUnavailable", "RegistryUnavailable", "DiskFull", "WorkspaceLocked", "RunNotTerminated"}
 )
-"""Of the error of a step, which runs in another process, only the message is left."""
+"""Outages that the class does not show. A step runs in another process, so its class is lost."""
+_SQLITE_FULL: Final = "database or disk is full"
+"""SQLite's own text, which errors of the registry quote."""
+_NO_SPACE: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
 log = logging.getLogger(__name__)
 
 
@@ -83,20 +85,25 @@ def carry_out(request: Request, options: TrainingOptions) -> Report:
                 report = _Training(request, options, project, settings).run()
     except (ComponentError, PipelineError, OSError) as error:
         message = _format_error(error, options.workspace)
-        return Report(state=_classify(error, message), message=message, fingerprints=inputs)
+        return Report(state=_classify(error), message=message, fingerprints=inputs)
     return report.model_copy(update={"fingerprints": inputs})
 
 
 def _format_error(error: Exception, workspace: Path) -> str:
-    if isinstance(error, OSError) and error.errno in {errno.ENOSPC, errno.EDQUOT}:
+    if isinstance(error, OSError) and error.errno in _NO_SPACE:
         return f"{error.filename or workspace}: the disk is full; make room there"
     return str(error)
 
 
-def _classify(error: Exception, message: str) -> TrainingState:
+def _classify(error: ComponentError | PipelineError | OSError) -> TrainingState:
     if isinstance(error, AcceptanceError):
         return TrainingState.REFUSED
-    is_outage = isinstance(error, _OUTAGES) or _OUTAGE_WORDS.search(message)
+    if isinstance(error, OSError):
+        is_outage = error.errno in _NO_SPACE
+    else:
+        is_outage = (
+            isinstance(error, _OUTAGES) or error.code in _OUTAGE_CODES or _SQLITE_FULL in str(error)
+        )
     return TrainingState.INTERRUPTED if is_outage else TrainingState.FAILED
 
 
@@ -113,12 +120,14 @@ def _load_project(file: Path, uri: str) -> Project:
     if name != project.registered_name:
         raise ProjectError(
             f"{file}: registers the model {project.registered_name}, but the deployment follows"
-            f" {uri}; name another project, or correct spec.model.uri"
+            f" {uri}; name another project, or correct spec.model.uri",
+            code="ModelNameMismatch",
         )
     if alias != project.registration.alias:
         raise ProjectError(
             f"{file}: moves the alias {project.registration.alias}, but the deployment follows"
-            f" {uri}; write the same alias in both"
+            f" {uri}; write the same alias in both",
+            code="AliasMismatch",
         )
     return project
 
@@ -132,7 +141,8 @@ def _load_settings(options: TrainingOptions) -> ClusterSettings:
     if not uri:
         raise ProjectError(
             f"no registry is named; write tracking_uri in {file}, or set {TRACKING_URI} in the"
-            " CronJob"
+            " CronJob",
+            code="RegistryNotConfigured",
         )
     # the variable may hold a login, which does not belong into an uploaded pipeline
     return settings if options.uses_kubeflow else settings.model_copy(update={"tracking_uri": uri})
@@ -156,11 +166,14 @@ class _Training:
             with show_progress(Console(stderr=True)) as on_progress:
                 version = train(on_progress)
         except (PipelineFailedError, RunFailedError) as failed:
+            steps = failed.steps if isinstance(failed, RunFailedError) else (failed.step,)
             # Kubeflow's API does not say why a step failed, but the registry does
-            if "register: " in str(failed) and (
+            if "register" in steps and (
                 refusals := tag_refused_run(self._find_registry(), name, began, tags)
             ):
-                raise AcceptanceError(f"the model was not accepted: {refusals}") from failed
+                raise AcceptanceError(
+                    f"the model was not accepted: {refusals}", code="AcceptanceFailed"
+                ) from failed
             raise
         model = f"models:/{name}/{version}"
         if model != self.request.stable:
@@ -211,6 +224,7 @@ class _Training:
         if found is None:
             raise RegistrationError(
                 f"the run has ended, but the registry has no {self.request.uri}; give the CronJob"
-                " the same registry as the steps"
+                " the same registry as the steps",
+                code="ModelVersionNotFound",
             )
         return found.version

@@ -53,7 +53,8 @@ def _build_replica(settings: Settings) -> Replica:
     if not settings.ledger:
         raise SpecError(
             "SLUICE_LEDGER is not set: name the ledger that the model servers write to,"
-            " for example http://sluice-ledger:8080"
+            " for example http://sluice-ledger:8080",
+            code="LedgerNotConfigured",
         )
     ledger = open_ledger(settings.ledger)
     client, lease = (
@@ -88,5 +89,6 @@ def _start_servers(settings: Settings, replica: Replica, servers: ExitStack) -> 
     except OSError as taken:
         raise SpecError(
             f"Cannot listen on {host}, ports {settings.metrics_port} and {settings.health_port}:"
-            f" {taken.strerror}. Change SLUICE_BIND, SLUICE_METRICS_PORT or SLUICE_HEALTH_PORT."
+            f" {taken.strerror}. Change SLUICE_BIND, SLUICE_METRICS_PORT or SLUICE_HEALTH_PORT.",
+            code="CannotListen",
         ) from None

@@ -113,7 +113,8 @@ class Kubeflow:
         if token and not (host or os.environ.get(_ENDPOINT)):
             raise KubeflowAccessError(
                 f"{TOKEN} is set, but no address to show it to: with a token, the kubeconfig is "
-                "not used; state `host` in cluster.yaml or --host"
+                "not used; state `host` in cluster.yaml or --host",
+                code="MissingKubeflowHost",
             )
         self._pages = strip_login(pages or host).rstrip("/")
         with self._explain_errors():
@@ -261,18 +262,21 @@ class Kubeflow:
         except LoginError as missing:
             raise KubeflowAccessError(
                 f"{self._where}: {missing.__cause__ or missing}; set KUBECONFIG, or state `host` in"
-                " cluster.yaml or --host"
+                " cluster.yaml or --host",
+                code="MissingCredentials",
             ) from missing
         except HTTPError as away:
             raise KubeflowUnavailableError(
                 f"{self._where}: no answer ({_find_reason(away)}); see whether it runs and is "
                 "reached from here: `kubectl port-forward svc/ml-pipeline 8888` and `host: "
-                "http://127.0.0.1:8888` in cluster.yaml"
+                "http://127.0.0.1:8888` in cluster.yaml",
+                code="KubeflowUnavailable",
             ) from away
         except AttributeError as garbled:
             raise KubeflowVersionError(
                 f"{self._where}: what answers is not the API of Kubeflow Pipelines ({garbled}); "
-                "correct `host` in cluster.yaml"
+                "correct `host` in cluster.yaml",
+                code="InvalidKubeflowResponse",
             ) from garbled
 
 
@@ -289,7 +293,8 @@ def read_token() -> str:
         return Path(path).read_text(encoding="utf-8").strip()
     except (OSError, UnicodeDecodeError) as absent:
         raise KubeflowAccessError(
-            f"{path}: the token cannot be read ({absent}); correct {TOKEN_FILE}"
+            f"{path}: the token cannot be read ({absent}); correct {TOKEN_FILE}",
+            code="UnreadableToken",
         ) from absent
 
 
@@ -335,22 +340,27 @@ def _to_error(where: str, what: str, refused: ApiException) -> KubeflowError:
         case HTTPStatus.UNAUTHORIZED:
             return KubeflowAccessError(
                 f"{about}no login ({said}); set {TOKEN} to a valid token, or renew it in the file "
-                f"that {TOKEN_FILE} names"
+                f"that {TOKEN_FILE} names",
+                code="AuthenticationFailed",
             )
         case HTTPStatus.FORBIDDEN:
             return KubeflowAccessError(
-                f"{about}not allowed ({said}); ask for the right to run pipelines there"
+                f"{about}not allowed ({said}); ask for the right to run pipelines there",
+                code="Forbidden",
             )
         case HTTPStatus.NOT_FOUND if what:
             return KubeflowNotFoundError(f"{about}no run, version or schedule has that id")
         case HTTPStatus.NOT_FOUND | HTTPStatus.NOT_IMPLEMENTED:
             return KubeflowVersionError(
-                f"{about}the API v2beta1 is not there; Kubeflow Pipelines 2.0 or later is needed"
+                f"{about}the API v2beta1 is not there; Kubeflow Pipelines 2.0 or later is needed",
+                code="UnsupportedKubeflowVersion",
             )
         case status if status and status < HTTPStatus.INTERNAL_SERVER_ERROR:
-            return KubeflowError(f"{about}HTTP {status}: {said}")
+            return KubeflowError(f"{about}HTTP {status}: {said}", code="KubeflowRequestRejected")
         case status:
-            return KubeflowUnavailableError(f"{about}HTTP {status}: {said}; try again")
+            return KubeflowUnavailableError(
+                f"{about}HTTP {status}: {said}; try again", code="KubeflowServerError"
+            )
 
 
 def _find_reason(away: HTTPError) -> str:

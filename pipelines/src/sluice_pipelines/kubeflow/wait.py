@@ -7,7 +7,7 @@ from typing import Protocol
 
 from sluice_pipelines.errors import KubeflowUnavailableError, RunFailedError
 from sluice_pipelines.kubeflow.run_status import RunStatus
-from sluice_pipelines.progress import OnProgress
+from sluice_pipelines.progress import OnProgress, StepState
 
 
 class RunStatusSource(Protocol):
@@ -66,4 +66,5 @@ def _require_success(seen: RunStatus, url: str) -> RunStatus:
     if seen.is_well:
         return seen
     why = "; ".join(seen.errors) or "Kubeflow gives no reason"
-    raise RunFailedError(f"{seen.name}: {seen.state.lower()}: {why} (see {url})")
+    failed = [step.name for step in seen.steps if step.state is StepState.FAILED]
+    raise RunFailedError(f"{seen.name}: {seen.state.lower()}: {why} (see {url})", steps=failed)

@@ -109,12 +109,14 @@ class PodExecutor:
         if _NO_ACCOUNT.search(str(refused)):
             raise ForbiddenError(
                 f"{refused}; our chart makes the account, and so does `kubectl create "
-                "serviceaccount`; or name another as `service_account` in cluster.yaml"
+                "serviceaccount`; or name another as `service_account` in cluster.yaml",
+                code="ServiceAccountNotFound",
             ) from refused
         if _NO_QUOTA in str(refused):
             if waited > self._timeouts.stuck:
                 raise ForbiddenError(
-                    f"{refused}; lower the resources of the step, or raise the ResourceQuota"
+                    f"{refused}; lower the resources of the step, or raise the ResourceQuota",
+                    code="QuotaExceeded",
                 ) from refused
         elif isinstance(refused, ForbiddenError) or waited > self._timeouts.unavailable:
             raise refused

@@ -88,7 +88,8 @@ class PodTaskHandler:
             raise ProjectError(
                 f"{self._attempt.step}: its Pod has written to {folder}, which is not here; mount"
                 " the claim `outputs_claim` of cluster.yaml at `outputs` in the workspace, or run"
-                " the command on the node"
+                " the command on the node",
+                code="OutputsNotMounted",
             )
         return status.Status.SUCCESS if done else status.Status.FAILURE
 

@@ -102,7 +102,8 @@ def require_remote_sources(project: Project, base: str) -> None:
     if here and not base:
         raise ProjectError(
             f"{here[0]}: the source lies on this machine, where no Pod sees it; copy it to an "
-            "object store and state `base: s3://bucket/folder` in cluster.yaml"
+            "object store and state `base: s3://bucket/folder` in cluster.yaml",
+            code="LocalPathInCluster",
         )
 
 

@@ -131,7 +131,8 @@ def _require_known_options(attempt: StepAttempt) -> None:
     if unknown:
         raise ProjectError(
             f"{attempt.step}: the pipeline asks Kubernetes for {unknown[0]!r}, which the Pod "
-            "runner does not know; run it in Kubeflow, or leave that out"
+            "runner does not know; run it in Kubeflow, or leave that out",
+            code="UnsupportedPodSetting",
         )
 
 
