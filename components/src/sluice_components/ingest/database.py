@@ -2,7 +2,8 @@
 
 import re
 import shutil
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any, Final, NoReturn
 from urllib.parse import quote
@@ -55,7 +56,8 @@ def save_query(source: Source, address: str, to: Path) -> None:
         pieces = iter_query(address, source.query)
     else:
         pieces = iter_query(_find_sqlite_file(address, to), source.query)
-    write_pieces(pieces, to, strip_login(address), source.max_unpacked)
+    with closing(pieces):
+        write_pieces(pieces, to, strip_login(address), source.max_unpacked)
 
 
 def _find_sqlite_file(address: str, to: Path) -> str:
@@ -76,7 +78,7 @@ def _find_sqlite_file(address: str, to: Path) -> str:
     return str(copy)
 
 
-def iter_query(address: str, query: str | None) -> Iterator[pa.Table]:
+def iter_query(address: str, query: str | None) -> Generator[pa.Table, None, None]:
     """The rows that a query gives, piece by piece.
 
     Args:
