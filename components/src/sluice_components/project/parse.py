@@ -1,7 +1,7 @@
 """Whether each section of a project file has the right shape, whatever the others are like."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from copy import deepcopy
 from dataclasses import dataclass
 from difflib import get_close_matches
@@ -10,6 +10,7 @@ from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 from pydantic_core import ErrorDetails
+from sluice_package.errors import ContractError
 
 from sluice_components.credentials import shows_secret
 from sluice_components.errors import InvalidValueError
@@ -128,22 +129,27 @@ def _to_problem(detail: ErrorDetails) -> Problem:
     problem = partial(Problem, path=(*detail["loc"], *tag), message=_format_message(detail))
     kind, cause = detail["type"], detail.get("ctx", {}).get("error")
     if kind in {"missing", "union_tag_not_found"}:
-        found = problem(code="MissingField")
-    elif kind in {"extra_forbidden", "invalid_key"}:
-        found = problem(code="UnknownField")
-    elif detail["input"] is None or kind.endswith("too_short"):
-        found = problem(code="EmptyValue")
-    elif isinstance(cause, InvalidValueError):
-        found = problem(code=cause.code)
-    elif kind in {"enum", "literal_error", "union_tag_invalid"}:
-        found = problem(code="InvalidChoice")
-    elif kind.startswith(("greater_than", "less_than")):
-        found = problem(code="OutOfRange")
-    elif kind.endswith(("_type", "_parsing", "_from_float")):
-        found = problem(code="InvalidType")
-    else:
-        found = problem(code="InvalidValue")
-    return found
+        return problem(code="MissingField")
+    if kind in {"extra_forbidden", "invalid_key"}:
+        return problem(code="UnknownField")
+    if detail["input"] is None or kind.endswith("too_short"):
+        return problem(code="EmptyValue")
+    if isinstance(cause, InvalidValueError | ContractError):
+        return problem(code=cause.code)
+    return _classify_value(kind, problem)
+
+
+def _classify_value(kind: str, problem: Callable[..., Problem]) -> Problem:
+    """Return the problem with the code for a value that pydantic itself rejects."""
+    if kind.startswith("datetime_"):
+        return problem(code="InvalidDate")
+    if kind in {"enum", "literal_error", "union_tag_invalid"}:
+        return problem(code="InvalidChoice")
+    if kind.startswith(("greater_than", "less_than")):
+        return problem(code="OutOfRange")
+    if kind.endswith(("_type", "_parsing", "_from_float")):
+        return problem(code="InvalidType")
+    return problem(code="InvalidValue")
 
 
 def _format_message(detail: ErrorDetails) -> str:

@@ -328,10 +328,14 @@ def _open_member(file: TableFile, archive: zipfile.ZipFile, member: str) -> Any:
     try:
         return archive.open(member)
     except RuntimeError as refused:
-        is_unknown = isinstance(refused, NotImplementedError)
-        why = "is packed by a method that Python lacks" if is_unknown else "has a password"
+        if isinstance(refused, NotImplementedError):
+            raise SourceError(
+                f"{file.name}: the archive is packed by a method that Python lacks; unpack it"
+                " first",
+                code="UnsupportedCompression",
+            ) from refused
         raise SourceError(
-            f"{file.name}: the archive {why}; unpack it first", code="UnsupportedArchive"
+            f"{file.name}: the archive has a password; unpack it first", code="PasswordProtected"
         ) from refused
 
 

@@ -87,7 +87,9 @@ def _parse_row(line: bytes) -> dict[str, Any]:
 def _build_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     if twice := [name for name, count in Counter(name for name, _ in pairs).items() if count > 1]:
         text = "is given more than once"
-        raise InvalidInputError([RequestProblem(field=name, text=text) for name in twice])
+        raise InvalidInputError(
+            [RequestProblem(field=name, text=text, code="DuplicateField") for name in twice]
+        )
     return dict(pairs)
 
 
