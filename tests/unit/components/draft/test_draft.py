@@ -3,6 +3,7 @@
 import json
 import math
 import random
+import re
 from datetime import UTC, datetime, timedelta
 
 import pandas as pd
@@ -16,6 +17,7 @@ from sluice_components.table.file import TableFile
 from sluice_components.table.format import TableFormat
 from sluice_components.table.profile import profile_table
 from sluice_components.train.estimator import build_estimator
+from support.messages import assert_message, raises
 
 DICE = random.Random(5)
 PATIENTS = [
@@ -49,6 +51,26 @@ def draft(folder, rows, target=None):
     return load_project(folder / "sluice.yaml"), found
 
 
+def findings_on(found, name):
+    """Return the findings that mention a name."""
+    return select_lines(found.findings, name)
+
+
+def comments_on(found, name):
+    """Return the comments of the project file that mention a name."""
+    return select_lines(re.findall(r"(?m)^#.*", found.text), name)
+
+
+def select_lines(lines, name):
+    return "\n".join(line for line in lines if re.search(rf"\b{re.escape(name)}\b", line))
+
+
+def assert_left_out(project, found, name, *names):
+    """Assert that a column is not in the schema, and that a comment gives the reason."""
+    assert name not in [column.name for column in project.columns]
+    assert_message(comments_on(found, name), name, *names)
+
+
 def test_every_column_gets_its_use_or_a_reason(tmp_path):
     project, found = draft(tmp_path, PATIENTS, "back")
 
@@ -57,11 +79,8 @@ def test_every_column_gets_its_use_or_a_reason(tmp_path):
     assert (project.features.dates, project.features.text) == (("born",), ("remarks",))
     assert (project.entity, project.time) == (("PatientID",), "admitted")
     assert project.split.method == "temporal"
-    for left_out in (
-        "# hospital is left out: the same value everywhere",
-        "# returned on is left out: the same value everywhere",
-    ):
-        assert left_out in found.text
+    assert_left_out(project, found, "hospital")
+    assert_left_out(project, found, "returned on")
 
 
 def test_dates_and_texts_that_may_speak_of_what_came_after_are_left_out(tmp_path):
@@ -80,8 +99,8 @@ def test_dates_and_texts_that_may_speak_of_what_came_after_are_left_out(tmp_path
     project, found = draft(tmp_path, rows, "back")
 
     assert (project.features.dates, project.features.text) == (("moved in",), ())
-    assert "# left is left out: a date, not used as `time` because admitted is; if it" in found.text
-    assert "# link is left out: free text" in found.text
+    assert_left_out(project, found, "left", "`time`", "admitted")
+    assert_left_out(project, found, "link")
 
 
 def test_the_way_the_file_is_written_stands_under_the_source(tmp_path):
@@ -103,15 +122,13 @@ def test_the_contract_has_limits_categories_and_room_for_missing_values(tmp_path
 def test_a_column_that_was_written_down_after_the_outcome_is_left_out(tmp_path):
     rows = [{**row, "cause": "fever" if row["back"] == "yes" else "none"} for row in PATIENTS]
 
-    assert "cause is left out: tells back already" in draft(tmp_path, rows, "back")[1].text
+    assert_left_out(*draft(tmp_path, rows, "back"), "cause", "back")
 
 
 def test_an_id_that_a_spreadsheet_has_cut_is_left_out(tmp_path):
     rows = [{"tweet_id": f"5.70{n % 90 + 100}E+17", **row} for n, row in enumerate(PATIENTS)]
 
-    text = draft(tmp_path, rows, "back")[1].text
-
-    assert "tweet_id is left out: an id whose last digits were lost (5.70100E+17)" in text
+    assert_left_out(*draft(tmp_path, rows, "back"), "tweet_id", "5.70100E+17")
 
 
 def test_an_amount_is_learned_as_a_number_with_an_interval_and_without_its_copies(tmp_path):
@@ -123,8 +140,8 @@ def test_an_amount_is_learned_as_a_number_with_an_interval_and_without_its_copie
     assert project.estimator.class_ == "sklearn.linear_model.Ridge"
     assert project.acceptance == (Acceptance(metric=RegressionMetric.R2, minimum=0.05),)
     assert project.checks.constant
-    assert "nights, an amount; the model predicts it" in "\n".join(found.findings)
-    assert "hours is left out: tells nights already" in found.text
+    assert_message(findings_on(found, "nights"), "nights")
+    assert_left_out(project, found, "hours", "nights")
 
 
 def test_classes_with_a_few_rows_go_to_quarantine_and_are_told(tmp_path):
@@ -136,7 +153,7 @@ def test_classes_with_a_few_rows_go_to_quarantine_and_are_told(tmp_path):
 
     (ward,) = (column for column in project.columns if column.name == "ward")
     assert set(ward.categories) == {"A", "B", "C"}
-    assert "398 rows can be used; left out: 2 of a class with too few rows (X)" in found.findings[0]
+    assert_message(found.findings[0], 398, " 2", "(X)")
     assert project.acceptance[0].metric == "balanced_accuracy"
     assert project.acceptance[0].minimum > 1 / 3
 
@@ -147,20 +164,20 @@ def test_the_target_is_guessed_by_name_and_said_to_be_a_guess(tmp_path):
     project, found = draft(tmp_path, rows)
 
     assert project.target.column == "outcome"
-    assert "a guess; name another with --target" in "\n".join(found.findings)
+    assert_message(findings_on(found, "outcome"), "--target")
 
 
 @pytest.mark.parametrize(
-    ("target", "message"),
+    ("target", "code", "names"),
     [
-        ("bak", "no column 'bak' to learn; did you mean 'back'"),
-        ("hospital", "the same in all rows"),
-        ("admitted", "a date"),
-        ("remarks", "too many classes"),
+        ("bak", "UnknownColumn", ("'back'",)),
+        ("hospital", "UnusableTarget", ()),
+        ("admitted", "UnusableTarget", ()),
+        ("remarks", "TooManyClasses", ()),
     ],
 )
-def test_what_cannot_be_learned_is_refused(tmp_path, target, message):
-    with pytest.raises(TargetError, match=message):
+def test_what_cannot_be_learned_is_refused(tmp_path, target, code, names):
+    with raises(TargetError, code, repr(target), *names):
         draft(tmp_path, PATIENTS, target)
 
 
@@ -181,9 +198,9 @@ def test_columns_that_look_personal_are_marked_and_told(tmp_path):
 
     assert [c.name for c in project.columns if c.personal] == ["Name", "contact", "phone"]
     assert project.features.names == ("phone calls", "ward")
-    assert "contact: looks personal" in "\n".join(found.findings)
+    assert_message(findings_on(found, "contact"), "`personal: true`")
     assert "@" not in found.text
-    assert "known only afterwards" not in found.text
+    assert "`features`" not in found.text  # every leakage warning names this key
 
 
 def test_columns_that_share_a_name_are_left_out_and_told(tmp_path):
@@ -194,8 +211,8 @@ def test_columns_that_share_a_name_are_left_out_and_told(tmp_path):
 
     found = draft_project("ward", Source(path="table.csv"), profile, "back")
 
-    assert "age: left out, several columns have this name" in "\n".join(found.findings)
-    assert "a column without a name in the header: left out" in found.findings
+    assert (profile.repeated, profile.unnamed) == (("age",), 1)
+    assert_message("\n".join(found.findings), "age: ")
 
 
 def test_rows_without_a_target_or_with_unreadable_cells_are_told(tmp_path):
@@ -210,11 +227,8 @@ def test_rows_without_a_target_or_with_unreadable_cells_are_told(tmp_path):
 
     project, found = draft(tmp_path, rows, "nights")
 
-    assert found.findings[0] == (
-        "400 rows, 3 columns; 392 rows can be used; left out: 7 without nights, 1 with a cell that "
-        "is not of its type (weight)"
-    )
-    assert "# 7 of 400 rows lack it: nothing is learned from them\n" in found.text
+    assert_message(found.findings[0], 400, " 3", 392, " 7", "nights", " 1", "(weight)")
+    assert_message(comments_on(found, "400"), " 7")
     assert project.split.method == "random"
 
 
@@ -232,15 +246,15 @@ def test_a_word_that_is_missing_among_numbers_is_missing_everywhere(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("date", "reason"),
+    ("date", "names"),
     [
-        (lambda n: f"Jun {n % 28 + 1:02} {1990 + n % 30}", ""),
-        (lambda n: f"{2010 + n % 50}-06-01", "would lie in the future"),
-        (lambda n: f"2024-06-0{n % 9 + 1}", "it has only 9 different values"),
-        (lambda n: f"2024-06-{n % 28 + 1:02}" if n else "", "it is missing in 1 of 400 rows"),
+        (lambda n: f"Jun {n % 28 + 1:02} {1990 + n % 30}", ()),
+        (lambda n: f"{2010 + n % 50}-06-01", (272, 400)),
+        (lambda n: f"2024-06-0{n % 9 + 1}", (9,)),
+        (lambda n: f"2024-06-{n % 28 + 1:02}" if n else "", (" 1", 400)),
     ],
 )
-def test_a_date_is_the_time_of_the_rows_or_it_is_said_why_not(tmp_path, date, reason):
+def test_a_date_is_the_time_of_the_rows_or_it_is_said_why_not(tmp_path, date, names):
     rows = [
         {"seen": date(place), "nights": row["nights"], "back": row["back"]}
         for place, row in enumerate(PATIENTS)
@@ -248,8 +262,9 @@ def test_a_date_is_the_time_of_the_rows_or_it_is_said_why_not(tmp_path, date, re
 
     project, found = draft(tmp_path, rows, "back")
 
-    assert project.time == (None if reason else "seen")
-    assert reason in found.text
+    assert project.time == (None if names else "seen")
+    if names:
+        assert_left_out(project, found, "seen", *names)
 
 
 @pytest.mark.parametrize(("year", "dates"), [("%Y", ("born",)), ("%y", ())])
@@ -266,7 +281,9 @@ def test_births_are_no_feature_if_their_short_years_lie_in_the_future(tmp_path, 
     project, found = draft(tmp_path, rows, "back")
 
     assert project.features.dates == dates
-    assert ("births would lie in the future" in found.text) == (not dates)
+    assert ("last_year" in comments_on(found, "born")) == (not dates)
+    if not dates:
+        assert_left_out(project, found, "born")
 
 
 @pytest.mark.parametrize(
@@ -285,9 +302,7 @@ def test_trees_learn_from_the_time_and_lines_where_there_is_nothing_else(
     project, found = draft(tmp_path, table, "sold")
 
     assert (project.time, project.features.dates) == ("at", dates)
-    assert ("at: the time, and a feature; the latest rows are held out" in found.findings) == bool(
-        dates
-    )
+    assert_message(findings_on(found, "at"), "at: ")
 
 
 def test_words_are_learned_by_a_line_however_many_rows_there_are(tmp_path):
@@ -317,7 +332,7 @@ def test_years_of_a_series_are_its_time(tmp_path):
 
     assert (project.time, project.split.method) == ("Year", "temporal")
     assert project.features.names == ("doctors", "country")
-    assert "Year: the time; the latest rows are held out" in found.findings
+    assert_message(findings_on(found, "Year"), "Year: ")
 
 
 def test_years_of_anything_else_are_a_number_and_it_is_said_why(tmp_path):
@@ -325,7 +340,7 @@ def test_years_of_anything_else_are_a_number_and_it_is_said_why(tmp_path):
 
     assert project.time is None
     assert "Year" in project.features.numeric
-    assert "Year: a number, not the time of the rows, because the rows are no series" in found.text
+    assert_message(comments_on(found, "Year"), "Year: ")
 
 
 def read_machines(*, alike):
@@ -350,7 +365,7 @@ def test_rows_of_one_owner_stay_together_where_they_are_alike(tmp_path):
 
     assert (project.split.method, project.owner) == ("grouped", ("machine",))
     assert "machine" not in project.features.names
-    assert "machine: says whose row it is" in "\n".join(found.findings)
+    assert_message(findings_on(found, "machine"), "machine: ")
 
 
 def test_a_number_that_counts_within_something_names_the_owner_with_it(tmp_path):
@@ -378,11 +393,9 @@ def test_parts_of_an_amount_are_warned_of(tmp_path):
 
     project, found = draft(tmp_path, rows, "total")
 
-    warning = (
-        "fare, tip: together enough to tell total nearly exactly; if they are known only afterwards"
-    )
-    assert warning in "\n".join(found.findings)
-    assert f"# {warning}" in found.text
+    warning = comments_on(found, "fare")
+    assert_message(warning, "fare, tip: ", "total", "`features`")
+    assert warning.removeprefix("# ") in found.findings
     assert set(project.features.numeric) == {"fare", "tip", "age"}
 
 
@@ -398,18 +411,12 @@ def test_what_is_filled_in_after_the_outcome_is_warned_of(tmp_path):
 
     found = draft(tmp_path, rows, "damage")[1]
 
-    assert "costs: 0 or empty in most rows, and telling of damage in the others" in found.text
+    assert_message(comments_on(found, "costs"), "damage", "`features`")
 
 
-@pytest.mark.parametrize(
-    ("others", "told"),
-    [
-        (0, "# reason is left out: tells mood already"),
-        (27, "reason: empty or not, which alone tells much of mood; if it is known"),
-    ],
-)
+@pytest.mark.parametrize(("others", "is_feature"), [(0, False), (27, True)])
 def test_a_reason_is_left_out_if_one_outcome_alone_has_it_and_else_warned_of(
-    tmp_path, others, told
+    tmp_path, others, is_feature
 ):
     moods = ["bad" if place % 3 else ("good", "mixed")[place % 2] for place in range(400)]
     rows = [
@@ -421,7 +428,10 @@ def test_a_reason_is_left_out_if_one_outcome_alone_has_it_and_else_warned_of(
         for place, (row, mood) in enumerate(zip(PATIENTS, moods, strict=True))
     ]
 
-    assert told in draft(tmp_path, rows, "mood")[1].text
+    project, found = draft(tmp_path, rows, "mood")
+
+    assert ("reason" in project.features.names) == is_feature
+    assert_message(comments_on(found, "reason"), "mood")
 
 
 def test_a_rare_class_whose_few_rows_lack_nothing_is_no_reason_to_warn(tmp_path):
@@ -430,7 +440,7 @@ def test_a_rare_class_whose_few_rows_lack_nothing_is_no_reason_to_warn(tmp_path)
         for place in range(5000)
     ]
 
-    assert "age: empty or not" not in draft(tmp_path, rows, "fraud")[1].text
+    assert not comments_on(draft(tmp_path, rows, "fraud")[1], "age")
 
 
 def test_a_logarithm_of_the_amount_is_a_copy(tmp_path):
@@ -440,7 +450,7 @@ def test_a_logarithm_of_the_amount_is_a_copy(tmp_path):
         for weight in [float(row["weight, kg"].replace(",", ".")) + DICE.random()]
     ]
 
-    assert "logwage is left out: tells wage already" in draft(tmp_path, rows, "wage")[1].text
+    assert_left_out(*draft(tmp_path, rows, "wage"), "logwage", " wage")
 
 
 def test_a_header_with_a_line_break_stays_in_its_comment(tmp_path):
@@ -458,9 +468,9 @@ def test_many_classes_are_learned_if_each_has_enough_rows(tmp_path):
 
     project, found = draft(tmp_path, rows, "kind")
 
-    assert "target: kind, 60 classes" in found.findings
+    assert_message(findings_on(found, "kind"), 60)
     assert project.estimator.class_ == "sklearn.linear_model.LogisticRegression"
-    with pytest.raises(TargetError, match=r"too many classes for 300 rows \(50 at most\)"):
+    with raises(TargetError, "TooManyClasses", 300, 50):
         draft(tmp_path, rows[:300], "kind")
 
 

@@ -6,6 +6,7 @@ from sluice_components.project.config import Source
 from sluice_components.table.file import TableFile
 from sluice_components.table.format import TableFormat
 from sluice_components.table.profile import profile_table
+from support.messages import assert_message
 
 
 def test_a_series_is_looked_for_once(tmp_path, monkeypatch):
@@ -18,4 +19,5 @@ def test_a_series_is_looked_for_once(tmp_path, monkeypatch):
     text = draft_project("cars", Source(path="cars.csv"), profile, "price").text
 
     assert found == [False]
-    assert "year: a number, not the time of the rows, because the rows are no series" in text
+    (comment,) = (line for line in text.splitlines() if line.startswith("# year"))
+    assert_message(comment)

@@ -11,6 +11,7 @@ from sluice_components.ingest.stage import build_table
 from sluice_components.project.config import Source
 from support.data.tables import contract
 from support.data.workbooks import workbook
+from support.messages import raises
 
 TABLE = b"n,x\n1,oak\n2,elm\n"
 SHEET = workbook([["n", "x"], [1, "oak"]])
@@ -32,28 +33,56 @@ def archive(content, flags=0, method=0):
 
 
 REFUSED = {
-    "t:4: a quote is opened": (TABLE + b'3,"ash\n4,fir\n', {}),
-    "t:5: a quote is opened": (TABLE + b'3,ash\n"4,fir\n5,yew', {}),
-    "t:4: this line has 1 fields": (TABLE + b"1", {}),
-    "t:3: this line has 3 fields": (b"n x\n1 oak\n2 red elm\n", {"separator": " "}),
-    "t:3: unexpected end": (b'n x\n1 oak\n2 "red\n', {"separator": " "}),
-    "columns but no rows": (b"n,x", {}),
-    "zeros stand in place": (TABLE * 20_000 + b"3,a" + bytes(99), {}),
-    "character NUL": (TABLE + b"3,a\0sh\n", {}),
-    "only a part of the file is UTF-8": ("x\nFöhre\n".encode() + b"L\xe4rche\n", {}),
-    "UTF-8; save it again": (("x\n" + "Föhre\n" * 600).encode() + b"L\xe4rche\n", {}),
-    "t:3: this line has 4 fields": (b"n,x\r1,oak\r2,a,b,c\r3,elm\r", {}),
-    "not whole": (gzip.compress(TABLE, compresslevel=0)[:-10], {}),
-    "has a password": (archive(TABLE, flags=1), {}),
-    "by a method": (archive(TABLE, method=9), {}),
-    "packed Excel file": (archive(SHEET), {}),
-    "t:1: not JSON": (b'# trees\n{"n": 1, "x": "oak"}\n{"n": 2, "x": "elm"}\n', {}),
-    "a web page": (b"<!-- login --><HTML>", {}),
-    "correct `skip`": (TABLE, {"skip": 9}),
-    "correct `header`": (SHEET, {"header": ["n", "x", "y"]}),
-    "if that is 40000": ("n;x\n1;40.000 €\n".encode(), {"kind": "integer"}),
-    "if that is 1250": (b"n;x\n1;1,250 %\n", {"kind": "float"}),
-    "1958 or 2058.*last_year": (b"x\n25/04/88\n25/04/58\n", {"kind": "timestamp"}),
+    "open-quote": (TABLE + b'3,"ash\n4,fir\n', {}, "UnclosedQuote", "t:4: "),
+    "open-quote-first": (TABLE + b'3,ash\n"4,fir\n5,yew', {}, "UnclosedQuote", "t:5: "),
+    "short-line": (TABLE + b"1", {}, "FieldCountMismatch", "t:4: ", " 1"),
+    "blanks-long-line": (
+        b"n x\n1 oak\n2 red elm\n",
+        {"separator": " "},
+        "InvalidDelimitedText",
+        "t:3: ",
+        " 3",
+    ),
+    "blanks-open-quote": (
+        b'n x\n1 oak\n2 "red\n',
+        {"separator": " "},
+        "InvalidDelimitedText",
+        "t:3: unexpected end",
+    ),
+    "header-only": (b"n,x", {}, "NoRows"),
+    "trailing-zeros": (TABLE * 20_000 + b"3,a" + bytes(99), {}, "IncompleteFile"),
+    "nul": (TABLE + b"3,a\0sh\n", {}, "NotATable", "NUL"),
+    "latin-early": ("x\nFöhre\n".encode() + b"L\xe4rche\n", {}, "MixedEncoding", "UTF-8"),
+    "latin-late": (
+        ("x\n" + "Föhre\n" * 600).encode() + b"L\xe4rche\n",
+        {},
+        "MixedEncoding",
+        "UTF-8",
+    ),
+    "cr-long-line": (b"n,x\r1,oak\r2,a,b,c\r3,elm\r", {}, "FieldCountMismatch", "t:3: ", " 4"),
+    "truncated-gzip": (gzip.compress(TABLE, compresslevel=0)[:-10], {}, "CorruptFile"),
+    "encrypted-zip": (archive(TABLE, flags=1), {}, "PasswordProtected"),
+    "deflate64": (archive(TABLE, method=9), {}, "UnsupportedCompression"),
+    "zipped-workbook": (archive(SHEET), {}, "UnsupportedCompression", "Excel"),
+    "json-comment": (
+        b'# trees\n{"n": 1, "x": "oak"}\n{"n": 2, "x": "elm"}\n',
+        {},
+        "InvalidJson",
+        "t:1: ",
+    ),
+    "html": (b"<!-- login --><HTML>", {}, "NotATable"),
+    "skip": (TABLE, {"skip": 9}, "SkipBeyondTable", "`skip`"),
+    "header": (SHEET, {"header": ["n", "x", "y"]}, "HeaderMismatch", "`header`"),
+    "euros": ("n;x\n1;40.000 €\n".encode(), {"kind": "integer"}, "ColumnTypeMismatch", 40000),
+    "percent": (b"n;x\n1;1,250 %\n", {"kind": "float"}, "ColumnTypeMismatch", 1250),
+    "short-year": (
+        b"x\n25/04/88\n25/04/58\n",
+        {"kind": "timestamp"},
+        "AmbiguousYear",
+        1958,
+        2058,
+        "last_year",
+    ),
 }
 READ = {
     "a stray byte in another column": ("x,note\nFöhre,".encode() + b"L\xe4rche\n", {}),
@@ -66,10 +95,11 @@ READ = {
 }
 
 
-@pytest.mark.parametrize("words", REFUSED)
-def test_a_refusal_names_its_cause(tmp_path, words):
-    content, stated = REFUSED[words]
-    with pytest.raises(DataError, match=words):
+@pytest.mark.parametrize("case", REFUSED)
+def test_a_refusal_names_its_cause(tmp_path, case):
+    content, stated, code, *names = REFUSED[case]
+    # Arrow adds a row number to its text if it reads with one thread.
+    with raises(DataError, code, *names, mask=["In CSV column.*"]):
         read(tmp_path, content, **stated)
 
 
@@ -98,7 +128,7 @@ def test_backups_and_locks_in_a_folder_are_no_data(tmp_path, name):
 
 def test_a_download_under_way_is_not_taken_for_whole(tmp_path):
     (tmp_path / "u.csv.part").write_bytes(TABLE[:-2])
-    with pytest.raises(DataError, match="part: by its name this file is still being written"):
+    with raises(DataError, "IncompleteFile", "u.csv.part: "):
         read(tmp_path, TABLE)
 
 

@@ -12,6 +12,7 @@ from sluice_components.ingest.stage import ingest
 from sluice_components.project.config import Source
 from support.data.tables import contract
 from support.ledger.postgres_server import postgres
+from support.messages import assert_message, raises
 from support.serving.process import free_ports
 
 SHOP = """
@@ -27,6 +28,8 @@ create table nothing (id int);
 create role reader login password 'p@ss/word';
 grant select on all tables in schema public to reader;
 """
+VOLATILE = (r"ledger_\d+", r"connection failed: [^;]*", r"LINE 1: [^;]*")
+"""The name of the test database, and driver texts that include a port or a cursor name."""
 
 
 @pytest.fixture(scope="module")
@@ -87,29 +90,30 @@ def test_a_changed_table_has_another_digest(shop):
 
 
 @pytest.mark.parametrize(
-    ("query", "said"),
+    ("query", "code", "names"),
     [
-        ("nothing", "there are no rows"),
-        ("order", 'the query fails: relation "order" does not exist .*; correct `query`'),
-        ("select 1 as a, 2 as a", "the query gives two columns 'a'; .* `as`"),
-        (None, "name a table .* in `query`; there are the tables nothing, orders"),
+        ("nothing", "NoRows", ()),
+        ("order", "QueryFailed", ('relation "order" does not exist', "`query`")),
+        ("select 1 as a, 2 as a", "DuplicateColumn", ("'a'", "`as`")),
+        (None, "MissingQuery", ("`query`", "nothing, orders")),
     ],
 )
-def test_a_query_without_a_table_says_what_to_do(shop, query, said):
-    with pytest.raises(SourceError, match=rf"^postgresql://127\.0\.0\.1:\d+/ledger_\d+: {said}"):
+def test_a_query_without_a_table_says_what_to_do(shop, query, code, names):
+    with raises(SourceError, code, *names, mask=VOLATILE) as refused:
         rows(Source(path=shop, query=query), "id")
+    refused.match(r"^postgresql://127\.0\.0\.1:\d+/ledger_\d+: ")
 
 
 @pytest.mark.parametrize(
-    ("query", "said"),
+    ("query", "names"),
     [
-        ("select note::int as note from orders", r"InvalidTextRepresentation 22P02 \(what"),
-        ("select mail from orders", 'column "mail" does not exist; correct `query`'),
+        ("select note::int as note from orders", ("InvalidTextRepresentation 22P02",)),
+        ("select mail from orders", ('column "mail" does not exist', "`query`")),
     ],
 )
-def test_a_failed_query_is_told_without_personal_values(shop, tmp_path, query, said):
+def test_a_failed_query_is_told_without_personal_values(shop, tmp_path, query, names):
     columns = contract(note={"type": "string", "personal": True}).columns
-    with pytest.raises(SourceError, match=f"the query fails: {said}") as refused:
+    with raises(SourceError, "QueryFailed", *names, mask=VOLATILE) as refused:
         ingest(Source(path=shop, query=query), [], columns, base="", raw=tmp_path / "raw")
     assert "a%b" not in str(refused.value)
 
@@ -119,25 +123,25 @@ def test_a_text_that_sqlite_cannot_read_is_told_without_it(tmp_path):
         connection.execute("create table people (name text)")
         connection.execute("insert into people values (cast(x'416e6eff' as text))")
     source = Source(path="shop.db", query="people")
-    with pytest.raises(SourceError, match="'name' with text 'Ann") as refused:
+    with raises(SourceError, "QueryFailed", "'name' with text 'Ann") as refused:
         read_source(tmp_path, source, ["name"])
-    assert "the query fails: OperationalError (what" in refused.value.without_data
+    assert_message(refused.value.without_data, "OperationalError")
     assert "Ann" not in refused.value.without_data
 
 
 def test_a_wrong_or_missing_password_names_the_variable(shop, monkeypatch):
     source = Source(path=shop, query="orders")
     monkeypatch.delenv("SHOP_PASSWORD_FILE")
-    with pytest.raises(SecretError, match="SHOP_PASSWORD is not set"):
+    with raises(SecretError, "MissingVariable", "SHOP_PASSWORD"):
         rows(source, "id")
     monkeypatch.setenv("SHOP_PASSWORD", "sesame")
-    with pytest.raises(SourceError, match=r"refuses the login: .*; correct .* variable") as refused:
+    with raises(SourceError, "AuthenticationFailed", mask=VOLATILE) as refused:
         rows(source, "id")
     assert "sesame" not in str(refused.value)
 
 
 def test_a_database_that_is_away_is_named():
-    with pytest.raises(StoreUnavailableError, match=r"the database does not answer: .*refused"):
+    with raises(StoreUnavailableError, "DatabaseUnavailable", "refused", mask=VOLATILE):
         rows(
             Source(path=f"postgres://reader@127.0.0.1:{free_ports(1)[0]}/shop", query="orders"),
             "id",
@@ -147,29 +151,29 @@ def test_a_database_that_is_away_is_named():
 def test_rows_are_limited(shop):
     query = "select * from generate_series(1, 100000) id"
     source = Source(path=shop, query=query, max_unpacked=10**5)
-    with pytest.raises(SourceError, match=r"take \d+ KiB or more, and 97\.7 KiB .* `max_"):
+    with raises(SourceError, "SizeLimitExceeded", "97.7 KiB", "`max_unpacked", mask=VOLATILE):
         rows(source, "id")
 
 
 @pytest.mark.parametrize("path", ["shop.db", "sqlite:///shop.db"])
 def test_an_sqlite_file_is_read_and_never_made(tmp_path, path):
     source = Source(path=path, query="orders")
-    with pytest.raises(SourceError, match=r"shop\.db: no such file"):
+    with raises(SourceError, "FileNotFound", "shop.db: "):
         read_source(tmp_path, source, ["id"])
     with sqlite3.connect(tmp_path / "shop.db") as connection:
         connection.execute("create table orders (id integer, plan text)")
         connection.execute("insert into orders values (1, 'pro')")
     assert read_source(tmp_path, source, ["plan"]).table["plan"].to_pylist() == ["pro"]
-    with pytest.raises(SourceError, match="an SQLite database; say with `query`"):
+    with raises(SourceError, "NotATable", "SQLite", "`query`"):
         read_source(tmp_path, Source(path=path), ["id"])
 
 
 def test_a_query_of_a_text_file_is_refused(tmp_path):
     (tmp_path / "shop.csv").write_text("id\n1\n")
-    with pytest.raises(SourceError, match="no SQLite database, and `query` is for databases"):
+    with raises(SourceError, "NotADatabase", "SQLite", "`query`"):
         read_source(tmp_path, Source(path="shop.csv", query="orders"), ["id"])
 
 
 def test_a_database_without_its_driver_says_what_to_install():
-    with pytest.raises(SourceError, match="needs the package MySQLdb; install it"):
+    with raises(SourceError, "MissingDatabaseDriver", "MySQLdb"):
         rows(Source(path="mysql://reader@127.0.0.1/shop", query="orders"), "id")

@@ -8,6 +8,7 @@ from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.ingest.stage import ingest_plain
 from sluice_components.project.config import Source
 from support.data.tables import csv_file
+from support.messages import raises
 
 FILES = ["trees.csv", "kinds.csv"]
 
@@ -35,7 +36,7 @@ def test_a_file_that_changes_after_the_step_fingerprint_is_refused(folder, name)
     content = fingerprint_plain(str(folder), FILES)
     assert count_rows(folder, content) == 1
     change(folder / name)
-    with pytest.raises(SourceError, match=f"{name}: the data have changed since this run began"):
+    with raises(SourceError, "SourceChanged", f"{name}: "):
         count_rows(folder, content)
 
 
@@ -44,7 +45,7 @@ def test_a_file_that_changes_during_a_local_run_is_left_to_the_next_one(folder, 
     with keep_snapshots():
         content_digests(folder, FILES)
         change(folder / name)
-        with pytest.raises(SourceError, match=f"{name}: the data have changed"):
+        with raises(SourceError, "SourceChanged", f"{name}: "):
             count_rows(folder)
     assert count_rows(folder) == 1
 
@@ -55,7 +56,7 @@ def test_files_that_were_away_at_first_are_read(folder):
 
 def test_a_file_that_comes_while_its_folder_is_read_is_named(folder):
     with (
-        pytest.raises(SourceError, match=r"woods\.csv: the file changed"),
+        raises(SourceError, "SourceChanged", "woods.csv: "),
         watch_files(folder, Source(path="*.csv")),
     ):
         csv_file(folder, "woods.csv", "kind,girth", "elm,2")

@@ -5,6 +5,7 @@ from sluice_components.errors import ContractError, JoinError, SourceError
 from sluice_components.ingest.stage import build_table, ingest
 from sluice_components.project.config import UNREADABLE, Join, Source
 from support.data.tables import contract, csv_file, parquet_file
+from support.messages import raises
 
 SOURCE = Source(path="people.csv")
 PLANS = Join(
@@ -98,7 +99,7 @@ def test_a_missing_key_matches_nothing_not_even_a_missing_key(folder):
 def test_a_right_side_that_repeats_a_key_is_refused_with_the_key(folder):
     csv_file(folder, "plans.csv", "plan,price", "a,1.5", "b,2.5", "b,3.5", "b,4")
 
-    with pytest.raises(JoinError, match=r"plans.csv: the key plan=b stands in more than one row"):
+    with raises(JoinError, "DuplicateJoinKey", "plans.csv: ", "plan=b"):
         table(folder, PLANS)
 
 
@@ -155,19 +156,19 @@ def test_a_joined_name_that_the_source_has_already_is_refused(folder):
     join = Join(source=Source(path="plans.csv"), on=("plan",), columns=("price",), rename={})
     csv_file(folder, "people.csv", "plan,age,price", "a,1,1")
 
-    with pytest.raises(JoinError, match=r"'price' is in people.csv already; give it a new name"):
+    with raises(JoinError, "JoinColumnConflict", "'price'", "people.csv"):
         table(folder, join, schema=contract(age="integer", price="float"))
 
 
 def test_an_absent_key_on_the_right_is_named_with_its_file(folder):
     csv_file(folder, "plans.csv", "plan_name,price", "a,1")
 
-    with pytest.raises(SourceError, match=r"plans.csv: there is no column 'plan'; did you mean"):
+    with raises(SourceError, "UnknownColumn", "plans.csv: ", "'plan'", "'plan_name'"):
         table(folder, PLANS)
 
 
 def test_a_column_of_the_wrong_type_is_named_with_its_file(folder):
     schema = contract(age="integer", town="float", plan="string")
 
-    with pytest.raises(ContractError, match=r"people.csv: the column 'town' is not of type float"):
+    with raises(ContractError, "ColumnTypeMismatch", "people.csv: ", "'town'", "float"):
         table(folder, schema=schema)

@@ -9,6 +9,7 @@ from sluice_components.ingest import memory
 from sluice_components.ingest.stage import ingest
 from sluice_components.project.config import Source
 from support.data.tables import contract, csv_file
+from support.messages import raises
 
 VERSION_1 = ("memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file")
 
@@ -18,10 +19,10 @@ def test_a_table_that_cannot_fit_is_refused_at_once(tmp_path, monkeypatch):
     columns = contract(age="integer", left="boolean").columns
     monkeypatch.setattr(memory, "find_free_memory", lambda: 100_000)
 
-    with pytest.raises(SourceError, match="about 2,001 rows of 2 columns take 156 KiB") as no:
+    names = ("2,001", " 2", "156 KiB", "97.7 KiB", "`schema`")
+    with raises(SourceError, "InsufficientMemory", *names):
         ingest(Source(path="in.csv"), [], columns, base=tmp_path, raw=tmp_path / "raw")
 
-    assert "97.7 KiB are free; take columns out of `schema`" in str(no.value)
     assert not (tmp_path / "raw").exists()
 
 

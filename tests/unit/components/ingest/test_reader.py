@@ -6,6 +6,7 @@ from sluice_components.errors import SourceError
 from sluice_components.ingest.reader import column_names, read_source
 from sluice_components.project.config import Source
 from support.data.tables import csv_file, parquet_file
+from support.messages import assert_message, raises
 
 ROWS = ("age,plan,town", "30,basic,Ulm", "41,family,Bonn")
 
@@ -67,23 +68,24 @@ def test_a_byte_order_mark_is_not_part_of_the_first_name(tmp_path):
     assert column_names(tmp_path, Source(path="a.csv")) == ("age",)
 
 
-def refused(folder, path, *columns, **more):
+def refused(folder, path, *columns, code, **more):
     with pytest.raises(SourceError) as error:
         read(folder, path, *columns, **more)
+    assert error.value.code == code
     message = str(error.value)
     assert message.startswith(str(folder / path))
     return message
 
 
 def test_a_file_that_is_not_there_is_named(tmp_path):
-    assert "no such file" in refused(tmp_path, "a.csv", "age")
+    assert_message(refused(tmp_path, "a.csv", "age", code="FileNotFound"))
 
 
 @pytest.mark.parametrize("name", ["a.csv", "a.parquet", "a.csv.gz", "a.csv.zip"])
 def test_an_empty_file_is_refused(tmp_path, name):
     (tmp_path / name).touch()
 
-    assert "the file is empty; write it again, or name another" in refused(tmp_path, name, "age")
+    assert_message(refused(tmp_path, name, "age", code="EmptyFile"))
 
 
 @pytest.mark.parametrize("name", ["a.csv", "a.parquet"])
@@ -91,13 +93,13 @@ def test_a_file_without_rows_is_refused(tmp_path, name):
     csv_file(tmp_path, "a.csv", "age")
     parquet_file(tmp_path, "a.parquet", age=[])
 
-    assert "has columns but no rows; write the data into it again" in refused(tmp_path, name, "age")
+    assert_message(refused(tmp_path, name, "age", code="NoRows"))
 
 
 def test_a_file_of_blank_lines_is_refused(tmp_path):
     csv_file(tmp_path, "a.csv", "", "")
 
-    assert "nothing but blank lines" in refused(tmp_path, "a.csv", "age")
+    assert_message(refused(tmp_path, "a.csv", "age", code="EmptyFile"))
 
 
 def test_a_corrupt_parquet_file_is_refused(tmp_path):
@@ -105,7 +107,7 @@ def test_a_corrupt_parquet_file_is_refused(tmp_path):
     whole = file.read_bytes()
     file.write_bytes(whole[: len(whole) // 2])
 
-    assert "cannot be read as a Parquet file" in refused(tmp_path, "a.parquet", "age")
+    assert_message(refused(tmp_path, "a.parquet", "age", code="CorruptFile"), "Parquet")
 
 
 def test_a_parquet_file_with_damaged_pages_is_refused(tmp_path):
@@ -114,15 +116,15 @@ def test_a_parquet_file_with_damaged_pages_is_refused(tmp_path):
     whole[4:200] = bytes(196)
     file.write_bytes(whole)
 
-    assert "cannot be read as a Parquet file" in refused(tmp_path, "a.parquet", "age")
+    assert_message(refused(tmp_path, "a.parquet", "age", code="CorruptFile"), "Parquet")
 
 
 def test_the_content_counts_and_not_the_suffix_unless_a_format_is_stated(tmp_path):
     csv_file(tmp_path, "a.parquet", *ROWS)
 
     assert read(tmp_path, "a.parquet", "age") == {"age": ["30", "41"]}
-    message = refused(tmp_path, "a.parquet", "age", format="parquet")
-    assert "cannot be read as a Parquet file" in message
+    message = refused(tmp_path, "a.parquet", "age", code="CorruptFile", format="parquet")
+    assert_message(message, "Parquet")
 
 
 def test_a_folder_and_a_pattern_are_one_table(tmp_path):
@@ -133,7 +135,7 @@ def test_a_folder_and_a_pattern_are_one_table(tmp_path):
     assert read(tmp_path, "days", "age", format="csv") == {"age": ["30", "41"]}
     assert read(tmp_path, "days/*.csv", "age") == {"age": ["30", "41"]}
     assert read(tmp_path, "days/2*.csv", "age") == {"age": ["41"]}
-    assert "no file is there" in refused(tmp_path, "days/3*.csv", "age")
+    assert_message(refused(tmp_path, "days/3*.csv", "age", code="FileNotFound"))
 
 
 @pytest.mark.parametrize("name", ["a.csv.gz", "a.csv.zip"])
@@ -148,15 +150,15 @@ def test_an_archive_of_two_files_is_refused(tmp_path):
         archive.writestr("a.csv", "age\n1\n")
         archive.writestr("b.csv", "age\n2\n")
 
-    assert "must hold one file; it holds 2" in refused(tmp_path, "a.csv.zip", "age")
+    assert_message(refused(tmp_path, "a.csv.zip", "age", code="AmbiguousArchive"), " 2")
 
 
 def test_a_row_with_too_many_fields_is_named_by_its_number(tmp_path):
     csv_file(tmp_path, "a.csv", *ROWS, "1,2,3,4")
 
-    message = refused(tmp_path, "a.csv", "age")
+    message = refused(tmp_path, "a.csv", "age", code="FieldCountMismatch")
 
-    assert "a.csv:4: this line has 4 fields, and the others have 3: '1,2,3,4'" in message
+    assert_message(message, "a.csv:4: ", " 4", " 3", "'1,2,3,4'")
 
 
 def test_text_of_another_encoding_is_read_in_it(tmp_path):
@@ -170,8 +172,8 @@ def test_an_absent_column_is_named_with_the_nearest_one(tmp_path, name):
     csv_file(tmp_path, "a.csv", *ROWS)
     parquet_file(tmp_path, "a.parquet", age=[1], plan=["x"], town=["y"])
 
-    assert "no column 'pln'; did you mean 'plan'?" in refused(tmp_path, name, "age", "pln")
-    assert "no column 'zip'; its columns are age, plan, town" in refused(tmp_path, name, "zip")
+    assert_message(refused(tmp_path, name, "age", "pln", code="UnknownColumn"), "'pln'", "'plan'")
+    assert_message(refused(tmp_path, name, "zip", code="UnknownColumn"), "'zip'", "age, plan, town")
 
 
 def test_another_separator_is_recognised(tmp_path):
@@ -179,13 +181,14 @@ def test_another_separator_is_recognised(tmp_path):
 
     assert read(tmp_path, "a.csv", "plan") == {"plan": ["basic"]}
     assert read(tmp_path, "a.csv", "plan", separator=";") == {"plan": ["basic"]}
-    assert "did you mean 'age;plan'" in refused(tmp_path, "a.csv", "plan", separator="|")
+    message = refused(tmp_path, "a.csv", "plan", code="UnknownColumn", separator="|")
+    assert_message(message, "'age;plan'")
 
 
 def test_a_column_that_stands_twice_in_the_header_is_refused(tmp_path):
     csv_file(tmp_path, "a.csv", "age,age", "1,2")
 
-    assert "'age' stands twice in the header" in refused(tmp_path, "a.csv", "age")
+    assert_message(refused(tmp_path, "a.csv", "age", code="DuplicateColumn"), "'age'")
 
 
 def repeated(folder, name, rows):
@@ -200,23 +203,20 @@ def repeated(folder, name, rows):
 @pytest.mark.parametrize("name", ["a.csv.gz", "a.csv.zip"])
 def test_an_archive_that_grows_past_its_limit_is_refused_by_name_size_and_setting(tmp_path, name):
     repeated(tmp_path, name, rows=50_000)
-    with pytest.raises(SourceError) as refused:
+    names = (tmp_path / name, "439 KiB", "97.7 KiB", "`max_unpacked: 879KiB`")
+    with raises(SourceError, "SizeLimitExceeded", *names):
         read(tmp_path, name, "age", max_unpacked="100KB")
-    assert str(refused.value) == (
-        f"{tmp_path / name}: unpacked it has 439 KiB or more, and 97.7 KiB are allowed; if that is "
-        "right, state `max_unpacked: 879KiB` for this source"
-    )
     assert len(read(tmp_path, name, "age", max_unpacked="879KiB")["age"]) == 50_000
 
 
 def test_a_table_of_one_value_repeated_is_refused_by_its_rows(tmp_path):
     parquet_file(tmp_path, "a.parquet", age=[1] * 100_000)
-    with pytest.raises(SourceError, match="unpacked it has 781 KiB or more"):
+    with raises(SourceError, "SizeLimitExceeded", "781 KiB"):
         read(tmp_path, "a.parquet", "age", max_unpacked="500KB")
 
 
 def test_an_archive_that_understates_its_size_is_read_no_further_than_its_limit(tmp_path):
     whole = gzip.compress(b"age\n" + b"30\n" * 100_000)
     (tmp_path / "a.csv.gz").write_bytes(whole + gzip.compress(b"31\n"))  # the end tells of 3 bytes
-    with pytest.raises(SourceError, match=r"or more, and 97\.7 KiB are allowed"):
+    with raises(SourceError, "SizeLimitExceeded", "97.7 KiB", mask=[r"[\d.]+ ?[KM]iB"]):
         read(tmp_path, "a.csv.gz", "age", max_unpacked="100KB")

@@ -13,9 +13,12 @@ from sluice_components.ingest.fingerprint import content_digests, fingerprint_pl
 from sluice_components.ingest.reader import column_names, read_source
 from sluice_components.ingest.source_file import find_files
 from sluice_components.project.config import Source
+from support.messages import raises
 from support.servers.object_store import object_store
 
 CSV = b"day,late\nmonday,3\ntuesday,5\n"
+SDK_TEXT = r"When .*"
+"""The text of the AWS SDK, which may include a request ID or a duration."""
 
 
 @pytest.fixture(scope="module")
@@ -80,31 +83,32 @@ def test_a_part_of_an_object_is_no_damage_where_the_store_sums_up_the_whole(stor
 
 
 def test_an_object_that_is_not_there_is_named(store):
-    with pytest.raises(SourceError, match=r"s3://raw/nothing\.csv: no such file; .* s3://"):
+    with raises(SourceError, "FileNotFound", "s3://raw/nothing.csv: ", " s3://"):
         column_names("s3://raw", Source(path="nothing.csv"))
 
 
 def test_an_empty_object_is_named(store):
     store.put("raw", "empty.csv", b"")
-    with pytest.raises(SourceError, match=r"s3://raw/empty\.csv: the file is empty"):
+    with raises(SourceError, "EmptyFile", "s3://raw/empty.csv: "):
         column_names("s3://raw", Source(path="empty.csv"))
 
 
 def test_a_wrong_key_says_which_variables_to_check(store, monkeypatch):
     store.put("raw", "week.csv", CSV)
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "another")
-    with pytest.raises(SourceError, match=r"s3://raw/week\.csv: .*check AWS_ENDPOINT_URL"):
+    names = ("s3://raw/week.csv: ", "AWS_ENDPOINT_URL")
+    with raises(SourceError, "ObjectStoreUnavailable", *names, mask=[SDK_TEXT]):
         column_names("s3://raw", Source(path="week.csv"))
 
 
 def test_a_store_that_is_away_says_so(store, monkeypatch):
     monkeypatch.setenv("AWS_ENDPOINT_URL", "http://127.0.0.1:1")
-    with pytest.raises(SourceError, match=r"s3://raw/week\.csv: the object store does not answer"):
+    with raises(SourceError, "ObjectStoreUnavailable", "s3://raw/week.csv: ", mask=[SDK_TEXT]):
         column_names("s3://raw", Source(path="week.csv"))
 
 
 def test_a_store_of_another_kind_is_refused(tmp_path):
-    with pytest.raises(SourceError, match=r"gs://raw/week\.csv: only files, s3://"):
+    with raises(SourceError, "UnsupportedScheme", "gs://raw/week.csv: ", "s3://"):
         column_names(tmp_path, Source(path="gs://raw/week.csv"))
 
 

@@ -11,6 +11,7 @@ from sluice_components.ingest import web
 from sluice_components.ingest.http_client import HttpClient
 from sluice_components.ingest.reader import read_source
 from sluice_components.project.config import Source
+from support.messages import raises
 
 JSON = {"content-type": "application/json"}
 
@@ -92,9 +93,8 @@ def test_pages_are_followed_by_header_by_address_and_by_cursor(server):
     assert ages(first) == [4, 5]
     first = server.lay("/c?n=1", {"meta": {"next_cursor": "x y"}, "data": {"items": people(6)}})
     server.lay("/c?n=1&after=x+y", {"meta": {"next_cursor": ""}, "data": {"items": people(7)}})
-    with pytest.raises(
-        SourceError, match=r"\(`meta.next_cursor` is 'x y'\); .* `pages: "
-    ) as refused:
+    names = ("`meta.next_cursor`", "'x y'", "`pages: ")
+    with raises(SourceError, "MissingPagination", *names) as refused:
         ages(first)
     assert "x y" not in refused.value.without_data
     assert ages(first, pages={"next": "meta.next_cursor", "parameter": "after"}) == [6, 7]
@@ -106,7 +106,7 @@ def test_numbered_pages_end_with_one_that_is_empty_or_absent(server, ending):
     server.lay("/a?offset=2", {"total": 3, "rows": people(3)})
     server.lay("/a?offset=4", {"total": 3, "rows": ending[1]}, ending[0])
     assert ages(first, pages={"parameter": "offset", "step": 2}) == [1, 2, 3]
-    with pytest.raises(SourceError, match="these are 2 rows, and `total` says 3; say with"):
+    with raises(SourceError, "MissingPagination", " 2", "`total`", " 3"):
         ages(first)
     assert ages(first, pages={}) == [1, 2]
 
@@ -120,7 +120,7 @@ def test_a_cursor_that_stays_leads_on_or_to_the_end(server):
     assert ages(first, pages=cursor) == [1, 2, 3, 4]
     server.lay("/b?mark=0", {"next": "x", "docs": people(1)})
     server.lay("/b?mark=x", {"next": "0", "docs": people(2)})
-    with pytest.raises(SourceError, match="leads back to a page before it"):
+    with raises(SourceError, "PaginationLoop"):
         ages(f"{server.url}/b?mark=0", pages=cursor)
 
 
@@ -129,7 +129,7 @@ def test_the_last_of_numbered_pages_may_come_again_and_again(server):
         server.lay(f"/a?p={page}", {"total": 5, "rows": people(*numbers)})
         server.lay(f"/b?p={page}", {"total": 9, "rows": people(*numbers)})
     assert ages(f"{server.url}/a?p=1", pages={"parameter": "p"}) == [1, 2, 3, 4, 5]
-    with pytest.raises(SourceError, match="same rows as the one before"):
+    with raises(SourceError, "RepeatedPage"):
         ages(f"{server.url}/b?p=1", pages={"parameter": "p"})
 
 
@@ -147,10 +147,10 @@ def test_a_server_that_is_busy_or_breaks_off_is_asked_again(server, tmp_path):
 
 def test_a_server_that_stays_busy_is_named(server, tmp_path):
     client = HttpClient(Source(path=server.lay("/a", b"", 503)), sleep=lambda _: None)
-    with pytest.raises(StoreUnavailableError, match="it answers 503 Service Unavailable"):
+    with raises(StoreUnavailableError, "ServerUnavailable", "503 Service Unavailable"):
         client.download(client.address, tmp_path / "a")
     server.lay("/b", b"", 429, retry_after="7200")
-    with pytest.raises(SourceError, match=r"wants to be asked again in 7,200 s"):
+    with raises(SourceError, "RetryAfterTooLong", "7,200"):
         client.download(f"{server.url}/b", tmp_path / "a")
 
 
@@ -159,7 +159,7 @@ def test_an_answer_that_is_broken_is_told_without_what_it_holds(server, tmp_path
     client = HttpClient(
         Source(path=server.lay("/a", b"Ulm;31\r\n", **header)), sleep=lambda _: None
     )
-    with pytest.raises(StoreUnavailableError, match="the server does not help") as refused:
+    with raises(StoreUnavailableError, "ServerUnavailable") as refused:
         client.download(client.address, tmp_path / "a")
     assert "Ulm" not in str(refused.value)
 
@@ -177,19 +177,19 @@ def test_no_other_server_is_told_a_key(server, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("body", "keys", "said"),
+    ("body", "keys", "code", "names"),
     [
-        (b"<!DOCTYPE html><p>Sign in", {}, "a web page; a download may have needed a login"),
-        ([], {}, "there are no rows"),
-        ({"a": people(1), "b": people(2)}, {}, "several lists; .*: `rows: a` or `rows: b`"),
-        ({"a": 1}, {"rows": "a"}, "`a` of the answer is no list of objects; correct `rows`"),
-        (b"age\n1\n", {"rows": "a"}, "no JSON document, so `rows` and `pages` say nothing"),
-        ({"next": "/a", "a": people(1)}, {}, "leads back to a page before it"),
-        (people(1), {"pages": {"parameter": "p"}}, r"the address has no `p`; .* `\?p=1`"),
+        (b"<!DOCTYPE html><p>Sign in", {}, "NotATable", ()),
+        ([], {}, "NoRows", ()),
+        ({"a": people(1), "b": people(2)}, {}, "AmbiguousRows", ("`rows: a`", "`rows: b`")),
+        ({"a": 1}, {"rows": "a"}, "InvalidRowsPath", ("`a`", "`rows`")),
+        (b"age\n1\n", {"rows": "a"}, "ResponseNotJson", ("`rows`", "`pages`")),
+        ({"next": "/a", "a": people(1)}, {}, "PaginationLoop", ()),
+        (people(1), {"pages": {"parameter": "p"}}, "MissingPageParameter", ("`p`", "`?p=1`")),
     ],
 )
-def test_an_answer_that_is_no_table_says_what_to_do(server, body, keys, said):
-    with pytest.raises(SourceError, match=said):
+def test_an_answer_that_is_no_table_says_what_to_do(server, body, keys, code, names):
+    with raises(SourceError, code, *names):
         ages(server.lay("/a", body), **keys)
 
 
@@ -198,16 +198,16 @@ def test_pages_without_an_end_are_refused(server, monkeypatch):
     first = server.lay("/a?p=1", people(1))
     for page in (2, 3, 4):
         server.lay(f"/a?p={page}", people(1 if page == 4 else page))
-    with pytest.raises(SourceError, match="page 3 is not the last one, and no more than 3"):
+    with raises(SourceError, "TooManyPages", " 3"):
         ages(first, pages={"parameter": "p"})
     server.lay("/b?p=1", people(1))
     server.lay("/b?p=2", people(1))
-    with pytest.raises(SourceError, match="same rows as the one before; correct `parameter`"):
+    with raises(SourceError, "RepeatedPage", "`parameter`"):
         ages(f"{server.url}/b?p=1", pages={"parameter": "p"})
 
 
 def test_a_refused_key_and_a_wrong_address_are_told_apart(server):
-    with pytest.raises(SourceError, match="401 Unauthorized; give it a key with `http_headers: "):
+    with raises(SourceError, "AuthenticationFailed", "401 Unauthorized", "`http_headers: "):
         ages(server.lay("/a", b"", 401))
-    with pytest.raises(SourceError, match="404 Not Found; correct the address"):
+    with raises(SourceError, "PageNotFound", "404 Not Found"):
         ages(f"{server.url}/b")

@@ -5,6 +5,7 @@ import yaml
 from sluice_components.errors import ProjectError
 from sluice_components.project.config import Checks
 from sluice_components.project.load import load_project
+from support.data.project_problems import assert_problem
 from support.data.project_texts import changed, write_project
 from support.house import snippets
 
@@ -28,16 +29,25 @@ def test_the_checks_of_the_page_are_accepted():
 
 
 @pytest.mark.parametrize(
-    ("text", "message"),
+    ("text", "problem"),
     [
-        ("{fairness: {accuracy: 0.1}}", "checks.fairness: there are no groups to compare"),
-        ("{fairness: {mean_error: 3}}", "classes have no mean error; limit `true_positive_rate`"),
-        ("{fairness: {minimum_rows: 30}}", "state a largest gap, such as `true_positive_rate"),
-        ("{baseline: {metric: r2}}", "checks.baseline.metric: a classification has no r2"),
-        ("{baselin: {}}", "did you mean 'baseline'?"),
+        ("{fairness: {accuracy: 0.1}}", ("NoProtectedColumns", "checks.fairness")),
+        (
+            "{fairness: {mean_error: 3}}",
+            ("MetricTaskMismatch", "checks.fairness.mean_error", "`true_positive_rate`"),
+        ),
+        (
+            "{fairness: {minimum_rows: 30}}",
+            ("MissingLimit", "checks.fairness", "`true_positive_rate"),
+        ),
+        (
+            "{baseline: {metric: r2}}",
+            ("MetricTaskMismatch", "checks.baseline.metric", "classification", "r2"),
+        ),
+        ("{baselin: {}}", ("UnknownField", "checks.baselin", "'baseline'")),
     ],
 )
-def test_a_mistake_is_told_with_its_key(tmp_path, text, message):
+def test_a_mistake_is_told_with_its_key(tmp_path, text, problem):
     with pytest.raises(ProjectError) as error:
         with_checks(tmp_path, text)
-    assert message in str(error.value)
+    assert_problem(error.value, *problem)

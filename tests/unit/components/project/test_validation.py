@@ -2,6 +2,7 @@ import pytest
 from sluice_components.errors import ProjectError
 from sluice_components.project.config import Task
 from sluice_components.project.load import load_project
+from support.data.project_problems import assert_problem
 from support.data.project_texts import changed, write_project
 
 LOGISTIC = "sklearn.linear_model.LogisticRegression"
@@ -13,101 +14,157 @@ JOIN = (
 def complaint(tmp_path, *changes):
     with pytest.raises(ProjectError) as error:
         load_project(write_project(tmp_path, changed(*changes)))
-    return str(error.value)
+    return error.value
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "message"),
+    ("old", "new", "problem"),
     [
         (
             "numeric: [age",
             "numeric: [agee",
-            "13:22: features.numeric[0]: 'agee' is not a column of the schema; did you mean 'age'?",
+            (
+                "UnknownColumn",
+                "features.numeric[0]",
+                "13:22: features.numeric[0]",
+                "'agee'",
+                "'age'",
+            ),
         ),
         (
             "column: months",
             "column: moths",
-            "11:10: target.column: 'moths' is not a column of the schema; did you mean 'months'?",
+            ("UnknownColumn", "target.column", "11:10: target.column", "'moths'", "'months'"),
         ),
-        ("numeric: [age", "numeric: [plan", "'plan' has type string in the schema; here it must"),
-        ("categorical: [plan]", "categorical: [plan, age, age]", "'age' is a feature already"),
+        (
+            "numeric: [age",
+            "numeric: [plan",
+            ("ColumnTypeMismatch", "features.numeric[0]", "'plan'", "string"),
+        ),
+        (
+            "categorical: [plan]",
+            "categorical: [plan, age, age]",
+            ("DuplicateFeature", "features.categorical[1]", "'age'"),
+        ),
         (
             "categorical: [plan]",
             "dates: [plan]",
-            "has type string in the schema; here it must be t",
+            ("ColumnTypeMismatch", "features.dates[0]", "string", "timestamp"),
         ),
-        ("categorical: [plan]", "text: [signed_up]", "features.text[0]: 'signed_up' has type time"),
-        ("numeric: [age", "numeric: [months", "'months' is what the model is to predict"),
-        ("above: 12, name: loyal", "name: loyal", "give `above` to make two classes of a number"),
+        (
+            "categorical: [plan]",
+            "text: [signed_up]",
+            ("ColumnTypeMismatch", "features.text[0]", "'signed_up'", "timestamp"),
+        ),
+        (
+            "numeric: [age",
+            "numeric: [months",
+            ("TargetIsFeature", "features.numeric[0]", "'months'"),
+        ),
         (
             "above: 12, name: loyal",
             "name: loyal",
-            "a regression has no roc_auc; take one of mean_absolute_error, ",
+            ("EstimatorTaskMismatch", "estimator.class", "`above`"),
         ),
-        ("above: 12,", "above: 12, task: regression,", "`above` makes two classes of the number"),
-        ("above: 12,", "above: 12, interval: 0.8,", "target.interval: classes have no interval"),
+        (
+            "above: 12, name: loyal",
+            "name: loyal",
+            (
+                "MetricTaskMismatch",
+                "acceptance[0].metric",
+                "regression",
+                "roc_auc",
+                "mean_absolute_error",
+            ),
+        ),
+        ("above: 12,", "above: 12, task: regression,", ("ConflictingFields", "target", "`above`")),
+        (
+            "above: 12,",
+            "above: 12, interval: 0.8,",
+            ("IntervalRequiresRegression", "target.interval"),
+        ),
         (
             "column: months, above: 12",
             "column: plan, task: regression",
-            "'plan' has type string in the schema; here it must be integer or float",
+            ("ColumnTypeMismatch", "target.column", "'plan'", "string", "integer", "float"),
         ),
-        ("metric: roc_auc", "metric: rocauc", "did you mean 'roc_auc'?"),
-        ("metric: roc_auc", "metric: r2", "a classification has no r2; take one of accuracy, "),
-        ("column: months", "column: plan", "'plan' has type string in the schema"),
-        ("name: loyal}", "name: age}", "'age' is a column of the schema already"),
-        ("time: signed_up", "time: signed", "12:1: time: 'signed' is not a column of the schema"),
-        ("time: signed_up", "time: age", "'age' has type integer in the schema; here it must be"),
+        (
+            "metric: roc_auc",
+            "metric: rocauc",
+            ("InvalidChoice", "acceptance[0].metric", "'roc_auc'?"),
+        ),
+        (
+            "metric: roc_auc",
+            "metric: r2",
+            ("MetricTaskMismatch", "acceptance[0].metric", "classification", "r2", "accuracy"),
+        ),
+        (
+            "column: months",
+            "column: plan",
+            ("ColumnTypeMismatch", "target.column", "'plan'", "string"),
+        ),
+        ("name: loyal}", "name: age}", ("DuplicateColumn", "target.name", "'age'")),
+        ("time: signed_up", "time: signed", ("UnknownColumn", "time", "12:1: time", "'signed'")),
+        ("time: signed_up", "time: age", ("ColumnTypeMismatch", "time", "'age'", "integer")),
         (
             "{method: temporal, holdout: 0.2, gap: 1d}",
             "{method: grouped, by: [plan, agee], holdout: 0.2}",
-            "split.by: 'agee' is not a column of the schema; did you mean 'age'?",
+            ("UnknownColumn", "split.by", "'agee'", "'age'"),
         ),
         (
             "{method: temporal, holdout: 0.2, gap: 1d}",
             "{method: grouped, by: months, holdout: 0.2}",
-            "split.by: 'months' is what the model is to predict",
+            ("TargetIsGroup", "split.by", "'months'"),
         ),
-        ("time: signed_up\n", "", "split.method: a temporal split needs the key 'time'"),
-        ("type: timestamp", "type: timestamp, nullable: true", "every row needs a time"),
-        ("name: age, type: integer, minimum: 0", "name: age, type: string, minimum: 0", "minimum"),
-        ("name: age, type", "name: plan, type", "'plan' is in the schema already; keep one"),
-        ("name: age, type", "name: reasons, type", "is a name that the quarantine uses"),
-        ("time: signed_up", "time: signed_up\nentity: [id]", "entity[0]: 'id' is not a column"),
-        ("time: signed_up", "time: signed_up\nslices: [regin]", "slices[0]: 'regin' is not a"),
-        ("time: signed_up", "time: signed_up\nprotected: [ag]", "did you mean 'age'?"),
+        ("time: signed_up\n", "", ("MissingTimeColumn", "split.method", "'time'")),
+        ("type: timestamp", "type: timestamp, nullable: true", ("NullableTime", "time")),
+        (
+            "name: age, type: integer, minimum: 0",
+            "name: age, type: string, minimum: 0",
+            ("UnsupportedConstraint", "schema[2].minimum"),
+        ),
+        ("name: age, type", "name: plan, type", ("DuplicateColumn", "schema[2].name", "'plan'")),
+        ("name: age, type", "name: reasons, type", ("ReservedName", "schema[2].name", "'reasons'")),
+        (
+            "time: signed_up",
+            "time: signed_up\nentity: [id]",
+            ("UnknownColumn", "entity[0]", "'id'"),
+        ),
+        (
+            "time: signed_up",
+            "time: signed_up\nslices: [regin]",
+            ("UnknownColumn", "slices[0]", "'regin'"),
+        ),
+        (
+            "time: signed_up",
+            "time: signed_up\nprotected: [ag]",
+            ("UnknownColumn", "protected[0]", "'age'"),
+        ),
     ],
 )
-def test_names_and_types_are_checked_between_sections(tmp_path, old, new, message):
-    assert message in complaint(tmp_path, (old, new))
+def test_names_and_types_are_checked_between_sections(tmp_path, old, new, problem):
+    assert_problem(complaint(tmp_path, (old, new)), *problem)
 
 
 @pytest.mark.parametrize(
-    ("rules", "message"),
+    ("rules", "problem"),
     [
-        (
-            "unique: [[plan, aeg]]",
-            "quality.unique[0]: 'aeg' is not a column of the schema; did you",
-        ),
-        (
-            "compare: [age]",
-            "quality.compare[0]: must compare a column with another or with a value",
-        ),
+        ("unique: [[plan, aeg]]", ("UnknownColumn", "quality.unique[0]", "'aeg'", "'age'")),
+        ("compare: [age]", ("InvalidComparison", "quality.compare[0]")),
         (
             "compare: [months >= agee]",
-            "'agee' is neither a column of the schema nor of type float; d",
+            ("InvalidOperand", "quality.compare[0]", "'agee'", "float", "'age'"),
         ),
-        ("compare: [plan != basic]", "write a text in quotes"),
-        ("compare: [plan > age]", "'plan' has type string, which has no order"),
-        ("compare: [age > signed_up]", "compare columns of one type"),
-        ("mean: {plan: [1, 2]}", "quality.mean.plan: 'plan' has type string in the schema"),
-        (
-            "mean: {age: [3, 2]}",
-            "must be the least and the greatest value allowed, such as [30, 50]",
-        ),
+        ("compare: [plan != basic]", ("InvalidOperand", "quality.compare[0]", "'basic'")),
+        ("compare: [plan > age]", ("UnorderedType", "quality.compare[0]", "'plan'", "string")),
+        ("compare: [age > signed_up]", ("ColumnTypeMismatch", "quality.compare[0]")),
+        ("mean: {plan: [1, 2]}", ("ColumnTypeMismatch", "quality.mean.plan", "'plan'", "string")),
+        ("mean: {age: [3, 2]}", ("InvalidRange", "quality.mean.age", "[30, 50]")),
     ],
 )
-def test_rules_of_data_quality_fit_the_columns(tmp_path, rules, message):
-    assert message in complaint(tmp_path, ("time: signed", f"quality: {{{rules}}}\ntime: signed"))
+def test_rules_of_data_quality_fit_the_columns(tmp_path, rules, problem):
+    found = complaint(tmp_path, ("time: signed", f"quality: {{{rules}}}\ntime: signed"))
+    assert_problem(found, *problem)
 
 
 def test_sound_rules_of_data_quality_are_read(tmp_path):
@@ -118,16 +175,20 @@ def test_sound_rules_of_data_quality_are_read(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "message"),
+    ("old", "new", "problem"),
     [
-        ("[basic, family]", "[basic, family], personal: true", ""),
-        (", categories: [basic, family]", ", personal: true", "the model would hold its values"),
-        ("type: timestamp", "type: timestamp, personal: true", "messages name times"),
+        ("[basic, family]", "[basic, family], personal: true", ()),
+        (
+            ", categories: [basic, family]",
+            ", personal: true",
+            ("PersonalFeature", "features.categorical[0]"),
+        ),
+        ("type: timestamp", "type: timestamp, personal: true", ("PersonalTime", "time")),
     ],
 )
-def test_personal_values_are_not_needed_where_others_see_them(tmp_path, old, new, message):
-    if message:
-        assert message in complaint(tmp_path, (old, new))
+def test_personal_values_are_not_needed_where_others_see_them(tmp_path, old, new, problem):
+    if problem:
+        assert_problem(complaint(tmp_path, (old, new)), *problem)
     else:
         assert load_project(write_project(tmp_path, changed((old, new)))).columns[1].personal
 
@@ -135,7 +196,7 @@ def test_personal_values_are_not_needed_where_others_see_them(tmp_path, old, new
 def test_numbers_have_no_categories(tmp_path):
     found = complaint(tmp_path, ("maximum: 120", 'maximum: 120, categories: ["1"]'))
 
-    assert "schema[2].categories: type integer has no categories; only string has" in found
+    assert_problem(found, "UnsupportedConstraint", "schema[2].categories", "integer", "string")
 
 
 def test_a_window_needs_a_time_column(tmp_path):
@@ -145,33 +206,33 @@ def test_a_window_needs_a_time_column(tmp_path):
         ("{method: temporal, holdout: 0.2, gap: 1d}", "{method: stratified, holdout: 0.2}"),
     )
 
-    assert "window: a window needs the key 'time'" in found
+    assert_problem(found, "MissingTimeColumn", "window", "'time'")
 
 
 @pytest.mark.parametrize(
-    ("new", "message"),
+    ("new", "problem"),
     [
         (
             JOIN.replace("price: plan_price}", "price: plan}"),
-            "joins[0].rename.price: the name 'plan' is taken already; choose another",
+            ("JoinColumnConflict", "joins[0].rename.price", "'plan'"),
         ),
-        (f"{JOIN}\n{JOIN}", "joins[1].rename.price: the name 'plan_price' is taken already"),
+        (f"{JOIN}\n{JOIN}", ("JoinColumnConflict", "joins[1].rename.price", "'plan_price'")),
         (
             JOIN.replace("[price]", "[price, price]"),
-            "joins[0].rename.price: the name 'plan_price' is taken already",
+            ("JoinColumnConflict", "joins[0].rename.price", "'plan_price'"),
         ),
         (
             JOIN.replace("rename: {price", "rename: {prize"),
-            "joins[0].rename.prize: 'prize' is not among the columns of this join",
+            ("UnknownJoinColumn", "joins[0].rename.prize", "'prize'"),
         ),
         (
             JOIN.replace("[price]", "[price, colour]"),
-            "joins[0].columns[1]: 'colour' is not in the schema, so it would be dropped",
+            ("UnusedJoinColumn", "joins[0].columns[1]", "'colour'"),
         ),
     ],
 )
-def test_columns_that_joins_bring_have_free_names_and_a_use(tmp_path, new, message):
-    assert message in complaint(tmp_path, (JOIN, new))
+def test_columns_that_joins_bring_have_free_names_and_a_use(tmp_path, new, problem):
+    assert_problem(complaint(tmp_path, (JOIN, new)), *problem)
 
 
 def test_a_joined_column_may_serve_as_the_key_of_a_later_join(tmp_path):
@@ -184,29 +245,60 @@ def test_a_joined_column_may_serve_as_the_key_of_a_later_join(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "message"),
+    ("old", "new", "problem"),
     [
         (
             "LogisticRegression",
             "LogisticRegresion",
-            "15:13: estimator.class: sklearn.linear_model.LogisticRegresion does not exist; did",
+            (
+                "EstimatorNotFound",
+                "estimator.class",
+                "15:13: ",
+                "model.LogisticRegresion",
+                LOGISTIC,
+            ),
         ),
-        ("linear_model.Log", "linear_modle.Log", "did you mean sklearn.linear_model.Logistic"),
-        ("LogisticRegression", "Ridge", "sklearn.linear_model.Ridge is not a classifier"),
-        ("LogisticRegression", "ridge_regression", "does not exist"),
+        (
+            "linear_model.Log",
+            "linear_modle.Log",
+            ("EstimatorNotFound", "estimator.class", LOGISTIC),
+        ),
+        (
+            "LogisticRegression",
+            "Ridge",
+            ("EstimatorTaskMismatch", "estimator.class", "sklearn.linear_model.Ridge"),
+        ),
+        ("LogisticRegression", "ridge_regression", ("EstimatorNotFound", "estimator.class")),
         (
             "{C: 1.0}",
             "{max_iters: 5}",
-            "LogisticRegression takes no parameter 'max_iters'; did you mean 'max_iter'?",
+            (
+                "UnknownParameter",
+                "estimator.parameters.max_iters",
+                "LogisticRegression",
+                "'max_iter'",
+            ),
         ),
-        ("linear_model.LogisticRegression", "ensemble.VotingClassifier", "'estimators'"),
-        (LOGISTIC, "nolibrary.Model", "the library nolibrary is not installed here; install it"),
-        (LOGISTIC, "xgboost.XGBClasifier", "did you mean xgboost.XGBClassifier?"),
-        (LOGISTIC, "xgboost.XGBRegressor", "xgboost.XGBRegressor is not a classifier"),
+        (
+            "linear_model.LogisticRegression",
+            "ensemble.VotingClassifier",
+            ("MissingParameter", "estimator.parameters", "'estimators'"),
+        ),
+        (LOGISTIC, "nolibrary.Model", ("EstimatorNotFound", "estimator.class", "nolibrary")),
+        (
+            LOGISTIC,
+            "xgboost.XGBClasifier",
+            ("EstimatorNotFound", "estimator.class", "xgboost.XGBClassifier"),
+        ),
+        (
+            LOGISTIC,
+            "xgboost.XGBRegressor",
+            ("EstimatorTaskMismatch", "estimator.class", "xgboost.XGBRegressor"),
+        ),
     ],
 )
-def test_the_estimator_is_checked_by_its_own_signature(tmp_path, old, new, message):
-    assert message in complaint(tmp_path, (old, new))
+def test_the_estimator_is_checked_by_its_own_signature(tmp_path, old, new, problem):
+    assert_problem(complaint(tmp_path, (old, new)), *problem)
 
 
 def test_a_class_of_another_library_may_take_parameters_that_it_does_not_name(tmp_path):
@@ -217,8 +309,8 @@ def test_a_class_of_another_library_may_take_parameters_that_it_does_not_name(tm
 def test_a_class_of_a_mere_module_is_refused_since_no_server_could_open_it(tmp_path, monkeypatch):
     (tmp_path / "my_own_models.py").write_text("class Mine: ...")
     monkeypatch.syspath_prepend(tmp_path)
-    message = complaint(tmp_path, (LOGISTIC, "my_own_models.Mine"))
-    assert "my_own_models.Mine is no class of an installed package" in message
+    found = complaint(tmp_path, (LOGISTIC, "my_own_models.Mine"))
+    assert_problem(found, "EstimatorNotFound", "estimator.class", "my_own_models.Mine")
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,7 @@ import pytest
 from sluice_components.errors import ProjectError
 from sluice_components.project.yaml_document import find_repeated_keys, read_document
 from support.data.project_texts import write_project
+from support.messages import assert_message, raises
 
 
 def values(tmp_path, text):
@@ -34,14 +35,14 @@ def test_a_question_is_a_name_like_any_other(tmp_path):
 def test_a_syntax_error_names_line_and_column(tmp_path):
     file = write_project(tmp_path, "name: x\nsource: {path: a.csv\ntime: t\n")
 
-    with pytest.raises(ProjectError, match=r"^sluice\.yaml:3:5: not YAML: .*expected ',' or '}'"):
+    with raises(ProjectError, "InvalidYaml", "sluice.yaml:3:5: ", "expected ',' or '}'"):
         read_document(file)
 
 
 def test_a_tab_as_indent_names_its_place(tmp_path):
     file = write_project(tmp_path, "name: x\nsource:\n\tpath: a.csv\n")
 
-    with pytest.raises(ProjectError, match=r"^sluice\.yaml:3:1: not YAML: "):
+    with raises(ProjectError, "InvalidYaml", "sluice.yaml:3:1: "):
         read_document(file)
 
 
@@ -49,7 +50,7 @@ def test_a_tab_as_indent_names_its_place(tmp_path):
 def test_a_file_without_a_mapping_is_refused(tmp_path, text):
     file = write_project(tmp_path, text)
 
-    with pytest.raises(ProjectError, match="holds no project; it must be a mapping of keys"):
+    with raises(ProjectError, "NotAMapping"):
         read_document(file)
 
 
@@ -57,22 +58,23 @@ def test_text_of_another_encoding_is_refused(tmp_path):
     file = tmp_path / "sluice.yaml"
     file.write_bytes("name: gr\xfcn\n".encode("latin-1"))
 
-    with pytest.raises(ProjectError, match="not UTF-8 text"):
+    with raises(ProjectError, "EncodingMismatch", "UTF-8"):
         read_document(file)
 
 
 def test_a_folder_in_place_of_the_file_is_refused(tmp_path):
-    with pytest.raises(ProjectError, match="cannot be read"):
+    with raises(ProjectError, "UnreadableFile"):
         read_document(tmp_path)
 
 
 def test_a_key_stated_twice_is_found_at_any_depth(tmp_path):
     document = read_document(write_project(tmp_path, "a: 1\nb:\n- {c: 1, c: 2}\na: 2\n"))
 
-    found = {problem.path: problem.message for problem in find_repeated_keys(document.root)}
+    found = {problem.path: problem for problem in find_repeated_keys(document.root)}
 
     assert set(found) == {("a",), ("b", 0, "c")}
-    assert found["a",] == "stated 2 times; keep one"
+    assert found["a",].code == "DuplicateKey"
+    assert_message(found["a",].message, 2)
 
 
 def test_a_place_leaves_out_steps_that_the_file_does_not_have(tmp_path):

@@ -1,9 +1,9 @@
 from datetime import timedelta
 
 import pandas as pd
-import pytest
 from sluice_components.errors import LeakageError
 from sluice_components.split.leakage import check_leakage
+from support.messages import raises
 
 
 def part(*days, **columns):
@@ -16,27 +16,26 @@ def test_parts_that_are_apart_pass():
 
 
 def test_one_row_in_both_parts_is_leakage():
-    with pytest.raises(LeakageError, match=r"1 held-out rows .*'x': 2.*: remove the repeated"):
+    with raises(LeakageError, "HoldoutOverlap", "1 ", "'x': 2"):
         check_leakage(part(1, 2), part(2, 3))
 
 
 def test_equal_rows_are_the_same_row_wherever_they_stand():
     held_out = part(3, 1).set_index(pd.Index([70, 71]))[["x", "at"]]
 
-    with pytest.raises(LeakageError, match="1 held-out rows"):
+    with raises(LeakageError, "HoldoutOverlap", "1 "):
         check_leakage(part(1, 2), held_out)
 
 
 def test_a_training_row_at_the_first_held_out_moment_is_leakage():
-    with pytest.raises(LeakageError, match="the column 'at' overlaps the split: 1 training rows"):
+    with raises(LeakageError, "TimeOverlap", "'at'", " 1"):
         check_leakage(part(1, 3), part(3, 4).assign(x=9), time="at")
 
 
 def test_a_training_row_within_the_gap_is_leakage():
     check_leakage(part(1, 2), part(4, 5), time="at", gap=timedelta(days=1))
 
-    ways = r"the gap is 2 days.*; begin the hold-out later .* make `split.gap` shorter"
-    with pytest.raises(LeakageError, match=ways):
+    with raises(LeakageError, "TimeOverlap", "2 days", "`split.gap`"):
         check_leakage(part(1, 2), part(4, 5), time="at", gap=timedelta(days=2))
 
 
@@ -44,5 +43,5 @@ def test_rows_of_one_owner_in_both_parts_are_leakage():
     train, holdout = part(1, 2, who=["ann", None]), part(3, 4, who=["ann", None])
     check_leakage(train, holdout.iloc[1:], by=["who"])
 
-    with pytest.raises(LeakageError, match=r"1 held-out rows have an owner .* being who 'ann'"):
+    with raises(LeakageError, "GroupOverlap", "1 ", "who 'ann'"):
         check_leakage(train, holdout, by=["who"])

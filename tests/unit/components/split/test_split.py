@@ -16,6 +16,7 @@ from sluice_components.project.config import (
     Window,
 )
 from sluice_components.split.stage import SplitPlan, split
+from support.messages import raises
 
 LAST_FIFTH = TemporalSplit(method="temporal", holdout=0.2)
 RANDOM = StratifiedSplit(method="stratified", holdout=0.25)
@@ -99,7 +100,7 @@ def test_only_rows_of_the_window_are_used(run):
 
 
 def test_a_window_without_rows_is_refused(run):
-    with pytest.raises(SourceError, match=r"no row lies in the window from .*'at' goes from"):
+    with raises(SourceError, "EmptyWindow", "'at'"):
         run(table(), window=Window(start=day(25)))
 
 
@@ -165,24 +166,22 @@ def test_equal_rows_of_a_stratified_split_stay_on_one_side(run):
 
 
 def test_a_target_with_one_class_is_refused(run):
-    with pytest.raises(
-        TargetError, match=r"the target 'late' \(column 'delay' above 15\) has only the class 0"
-    ):
+    with raises(TargetError, "SingleClass", "'late'", "'delay'", 15, " 0"):
         run(table(delays=[10] * 20))
 
 
 def test_a_hold_out_with_one_class_is_refused(run):
-    with pytest.raises(TargetError, match="only the class 1 in the 4 rows of the hold-out"):
+    with raises(TargetError, "SingleClass", " 1", " 4"):
         run(table(delays=[10, 20] * 8 + [20] * 4))
 
 
 def test_a_target_that_is_missing_throughout_is_refused(run):
-    with pytest.raises(TargetError, match="'delay' is missing in all 20 rows; choose another"):
+    with raises(TargetError, "EmptyTarget", "'delay'", 20):
         run(table(delays=[None] * 20))
 
 
 def test_a_class_of_one_row_cannot_be_stratified(run):
-    with pytest.raises(TargetError, match="the class 1 of the target 'late' has a single row"):
+    with raises(TargetError, "ClassTooSmall", " 1", "'late'"):
         run(table(delays=[10] * 19 + [20]), RANDOM)
 
 
@@ -190,26 +189,26 @@ def test_a_hold_out_too_small_for_its_classes_is_refused(run):
     frame = table().assign(kind=list("abcde") * 4)
     tiny = StratifiedSplit(method="stratified", holdout=0.05)
 
-    with pytest.raises(TargetError, match="20 different rows cannot be split: "):
+    with raises(TargetError, "TooFewRows", 20):
         run(frame, tiny, target=Target(column="kind"))
 
 
 def test_times_that_are_all_equal_leave_nothing_to_train_on(run):
-    with pytest.raises(LeakageError, match="leaves 0 rows for training and 20 held out"):
+    with raises(LeakageError, "EmptySplit", " 0", " 20"):
         run(table(days=[1] * 20))
 
 
 def test_a_gap_longer_than_the_data_leaves_nothing_to_train_on(run):
     rule = TemporalSplit(method="temporal", holdout=0.2, gap=timedelta(days=30))
 
-    with pytest.raises(LeakageError, match="leaves 0 rows for training"):
+    with raises(LeakageError, "EmptySplit", " 0"):
         run(table(), rule)
 
 
 def test_a_date_after_all_rows_holds_nothing_out(run):
     rule = TemporalSplit(method="temporal", after=day(30))
 
-    with pytest.raises(LeakageError, match="20 rows for training and 0 held out"):
+    with raises(LeakageError, "EmptySplit", " 20", " 0"):
         run(table(), rule)
 
 
@@ -225,7 +224,7 @@ def test_numbers_are_drawn_at_random_and_have_no_classes(run):
 def test_one_number_everywhere_is_refused(run):
     target = Target(column="delay", task=Task.REGRESSION)
 
-    with pytest.raises(TargetError, match=r"'delay' has only the value 3\.0"):
+    with raises(TargetError, "SingleClass", "'delay'", 3.0):
         run(table(delays=[3.0] * 20), target=target)
 
 
@@ -270,7 +269,7 @@ def test_rows_without_an_owner_stand_alone(run):
 def test_a_single_owner_cannot_be_split(run):
     rule = GroupedSplit(method="grouped", by="patient", holdout=0.5)
 
-    with pytest.raises(TargetError, match=r"1 owners, by patient, cannot be split: .*`split\.by`"):
+    with raises(TargetError, "TooFewGroups", "1 ", "patient", "`split.by`"):
         run(visits().assign(patient="p"), rule)
 
 

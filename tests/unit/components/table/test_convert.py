@@ -8,6 +8,7 @@ from sluice_components.errors import ContractError
 from sluice_components.table import cells
 from sluice_components.table.convert import convert_column
 from sluice_package.schema import ColumnType
+from support.messages import raises
 
 WHERE = "a.csv: the column 'x'"
 
@@ -141,15 +142,12 @@ def test_broken_numbers_are_not_whole_ones():
     ],
 )
 def test_a_column_without_one_value_of_the_type_is_of_the_wrong_type(values, wanted):
-    with pytest.raises(ContractError) as error:
+    with raises(ContractError, "ColumnTypeMismatch", WHERE, wanted, f"'{values[0]}'"):
         converted(values, wanted)
-
-    assert str(error.value).startswith(f"{WHERE} is not of type {wanted}: none of its ")
-    assert f"(the first is '{values[0]}')" in str(error.value)
 
 
 def test_a_whole_number_with_three_decimals_is_refused_with_the_key_that_decides():
-    with pytest.raises(ContractError, match=r'`thousands: "\."` if that is 40000, or `decimal: '):
+    with raises(ContractError, "ColumnTypeMismatch", '`thousands: "."`', 40000, "`decimal: "):
         converted(["40.000", "41.000"], "integer")
 
 
@@ -159,7 +157,7 @@ def test_a_column_that_is_missing_throughout_is_left_to_validation():
 
 @pytest.mark.parametrize("kind", [pa.list_(pa.int64()), pa.binary(), pa.binary(16)])
 def test_nested_and_binary_columns_are_refused(kind):
-    with pytest.raises(ContractError, match="which no column may have"):
+    with raises(ContractError, "UnsupportedColumnType", kind):
         converted([None], "string", kind)
 
 

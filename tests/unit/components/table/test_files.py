@@ -14,6 +14,7 @@ from sluice_components.table.file import TableFile
 from sluice_components.table.format import TableFormat
 from sluice_components.table.read import find_columns, read_table
 from support.data.workbooks import workbook
+from support.messages import raises
 
 MAY = datetime(2024, 5, 1)  # noqa: DTZ001 - workbooks hold no zones
 ROWS = [{"age": 31, "home": {"town": "Ulm"}}, {"age": 45, "home": {"town": "Bonn"}}]
@@ -41,7 +42,7 @@ def test_a_workbook_reads_by_its_content_whatever_its_name(tmp_path):
 def test_half_a_workbook_is_refused(tmp_path, content):
     (tmp_path / "table.xlsx").write_bytes(content)
 
-    with pytest.raises(SourceError, match=r"table.xlsx: .*broken or not whole"):
+    with raises(SourceError, "CorruptFile", "table.xlsx: "):
         load(tmp_path / "table.xlsx")
 
 
@@ -49,7 +50,7 @@ def test_a_workbook_with_a_password_says_so(tmp_path):
     container = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1" + bytes(1016)
     (tmp_path / "table.xlsx").write_bytes(container + "EncryptedPackage".encode("utf-16-le"))
 
-    with pytest.raises(SourceError, match=r"table.xlsx: the workbook has a password; open it"):
+    with raises(SourceError, "PasswordProtected", "table.xlsx: "):
         load(tmp_path / "table.xlsx")
 
 
@@ -91,7 +92,7 @@ def test_the_number_of_a_point_takes_the_place_of_no_field(tmp_path):
 def test_a_broken_line_of_records_is_named(tmp_path):
     (tmp_path / "a.jsonl").write_text('{"age": 1}\n{"age": 2}\n{"ag')
 
-    with pytest.raises(SourceError, match=r"a.jsonl:3: not JSON.*wait until the file is written"):
+    with raises(SourceError, "InvalidJson", "a.jsonl:3: "):
         load(tmp_path / "a.jsonl")
 
 
@@ -112,10 +113,9 @@ def test_a_workbook_is_refused_by_what_it_unpacks_to(tmp_path):
     rows = [["age", "plan"], *([31, "basic"] for _ in range(2_000))]
     (tmp_path / "a.xlsx").write_bytes(workbook(rows))
 
-    with pytest.raises(
-        SourceError, match=r"a.xlsx: unpacked it has 1\d\d KiB or more.*max_unpacked"
-    ):
+    with raises(SourceError, "SizeLimitExceeded", "a.xlsx: ", "max_unpacked") as refused:
         load(tmp_path / "a.xlsx", limit=50_000)
+    refused.match(r" 1\d\d KiB")
     assert len(load(tmp_path / "a.xlsx", limit=300_000)["age"]) == 2_000
 
 
@@ -123,7 +123,7 @@ def test_a_workbook_with_a_cell_far_away_says_what_to_delete(tmp_path):
     far = workbook([["age"], [31]], last='<row r="1048576"><c r="XFD1048576"><v>1</v></c></row>')
     (tmp_path / "a.xlsx").write_bytes(far)
 
-    with pytest.raises(SourceError, match=r"a.xlsx: the sheet 'Sheet1' .* delete what stands far"):
+    with raises(SourceError, "UnreadableSheet", "a.xlsx: ", "'Sheet1'"):
         load(tmp_path / "a.xlsx")
 
 
@@ -132,7 +132,7 @@ def test_avro_is_read_no_further_than_its_limit(tmp_path):
     with (tmp_path / "a.avro").open("wb") as file:
         fastavro.writer(file, schema, [{"plan": "x" * 100}] * 5_000, codec="deflate")
 
-    with pytest.raises(SourceError, match=r"a.avro: unpacked it has .* or more"):
+    with raises(SourceError, "SizeLimitExceeded", "a.avro: ", mask=[r"[\d.]+ ?KiB"]):
         load(tmp_path / "a.avro", limit=100_000)
     assert len(load(tmp_path / "a.avro", limit=600_000)["plan"]) == 5_000
 
@@ -141,7 +141,7 @@ def test_avro_is_read_no_further_than_its_limit(tmp_path):
 def test_records_that_are_nested_without_end_are_refused(tmp_path, first):
     (tmp_path / "a.json").write_text(first + '{"a":' * 100_000 + "1" + "}" * 100_000)
 
-    with pytest.raises(SourceError, match=r"a.json: objects are nested too deeply"):
+    with raises(SourceError, "NestingTooDeep", "a.json: "):
         load(tmp_path / "a.json")
 
 
@@ -161,5 +161,5 @@ def test_an_archive_of_several_files_is_refused_with_their_names(tmp_path):
         archive.writestr("one.csv", "a\n1\n")
         archive.writestr("two.csv", "a\n1\n")
 
-    with pytest.raises(SourceError, match=r"must hold one file; it holds 2 \(one.csv, two.csv\)"):
+    with raises(SourceError, "AmbiguousArchive", " 2", "one.csv, two.csv"):
         load(tmp_path / "a.zip")

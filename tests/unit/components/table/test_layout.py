@@ -6,6 +6,7 @@ from sluice_components.table.delimited import _QuoteShifter
 from sluice_components.table.file import TableFile
 from sluice_components.table.format import TableFormat
 from sluice_components.table.read import find_columns, read_table
+from support.messages import raises
 
 
 def load(folder, text, *columns, encoding="utf-8", **stated):
@@ -68,7 +69,7 @@ def test_a_file_without_header_gets_numbered_names_or_stated_ones(tmp_path):
 
 
 def test_a_wanted_column_of_a_file_without_header_leads_to_the_key(tmp_path):
-    with pytest.raises(SourceError, match=r"first line looks like data.*`header: \[first, second"):
+    with raises(SourceError, "UnknownColumn", "`header: [first, second"):
         load(tmp_path, "61,no\n75,yes\n61,yes\n75,no\n", "weight")
 
 
@@ -98,29 +99,29 @@ def test_a_row_over_two_lines_moves_the_lines_of_those_behind_it(tmp_path):
 def test_a_line_with_too_many_fields_is_named(tmp_path):
     text = "age,town\n7,Ulm\n8,Bad Homburg, Hessen\n9,Bonn\n"
 
-    with pytest.raises(SourceError, match=r"table.txt:3: this line has 3 fields.*others have 2"):
+    with raises(SourceError, "FieldCountMismatch", "table.txt:3: ", " 3", " 2"):
         load(tmp_path, text, "age", "town")
 
 
 def test_a_last_line_that_is_still_being_written_is_not_taken_for_whole(tmp_path):
-    with pytest.raises(SourceError, match=r":4: this line has 1 fields.*wait until the file"):
+    with raises(SourceError, "FieldCountMismatch", ":4: ", " 1"):
         load(tmp_path, "age,town\n7,Ulm\n8,Bonn\n9", "age", "town")
 
 
 @pytest.mark.parametrize(
-    ("content", "what"),
+    ("content", "code", "names"),
     [
-        (b"", "empty"),
-        (b" \n\n", "nothing but blank lines"),
-        (b"%PDF-1.7 ...", "a PDF document"),
-        (b"<!DOCTYPE html><p>Log in", "a web page"),
-        (b"\x7fELF\x02\x01\x00\x00\x00\x00\x00\x00", "no table"),
+        (b"", "EmptyFile", ()),
+        (b" \n\n", "EmptyFile", ()),
+        (b"%PDF-1.7 ...", "NotATable", ("PDF",)),
+        (b"<!DOCTYPE html><p>Log in", "NotATable", ()),
+        (b"\x7fELF\x02\x01\x00\x00\x00\x00\x00\x00", "NotATable", ()),
     ],
 )
-def test_what_is_no_table_is_called_what_it_is(tmp_path, content, what):
+def test_what_is_no_table_is_called_what_it_is(tmp_path, content, code, names):
     (tmp_path / "table.csv").write_bytes(content)
 
-    with pytest.raises(SourceError, match=what):
+    with raises(SourceError, code, *names):
         find_columns(TableFile.from_path(tmp_path / "table.csv"), TableFormat(encoding="utf-8"))
 
 

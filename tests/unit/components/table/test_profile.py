@@ -8,6 +8,7 @@ import pytest
 from sluice_components.table.file import TableFile
 from sluice_components.table.format import TableFormat
 from sluice_components.table.profile import profile_table
+from support.messages import assert_message
 
 
 def look(folder, *lines, **stated):
@@ -28,19 +29,21 @@ def test_thousands_that_a_decimal_proves_are_no_doubt(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("lines", "reading", "key"),
+    ("lines", "readings", "key"),
     [
-        (["rent", '"1,250"', '"2,100"'], "'1,250' is read as 1250; if it is 1.25", 'decimal: ","'),
-        (["rent;ill", "1.250;no", "2.100;yes"], "1250; if it is 1.25", 'decimal: "."'),
-        (["rent,ill", "1.250,no", "2.100,yes"], "1.25; if it is 1250", 'decimal: ","'),
-        (["day", "03/04/2025", "05/06/2025"], "the day before the month", "dates: month-first"),
+        (["rent", '"1,250"', '"2,100"'], ("1250", "1.25"), 'decimal: ","'),
+        (["rent;ill", "1.250;no", "2.100;yes"], ("1250", "1.25"), 'decimal: "."'),
+        (["rent,ill", "1.250,no", "2.100,yes"], ("1.25", "1250"), 'decimal: ","'),
+        (["day", "03/04/2025", "05/06/2025"], (), "dates: month-first"),
     ],
 )
-def test_what_may_mean_two_things_is_told_with_both_and_the_key(tmp_path, lines, reading, key):
+def test_what_may_mean_two_things_is_told_with_both_and_the_key(tmp_path, lines, readings, key):
     (doubt,) = look(tmp_path, *lines).doubts
 
-    assert reading in str(doubt)
-    assert key in str(doubt)
+    assert doubt.cell in lines[1]
+    if readings:
+        assert (doubt.reading, doubt.other) == readings
+    assert_message(doubt, repr(doubt.cell), *readings, key)
 
 
 def test_a_stated_key_leaves_no_doubt(tmp_path):
@@ -130,10 +133,8 @@ def test_amounts_are_numbers_and_what_has_no_text_is_told_and_left_out(tmp_path)
 
     price, tags, code = found.columns
     assert (price.type.value, price.maximum) == ("float", 2.0)
-    assert (tags.missing, tags.flaw) == (
-        2,
-        "its cells are of type list<element: string>, which no column may have",
-    )
+    assert tags.missing == 2
+    assert_message(tags.flaw, "list<element: string>")
     assert code.example == "00000000-0000-0000-0000-000000000000"
 
 
@@ -152,9 +153,6 @@ def test_a_code_that_is_also_a_word_for_missing_values_is_a_doubt(tmp_path, line
     assert len(found.doubts) == doubts
     if doubts:
         key = 'missing: ["", "N/A", "NaN", "nan", "NULL", "null"]'
-        assert (
-            f"'NA' is read as a missing value; if it is a code like the others, state `{key}`"
-            in (str(found.doubts[0]))
-        )
+        assert_message(found.doubts[0], "'NA'", f"`{key}`")
         stated = look(tmp_path, "country,sales", *lines, missing=("", "N/A"))
         assert (stated.columns[0].missing, stated.doubts) == (0, ())

@@ -10,6 +10,7 @@ from sluice_components.project.config import Quality, TableRules
 from sluice_components.validate.report import format_report
 from sluice_components.validate.stage import parse_contract, validate
 from support.data.tables import contract
+from support.messages import assert_message, raises
 
 SCHEMA = contract(
     shop="integer",
@@ -49,7 +50,9 @@ def test_a_row_that_contradicts_itself_goes_to_quarantine(run):
     _, clean, bad = run(table(end=late), compare=["end >= start", "price < 40"])
 
     assert len(clean) == 2
-    assert bad["reasons"].tolist() == ["end: not >= start (2023-12-31)", "price: not < 40 (40.0)"]
+    assert bad["price"].tolist() == [10.0, 40.0]
+    assert_message(bad["reasons"][0], "end: ", ">= start", "(2023-12-31)")
+    assert_message(bad["reasons"][1], "price: ", "< 40", "(40.0)")
 
 
 def test_the_first_sound_row_of_a_key_stays(run):
@@ -58,54 +61,44 @@ def test_the_first_sound_row_of_a_key_stays(run):
     _, clean, bad = run(frame, unique=[["shop", "receipt"]])
 
     assert clean["price"].tolist() == [1.0, 3.0]
-    assert bad["reasons"].tolist() == [
-        "price: above 100 (500.0)",
-        "shop, receipt: not unique (1, a)",
-    ]
+    first, second = bad["reasons"]
+    assert_message(first, "price: ", 100, "(500.0)")
+    assert_message(second, "shop, receipt: ", "(1, a)")
 
 
 @pytest.mark.parametrize(
-    ("quality", "message"),
+    ("quality", "names"),
     [
-        (
-            {"mean": {"price": [30, 50]}},
-            "the mean of 'price' is 25, and `quality.mean` allows 30 to",
-        ),
-        (
-            {"std": {"price": [0, 1]}},
-            "the standard deviation of 'price' is 12.9099, and `quality.std`",
-        ),
+        ({"mean": {"price": [30, 50]}}, ("'price'", 25, "`quality.mean`", 30)),
+        ({"std": {"price": [0, 1]}}, ("'price'", 12.9099, "`quality.std`")),
         (
             {"shares": {"receipt": {"a": [0.6, 1]}}},
-            "the share of 'a' in 'receipt' is 0.5, and `quality.shares` allows 0.6 to 1",
+            ("'a'", "'receipt'", 0.5, "`quality.shares`", 0.6, " 1"),
         ),
-        (
-            {"freshness": "7d"},
-            "the age of the newest row is 28 days, and `quality.freshness` allows at most 7 days",
-        ),
+        ({"freshness": "7d"}, ("28 days", "`quality.freshness`", "7 days")),
     ],
 )
-def test_a_table_with_a_figure_out_of_range_is_refused(run, quality, message):
-    with pytest.raises(ContractError) as refused:
+def test_a_table_with_a_figure_out_of_range_is_refused(run, quality, names):
+    with raises(ContractError, "QualityRuleFailed", *names):
         run(table(), now=datetime(2024, 2, 1), **quality)  # noqa: DTZ001 - as tables have it
-
-    assert message in str(refused.value)
 
 
 def test_a_missing_day_is_named_and_a_month_that_is_whole_passes(run):
     gap = pd.to_datetime(["2024-01-01", "2024-01-02", "2024-01-04", "2024-01-05"])
 
     assert run(table(start=gap), frequency="month")[0].figures[0].passed
-    with pytest.raises(
-        ContractError, match=r"1 of 5, the first 2024-01-03, and `quality.frequency`"
+    with raises(
+        ContractError, "QualityRuleFailed", " 1", " 5", "2024-01-03", "`quality.frequency`"
     ):
         run(table(start=gap), frequency="day")
 
 
 def test_figures_stand_in_the_report(run):
-    page = format_report(run(table(), mean={"price": [20, 30]})[0])
+    report = run(table(), mean={"price": [20, 30]})[0]
 
-    assert "| the mean of 'price' | 25 | 20 to 30 | yes |" in page
+    assert report.figures[0].passed
+    (row,) = (line for line in format_report(report).splitlines() if "'price'" in line)
+    assert_message(row, "| 25 |", 20, 30)
 
 
 def test_rules_travel_behind_the_columns():

@@ -4,9 +4,11 @@ from sluice_components.dataset import read_frame, write_frame
 from sluice_components.errors import ContractError
 from sluice_components.ingest.stage import ingest
 from sluice_components.project.config import UNREADABLE, Source
+from sluice_components.validate.pandera_schema import MISSING
 from sluice_components.validate.report import format_report
 from sluice_components.validate.stage import validate
 from support.data.tables import contract, csv_file
+from support.messages import assert_message, raises
 
 SCHEMA = contract(
     age={"type": "integer", "minimum": 0, "maximum": 120},
@@ -34,7 +36,8 @@ def run(tmp_path):
 def test_a_bad_row_goes_to_quarantine_with_every_reason(run):
     report, clean, bad = run(frame())
 
-    assert bad["reasons"].tolist() == ["age: above 120 (121); plan: not one of the categories (c)"]
+    (reasons,) = bad["reasons"]
+    assert_message(reasons, "age: ", 120, "(121)", "plan: ", "(c)")
     assert bad[["age", "plan"]].to_numpy().tolist() == [[121, "c"]]
     assert clean["age"].tolist() == [30, 40]
     assert (report.rows, report.clean, report.quarantined) == (3, 2, 1)
@@ -45,8 +48,11 @@ def test_the_report_counts_the_rows_per_reason(run):
 
     report, *_ = run(table)
 
-    assert report.reasons == {"age: above 120": 2, "age: below 0": 1, "plan: missing": 1}
-    assert next(iter(report.reasons)) == "age: above 120"
+    assert list(report.reasons.values()) == [2, 1, 1]
+    first, second, third = report.reasons
+    assert_message(first, "age: ", 120)
+    assert_message(second, "age: ", " 0")
+    assert third == f"plan: {MISSING}"
     assert report.missing == {"age": 0, "plan": 0.25, "price": 0}
 
 
@@ -61,7 +67,7 @@ def test_a_missing_value_is_fine_where_the_contract_allows_it(run):
 def test_a_missing_value_elsewhere_is_a_reason(run):
     _, clean, bad = run(frame(age=[30, None, 40], plan=["a", "a", "b"]))
 
-    assert bad["reasons"].tolist() == ["age: missing"]
+    assert bad["reasons"].tolist() == [f"age: {MISSING}"]
     assert str(clean["age"].dtype) == "int64"
 
 
@@ -71,9 +77,8 @@ def test_a_cell_that_could_not_be_read_is_a_reason_with_its_text(run):
 
     report, clean, bad = run(table)
 
-    assert bad["reasons"].tolist() == [
-        "age: not of type integer ('forty'); plan: not one of the categories (c)"
-    ]
+    (reasons,) = bad["reasons"]
+    assert_message(reasons, "age: ", "integer", "('forty')", "plan: ", "(c)")
     assert list(clean.columns) == ["age", "plan", "price"]
     assert report.missing["age"] == 0
 
@@ -84,14 +89,17 @@ def test_a_missing_and_an_unreadable_cell_of_one_column_have_their_own_reasons(r
 
     _, _, bad = run(table)
 
-    assert bad["reasons"].tolist() == ["age: missing", "age: not of type integer ('forty')"]
+    missing, unreadable = bad["reasons"]
+    assert missing == f"age: {MISSING}"
+    assert_message(unreadable, "age: ", "integer", "('forty')")
 
 
 def test_an_unreadable_cell_of_a_nullable_column_is_not_lost(run):
     table = frame(age=[1, 2, 3], plan=["a", "a", "b"], price=[1, None, 3])
     table[f"{UNREADABLE}price"] = pd.Series([None, "dear", None], dtype="str")
 
-    assert run(table)[2]["reasons"].tolist() == ["price: not of type float ('dear')"]
+    (reason,) = run(table)[2]["reasons"]
+    assert_message(reason, "price: ", "float", "('dear')")
 
 
 @pytest.mark.parametrize(("missing", "passes"), [(9, True), (10, True), (11, False)])
@@ -102,15 +110,13 @@ def test_the_share_of_missing_values_is_judged_for_the_whole_set(run, missing, p
     if passes:
         assert run(table, schema)[0].clean == 100
     else:
-        with pytest.raises(
-            ContractError,
-            match=r"the column 'x' is missing in 11.00% of 100 rows; its max_missing allows 10.00%",
-        ):
+        names = ("'x'", "11.00%", 100, "max_missing", "10.00%")
+        with raises(ContractError, "TooManyMissingValues", *names):
             run(table, schema)
 
 
 def test_a_column_that_is_missing_in_all_rows_is_refused(run):
-    with pytest.raises(ContractError, match="'price' is missing in all 3 rows; repair the source"):
+    with raises(ContractError, "TooManyMissingValues", "'price'", " 3"):
         run(frame(price=[None, None, None]))
 
 
@@ -120,26 +126,22 @@ def test_all_hopeless_columns_are_named_at_once(run):
     )
     table = pd.DataFrame({"x": [None] * 4, "y": [None, None, None, 1]}, dtype="float64")
 
-    with pytest.raises(ContractError, match=r"'x' is missing in all 4 rows.*; and .*'y'"):
+    with raises(ContractError, "TooManyMissingValues", "'x'", " 4", "'y'"):
         run(table, schema)
 
 
 def test_a_set_without_one_good_row_is_refused_with_the_main_reason(run):
-    with pytest.raises(ContractError) as error:
+    with raises(ContractError, "NoValidRows", "`age: ", 120, "(2 "):
         run(frame(age=[200, 300, -1], plan=["a", "x", "b"]))
-
-    assert "no row keeps the contract; the most frequent reason is `age: above 120` (2 rows" in str(
-        error.value
-    )
 
 
 def test_an_absent_column_is_named(run):
-    with pytest.raises(ContractError, match="the column 'price' is not in the table"):
+    with raises(ContractError, "SchemaMismatch", "'price'"):
         run(frame().drop(columns="price"))
 
 
 def test_a_column_of_another_kind_is_named(run):
-    with pytest.raises(ContractError, match=r"the column 'price'.*expected series 'price' to have"):
+    with raises(ContractError, "SchemaMismatch", "expected series 'price' to have"):
         run(frame().assign(price=["a", "b", "c"]))
 
 
@@ -166,15 +168,14 @@ def test_limits_are_part_of_the_allowed_range(run):
 def test_the_page_shows_counts_reasons_and_missing_values(run):
     page = format_report(run(frame())[0])
 
-    assert "3 rows came in: 2 are clean, 1 are in quarantine." in page
-    assert "| age: above 120 | 1 |" in page
-    assert "| price | 33.33% |" in page
+    assert_message(page, "3 ", " 2", " 1", "| age: ", "120 | 1 |", "| price | 33.33% |")
 
 
 def test_the_page_of_a_flawless_table_says_none(run):
     page = format_report(run(frame(age=[1, 2, 3], plan=["a", "a", "a"], price=[1, 2, 3]))[0])
 
-    assert page.count("None.") == 2
+    assert "|" not in page
+    assert_message(page)
 
 
 def test_two_runs_give_the_same_digests(run):
@@ -185,13 +186,9 @@ def test_a_share_above_the_limit_is_refused_with_the_commonest_reasons(tmp_path)
     raw, clean, bad = (tmp_path / name for name in ("raw", "clean", "bad"))
     write_frame(frame(), raw)
 
-    with pytest.raises(ContractError) as refused:
+    names = ("1 ", " 3", "33%", "`max_quarantined`", "30%", "age: ", "120 1", 121)
+    with raises(ContractError, "TooManyQuarantined", *names):
         validate(raw, SCHEMA, clean=clean, quarantine=bad, max_quarantined=0.3)
-
-    assert "1 of 3 rows (33%) break the schema, and `max_quarantined` allows 30%" in str(
-        refused.value
-    )
-    assert "age: above 120 1 (first 121)" in str(refused.value)
 
 
 def test_quarantined_rows_name_their_line_in_the_source(tmp_path):
