@@ -1,5 +1,6 @@
 """Every sample is played by the real loop, with a candidate that is fine and one that is not."""
 
+import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import timedelta
@@ -9,13 +10,14 @@ from typing import Self
 import pytest
 from sluice_operator.api.gate_templates import resolve_spec
 from sluice_operator.api.load import load_documents
-from sluice_operator.api.v1alpha1 import ModelDeployment
+from sluice_operator.api.v1alpha1 import ModelDeployment, Spec
 from sluice_operator.rollout.reconcile import DesiredState
 from sluice_operator.rollout.status import IDLE_PHASES, Attempt, Outcome, Status
 from sluice_operator.simulation.behaviour import Behaviour
 from sluice_operator.simulation.run import run
 from sluice_operator.simulation.world import World
 from sluice_operator.types import Action, ActionVerb
+from support.messages import assert_message
 
 FOLDER = Path(__file__).parents[3] / "manifests" / "samples"
 SAMPLES = sorted(path.stem for path in FOLDER.glob("*.yaml"))
@@ -104,8 +106,14 @@ def is_over(status: Status) -> bool:
     return has_a_second_attempt(status) and status.phase in IDLE_PHASES
 
 
-def waits_for_approval(status: Status) -> bool:
-    return status.message == "Waiting for approval (Promote)"
+def waits_for_approval(spec: Spec, status: Status) -> bool:
+    steps = spec.strategy.plan
+    return status.step < len(steps) and steps[status.step].approval is not None
+
+
+def assert_blames(end: Attempt, gate: str) -> None:
+    assert gate in re.findall(r"[\w-]+", end.cause)
+    assert_message(end.cause, mask=[r"\d[\d.,]*(e[+-]?\d+)?"])
 
 
 def test_there_are_the_samples_that_the_docs_promise() -> None:
@@ -119,7 +127,11 @@ def test_a_good_candidate_is_promoted(sample: str) -> None:
 
 def test_a_good_candidate_that_needs_approval_waits_for_it() -> None:
     play = Play.of("manual-approval", GOOD)
-    play.go_on(DesiredState(spec=play.wanted.spec), until=waits_for_approval)
+    spec = play.wanted.spec
+    play.go_on(DesiredState(spec=spec), until=lambda status: waits_for_approval(spec, status))
+    play.go_on(DesiredState(spec=spec), until=lambda _: True)
+    assert waits_for_approval(spec, play.status)
+    assert_message(play.status.message, "Promote")
     assert play.status.weight == 10
     assert play.status.candidate is not None
     yes = Action(id="001", verb=ActionVerb.PROMOTE, revision=play.status.candidate.name)
@@ -130,18 +142,18 @@ def test_a_good_candidate_that_needs_approval_waits_for_it() -> None:
 def test_a_candidate_that_fails_requests_is_taken_back(sample: str) -> None:
     end = Play.of(sample, FAILING).end()
     assert (end.outcome, end.peak_weight) == (FAILS[sample].outcome, FAILS[sample].peak_weight)
-    assert end.cause.startswith(f"Gate {FAILS[sample].by_gate}: ")
+    assert_blames(end, FAILS[sample].by_gate)
 
 
 @pytest.mark.parametrize("sample", sorted(IS_SLOW))
 def test_a_candidate_that_is_slow_is_taken_back(sample: str) -> None:
     end = Play.of(sample, SLOW).end()
     assert (end.outcome, end.peak_weight) == (IS_SLOW[sample].outcome, IS_SLOW[sample].peak_weight)
-    assert end.cause.startswith(f"Gate {IS_SLOW[sample].by_gate}: slow answers over ")
+    assert_blames(end, IS_SLOW[sample].by_gate)
 
 
 @pytest.mark.parametrize("sample", sorted(IS_WRONG))
 def test_a_candidate_that_is_quietly_wrong_never_answers_a_user(sample: str) -> None:
     end = Play.of(sample, WRONG).end()
     assert (end.outcome, end.peak_weight) == (IS_WRONG[sample].outcome, 0)
-    assert end.cause.startswith(f"Gate {IS_WRONG[sample].by_gate}: ")
+    assert_blames(end, IS_WRONG[sample].by_gate)

@@ -19,6 +19,7 @@ from sluice_operator.types import Arm, DesiredTraffic, GateQuery, Routes, Servin
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
 """Any instant would do; a fixed one keeps traces equal."""
+ROUTER_DOWN_MESSAGE = "router does not answer"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -59,7 +60,7 @@ class World:
         """What runs now."""
         failed = {r: b for r in self.running if (b := self.behaviour(r).broken)}
         if self.router_down:
-            return ServingStatus(ready=self._ready(), failed=failed, error="router does not answer")
+            return ServingStatus(ready=self._ready(), failed=failed, error=ROUTER_DOWN_MESSAGE)
         return ServingStatus(ready=self._ready(), failed=failed, routes=self.routes)
 
     def route(self, name: str, routing: DesiredTraffic) -> None:
@@ -67,7 +68,7 @@ class World:
         for revision in routing.revisions:
             self.running.setdefault(revision.name, (revision.uri, self.now))
         if self.router_down:
-            raise ServingEngineError("router does not answer", code="RouterUnreachable")
+            raise ServingEngineError(ROUTER_DOWN_MESSAGE, code="RouterUnreachable")
         if not self._blocked(routing) and not self.router_deaf:
             self.routes = routing.routes
         keep = {r.name for r in routing.revisions} | {*self.routes.weights, *self.routes.mirror}

@@ -2,7 +2,6 @@
 
 from pathlib import Path
 
-import pytest
 import yaml
 from sluice_operator.api.gate_templates import (
     MissingTemplateError,
@@ -14,6 +13,7 @@ from sluice_operator.api.load import load, load_documents, parse, parse_template
 from sluice_operator.api.v1alpha1 import Spec, TemplateKind
 from sluice_operator.errors import SpecError
 from support.admission.objects import ERRORS, PAIRS, SLO, deployment, template
+from support.messages import raises
 
 HOUSE = template(ERRORS | {"margin": "3"}, SLO)
 ALL = template(SLO | {"margin": "0.5"}, {"name": "late", "metric": "LatencyExceedance"})
@@ -45,15 +45,13 @@ def test_what_is_in_force_names_no_templates_any_more() -> None:
 
 
 def test_a_missing_template_is_told_with_its_place() -> None:
-    with pytest.raises(MissingTemplateError) as told:
+    with raises(MissingTemplateError, "MissingTemplate", "GateTemplate", "'nowhere'") as told:
         merge_template_gates(borrowing(refs=[*REFS, {"name": "nowhere"}]), TEMPLATES)
-    assert str(told.value) == (
-        "spec.gateTemplates[2]: there is no GateTemplate 'nowhere'; create it, or remove the name"
-    )
+    assert [problem.field for problem in told.value.problems] == ["spec.gateTemplates[2]"]
 
 
 def test_a_template_of_the_namespace_is_no_template_of_the_cluster() -> None:
-    with pytest.raises(MissingTemplateError, match="no ClusterGateTemplate 'house'"):
+    with raises(MissingTemplateError, "MissingTemplate", "ClusterGateTemplate", "'house'"):
         merge_template_gates(
             borrowing(refs=[{"name": "house", "kind": "ClusterGateTemplate"}]), TEMPLATES
         )
@@ -61,14 +59,14 @@ def test_a_template_of_the_namespace_is_no_template_of_the_cluster() -> None:
 
 def test_gates_that_break_a_rule_together_are_refused() -> None:
     greedy = index_templates([parse_template(template(SLO | {"alpha": "0.045"}))])
-    with pytest.raises(SpecError, match=r"with its gateTemplates: .* sum to 0.055; at most 0.05"):
+    with raises(SpecError, "RuleViolation", "gateTemplates", 0.055, 0.05):
         merge_template_gates(borrowing(ERRORS, refs=[{"name": "house"}]), greedy)
 
 
 def test_an_analysis_must_name_a_gate_of_the_whole() -> None:
     steps = [{"setWeight": 10}, {"analysis": {"gates": ["slow"]}}]
     asked = borrowing(strategy={"type": "Canary", "steps": steps})
-    with pytest.raises(SpecError, match=r"no gate is called 'slow'; spec\.gates has errors, late"):
+    with raises(SpecError, "RuleViolation", "'slow'", "spec.gates", "errors, late"):
         merge_template_gates(asked, TEMPLATES)
 
 
@@ -76,7 +74,7 @@ def test_more_gates_than_one_deployment_may_have_are_refused() -> None:
     many = [PAIRS | {"name": f"g{i}", "role": "Observe"} for i in range(32)]
     mirrored = {"type": "Canary", "steps": [{"mirror": {"percent": 9}}, {"setWeight": 9}]}
     house = index_templates([parse_template(template(*many))])
-    with pytest.raises(SpecError, match="33 in all; at most 32"):
+    with raises(SpecError, "TooManyGates", 33, 32):
         merge_template_gates(borrowing(ERRORS, refs=[{"name": "house"}], strategy=mirrored), house)
 
 
@@ -87,9 +85,9 @@ def test_defaults_are_filled_in_around_the_gates_of_templates() -> None:
 
 
 def test_a_template_is_read_as_strictly_as_a_deployment() -> None:
-    with pytest.raises(SpecError, match=r"spec.gates\[0\].marign: unknown field; did you mean"):
+    with raises(SpecError, "UnknownField", "spec.gates[0].marign", "margin"):
         parse_template(template(ERRORS | {"marign": "2"}))
-    with pytest.raises(SpecError, match="2 gates are called 'errors'"):
+    with raises(SpecError, "DuplicateName", 2, "'errors'"):
         parse_template(template(ERRORS, ERRORS))
 
 
@@ -109,5 +107,5 @@ def test_a_file_with_two_deployments_is_not_taken_for_one(tmp_path: Path) -> Non
     path = tmp_path / "two.yaml"
     path.write_text(yaml.safe_dump_all([deployment(), deployment()]))
     assert len(load_documents(path).deployments) == 2
-    with pytest.raises(SpecError, match="has 2 ModelDeployments; expected one"):
+    with raises(SpecError, "UnexpectedDeploymentCount", 2, "ModelDeployment"):
         load(path)

@@ -10,6 +10,7 @@ import yaml
 from sluice_operator.api.load import load, load_documents, parse
 from sluice_operator.api.v1alpha1 import Comparison, GateRole
 from sluice_operator.errors import SpecError
+from support.messages import assert_message, raises
 
 GOOD: dict[str, Any] = {
     "apiVersion": "sluice.dev/v1alpha1",
@@ -71,81 +72,125 @@ def test_what_was_read_is_written_so_that_it_reads_the_same() -> None:
 
 STEPS = "spec.strategy.steps"
 BAD = {
-    "unknown field": (changed("spec.stratgy", {}), "spec.stratgy: unknown field; did you mean st"),
+    "unknown field": (changed("spec.stratgy", {}), "UnknownField", ["spec.stratgy", "strategy"]),
     "unknown field in a step": (
         changed(f"{STEPS}.3", {"setweight": 10}),
-        "spec.strategy.steps[3].setweight: unknown field; did you mean setWeight?",
+        "UnknownField",
+        ["spec.strategy.steps[3].setweight", "setWeight"],
     ),
-    "missing model": (changed("spec.model-", None), "spec.model: missing"),
-    "no scheme": (changed("spec.model.uri", "churn/3"), "spec.model.uri: 'churn/3' has no scheme"),
+    "missing model": (changed("spec.model-", None), "MissingField", ["spec.model"]),
+    "no scheme": (
+        changed("spec.model.uri", "churn/3"),
+        "MissingUriScheme",
+        ["spec.model.uri", "'churn/3'"],
+    ),
     "falling weights": (
         changed(f"{STEPS}.4.setWeight", 5),
-        "spec.strategy.steps[4].setWeight: 5 after 10; give weights in rising order",
+        "weights-rise",
+        ["spec.strategy.steps[4].setWeight", 5, 10],
     ),
-    "weight over 100": (changed(f"{STEPS}.4.setWeight", 101), "less than or equal to 100"),
+    "weight over 100": (changed(f"{STEPS}.4.setWeight", 101), "InvalidValue", ["setWeight", 100]),
     "two kinds in a step": (
         changed(f"{STEPS}.3", {"setWeight": 10, "pause": {}}),
-        "spec.strategy.steps[3]: has 2 kinds; give exactly one of",
+        "one-kind-per-step",
+        ["spec.strategy.steps[3]", 2],
     ),
-    "a step of no kind": (changed(f"{STEPS}.3", {"name": "x"}), "has 0 kinds"),
+    "a step of no kind": (
+        changed(f"{STEPS}.3", {"name": "x"}),
+        "one-kind-per-step",
+        ["spec.strategy.steps[3]", 0],
+    ),
     "unknown gate": (
         changed(f"{STEPS}.1.analysis.gates", ["accuracy"]),
-        "no gate is called 'accuracy'; spec.gates has acc, errors",
+        "analysis-names-known-gates",
+        ["'accuracy'", "spec.gates", "acc, errors"],
     ),
-    "two gates of one name": (changed("spec.gates.1.name", "errors"), "2 gates are called"),
+    "two gates of one name": (
+        changed("spec.gates.1.name", "errors"),
+        "DuplicateName",
+        [2, "'errors'"],
+    ),
     "paired without a mirror": (
         changed(STEPS, [{"setWeight": 10}]),
-        "spec.gates[1] (acc): a Paired gate needs a mirror step",
+        "pairs-need-a-mirror",
+        ["spec.gates[1] (acc)", "Paired", "mirror"],
     ),
     "ratio of one": (
         changed("spec.gates.0.margin", "1"),
-        "not a ratio over 1; write for example 1.5",
+        "margin-is-a-ratio",
+        ["spec.gates[0]", "margin", 1.5],
     ),
-    "margin in words": (changed("spec.gates.0.margin", "much"), "'much' is not a decimal number"),
-    "loss of all": (changed("spec.gates.1.margin", "1"), "not a share below 1"),
-    "alpha too large": (changed("spec.gates.0.alpha", "0.2"), "less than or equal to 0.05"),
+    "margin in words": (changed("spec.gates.0.margin", "much"), "InvalidDecimal", ["'much'"]),
+    "loss of all": (
+        changed("spec.gates.1.margin", "1"),
+        "margin-is-a-loss",
+        ["spec.gates[1]", "margin"],
+    ),
+    "alpha too large": (changed("spec.gates.0.alpha", "0.2"), "InvalidValue", ["alpha", 0.05]),
     "bad duration": (
         changed(f"{STEPS}.1.analysis.maxDuration", "1 hour"),
-        "'1 hour' is not a duration; write for example 30s, 10m or 1h30m",
+        "InvalidDuration",
+        ["'1 hour'", "30s", "10m", "1h30m"],
     ),
     "least longer than most": (
         changed(f"{STEPS}.1.analysis.minDuration", "2h"),
-        "minDuration is longer than maxDuration",
+        "analysis-has-a-span",
+        ["minDuration", "maxDuration"],
     ),
-    "deadline too short": (changed("spec.progressDeadline", "5s"), "spec.progressDeadline: "),
-    "no experiment": (changed("spec.strategy", {"type": "ABTest"}), "an ABTest needs it"),
-    "shadow with weight": (changed("spec.strategy.type", "Shadow"), "Shadow never sets a weight"),
-    "immediate with steps": (changed("spec.strategy.type", "Immediate"), "Immediate strategy has"),
-    "unknown strategy": (changed("spec.strategy.type", "BigBang"), "is not one of 'Canary'"),
+    "deadline too short": (
+        changed("spec.progressDeadline", "5s"),
+        "InvalidValue",
+        ["spec.progressDeadline"],
+    ),
+    "no experiment": (
+        changed("spec.strategy", {"type": "ABTest"}),
+        "experiment-is-needed",
+        ["ABTest", "experiment"],
+    ),
+    "shadow with weight": (
+        changed("spec.strategy.type", "Shadow"),
+        "shadow-sets-no-weight",
+        ["Shadow", STEPS],
+    ),
+    "immediate with steps": (
+        changed("spec.strategy.type", "Immediate"),
+        "steps-are-not-needed",
+        ["Immediate", STEPS],
+    ),
+    "unknown strategy": (changed("spec.strategy.type", "BigBang"), "InvalidValue", ["'Canary'"]),
     "unpaired accuracy": (
         changed("spec.gates.1", {"name": "acc", "metric": "Accuracy"}),
-        "spec.gates[1] (acc).labels: missing; say at which age answers are counted",
+        "labels-are-needed",
+        ["spec.gates[1] (acc).labels"],
     ),
     "an unknown metric": (
         changed("spec.gates.0", {"name": "x", "metric": "Eror"}),
-        "spec.gates[0].metric: 'Eror' is not one of 'ErrorRate'",
+        "InvalidValue",
+        ["spec.gates[0].metric", "'Eror'", "'ErrorRate'"],
     ),
-    "long name": (changed("metadata.name", "x" * 46), "metadata.name: String should have at most"),
-    "another version": (changed("apiVersion", "sluice.dev/v9"), "apiVersion: Input should be"),
+    "long name": (changed("metadata.name", "x" * 46), "InvalidValue", ["metadata.name", 45]),
+    "another version": (changed("apiVersion", "sluice.dev/v9"), "InvalidValue", ["apiVersion"]),
     "gates that only observe": (
         changed("spec.gates", [{**GOOD["spec"]["gates"][1], "role": "Observe"}]),
-        "no gate is enforced; add a Guardrail or an Objective",
+        "some-gate-is-enforced",
+        ["Guardrail", "Objective"],
     ),
 }
 
 
-@pytest.mark.parametrize(("document", "message"), BAD.values(), ids=BAD.keys())
-def test_a_mistake_is_told_with_its_field_and_the_way_out(document, message) -> None:
+@pytest.mark.parametrize(("document", "cause", "names"), BAD.values(), ids=BAD.keys())
+def test_a_mistake_is_told_with_its_field_and_the_way_out(document, cause, names) -> None:
     with pytest.raises(SpecError) as told:
         parse(document)
-    assert message in str(told.value)
+    assert cause in [problem.rule or problem.code for problem in told.value.problems]
+    assert_message(told.value, *names)
 
 
 def test_guardrails_share_one_budget_of_false_rollbacks() -> None:
     gate = {"metric": "ErrorRate", "margin": "2", "alpha": "0.02"}
     document = changed("spec.gates", [{**gate, "name": name} for name in ("a", "b", "c")])
     document["spec"]["strategy"]["steps"] = [{"setWeight": 10}]
-    with pytest.raises(SpecError, match=r"sum to 0.06; at most 0.05"):
+    with raises(SpecError, "RuleViolation", 0.06, 0.05):
         parse(document)
 
 
@@ -160,35 +205,35 @@ def test_all_mistakes_are_told_at_once() -> None:
 def test_a_file_is_named_in_each_message(tmp_path: Path) -> None:
     path = tmp_path / "churn.yaml"
     path.write_text(yaml.safe_dump(changed("spec.model-", None)))
-    with pytest.raises(SpecError, match=r"churn.yaml: spec.model: missing"):
+    with raises(SpecError, "MissingField", "churn.yaml: spec.model"):
         load(path)
 
 
 def test_a_file_that_is_no_yaml_is_told_with_its_line(tmp_path: Path) -> None:
     path = tmp_path / "churn.yaml"
     path.write_text("spec: [1, 2\nkind: x")
-    with pytest.raises(SpecError, match="line 2"):
+    with raises(SpecError, "InvalidYaml", "line 2"):
         load(path)
 
 
 def test_a_file_that_is_absent_is_told(tmp_path: Path) -> None:
-    with pytest.raises(SpecError, match="cannot be read: No such file"):
+    with raises(SpecError, "UnreadableFile", "No such file"):
         load(tmp_path / "absent.yaml")
 
 
 WRONG_FILES = {
-    "tab": (b"spec:\n\tmodel: {}", "line 2, column 1: .* if it is a tab, indent with spaces"),
-    "code page": ("# Kündigung".encode("cp1252"), "line 1.; save it with the encoding UTF-8"),
-    "kind": (b"kind: Deployment", "kind: 'Deployment' is none .* the kinds are ModelDeployment, "),
-    "no name": (b"kind: [a]", r"kind: \['a'\] is none"),
+    "tab": (b"spec:\n\tmodel: {}", "InvalidYaml", ["line 2", "column 1"]),
+    "code page": ("# Kündigung".encode("cp1252"), "InvalidEncoding", ["line 1", "UTF-8"]),
+    "kind": (b"kind: Deployment", "UnknownKind", ["'Deployment'", "ModelDeployment"]),
+    "no name": (b"kind: [a]", "UnknownKind", ["['a']"]),
 }
 
 
-@pytest.mark.parametrize(("content", "message"), WRONG_FILES.values(), ids=WRONG_FILES.keys())
-def test_a_wrong_file_is_told_with_the_way_out(tmp_path: Path, content, message) -> None:
+@pytest.mark.parametrize(("content", "code", "names"), WRONG_FILES.values(), ids=WRONG_FILES.keys())
+def test_a_wrong_file_is_told_with_the_way_out(tmp_path: Path, content, code, names) -> None:
     path = tmp_path / "churn.yaml"
     path.write_bytes(content)
-    with pytest.raises(SpecError, match=message):
+    with raises(SpecError, code, *names):
         load(path)
 
 
@@ -198,31 +243,37 @@ def test_each_of_several_documents_is_named_in_its_mistakes(tmp_path: Path) -> N
     path.write_text(yaml.safe_dump_all([GOOD, *wrong]))
     with pytest.raises(SpecError) as told:
         load_documents(path)
-    lines = str(told.value).splitlines()
-    assert lines[0] == f"{path}: document 2: spec.model: missing; give it a value"
-    assert lines[1].startswith(f"{path}: document 3: kind: 'List' is none")
+    second, third = told.value.problems
+    assert (second.code, second.field, third.code) == ("MissingField", "spec.model", "UnknownKind")
+    assert_message(second.message, path, "document 2", "spec.model")
+    assert_message(third.message, path, "document 3", "'List'")
+    assert str(told.value).splitlines() == [second.message, third.message]
 
 
 @pytest.mark.parametrize(
-    ("line", "said"),
+    ("line", "code", "names"),
     [
-        ("access:", "spec.access: has no value"),
-        ("fallback:", "spec.fallback: has no value"),
-        ("outputs:", "spec.outputs: has no value"),
-        ("access: {tokens: {}, allowedClients: }", "spec.access.allowedClients: has no value"),
-        ("access: {tokens: {}, allowedClients: shop}", "allowedClients: is not a list"),
-        ("access: {anonymous: 'true'}", "anonymous: is not true or false"),
-        ("access: {oidc: {jwksUri: 'http://login.example/keys'}}", "write https://HOST/PATH"),
-        ("access: {limits: {clients: [shop]}}", "the fields here are requests, per"),
-        ("fallback: {default: 0}", "the fields here are value, datatype"),
-        ("outputs: {classes: [0, no]}", "write one value in quotes"),
-        ("autoscaling: {maxReplicas: '3'}", "write one without quotes"),
+        ("access:", "EmptyField", ["spec.access"]),
+        ("fallback:", "EmptyField", ["spec.fallback"]),
+        ("outputs:", "EmptyField", ["spec.outputs"]),
+        ("access: {tokens: {}, allowedClients: }", "EmptyField", ["spec.access.allowedClients"]),
+        ("access: {tokens: {}, allowedClients: shop}", "InvalidType", ["allowedClients"]),
+        ("access: {anonymous: 'true'}", "InvalidType", ["anonymous", "true", "false"]),
+        (
+            "access: {oidc: {issuer: shop, audiences: [a], jwksUri: 'http://login.example/keys'}}",
+            "InvalidValue",
+            ["jwksUri", "https://HOST/PATH"],
+        ),
+        ("access: {limits: {clients: [shop]}}", "InvalidType", ["requests, per"]),
+        ("fallback: {default: 0}", "InvalidType", ["value, datatype"]),
+        ("outputs: {classes: [0, no]}", "InvalidType", ["spec.outputs.classes[0]"]),
+        ("autoscaling: {maxReplicas: '3'}", "InvalidType", ["spec.autoscaling.maxReplicas"]),
     ],
 )
 def test_an_empty_or_mistyped_field_says_what_to_write(
-    tmp_path: Path, line: str, said: str
+    tmp_path: Path, line: str, code: str, names: list[str]
 ) -> None:
     file = tmp_path / "churn.yaml"
     file.write_text(f"{yaml.safe_dump(GOOD)}  {line}\n")
-    with pytest.raises(SpecError, match=said):
+    with raises(SpecError, code, *names):
         load(file)

@@ -7,6 +7,7 @@ from sluice_operator.api.v1alpha1 import Comparison, Gate, GateRole, Metric
 from sluice_operator.errors import SpecError
 from sluice_operator.rollout.gates import build_hypotheses as sequential_test_of
 from support.admission.objects import COUNTERS, FIGURE, LABELS, gates
+from support.messages import raises
 
 NEEDS = {
     Metric.LABEL_COVERAGE: {"labels": LABELS},
@@ -49,7 +50,7 @@ def test_what_is_admitted_can_be_judged(metric: Metric, comparison: Comparison) 
     [(m, c) for m in Metric for c in Comparison if c not in COMPARISONS[m]],
 )
 def test_any_other_pair_is_refused(metric: Metric, comparison: Comparison) -> None:
-    with pytest.raises(SpecError, match=f"comparison: {metric} does not support"):
+    with raises(SpecError, "RuleViolation", "comparison", metric):
         admitted(gate_of(metric, comparison) | {"margin": "0.5"})
 
 
@@ -78,7 +79,7 @@ def test_what_is_said_wins_over_what_is_meant() -> None:
 
 
 def test_only_its_owner_knows_what_may_fail() -> None:
-    with pytest.raises(SpecError, match=r"margin: missing or 0; only you know what may fail"):
+    with raises(SpecError, "RuleViolation", "margin"):
         admitted({"name": "slo", "metric": "ErrorRate", "comparison": "Absolute"})
 
 

@@ -4,6 +4,7 @@ import pytest
 from sluice_operator.api.load import parse
 from sluice_operator.api.validation.deployment import find_invalid_names
 from support.admission.objects import deployment
+from support.messages import assert_message
 
 
 def named(name: str, **backend: str):
@@ -11,18 +12,17 @@ def named(name: str, **backend: str):
 
 
 @pytest.mark.parametrize(
-    ("name", "backend", "said"),
+    ("name", "backend", "limits"),
     [
-        ("7-day-churn", {"type": "SeldonV1"}, "must begin with a letter"),
-        ("7-day-churn", {"isolation": "Server"}, "must begin with a letter"),
-        ("a" * 44, {"isolation": "Server"}, "at most 43 characters"),
+        ("7-day-churn", {"type": "SeldonV1"}, []),
+        ("7-day-churn", {"isolation": "Server"}, []),
+        ("a" * 44, {"isolation": "Server"}, [43]),
     ],
 )
-def test_a_new_name_that_the_engine_cannot_use_is_told_with_the_reason(name, backend, said):
+def test_a_new_name_that_the_engine_cannot_use_is_told_with_the_reason(name, backend, limits):
     wanted = named(name, **backend)
     (told,) = find_invalid_names([wanted])
-    assert told.startswith(f"{name}: metadata.name: ")
-    assert said in told
+    assert_message(told, name, "metadata.name", *limits)
     assert not list(find_invalid_names([wanted], {name}))
 
 

@@ -7,6 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from sluice_operator.api.scalars import LONGEST, format_decimal, format_duration, parse_duration
 from sluice_operator.api.v1alpha1 import Gate, Metric
+from support.messages import raises
 
 MILLIS = st.integers(0, int(LONGEST / timedelta(milliseconds=1)))
 
@@ -28,11 +29,11 @@ def test_every_decimal_comes_back(millionths: int) -> None:
     "text", ["", "5", "1 h", "-1s", "1us", "1h\n", "1.2345s", "0.5ms", "9999999s"]
 )
 def test_what_is_no_duration_is_told_with_one_that_is(text: str) -> None:
-    with pytest.raises(ValueError, match="write for example 30s"):
+    with raises(ValueError, "InvalidDuration", "30s"):
         parse_duration(text)
 
 
 def test_a_duration_ends_within_a_year() -> None:
     assert parse_duration("8760h") == LONGEST
-    with pytest.raises(ValueError, match="write at most 8760h"):
+    with raises(ValueError, "DurationTooLong", "8760h"):
         parse_duration("8760h1ms")

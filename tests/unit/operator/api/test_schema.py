@@ -7,6 +7,7 @@ from pydantic import Field
 from sluice_operator.api.base import ApiModel
 from sluice_operator.api.crd import RESOURCES, Resource, build_definition, build_schema
 from sluice_operator.api.schema import SchemaError, require_map_keys, structural_schema
+from support.messages import raises
 
 
 class Inner(ApiModel):
@@ -69,15 +70,15 @@ def test_a_status_gets_no_defaults_but_keys() -> None:
 
 
 @pytest.mark.parametrize(
-    ("model", "words"),
+    ("model", "code", "names"),
     [
-        (Choice, "anyOf of 2 types"),
-        (Excluding, "Excluding.value: no structural schema can say exclusiveMinimum: 0"),
-        (Free, "Free.value: no structural schema can say additionalProperties"),
+        (Choice, "UnsupportedUnion", ["anyOf", 2]),
+        (Excluding, "UnsupportedSchemaKeyword", ["Excluding.value", "exclusiveMinimum: 0"]),
+        (Free, "UnsupportedSchemaKeyword", ["Free.value", "additionalProperties"]),
     ],
 )
-def test_what_cannot_be_said_stops_the_generation(model, words: str) -> None:
-    with pytest.raises(SchemaError, match=words):
+def test_what_cannot_be_said_stops_the_generation(model, code: str, names: list) -> None:
+    with raises(SchemaError, code, *names):
         structural_schema(model, defaults=True)
 
 

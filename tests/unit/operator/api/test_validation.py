@@ -6,6 +6,7 @@ from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.api.validation.validate import RULES, find_violations
 from sluice_operator.errors import SpecError
 from support.admission.corpus import CASES, Case
+from support.messages import assert_message
 
 KNOWN = {rule.name: rule for rule in RULES}
 CHECKED = [case for case in CASES if KNOWN[case.rule].check or KNOWN[case.rule].check_gate]
@@ -27,7 +28,7 @@ def test_there_are_as_many_rules_as_promised() -> None:
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.name)
 def test_a_message_is_one_line_that_says_what_to_do(rule) -> None:
     assert "\n" not in rule.message
-    assert any(mark in rule.message for mark in (";", "cannot")), rule.message
+    assert_message(rule.message)
 
 
 @pytest.mark.parametrize("case", CHECKED, ids=name_of)
@@ -35,8 +36,9 @@ def test_a_broken_rule_is_told_and_no_other(case: Case) -> None:
     spec = Spec.model_validate(case.refused["spec"])
     broken = [rule.name for rule in RULES if list(find_violations(rule, spec))]
     assert broken == [case.rule]
-    with pytest.raises(SpecError):
+    with pytest.raises(SpecError) as told:
         parse(case.refused)
+    assert {problem.rule for problem in told.value.problems} <= {case.rule, ""}
 
 
 @pytest.mark.parametrize("case", TYPED, ids=name_of)

@@ -8,6 +8,7 @@ from sluice_operator.evidence.envoy import EnvoyEvidence
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.evidence.prometheus.source import PrometheusEvidence
 from sluice_operator.types import Arm, GateQuery, Window
+from support.messages import assert_message
 
 
 @dataclass
@@ -51,7 +52,7 @@ def test_each_question_is_answered_by_the_source_of_its_metric_and_in_order():
 def test_a_metric_without_source_is_an_error_that_names_those_there_are():
     source = EvidenceByMetric({"ErrorRate": Scripted(total=1), "Accuracy": Scripted(total=2)})
     (answer,) = source.windows("churn", (question("g", "Latency"),))
-    assert answer.error == "metric 'Latency' has no source here; known are Accuracy, ErrorRate"
+    assert_message(answer.error, "'Latency'", "Accuracy, ErrorRate")
     assert answer.cursor == "c"
 
 

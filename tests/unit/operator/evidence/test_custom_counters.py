@@ -3,6 +3,7 @@ from sluice_operator.errors import SpecError
 from sluice_operator.evidence.prometheus.custom_counters import CustomCounterCursor, parse_counters
 from sluice_operator.evidence.prometheus.increase import Cursor
 from sluice_operator.types import Counters
+from support.messages import raises
 
 AT = 1_795_359_252_194
 
@@ -32,12 +33,12 @@ def test_labels_that_every_series_must_have_are_added_to_counters_of_users():
 
 @pytest.mark.parametrize("wrong", ["", "{a='b'}", "rate(f[5m])", "f + g", "1f", "f{a='b'}[5m]"])
 def test_what_is_no_selector_of_one_metric_is_refused(wrong):
-    with pytest.raises(SpecError, match="does not select one metric"):
+    with raises(SpecError, "InvalidSelector"):
         selector(wrong)
 
 
 def test_a_label_that_is_no_name_is_refused():
-    with pytest.raises(SpecError, match="with the label"):
+    with raises(SpecError, "InvalidSelector", '"or'):
         parse_counters(Counters(bad="f", total="g", label='"or'))
 
 

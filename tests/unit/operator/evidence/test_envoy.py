@@ -14,6 +14,7 @@ from sluice_operator.evidence.envoy import (
 )
 from sluice_operator.local.free_ports import PortPool
 from sluice_operator.types import Arm, GateQuery, Window
+from support.messages import assert_message
 
 
 def question(cursor: str = "") -> GateQuery:
@@ -78,12 +79,12 @@ def test_a_revision_whose_counters_began_anew_is_counted_from_there():
 def test_a_revision_that_envoy_does_not_know_is_an_error_that_keeps_the_cursor():
     now = EnvoyCounters(launch="L1", arms={"churn-a": Arm(total=1, bad=0)})
     window = look("before", now)
-    assert window.error == "Envoy has no counters for churn-b; is its server running?"
+    assert_message(window.error, "churn-b")
     assert window.cursor == "before"
 
 
 def test_an_envoy_that_has_read_nothing_yet_is_an_error():
-    assert "yet" in look("", counted((0, 0), (0, 0), launch="")).error
+    assert_message(look("", counted((0, 0), (0, 0), launch="")).error, "Envoy")
 
 
 def test_a_cursor_of_something_else_starts_to_count_now():
@@ -140,7 +141,7 @@ def test_an_envoy_that_is_away_is_an_error_that_keeps_the_cursor():
     source = EnvoyEvidence(f"http://127.0.0.1:{PortPool().acquire()}")
     cursor = json.dumps({"launch": "L1", "counted": {}})
     (window,) = source.windows("churn", (question(cursor),))
-    assert "does not answer" in window.error
+    assert_message(window.error, "http://127.0.0.1", mask=[r"Errno \d+"])
     assert window.cursor == cursor
     assert source.windows("churn", ()) == ()
     source.close()

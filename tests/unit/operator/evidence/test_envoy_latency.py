@@ -14,6 +14,7 @@ from sluice_operator.evidence.envoy import (
 )
 from sluice_operator.local.free_ports import PortPool
 from sluice_operator.types import Arm, CategoryCounts, GateQuery, Window
+from support.messages import assert_message, raises
 
 
 def histogram(revision: str, **cumulative: int) -> dict[str, object]:
@@ -43,12 +44,12 @@ def test_what_is_beyond_the_edge_was_slow_and_a_revision_without_answers_has_non
 
 
 def test_a_threshold_between_two_edges_is_refused_with_both():
-    with pytest.raises(ExternalError, match=r"0.2 s is not a bucket .* are 0.1 s and 0.25 s"):
+    with raises(ExternalError, "ThresholdNotABucket", 0.2, 0.1, 0.25):
         count_slow_requests(STATS, ["churn-a"], 0.2)
 
 
 def test_a_threshold_beyond_all_edges_is_refused_with_the_last():
-    with pytest.raises(ExternalError, match="nearest are 10 s:"):
+    with raises(ExternalError, "ThresholdNotABucket", 10):
         count_slow_requests(STATS, ["churn-a"], 60)
 
 
@@ -135,7 +136,7 @@ def test_a_new_launch_begins_at_nothing_at_every_edge():
 
 def test_without_answers_of_stable_there_is_no_edge_yet():
     window = told("", NONE, NONE)
-    assert "has served no requests yet" in window.error
+    assert_message(window.error, "threshold")
     assert window.cursor == ""
 
 

@@ -3,6 +3,7 @@ import math
 import pytest
 from sluice_kube.errors import ExternalError
 from sluice_operator.evidence.latency_buckets import edges_near_p99
+from support.messages import raises
 
 TEN = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0)
 
@@ -30,5 +31,5 @@ def test_where_nobody_is_slow_the_least_edge_is_as_near_as_any():
 
 @pytest.mark.parametrize("nothing", [{}, {0.1: 0.0, math.inf: 0.0}, {math.inf: 5.0}])
 def test_without_answers_or_edges_nothing_can_be_chosen(nothing):
-    with pytest.raises(ExternalError, match="has served no requests yet"):
+    with raises(ExternalError, "NoStableTraffic"):
         edges_near_p99(nothing)

@@ -5,6 +5,7 @@ from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.types import Arm, GateQuery, Pairs, Window
 from support.ledger.rows import answered, truth
+from support.messages import assert_message
 
 
 @pytest.fixture
@@ -73,7 +74,7 @@ def test_a_ledger_that_is_away_is_an_error_that_keeps_the_cursor_and_is_opened_a
     folder.write_text("a file where the folder should be")
     source = LedgerEvidence(partial(SqliteLedger, folder / "ledger.db"))
     window = ask(source, cursor="7")
-    assert "ledger.db: cannot open" in window.error
+    assert_message(window.error, "ledger.db", mask=[r"(?<=\()[\d.,]+"])
     assert window.cursor == "7"
 
     folder.unlink()

@@ -19,6 +19,7 @@ from sluice_operator.types import (
 )
 from support.ledger.rows import answered, happened, truth
 from support.ledger.world import FullLedger, LedgerWorld, postgres_world, sqlite_world
+from support.messages import assert_message
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 HOUR = timedelta(hours=1)
@@ -151,7 +152,7 @@ def test_an_answer_that_is_infinitely_wrong_is_named_and_not_left_out(ledger, so
     ledger.append_predictions([answered("r1", said="3"), answered("r1", CANDIDATE, "nan")])
     ledger.append_labels([truth("r1", "1")])
     window = ask(source, "MeanAbsoluteError", first.cursor, comparison="Paired")
-    assert window.error.startswith("1 labelled answers of churn-b are infinitely wrong")
+    assert_message(window.error, 1, "churn-b")
     assert (window.worth, window.cursor) == (None, first.cursor)
 
 
@@ -159,9 +160,7 @@ def test_an_answer_that_is_infinitely_wrong_is_named_and_not_left_out(ledger, so
 def test_a_classifier_has_no_mean_error_and_that_is_said_at_once(ledger, source, comparison):
     ledger.declare_targets([Target(deployment="churn", revision=CANDIDATE, classes=("0", "1"))])
     window = ask(source, "MeanAbsoluteError", comparison=comparison)
-    assert window.error == (
-        "churn-b predicts classes, which have no mean error; write metric: Accuracy"
-    )
+    assert_message(window.error, "churn-b", "metric: Accuracy")
     assert not window.away
 
 
@@ -204,19 +203,19 @@ def test_a_cursor_that_is_none_of_ours_counts_from_now(ledger, source, metric, c
 
 
 @pytest.mark.parametrize(
-    ("metric", "edit", "why"),
+    ("metric", "edit", "name"),
     [
-        ("LabelCoverage", {"maturity": None}, "does not say how long to wait"),
-        ("BusinessKPI", {}, "names no key figure"),
-        ("LabelCoverage", {"comparison": "Paired"}, "the ledger does not know LabelCoverage"),
-        ("ErrorRate", {}, "the ledger does not know ErrorRate"),
+        ("LabelCoverage", {"maturity": None}, "maturity"),
+        ("BusinessKPI", {}, "kpi.name"),
+        ("LabelCoverage", {"comparison": "Paired"}, "LabelCoverage"),
+        ("ErrorRate", {}, "ErrorRate"),
     ],
 )
 def test_a_question_that_cannot_be_answered_is_an_error_that_keeps_the_cursor(
-    source, metric, edit, why
+    source, metric, edit, name
 ):
     window = ask(source, metric, "5,5", **edit)
-    assert why in window.error
+    assert_message(window.error, name)
     assert window.cursor == "5,5"
 
 

@@ -12,6 +12,7 @@ from sluice_operator.judge.verdict import explain
 from sluice_operator.types import Arm, CategoryCounts, GateQuery, Verdict, Window
 from support.ledger.rows import answered
 from support.ledger.world import FullLedger, LedgerWorld, postgres_world, sqlite_world
+from support.messages import assert_message
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 NOTHING = CategoryCounts(names=(), stable=(), candidate=())
@@ -152,15 +153,15 @@ def test_a_ledger_that_is_new_is_counted_from_its_beginning_in_the_same_bins(
 
 
 @pytest.mark.parametrize(
-    ("scores", "why"),
+    ("scores", "counts"),
     [
-        ([0.5] * 120, "the latest 120 answers of stable have the same confidence"),
-        ([None] * 120, "0 of the latest 120 answers of stable have a confidence"),
-        ([None] * 120 + [0.5, 0.6], "2 of the latest 122 answers of stable have a confidence"),
+        ([0.5] * 120, [120]),
+        ([None] * 120, [0, 120]),
+        ([None] * 120 + [0.5, 0.6], [2, 122]),
     ],
 )
 def test_scores_that_cannot_be_told_apart_are_an_error_and_nothing_is_lost(
-    ledger, source, scores, why
+    ledger, source, scores, counts
 ):
     first = ask(source, "Confidence")
     ledger.append_predictions(answers("c", [0.15], CANDIDATE))
@@ -170,8 +171,7 @@ def test_scores_that_cannot_be_told_apart_are_an_error_and_nothing_is_lost(
     seen = ask(source, "Confidence", blind.cursor)
 
     assert (first.error, first.table) == ("", NOTHING)
-    assert why in blind.error
-    assert "write another `answer` than Confidence" in blind.error
+    assert_message(blind.error, *counts, "`answer`", "Confidence")
     assert (blind.cursor, blind.table) == (first.cursor, None)
     assert seen.candidate == Arm(total=1, bad=0)
     assert seen.stable == Arm(total=len(scores) + 100, bad=0)
@@ -211,11 +211,11 @@ def test_bins_are_called_after_their_edges(edges, names):
 
 
 @pytest.mark.parametrize(
-    ("answer", "verdict", "told"),
-    [("Class", Verdict.SAFE, "safety proven"), ("Confidence", Verdict.HARM, "0.5-0.6 0 of 2,000")],
+    ("answer", "verdict", "names"),
+    [("Class", Verdict.SAFE, []), ("Confidence", Verdict.HARM, ["0.5-0.6", "2,000"])],
 )
 def test_a_candidate_that_is_less_sure_of_the_same_classes_is_found_by_its_confidence(
-    ledger, source, answer, verdict, told
+    ledger, source, answer, verdict, names
 ):
     """It says yes and no as often as stable, and is never more than half sure."""
     test, evidence = GateHypotheses(metric="PredictionShift", margin=2.0), Evidence()
@@ -230,4 +230,4 @@ def test_a_candidate_that_is_less_sure_of_the_same_classes_is_found_by_its_confi
         cursor, evidence = window.cursor, update(test, evidence, window)
 
     assert evidence.verdict is verdict
-    assert told in explain(test, evidence)
+    assert_message(explain(test, evidence), *names, mask=[r"\d[\d.,]*(e[+-]?\d+)?"])

@@ -10,6 +10,7 @@ from sluice_operator.evidence.prometheus.metric_names import (
     SELDON_V2_OWN_SERVERS,
 )
 from sluice_operator.evidence.prometheus.source import format_query
+from support.messages import assert_message
 from support.prometheus.asking import Scraped, ask, counts, question, source_on
 from support.prometheus.fleet import CANDIDATE, STABLE
 
@@ -119,10 +120,7 @@ def test_a_candidate_without_requests_is_awaited_from_before_its_first_one():
     story.scrape(6, STABLE, c200=1010)
     story.go(7)
     waiting = ask(source, cursor=begin.cursor)
-    assert waiting.error == (
-        "Prometheus has no seldon_model_infer_total of churn-0000000b; has it had a request, and is"
-        " it scraped?"
-    )
+    assert_message(waiting.error, "seldon_model_infer_total", CANDIDATE)
     story.both(11, stable=1020, candidate=4)
     story.go(12)
     assert counts(ask(source, cursor=begin.cursor)) == ((20, 0), (4, 0))
@@ -135,10 +133,7 @@ def test_a_revision_that_is_no_longer_scraped_is_named_with_the_time(story):
         story.scrape(second, STABLE, c200=1000)
     story.go(100)
     window = ask(source, cursor=begin)
-    assert window.error == (
-        "Prometheus has no seldon_model_infer_total of churn-0000000b since 08:00:01 UTC; is it"
-        " still scraped?"
-    )
+    assert_message(window.error, "seldon_model_infer_total", CANDIDATE, "08:00:01 UTC")
     assert window.cursor == begin
 
 
@@ -215,9 +210,7 @@ def test_counting_begins_only_once_every_old_process_must_have_been_scraped(stor
     story.go(41)
     cold = ask(source)
     assert cold.away
-    assert cold.error == (
-        "Prometheus has scraped seldon_model_infer_total for 39 s only; counting begins after 90 s"
-    )
+    assert_message(cold.error, "seldon_model_infer_total", 39, 90)
     story.both(91, stable=1000, candidate=10)
     story.go(92)
     assert not ask(source).error
@@ -236,7 +229,7 @@ def test_numbers_that_no_counter_has_are_an_error_and_never_counted(story):
         story.scrape(6, CANDIDATE, c200=odd)
         story.go(7)
         window = ask(source_on(story.memory), cursor=begin)
-        assert f"has the value {odd}, which is not a count" in window.error.replace("-1.0", "-1")
+        assert_message(window.error, odd)
         story.memory.series["seldon_model_infer_total"].popitem()
         story.scrape(1, CANDIDATE, c200=10)
     story.scrape(6, CANDIDATE, c200=float("nan"))
@@ -295,19 +288,17 @@ def test_seldon_1_counts_what_fails_over_grpc_and_no_question_after_readiness(me
 def test_a_threshold_that_is_no_edge_is_refused_with_the_nearest(story):
     buckets(story, 1, RUNTIME.seconds, {"0.1": 5, "0.25": 5, "0.5": 5, "+Inf": 5})
     latency = {"metric": "LatencyExceedance", "threshold": timedelta(milliseconds=300)}
-    assert ask(source_on(story.memory), **latency).error == (
-        "threshold 0.3 s is not a bucket boundary of sluice_request_seconds_bucket; the nearest"
-        " are 0.25 s and 0.5 s: set the gate's threshold to one of them"
-    )
+    error = ask(source_on(story.memory), **latency).error
+    assert_message(error, 0.3, "sluice_request_seconds_bucket", 0.25, 0.5)
 
 
 def test_a_latency_gate_without_threshold_waits_for_answers_by_which_to_choose_one(story):
     error = ask(source_on(story.memory), metric="LatencyExceedance").error
-    assert error.startswith("cannot choose a latency threshold: the stable model has served")
+    assert_message(error, "threshold")
 
 
 def test_a_metric_that_prometheus_cannot_know_is_an_error(story):
-    assert "does not know Accuracy" in ask(source_on(story.memory), metric="Accuracy").error
+    assert_message(ask(source_on(story.memory), metric="Accuracy").error, "Accuracy")
 
 
 def test_revisions_of_the_same_name_are_told_apart_by_namespace():
@@ -371,11 +362,11 @@ def test_buckets_that_contradict_each_other_are_an_error(story):
     begin = ask(source, **latency).cursor
     buckets(story, 6, RUNTIME.seconds, {"1.0": 9, "+Inf": 6})
     story.go(7)
-    assert "contradicts itself: -3 bad requests of 1" in ask(source, cursor=begin, **latency).error
+    assert_message(ask(source, cursor=begin, **latency).error, -3, 1)
 
 
 def test_a_counter_without_the_label_of_outcomes_is_an_error(story):
     for revision in (STABLE, CANDIDATE):
         labels = {"model_internal": f"{revision}_1"}
         story.memory.add("seldon_model_infer_total", labels, story.at(1), 3)
-    assert ask(source_on(story.memory)).error == "seldon_model_infer_total lacks the label code"
+    assert_message(ask(source_on(story.memory)).error, "seldon_model_infer_total", "code")

@@ -11,9 +11,15 @@ import httpx
 import pytest
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.metric_names import SELDON_V2
-from sluice_operator.evidence.prometheus.response import PrometheusAwayError
+from sluice_operator.evidence.prometheus.response import (
+    LabelInterner,
+    PrometheusAwayError,
+    PrometheusError,
+    parse_series,
+)
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
+from support.messages import assert_message, raises
 from support.prometheus.asking import ask, question
 from support.serving.process import free_ports
 
@@ -48,41 +54,49 @@ def series(*values: object, **more: object) -> dict[str, object]:
 NOW = 1_800_000_000
 FAILED = b'{"status":"error","errorType":"execution","error":"query timed out"}'
 NONSENSE = {
-    "no JSON": (b"<html>Sign in</html>", "did not return JSON"),
-    "half of an answer": (matrix(series([NOW, "1"]))[:-20], "did not return JSON"),
-    "nothing": (b"", "did not return JSON"),
-    "a list": (b"[]", "reports"),
-    "an error": (FAILED, "reports execution: query timed out"),
-    "another type": (json.dumps(TIME).encode(), "was asked for a matrix"),
-    "no data": (b'{"status":"success"}', "was asked for a matrix and answers null"),
-    "no list": (b'{"status":"success","data":{"resultType":"matrix","result":{}}}', "not a list"),
-    "a list of numbers": (matrix(3), "not a list of series"),
-    "no labels": (matrix({"values": [[NOW, "1"]]}), "without labels"),
-    "labels of numbers": (matrix({"metric": {"a": 1}, "values": [[NOW, "1"]]}), "without labels"),
-    "no samples": (matrix({"metric": NAME}), "not a plain counter"),
-    "empty samples": (matrix(series()), "not a plain counter"),
-    "native histograms": (matrix(series([NOW, "1"], histograms=[])), "not a plain counter"),
-    "a sample of three": (matrix(series([NOW, "1", "2"])), "an invalid sample"),
-    "a number for text": (matrix(series([NOW, 1])), "an invalid sample"),
-    "text for a time": (matrix(series(["now", "1"])), "an invalid sample"),
-    "true for a time": (matrix(series([True, "1"])), "an invalid sample"),
-    "a word for a number": (matrix(series([NOW, "many"])), "an invalid sample"),
-    "an infinite time": (matrix(series([1e308, "1"])), "an invalid sample"),
-    "no number for a time": (b'{"a":NaN}', "did not return JSON"),
-    "time that goes back": (matrix(series([NOW, "1"], [NOW - 1, "1"])), "goes back in time"),
-    "a series twice": (matrix(series([NOW, "1"]), series([NOW, "1"])), "twice"),
-    "depth": (b"[" * 100_000, "did not return JSON"),
+    "no JSON": (b"<html>Sign in</html>", "InvalidJson"),
+    "half of an answer": (matrix(series([NOW, "1"]))[:-20], "InvalidJson"),
+    "nothing": (b"", "InvalidJson"),
+    "a list": (b"[]", "QueryFailed"),
+    "an error": (FAILED, "QueryFailed"),
+    "another type": (json.dumps(TIME).encode(), "UnexpectedResponse"),
+    "no data": (b'{"status":"success"}', "UnexpectedResponse"),
+    "no list": (
+        b'{"status":"success","data":{"resultType":"matrix","result":{}}}',
+        "UnexpectedResponse",
+    ),
+    "a list of numbers": (matrix(3), "UnexpectedResponse"),
+    "no labels": (matrix({"values": [[NOW, "1"]]}), "MissingSeriesLabels"),
+    "labels of numbers": (
+        matrix({"metric": {"a": 1}, "values": [[NOW, "1"]]}),
+        "MissingSeriesLabels",
+    ),
+    "no samples": (matrix({"metric": NAME}), "NotACounter"),
+    "empty samples": (matrix(series()), "NotACounter"),
+    "native histograms": (matrix(series([NOW, "1"], histograms=[])), "NotACounter"),
+    "a sample of three": (matrix(series([NOW, "1", "2"])), "InvalidSample"),
+    "a number for text": (matrix(series([NOW, 1])), "InvalidSample"),
+    "text for a time": (matrix(series(["now", "1"])), "InvalidSample"),
+    "true for a time": (matrix(series([True, "1"])), "InvalidSample"),
+    "a word for a number": (matrix(series([NOW, "many"])), "InvalidSample"),
+    "an infinite time": (matrix(series([1e308, "1"])), "InvalidSample"),
+    "no number for a time": (b'{"a":NaN}', "InvalidJson"),
+    "time that goes back": (matrix(series([NOW, "1"], [NOW - 1, "1"])), "SamplesOutOfOrder"),
+    "a series twice": (matrix(series([NOW, "1"]), series([NOW, "1"])), "DuplicateSeries"),
+    "depth": (b"[" * 100_000, "InvalidJson"),
     "warnings": (
         matrix()[:-1] + b', "warnings": ["half is away"]}',
-        "warns that data may be missing",
+        "PartialResponse",
     ),
 }
 
 
-@pytest.mark.parametrize(("body", "words"), NONSENSE.values(), ids=NONSENSE.keys())
-def test_nonsense_is_an_error_that_says_what(body, words):
+@pytest.mark.parametrize(("body", "code"), NONSENSE.values(), ids=NONSENSE.keys())
+def test_nonsense_is_an_error_that_says_what(body, code):
     window = ask(source_that(lambda _: httpx.Response(200, content=body)), cursor="1799999990000")
-    assert words in window.error
+    with raises(PrometheusError, code) as told:
+        parse_series(body, LabelInterner())
+    assert str(told.value) in window.error
     assert len(window.error) < 600
     assert (window.cursor, window.stable, window.candidate) == ("1799999990000", None, None)
 
@@ -90,12 +104,11 @@ def test_nonsense_is_an_error_that_says_what(body, words):
 @pytest.mark.parametrize("status", [400, 401, 404, 422, 429, 500, 503])
 def test_a_refusal_is_told_with_its_status_and_words(status):
     source = source_that(lambda _: httpx.Response(status, content=FAILED))
-    said = f"http://prometheus.test answers {status}, execution: query timed out"
     refused = ask(source)
-    assert said in refused.error
+    assert_message(refused.error, "http://prometheus.test", status, "execution: query timed out")
     assert refused.away == (status not in {400, 422})
     source = source_that(lambda _: httpx.Response(status, content=b"go away"))
-    assert f"answers {status}, 'go away'" in ask(source).error
+    assert_message(ask(source).error, status, "'go away'")
 
 
 def test_a_prometheus_that_asks_to_be_left_alone_is():
@@ -111,20 +124,20 @@ def test_a_prometheus_that_asks_to_be_left_alone_is():
         monotonic=lambda: now[0],
     )
     for now[0] in (1.0, 2.0, 20.0, 22.0):
-        with pytest.raises(PrometheusAwayError, match="answers 429, 'slow down'"):
+        with raises(PrometheusAwayError, "PrometheusRequestFailed", 429, "'slow down'"):
             api.now()
     assert len(asked) == 2
 
 
 def test_a_redirect_is_not_followed():
     source = source_that(lambda _: httpx.Response(302, headers={"location": "http://else.test"}))
-    assert "answers 302" in ask(source).error
+    assert_message(ask(source).error, 302)
 
 
 def test_an_answer_without_end_is_cut_off(monkeypatch):
     monkeypatch.setattr("sluice_operator.evidence.prometheus.client.MAX_RESPONSE_BYTES", 1000)
     source = source_that(lambda _: httpx.Response(200, content=b" " * 2000))
-    assert "narrow the series down" in ask(source).error
+    assert_message(ask(source).error, "MiB")
 
 
 def test_a_prometheus_that_does_not_listen_is_named():
@@ -132,7 +145,7 @@ def test_a_prometheus_that_does_not_listen_is_named():
     source = PrometheusEvidence(
         PrometheusCache(PrometheusClient(PrometheusConfig(url=url))), SELDON_V2
     )
-    assert f"Prometheus at {url} does not answer: ConnectError" in ask(source).error
+    assert_message(ask(source).error, url, "ConnectError", mask=[r"Errno \d+"])
 
 
 class Slow(BaseHTTPRequestHandler):
@@ -187,7 +200,8 @@ def test_a_slow_prometheus_is_waited_for_once_by_one_thread_and_no_longer_than_a
         assert ask(source).error
         assert handler.asked == 1
     assert len(errors) == 20
-    assert all("no complete answer within 0.5 s" in error for error in errors)
+    (error,) = set(errors)
+    assert_message(error, 0.5)
     assert waited < 20, "twenty threads did not wait one after the other"
 
 

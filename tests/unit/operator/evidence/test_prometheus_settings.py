@@ -10,6 +10,7 @@ from sluice_operator.errors import SpecError
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.metric_names import SELDON_V2
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
+from support.messages import assert_message
 from support.prometheus.asking import ask
 
 TIME = {"status": "success", "data": {"resultType": "scalar", "result": [1.8e9, "1800000000"]}}
@@ -54,48 +55,40 @@ def test_a_token_that_was_renewed_in_its_file_is_used_at_once(tmp_path):
     gateway = Gateway(new)
     asked = source(gateway, token_file=file, headers="X-Scope-OrgID: shop")
     refused = ask(asked, cursor=CURSOR)
-    assert f"the token in {file} ran out at 2023-11-14 22:13:20 UTC: renew it" in refused.error
+    assert_message(refused.error, file, "2023-11-14 22:13:20 UTC")
     assert old not in refused.error
     assert refused.away
     assert (refused.cursor, refused.stable, refused.candidate) == (CURSOR, None, None)
     file.write_text(new)
-    assert "has no sample" in ask(asked, cursor=CURSOR).error, "it answers, and knows nothing"
+    accepted = ask(asked, cursor=CURSOR)
+    assert not accepted.away, "it answers, and knows nothing"
+    assert_message(accepted.error, "seldon_model_infer_total")
 
 
 def test_a_token_that_says_nothing_of_its_end_may_be_wrong(tmp_path):
     file = tmp_path / "token"
-    for text, said in (
-        ("glsa_x", "is unknown there or has run out: renew it"),
-        (web_token(exp=4_000_000_000), "is not accepted, though it has not run out"),
-        (web_token(sub="me"), "is unknown there or has run out"),
-        (web_token(exp=1e300), "is unknown there or has run out"),
-    ):
+    for text in ("glsa_x", web_token(exp=4_000_000_000), web_token(sub="me"), web_token(exp=1e300)):
         file.write_text(text)
-        assert said in ask(source(Gateway("other"), token_file=file)).error
+        assert_message(ask(source(Gateway("other"), token_file=file)).error, file)
 
 
 @pytest.mark.parametrize(
-    ("content", "said"),
-    [
-        (None, "cannot be read from {file}: No such file or directory"),
-        ("", "in {file} is empty"),
-        ("a\nb", "in {file} is not one line"),
-    ],
+    ("content", "names"), [(None, ["No such file or directory"]), ("", []), ("a\nb", [])]
 )
-def test_a_token_that_cannot_be_read_is_named_by_its_file(tmp_path, content, said):
+def test_a_token_that_cannot_be_read_is_named_by_its_file(tmp_path, content, names):
     file = tmp_path / "token"
     if content is not None:
         file.write_text(content)
     window = ask(source(Gateway("t"), token_file=file), cursor=CURSOR)
-    assert said.format(file=file) in window.error
+    assert_message(window.error, file, *names)
     assert window.cursor == CURSOR
 
 
 def test_what_is_missing_for_a_login_is_said(tmp_path):
-    assert "set SLUICE_PROMETHEUS_TOKEN_FILE, or" in ask(source(Gateway("t"))).error
+    assert_message(ask(source(Gateway("t"))).error, "SLUICE_PROMETHEUS_TOKEN_FILE")
     (tmp_path / "token").write_text("t")
     said = ask(source(Gateway("t"), token_file=tmp_path / "token")).error
-    assert "name the tenant in SLUICE_PROMETHEUS_HEADERS, such as X-Scope-OrgID: shop" in said
+    assert_message(said, "SLUICE_PROMETHEUS_HEADERS", "X-Scope-OrgID: shop")
 
 
 def test_labels_of_the_installation_are_asked_for_in_every_query(tmp_path):
@@ -108,19 +101,21 @@ def test_labels_of_the_installation_are_asked_for_in_every_query(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("name", "value", "said"),
+    ("name", "value", "form"),
     [
-        ("HEADERS", "X-Scope-OrgID", "write NAME: VALUE"),
-        ("HEADERS", "X Org: a", "write NAME: VALUE"),
-        ("LABELS", "cluster", "write NAME=VALUE"),
-        ("LABELS", 'a=~"b.*"', "write NAME=VALUE"),
+        ("HEADERS", "X-Scope-OrgID", "NAME: VALUE"),
+        ("HEADERS", "X Org: a", "NAME: VALUE"),
+        ("LABELS", "cluster", "NAME=VALUE"),
+        ("LABELS", 'a=~"b.*"', "NAME=VALUE"),
     ],
 )
-def test_a_header_or_label_that_is_none_is_refused(name, value, said):
-    with pytest.raises(SpecError, match=f"^SLUICE_PROMETHEUS_{name}: {said}"):
+def test_a_header_or_label_that_is_none_is_refused(name, value, form):
+    with pytest.raises(SpecError) as told:
         settings_of({f"SLUICE_PROMETHEUS_{name}": value})
+    assert_message(told.value, f"SLUICE_PROMETHEUS_{name}", form)
 
 
 def test_two_logins_are_one_too_many():
-    with pytest.raises(SpecError, match="not both"):
+    with pytest.raises(SpecError) as told:
         settings_of({"SLUICE_PROMETHEUS_TOKEN_FILE": "/t", "SLUICE_PROMETHEUS_PASSWORD_FILE": "/p"})
+    assert_message(told.value, "Prometheus")

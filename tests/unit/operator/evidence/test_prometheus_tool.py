@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from support.house import ROOT
+from support.messages import assert_message
 
 TOOL = ROOT / "tools" / "prometheus.sh"
 
@@ -43,8 +44,7 @@ def test_a_package_that_cannot_be_had_is_said_with_the_reason(tmp_path: Path, fa
     program(fakes, "apt-get", 'echo "E: no network on the moon" >&2; exit 100')
     done = run(tmp_path / "home", f"{fakes}:{os.environ['PATH']}")
     assert done.returncode == 1
-    assert "Debian's package prometheus cannot be had" in done.stderr
-    assert "E: no network on the moon" in done.stderr
+    assert_message(done.stderr, "prometheus", "E: no network on the moon")
     assert list((tmp_path / "home").iterdir()) == [tmp_path / "home" / "lock"]
 
 
@@ -78,5 +78,4 @@ def test_a_system_without_apt_is_told_where_to_put_the_programs(
     fakes.mkdir()
     done = run(tmp_path / "home", str(fakes))
     assert done.returncode == 1
-    assert "apt-get is missing" in done.stderr
-    assert f"{tmp_path}/home/any/usr/bin" in done.stderr
+    assert_message(done.stderr, "apt-get", f"{tmp_path}/home/any/usr/bin")

@@ -16,6 +16,7 @@ from sluice_operator.laptop.gateway_sync import SETTLE_POLLS, GatewaySync
 from sluice_operator.laptop.home import Home
 from sluice_operator.local.envoy_config import EnvoyLayout, build_bootstrap
 from support.gateway.identity_provider import IdentityProvider, encode
+from support.messages import assert_message
 from support.rollout.specs import spec
 
 PROVIDER = IdentityProvider()
@@ -42,7 +43,7 @@ def test_a_token_file_may_be_typed_on_windows(encoding):
 def test_a_damaged_line_is_named_but_not_quoted_and_the_others_hold(line):
     records, problem = parse_tokens(f"{LINE}\n{line}".encode())
     assert records == (RECORD,)
-    assert problem.startswith("line 2 is not")
+    assert_message(problem, "line 2")
     assert "shop" not in problem
 
 
@@ -82,7 +83,7 @@ def test_a_key_that_is_secret_weak_or_damaged_is_not_used(change):
 
 def test_certificates_that_cannot_be_read_are_not_used():
     oidc = PROVIDER.build_oidc("churn", jwksUri="https://localhost/keys", caBundle="ca.pem")
-    assert "caBundle cannot be read" in resolve({"oidc": oidc}).problems[0]
+    assert_message(resolve({"oidc": oidc}).problems[0], "caBundle")
 
 
 def test_envoy_accepts_the_extremes_of_what_is_let_through(tmp_path):

@@ -3,6 +3,7 @@
 from sluice_kube.resources import LEASE, SELDON_EXPERIMENT, SELDON_MODEL
 from sluice_operator.kube.rbac import PERMISSIONS, cluster_role, lease_role, missing_permissions
 from support.kube.memory_api_server import MemoryApiServer
+from support.messages import assert_message
 
 
 def test_nothing_is_missing_where_everything_is_granted() -> None:
@@ -12,27 +13,24 @@ def test_nothing_is_missing_where_everything_is_granted() -> None:
 def test_what_is_missing_is_said_with_the_way_out() -> None:
     cluster = MemoryApiServer()
     cluster.forbid("patch", SELDON_EXPERIMENT)
-    assert missing_permissions(cluster) == (
-        "cannot patch experiments.mlops.seldon.io; add it to the ClusterRole sluice-operator",
-    )
+    (said,) = missing_permissions(cluster)
+    assert_message(said, "patch", "experiments.mlops.seldon.io", "ClusterRole sluice-operator")
 
 
 def test_each_watched_namespace_is_asked_about() -> None:
     cluster = MemoryApiServer()
     cluster.forbid("list", SELDON_MODEL)
-    assert missing_permissions(cluster, ("bank", "shop")) == tuple(
-        f"cannot list models.mlops.seldon.io in namespace {name}; add it to the ClusterRole "
-        "sluice-operator"
-        for name in ("bank", "shop")
-    )
+    for said, name in zip(
+        missing_permissions(cluster, ("bank", "shop")), ("bank", "shop"), strict=True
+    ):
+        assert_message(said, "list", "models.mlops.seldon.io", name, "ClusterRole sluice-operator")
 
 
 def test_the_lease_is_asked_about_where_it_lies() -> None:
     cluster = MemoryApiServer()
     cluster.forbid("update", LEASE)
     (said,) = missing_permissions(cluster, ("bank",), "ops")
-    assert said.startswith("cannot update leases.coordination.k8s.io in namespace ops; add it to")
-    assert said.endswith("the Role sluice-operator")
+    assert_message(said, "update", "leases.coordination.k8s.io", "ops", " Role sluice-operator")
 
 
 def test_a_status_is_asked_about_as_such() -> None:
@@ -40,11 +38,9 @@ def test_a_status_is_asked_about_as_such() -> None:
     for permission in PERMISSIONS:
         if permission.subresource == "status":
             cluster.forbid("update", permission.kind, "status")
-    assert [said.split(";")[0] for said in missing_permissions(cluster)] == [
-        "cannot update modeldeployments.sluice.dev/status",
-        "cannot update rolloutruns.sluice.dev/status",
-        "cannot update rolloutactions.sluice.dev/status",
-    ]
+    plurals = ("modeldeployments", "rolloutruns", "rolloutactions")
+    for said, plural in zip(missing_permissions(cluster), plurals, strict=True):
+        assert_message(said, "update", f"{plural}.sluice.dev/status")
 
 
 def test_the_roles_grant_the_table_and_nothing_else() -> None:

@@ -10,7 +10,7 @@ from sluice_operator.errors import DamagedError
 from sluice_operator.laptop.controller import POLL_INTERVALS
 from sluice_operator.laptop.home import NAMESPACE
 from sluice_operator.rollout.status import Outcome, Phase
-from sluice_operator.simulation.world import World
+from sluice_operator.simulation.world import ROUTER_DOWN_MESSAGE, World
 from sluice_operator.types import ActionVerb, Routes
 from support.local.simulated import (
     FAILING,
@@ -20,6 +20,7 @@ from support.local.simulated import (
     revision_name,
     wanted,
 )
+from support.messages import assert_message, raises
 
 
 @pytest.fixture
@@ -147,9 +148,11 @@ def test_trouble_is_logged_when_it_begins_and_when_it_ends(laptop, caplog):
     laptop.run(20)
     laptop.world.router_down = False
     laptop.run(20)
-    about_it = [r.getMessage() for r in caplog.records if "router does" in r.getMessage()]
-    assert about_it == [f"default/{NAME}: the engine could not act: router does not answer"]
-    assert f"default/{NAME}: all is well again" in caplog.text
+    (trouble,) = (r for r in caplog.records if ROUTER_DOWN_MESSAGE in r.getMessage())
+    assert_message(trouble.getMessage(), f"default/{NAME}")
+    later = caplog.records[caplog.records.index(trouble) + 1 :]
+    (recovery,) = (r for r in later if (r.name, r.funcName) == (trouble.name, trouble.funcName))
+    assert_message(recovery.getMessage(), f"default/{NAME}")
 
 
 @pytest.mark.parametrize("damage", ["file", "status", "removed"])
@@ -173,7 +176,7 @@ def test_a_damaged_status_is_not_taken_for_a_new_deployment(laptop):
     file.write_text("{")
     laptop.restart()
     routes = laptop.world.routes
-    with pytest.raises(DamagedError, match=rf"{file}: is damaged .* start {NAME} anew"):
+    with raises(DamagedError, "CorruptFile", file, NAME):
         laptop.wants("v2")
     laptop.run(20)
     assert file.read_text() == "{"
@@ -206,7 +209,8 @@ def test_a_bug_in_one_look_does_not_end_the_loop(tmp_path, caplog):
     laptop.home.apply(wanted("v1", name="odd"))
     laptop.wants("v1").until(Phase.HEALTHY)
     laptop.run(20)
-    assert caplog.text.count("odd: bug while reconciling") == 1
+    (bug,) = (record for record in caplog.records if record.exc_info)
+    assert_message(bug.getMessage(), "odd")
     assert caplog.text.count("RuntimeError: nobody thought of") == 1
 
 

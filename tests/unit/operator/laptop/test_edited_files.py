@@ -9,6 +9,7 @@ from sluice_operator.errors import DamagedError
 from sluice_operator.laptop.home import NAMESPACE
 from sluice_operator.rollout.status import Phase
 from support.local.simulated import NAME, SimulatedLaptop, revision_name, uri
+from support.messages import assert_message, raises
 
 
 @pytest.fixture
@@ -62,9 +63,9 @@ def test_a_copy_under_another_name_is_told_and_changes_nothing(laptop, file, cap
     copy = file.with_name("copy.json")
     copy.write_text(file.read_text())
     laptop.run(5)
-    said = f"{copy}: is a copy of {NAME}, and no object of its own; move it away"
-    assert [r.getMessage() for r in caplog.records if r.levelno == logging.ERROR] == [said]
-    with pytest.raises(DamagedError, match="is a copy of"):
+    (said,) = (r.getMessage() for r in caplog.records if r.levelno == logging.ERROR)
+    assert_message(said, copy, NAME)
+    with raises(DamagedError, "CopiedObjectFile", copy):
         laptop.home.wanted("copy")
     copy.unlink()
     laptop.wants("v2").run(1).until(Phase.HEALTHY)
@@ -75,11 +76,11 @@ def test_a_file_that_cannot_be_read_stops_nothing_and_is_read_later(laptop, file
     other = file.with_name("other.json")
     other.mkdir()
     laptop.wants("v2").run(1).until(Phase.HEALTHY)
-    errors = [r.getMessage() for r in caplog.records if r.levelno == logging.ERROR]
-    assert errors == [f"{other}: cannot be read: Is a directory; check whose it is, and its rights"]
+    (error,) = (r.getMessage() for r in caplog.records if r.levelno == logging.ERROR)
+    assert_message(error, other, "Is a directory")
 
 
 def test_a_damaged_file_is_told_with_its_line(laptop, file):
     file.write_text('{"metadata": {},\n "spec": }')
-    with pytest.raises(DamagedError, match=r"is damaged \(line 2, column 10: Expecting value\)"):
+    with raises(DamagedError, "CorruptFile", "line 2", "column 10", "Expecting value"):
         laptop.home.wanted(NAME)

@@ -15,6 +15,7 @@ from sluice_operator.laptop.home import (
 from sluice_operator.rollout.status import Phase, Status
 from sluice_operator.types import ActionVerb
 from support.local.simulated import NAME, SimulatedLaptop, wanted
+from support.messages import assert_message, raises
 
 
 @pytest.fixture
@@ -44,20 +45,22 @@ def test_an_unknown_deployment_is_named_beside_those_that_exist(home):
     home.apply(wanted("v1"))
     home.apply(wanted("v1", name="fraud"))
     for ask in (home.wanted, home.status, home.delete):
-        with pytest.raises(SpecError, match="churm: no such deployment; there is churn, fraud"):
+        with pytest.raises(SpecError) as told:
             ask("churm")
+        assert_message(told.value, "churm", "churn, fraud")
 
 
 def test_without_any_deployment_the_message_says_none(home):
-    with pytest.raises(SpecError, match="there is none"):
+    with pytest.raises(SpecError) as told:
         home.wanted(NAME)
+    assert_message(told.value, NAME)
 
 
 @pytest.mark.parametrize("damage", [b"", b"{", b"null", b"[]", b'{"spec": {}}', b"\xff\xfe\x00"])
 def test_a_damaged_deployment_is_named_by_its_file_and_no_new_one(serving, damage):
     file_of(serving).write_bytes(damage)
     for ask in (serving.wanted, serving.status):
-        with pytest.raises(DamagedError, match=rf"{NAME}\.json: is damaged .* start {NAME} anew"):
+        with raises(DamagedError, "CorruptFile", f"{NAME}.json"):
             ask(NAME)
     with pytest.raises(DamagedError):
         serving.apply(wanted("v2"))
@@ -74,8 +77,9 @@ def test_a_damaged_deployment_can_be_deleted(home):
 def test_a_status_that_nobody_can_read_is_an_error(serving):
     body = json.loads(file_of(serving).read_text())
     file_of(serving).write_text(json.dumps(body | {"status": {"phase": "Nice"}}))
-    with pytest.raises(StatusFormatError, match="cannot be read"):
+    with pytest.raises(StatusFormatError) as told:
         serving.status(NAME)
+    assert_message(told.value, NAME, mask=[r"(?s)\(.*\)"])
 
 
 def test_a_new_deployment_remembers_nothing(home):
@@ -126,8 +130,9 @@ def test_a_request_says_for_what_of_whom_and_why(home):
 def test_a_request_is_about_what_is_there(serving):
     assert serving.rollouts.revision_for(NAME, ActionVerb.UNDO) == serving.status(NAME).stable.name
     serving.apply(wanted("v1", name="fraud"))
-    with pytest.raises(SpecError, match="nothing runs yet, so there is nothing to pause"):
+    with pytest.raises(SpecError) as told:
         serving.rollouts.revision_for("fraud", ActionVerb.PAUSE)
+    assert_message(told.value, "fraud", "pause")
 
 
 def test_requests_come_in_the_order_in_which_they_were_made(home):

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 import pytest
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import AlreadyRunningError, hold_lock, lock_owner_pid
+from support.messages import raises
 
 HOLDER = """
     import sys, time
@@ -50,8 +51,8 @@ def test_the_holder_is_known_by_its_process(home):
 
 def test_the_second_is_refused_with_the_process_and_the_way_out(home):
     with another_process(home) as process:
-        words = rf"home: sluice is already up \(pid {process.pid}\); run `sluice down` first, or"
-        with pytest.raises(AlreadyRunningError, match=words), hold_lock(home):
+        names, pid = (home.root, process.pid, "sluice down"), rf"\b{process.pid}\b"
+        with raises(AlreadyRunningError, "AlreadyRunning", *names, mask=[pid]), hold_lock(home):
             pass
 
 

@@ -15,6 +15,7 @@ from sluice_operator.rollout.replay import status_from_json
 from sluice_operator.rollout.status import Outcome, Phase
 from sluice_operator.types import ActionVerb
 from support.local.simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, revision_name, uri
+from support.messages import raises
 
 WRITTEN = Path(__file__).with_name("earlier") / "home-0.1.0-3f53815.tgz"
 """Three attempts of `churn`, the last one with 20 % of the traffic and a pause that was asked for;
@@ -75,7 +76,7 @@ def test_a_takeover_that_was_broken_off_begins_anew(root):
     status = root / "status" / f"{NAME}.json"
     text = status.read_text()
     status.write_text("{")
-    with pytest.raises(SpecError, match=rf"{NAME}\.json: is damaged .* start {NAME} anew"):
+    with raises(SpecError, "CorruptFile", f"{NAME}.json"):
         open_home(root)
     assert needs_migration(root)
     status.write_text(text)
@@ -83,7 +84,7 @@ def test_a_takeover_that_was_broken_off_begins_anew(root):
 
 
 def test_an_earlier_version_that_is_up_is_left_alone(root):
-    with hold_lock(Home(root=root)), pytest.raises(ExternalError, match="run `sluice down`, then"):
+    with hold_lock(Home(root=root)), raises(ExternalError, "OldVersionRunning", "sluice down"):
         open_home(root)
     assert needs_migration(root)
 

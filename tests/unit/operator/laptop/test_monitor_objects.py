@@ -9,6 +9,7 @@ from sluice_operator.controller.recorder import build_owner_reference
 from sluice_operator.errors import SpecError
 from sluice_operator.laptop.home import NAMESPACE, Home
 from support.local.simulated import NAME, SimulatedLaptop, wanted
+from support.messages import assert_message, raises
 
 KINDS = (MODEL_MONITOR, INCIDENT, TRAINING_RUN)
 
@@ -51,7 +52,7 @@ def test_another_alarm_is_worth_a_write_and_other_figures_are_not(laptop):
     first = report(laptop, "Alarm", "age: 7.5 % of 900 rows have moved")
     assert report(laptop, "Alarm", "age: 8 % of 1,200 rows have moved") == first
     shown = conditions(report(laptop, "Alarm", "Accuracy has fallen"))["MonitorOk"]
-    assert shown["message"] == "Accuracy has fallen; see `sluice monitor churn`"
+    assert_message(shown["message"], "Accuracy has fallen", "`sluice monitor churn`")
 
 
 def test_incidents_and_training_runs_stay_until_the_name_is_taken_again(laptop):
@@ -63,7 +64,7 @@ def test_incidents_and_training_runs_stay_until_the_name_is_taken_again(laptop):
 
 
 def test_a_figure_that_is_listed_twice_is_refused():
-    with pytest.raises(SpecError, match=r"kpis\[1\] \(sales\): the figure is listed twice"):
+    with raises(SpecError, "DuplicateName", "kpis[1] (sales)"):
         wanted("v1", monitor={"kpis": [{"name": "sales", "maturity": "1h"}] * 2})
 
 
@@ -71,7 +72,7 @@ def test_the_project_to_retrain_is_found_beside_the_file_that_is_applied(tmp_pat
     spec = {"model": {"uri": "models:/churn@challenger"}, "retraining": {"project": "sluice.yaml"}}
     file, home = tmp_path / "churn.yaml", Home(root=tmp_path / "home")
     file.write_text(json.dumps(wanted("", **spec).to_dict()))
-    with pytest.raises(SpecError, match=r"sluice\.yaml is no file"):
+    with raises(SpecError, "ProjectFileNotFound", "sluice.yaml"):
         apply_file(file, home.root)
     (tmp_path / "sluice.yaml").touch()
     apply_file(file, home.root)

@@ -11,8 +11,10 @@ from sluice_operator.errors import SpecError
 from sluice_operator.laptop.legacy_records import read_record
 from sluice_operator.rollout.replay import replay_entries
 from sluice_operator.rollout.status import Phase
+from sluice_operator.simulation.world import ROUTER_DOWN_MESSAGE
 from sluice_operator.types import ActionVerb
 from support.local.simulated import FAILING, NAME, PLAN, SimulatedLaptop, wanted
+from support.messages import raises
 
 EARLIER = Path(__file__).with_name("earlier") / "home-0.1.0-3f53815.tgz"
 
@@ -61,7 +63,7 @@ def test_an_engine_that_refused_stands_in_the_record(tmp_path):
     laptop.world.router_down = True
     laptop.run(3)
     decisions = list(laptop.home.replay(NAME, 2))
-    assert "router does not answer" in {replayed.seen.serving.error for replayed in decisions}
+    assert ROUTER_DOWN_MESSAGE in {replayed.seen.serving.error for replayed in decisions}
     assert all(replayed.equal for replayed in decisions)
 
 
@@ -133,7 +135,7 @@ def test_a_damaged_line_is_named_by_its_number(earlier, damage):
     lines = lines_of(earlier)
     lines[3] = damage + b"\n"
     earlier.write_bytes(b"".join(lines))
-    with pytest.raises(SpecError, match=r"0002\.jsonl:4: is no line of a record"):
+    with raises(SpecError, "CorruptRecord", "0002.jsonl:4"):
         replay(earlier)
 
 

@@ -9,6 +9,7 @@ from sluice_operator.laptop.home import NAMESPACE
 from sluice_operator.rollout.status import Outcome, Phase
 from support.admission.objects import template
 from support.local.simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, uri, wanted
+from support.messages import assert_message, raises
 
 ERRORS = {"name": "errors", "metric": "ErrorRate", "margin": "2"}
 BORROWED = {"gates": [], "gateTemplates": [{"name": "house"}]}
@@ -63,7 +64,7 @@ def test_without_its_template_nothing_new_begins_and_the_view_says_why(laptop):
     laptop.borrows("v2").run(30)
     assert (laptop.status.phase, laptop.status.attempt) == (Phase.HEALTHY, 1)
     assert laptop.condition("Stalled")["reason"] == "TemplateUnmet"
-    assert "there is no GateTemplate 'house'" in laptop.condition("Stalled")["message"]
+    assert_message(laptop.condition("Stalled")["message"], "GateTemplate", "'house'")
     laptop.write(ERRORS)
     laptop.until(Phase.PROGRESSING)
     assert laptop.condition("Stalled")["status"] == "False"
@@ -106,12 +107,12 @@ def test_templates_that_come_with_a_deployment_win_over_those_that_are_kept(lapt
 def test_a_damaged_template_is_told(laptop):
     path = laptop.home.objects.path(GATE_TEMPLATE, (NAMESPACE, "house"))
     path.write_text('{"kind": "GateTemplate"}')
-    with pytest.raises(DamagedError, match=r"house\.json: is damaged"):
+    with raises(DamagedError, "CorruptFile", "house.json"):
         laptop.home.in_force(wanted("v2", **BORROWED).spec)
 
 
 def test_a_template_that_a_deployment_names_is_kept(laptop):
-    with pytest.raises(SpecError, match=rf"GateTemplate house: still used by {NAME}; take it out"):
+    with raises(SpecError, "TemplateInUse", "GateTemplate house", NAME):
         laptop.home.delete_template(TemplateKind.GATE_TEMPLATE, "house")
     assert laptop.home.in_force(wanted("v2", **BORROWED).spec).gate("errors")
 
@@ -119,7 +120,7 @@ def test_a_template_that_a_deployment_names_is_kept(laptop):
 def test_a_template_that_nobody_names_any_more_is_forgotten(laptop):
     laptop.home.apply(wanted("v1"))
     laptop.home.delete_template(TemplateKind.GATE_TEMPLATE, "house")
-    with pytest.raises(SpecError, match="there is no GateTemplate 'house'"):
+    with raises(SpecError, "MissingTemplate", "GateTemplate", "'house'"):
         laptop.home.in_force(wanted("v2", **BORROWED).spec)
 
 
@@ -131,7 +132,7 @@ def test_a_deployment_that_is_being_taken_down_keeps_no_template(laptop):
 
 
 def test_a_template_of_another_kind_is_another_template(laptop):
-    with pytest.raises(SpecError, match="house: no such ClusterGateTemplate; there is none"):
+    with raises(SpecError, "ObjectNotFound", "house", "ClusterGateTemplate"):
         laptop.home.delete_template(TemplateKind.CLUSTER_GATE_TEMPLATE, "house")
-    with pytest.raises(SpecError, match="home: no such GateTemplate; there is house"):
+    with raises(SpecError, "ObjectNotFound", "home", "GateTemplate", "house"):
         laptop.home.delete_template(TemplateKind.GATE_TEMPLATE, "home")

@@ -10,6 +10,7 @@ from sluice_operator.local import envoy_config
 from sluice_operator.local.envoy import Envoy
 from sluice_operator.local.envoy_admin import parse_clusters, parse_routes, parse_stats
 from sluice_operator.types import Routes
+from support.messages import assert_message
 
 NAMES = st.sampled_from(["churn-a", "churn-b", "churn-c"])
 PERCENT = st.integers(1, 100)
@@ -108,6 +109,6 @@ def test_an_envoy_that_does_not_listen_yet_is_quoted(tmp_path: Path):
     layout = envoy_config.EnvoyLayout(port=20_001, admin_port=20_002, folder=tmp_path)
     log = tmp_path / "envoy.log"
     silent = Envoy(layout, log)
-    assert "does not listen yet" in silent.last_output()
+    assert_message(silent.last_output())
     log.write_text("cannot bind '127.0.0.1:9000': Address already in use\n")
     assert "Address already in use" in silent.last_output()

@@ -2,7 +2,6 @@ import json
 from dataclasses import replace
 from pathlib import Path
 
-import pytest
 from sluice_operator.errors import ModelNotFoundError
 from sluice_operator.local.mlserver import (
     MlServerRuntime,
@@ -11,6 +10,7 @@ from sluice_operator.local.mlserver import (
     build_model_settings,
 )
 from sluice_operator.types import Revision
+from support.messages import raises
 from support.models.packages import loan_package
 
 PLACEMENT = ModelServerSpec(
@@ -56,5 +56,5 @@ def test_without_a_wanted_digest_that_of_the_manifest_is_demanded(tmp_path):
 
 def test_a_folder_that_is_no_package_is_refused_with_the_revision(tmp_path):
     any_digest = replace(PLACEMENT, revision=Revision(name="churn-a", uri="/m"), model=tmp_path)
-    with pytest.raises(ModelNotFoundError, match=r"churn-a: .*manifest\.json"):
+    with raises(ModelNotFoundError, "NotAPackage", "churn-a", "manifest.json"):
         build_model_settings(any_digest)

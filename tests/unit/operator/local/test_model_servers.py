@@ -2,6 +2,7 @@ import pytest
 from sluice_operator.errors import ModelNotFoundError
 from sluice_operator.local.model_servers import resolve_path
 from sluice_operator.types import Revision
+from support.messages import raises
 
 
 @pytest.mark.parametrize("uri", ["{}/my model", "file://{}/my%20model"])
@@ -12,9 +13,9 @@ def test_a_path_and_a_file_uri_lead_to_the_folder(tmp_path, uri):
 
 
 @pytest.mark.parametrize(
-    ("uri", "words"),
-    [("models:/churn/1", "neither a path nor file://"), ("/no/such/folder", "is no folder")],
+    ("uri", "code"),
+    [("models:/churn/1", "UnsupportedModelUri"), ("/no/such/folder", "ModelNotFound")],
 )
-def test_a_uri_that_leads_nowhere_is_refused_with_the_revision(uri, words):
-    with pytest.raises(ModelNotFoundError, match=f"churn-a: .*{words}"):
+def test_a_uri_that_leads_nowhere_is_refused_with_the_revision(uri, code):
+    with raises(ModelNotFoundError, code, "churn-a", uri):
         resolve_path(Revision(name="churn-a", uri=uri))

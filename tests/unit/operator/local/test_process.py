@@ -1,5 +1,6 @@
 import pytest
 from sluice_operator.local.process import last_error_line
+from support.messages import assert_message
 
 
 @pytest.mark.parametrize(
@@ -26,4 +27,4 @@ def test_the_reason_is_looked_for_in_the_last_run_only(tmp_path):
 
 
 def test_a_log_that_is_gone_is_said_to_be(tmp_path):
-    assert "cannot be read" in last_error_line(tmp_path / "log")
+    assert_message(last_error_line(tmp_path / "log"))

@@ -16,6 +16,7 @@ from sluice_operator.local.supervisor import (
     Supervisor,
 )
 from support.eventually import eventually
+from support.messages import assert_message
 
 READY, SILENT = Health(ready=True), Health(ready=False)
 
@@ -77,7 +78,7 @@ def test_three_endings_without_being_ready_are_a_crash_loop():
         state = state.after_start(pid=7).after_crash("ended with code 1: no memory")
         assert state.failed == ""
     state = state.after_start(pid=7).after_crash("ended with code 1: no memory")
-    assert state.failed == "crash loop, 3 starts failed; the last ended with code 1: no memory"
+    assert_message(state.failed, 3, "ended with code 1: no memory")
 
 
 def test_a_program_that_was_ready_once_is_never_given_up():
@@ -118,7 +119,7 @@ def test_a_kept_program_is_started_again_with_its_ending_remembered(tmp_path):
     supervisor.stop()
     supervisor.join()
     assert supervisor.has_stopped
-    assert "ended with code 3: IOError: no such thing" in supervisor.state.last_end
+    assert_message(supervisor.state.last_end, 3, "IOError: no such thing")
     assert changes.acquire(blocking=False)
 
 
@@ -127,7 +128,7 @@ def test_a_program_that_does_not_listen_is_ended_when_its_grace_is_over(tmp_path
     process = Process(command, tmp_path / "log")
     eventually(lambda: (tmp_path / "log").read_text() == "deaf\n")
     process.close(grace_seconds=0.3)
-    assert "killed by SIGKILL" in process.exit_reason()
+    assert_message(process.exit_reason(), "SIGKILL")
 
 
 def test_a_second_ctrl_c_cuts_the_grace_short(tmp_path, impatience):
@@ -137,7 +138,7 @@ def test_a_second_ctrl_c_cuts_the_grace_short(tmp_path, impatience):
     impatience.start()
     with pytest.raises(KeyboardInterrupt):
         process.close(grace_seconds=200)
-    assert "killed by SIGKILL" in process.exit_reason()
+    assert_message(process.exit_reason(), "SIGKILL")
 
 
 @pytest.fixture

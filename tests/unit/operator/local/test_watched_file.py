@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 from sluice_operator.errors import ServingEngineError
 from sluice_operator.local.watched_file import write_watched_json
+from support.messages import raises
 
 
 def fill_disk(file: Path) -> None:
@@ -50,12 +51,12 @@ def test_the_reserve_is_made_again_for_the_next_full_disk(file):
 def test_without_reserve_a_full_disk_is_an_error_and_the_old_file_stands(file):
     fill_disk(file)
     file.with_name(".routes.json.reserve").unlink()
-    with pytest.raises(ServingEngineError, match=r"routes\.json: cannot write: No space left"):
+    with raises(ServingEngineError, "UnwritableFile", "routes.json", "No space left"):
         write_watched_json(file, {"weight": 0})
     assert json.loads(file.read_text()) == {"weight": 100}
 
 
 def test_a_folder_that_cannot_be_made_is_an_error_that_names_the_file(tmp_path):
     (tmp_path / "routes").write_text("a file where the folder should be")
-    with pytest.raises(ServingEngineError, match=r"routes/routes\.json: cannot write"):
+    with raises(ServingEngineError, "UnwritableFile", "routes/routes.json"):
         write_watched_json(tmp_path / "routes" / "routes.json", {})

@@ -15,6 +15,7 @@ from sluice_operator.api.autoscaling import Autoscaling
 from sluice_operator.seldon.server_capacity import KEEPS_ROUTES, find_capacity
 from sluice_operator.seldon.version import V1, V2
 from sluice_operator.types import DesiredTraffic
+from support.messages import assert_message
 from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld
 
 ADOPTED = DesiredTraffic(stable=ONE, epoch=1)
@@ -77,7 +78,7 @@ def test_a_revision_gets_a_server_with_a_spare_pod_that_takes_no_other_model():
 
 def test_a_model_grows_only_into_pods_that_are_ready(grown):
     set_pods(grown, 7, 6)
-    assert "waits for some of its 7 Pods" in grown.run(ADOPTED).limit
+    assert_message(grown.run(ADOPTED).limit, 7)
     assert read_spec(grown, SELDON_MODEL)["replicas"] == 5
     assert read_spec(grown, SELDON_SERVER)["replicas"] == 7
     assert grown.writes_of(ADOPTED) == 0
@@ -164,14 +165,14 @@ def test_a_deleted_deployment_leaves_no_autoscaler(grown):
 
 
 @pytest.mark.parametrize(
-    ("kind", "status", "cause", "reason", "words"),
+    ("kind", "status", "cause", "reason", "names"),
     [
-        ("ScalingActive", "False", "FailedGetExternalMetric", "MetricUnavailable", "adapter"),
-        ("AbleToScale", "False", "FailedGetScale", "AutoscalerFailed", "describe hpa"),
-        ("ScalingLimited", "True", "TooManyReplicas", "MaxReplicasReached", "maxReplicas (6)"),
+        ("ScalingActive", "False", "FailedGetExternalMetric", "MetricUnavailable", ["adapter"]),
+        ("AbleToScale", "False", "FailedGetScale", "AutoscalerFailed", ["describe hpa"]),
+        ("ScalingLimited", "True", "TooManyReplicas", "MaxReplicasReached", ["maxReplicas", 6]),
     ],
 )
-def test_what_holds_an_autoscaler_back_is_reported(kind, status, cause, reason, words):
+def test_what_holds_an_autoscaler_back_is_reported(kind, status, cause, reason, names):
     second, first = adopt(max_replicas=6), adopt(V1, max_replicas=6)
     set_pods(second, 2, 2)
     owner = {"kind": SELDON_DEPLOYMENT.kind, "name": DEPLOYMENT, "uid": "1"}
@@ -183,7 +184,7 @@ def test_what_holds_an_autoscaler_back_is_reported(kind, status, cause, reason, 
             world, AUTOSCALER, {"conditions": [{"type": kind, "status": status, "reason": cause}]}
         )
         assert world.observe().limit_reason == reason
-        assert words in world.observe().limit
+        assert_message(world.observe().limit, *names)
 
 
 def read_hpa_specs(world):

@@ -6,6 +6,7 @@ from sluice_kube.resources import SELDON_EXPERIMENT, SELDON_MODEL
 from sluice_operator.seldon.errors import ModelUnknownError, NameTakenError, StorageUnknownError
 from sluice_operator.types import DesiredTraffic
 from support.kube.faults import FaultPlan, FaultyCluster
+from support.messages import assert_message
 from support.seldon.states import Manner
 from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, THREE, TWO, SeldonWorld, only
 
@@ -33,7 +34,7 @@ def test_a_name_that_belongs_to_somebody_else_is_left_alone(world):
     world.cluster.create(SELDON_MODEL, {"metadata": metadata, "spec": {"storageUri": "s3://x"}})
     for _ in range(2):  # found out by the first write, known from the store by the next
         said = world.route(ADOPTED)
-        assert "name is taken: Model shop/churn" in said
+        assert_message(said, "Model shop/churn")
         assert said.startswith(NameTakenError.__name__)
         world.watch()
     assert world.body(SELDON_MODEL)["spec"] == {"storageUri": "s3://x"}
@@ -42,7 +43,7 @@ def test_a_name_that_belongs_to_somebody_else_is_left_alone(world):
 def test_a_name_that_was_given_back_is_used(world):
     metadata = {"namespace": NAMESPACE, "name": DEPLOYMENT}
     world.cluster.create(SELDON_MODEL, {"metadata": metadata, "spec": {"storageUri": "s3://x"}})
-    assert "name is taken" in world.route(ADOPTED)
+    assert world.route(ADOPTED).startswith(NameTakenError.__name__)
     world.cluster.delete(SELDON_MODEL, NAMESPACE, DEPLOYMENT)  # and no watch tells of it
     assert world.route(ADOPTED) == ""
     assert world.run(ADOPTED).routes == only(ONE.name)
@@ -53,7 +54,7 @@ def test_a_name_that_was_given_back_since_the_last_list_is_used(world):
     metadata = {"namespace": NAMESPACE, "name": DEPLOYMENT}
     world.cluster.create(SELDON_MODEL, {"metadata": metadata, "spec": {"storageUri": "s3://x"}})
     world.watch()
-    assert "name is taken" in world.route(ADOPTED)
+    assert world.route(ADOPTED).startswith(NameTakenError.__name__)
     world.cluster.delete(SELDON_MODEL, NAMESPACE, DEPLOYMENT)
     assert world.route(ADOPTED) == ""
 
@@ -62,7 +63,7 @@ def test_another_experiment_on_our_entry_is_named(world):
     metadata = {"namespace": NAMESPACE, "name": "by-hand"}
     spec = {"default": DEPLOYMENT, "candidates": [{"name": DEPLOYMENT, "weight": 1}]}
     world.cluster.create(SELDON_EXPERIMENT, {"metadata": metadata, "spec": spec})
-    assert "Experiment shop/by-hand divides the traffic of churn already" in world.route(ADOPTED)
+    assert_message(world.route(ADOPTED), "NameTakenError", "Experiment shop/by-hand", "churn")
     assert world.names(SELDON_EXPERIMENT) == ["by-hand"]
 
 
@@ -113,9 +114,14 @@ def test_a_model_is_looked_up_once(adopted):
 
 def test_a_missing_kind_says_what_to_install(world):
     world.cluster.uninstall(SELDON_EXPERIMENT)
-    assert world.route(ADOPTED) == (
-        "KindNotInstalledError: Seldon Core 2 is not installed: no kind Experiment in"
-        " mlops.seldon.io/v1alpha1; install its CRDs, or set spec.backend.type to SeldonV1"
+    assert_message(
+        world.route(ADOPTED),
+        "KindNotInstalledError",
+        "Seldon Core 2",
+        "Experiment",
+        "mlops.seldon.io/v1alpha1",
+        "spec.backend.type",
+        "SeldonV1",
     )
 
 
@@ -129,8 +135,8 @@ def test_a_missing_right_is_named(world):
 def test_what_the_api_server_refuses_is_said_with_the_object(adopted):
     adopted.cluster._admission = lambda kind, body: "spec.candidates: too many"
     said = adopted.route(DesiredTraffic(stable=ONE, candidate=TWO, epoch=2))
-    assert said.startswith("InvalidError: Experiment shop/churn is refused: ")
-    assert "too many" in said
+    assert said.startswith("InvalidError: ")
+    assert_message(said, "Experiment shop/churn", "too many")
 
 
 @pytest.mark.parametrize("role", ["candidate", "previous"])

@@ -3,11 +3,14 @@
 from dataclasses import replace
 
 import pytest
+from sluice_kube.errors import ConflictError
 from sluice_kube.resources import EPOCH_ANNOTATION, SELDON_DEPLOYMENT, VIRTUAL_SERVICE
 from sluice_operator.api.v1alpha1 import Backend, Ingress
+from sluice_operator.errors import UnsupportedRoutingError
 from sluice_operator.seldon.target import LedgerToken
 from sluice_operator.seldon.version import V1
 from sluice_operator.types import DesiredTraffic, Routes
+from support.messages import assert_message, raises
 from support.seldon.states import Manner
 from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, THREE, TWO, SeldonWorld, only
 
@@ -111,7 +114,7 @@ def test_a_shadow_that_is_to_answer_users_does_so_once_other_pods_are_there(adop
     canary = replace(PREPARING, weight=10, epoch=4)
     seen = adopted.run(canary, turns=1)
     assert (seen.routes.mirror, TWO.name in seen.ready) == ({TWO.name: 20}, True)
-    assert "0 of 1 replicas are available" in seen.waiting[TWO.name]
+    assert_message(seen.waiting[TWO.name], 0, 1)
     assert adopted.run(canary).routes == Routes(weights={ONE.name: 90, TWO.name: 10})
 
 
@@ -152,7 +155,7 @@ def test_one_crashing_replica_of_three_does_not_keep_a_harmful_candidate_in_traf
     three.paint()
     seen = three.observe()
     assert TWO.name in seen.ready  # two still answer
-    assert seen.waiting[TWO.name].startswith("2 of 3 replicas are available")
+    assert_message(seen.waiting[TWO.name], 2, 3)
     assert three.run(replace(PREPARING, epoch=3), turns=1).routes == only(ONE.name)
     assert traffic(three) == {ONE.name: 100}
 
@@ -391,7 +394,8 @@ def test_a_late_operator_conflicts_and_an_older_picture_is_refused(adopted):
     adopted.cluster.paint(SELDON_DEPLOYMENT, NAMESPACE, DEPLOYMENT, {"state": "Creating"})
     assert adopted.route(replace(PREPARING, weight=10, epoch=3)).startswith("ConflictError")
     adopted.run(replace(PREPARING, weight=10, epoch=3), turns=1)
-    assert "outdated traffic update ignored (number 2" in adopted.route(PREPARING)
+    with raises(ConflictError, "StaleTrafficUpdate", 2):
+        adopted.engine().route(DEPLOYMENT, PREPARING)
     annotations = adopted.body(SELDON_DEPLOYMENT)["metadata"]["annotations"]
     assert annotations[EPOCH_ANNOTATION] == "3"
 
@@ -399,15 +403,18 @@ def test_a_late_operator_conflicts_and_an_older_picture_is_refused(adopted):
 def test_ambassador_is_refused_where_it_would_divide_evenly():
     world = SeldonWorld(dialect=V1, backend=Backend(ingress=Ingress.AMBASSADOR))
     assert world.route(ADOPTED) == ""
-    said = world.route(PREPARING)
-    assert said.startswith("UnsupportedRoutingError: backend.ingress: Ambassador cannot keep")
-    assert TWO.name in said
+    with raises(
+        UnsupportedRoutingError, "UnsupportedZeroWeight", "backend.ingress", "Ambassador", TWO.name
+    ):
+        world.engine().route(DEPLOYMENT, PREPARING)
     assert traffic(world) == {ONE.name: 100}
 
 
 def test_a_missing_kind_says_what_to_install(world):
     world.cluster.uninstall(SELDON_DEPLOYMENT)
-    assert "Seldon Core 1 is not installed: no kind SeldonDeployment" in world.route(ADOPTED)
+    assert_message(
+        world.route(ADOPTED), "KindNotInstalledError", "Seldon Core 1", "SeldonDeployment"
+    )
 
 
 def test_long_names_are_found_under_their_digests():

@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 import pytest
+from sluice_kube.errors import ConflictError
 from sluice_kube.resources import (
     DEPLOYMENT_LABEL,
     EPOCH_ANNOTATION,
@@ -12,6 +13,7 @@ from sluice_kube.resources import (
 from sluice_operator.api.v1alpha1 import Backend
 from sluice_operator.seldon.objects import UNUSED_ANNOTATION
 from sluice_operator.types import DesiredTraffic, Routes
+from support.messages import assert_message, raises
 from support.seldon.states import Manner
 from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld, only
 
@@ -256,8 +258,9 @@ def test_a_write_on_an_old_copy_conflicts_and_looks_again(adopted):
 def test_a_deposed_operator_cannot_bring_an_older_picture_back(adopted):
     adopted.run(DesiredTraffic(stable=ONE, candidate=TWO, weight=50, epoch=2))
     adopted.run(DesiredTraffic(stable=ONE, candidate=TWO, epoch=3), turns=2)
-    said = adopted.route(DesiredTraffic(stable=ONE, candidate=TWO, weight=50, epoch=2))
-    assert said.startswith("ConflictError: churn: outdated traffic update ignored (number 2")
+    outdated = DesiredTraffic(stable=ONE, candidate=TWO, weight=50, epoch=2)
+    with raises(ConflictError, "StaleTrafficUpdate", "churn", 2):
+        adopted.engine().route(DEPLOYMENT, outdated)
     assert adopted.observe().routes == only(ONE.name)
     assert adopted.engine().epoch == 3
 
@@ -322,9 +325,7 @@ def test_what_is_left_to_do_is_told(adopted):
     engine = adopted.engine()
     assert engine.pending_work(ADOPTED) == ""
     preparing = DesiredTraffic(stable=ONE, candidate=TWO, epoch=2)
-    assert engine.pending_work(preparing) == (
-        f"{TWO.name} is to be made; Experiment churn is to be written"
-    )
+    assert_message(engine.pending_work(preparing), TWO.name, "Experiment churn")
     adopted.run(preparing, turns=2)
-    assert engine.pending_work(preparing) == f"{TWO.name}: ModelProgressing"
-    assert engine.pending_work(ADOPTED) == f"{TWO.name} is to be removed"
+    assert_message(engine.pending_work(preparing), TWO.name, "ModelProgressing")
+    assert_message(engine.pending_work(ADOPTED), TWO.name)

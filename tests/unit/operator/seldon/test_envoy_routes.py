@@ -1,6 +1,7 @@
 """One report for all deployments, from real Envoys and from awkward ones."""
 
 import json
+import socket
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -12,6 +13,7 @@ from sluice_operator.seldon.errors import RouterError
 from sluice_operator.seldon.target import DeploymentTarget
 from sluice_operator.types import Routes
 from support.eventually import eventually
+from support.messages import raises
 from support.seldon.dump import data, dump, mirror_for, mirrors, routes_for
 from support.seldon.envoy import RouteEnvoy
 from support.seldon.world import DEPLOYMENT, ONE, TWO, only
@@ -155,7 +157,7 @@ def test_any_of_several_envoys_that_routes_a_revision_routes_it(awkward, reports
     report = reports(early.url, late.url)
     assert report.routes(PLACE) == Routes(weights={ONE.name: 100, TWO.name: 10})
     early.raw = b"nonsense"
-    with pytest.raises(RouterError, match=f"Envoy at {early.url}"):
+    with raises(RouterError, "RoutesUnavailable", early.url):
         reports(early.url, late.url).routes(PLACE)
 
 
@@ -163,14 +165,18 @@ def test_an_envoy_that_is_away_is_an_error_that_names_it(awkward, reports):
     envoy = awkward()
     url = envoy.url
     envoy.close()
-    with pytest.raises(RouterError, match=f"Envoy at {url}: .*refused"):
+    with raises(RouterError, "RoutesUnavailable", url, "refused", mask=[r"Errno \d+"]):
         reports(url).routes(PLACE)
 
 
-def test_a_name_that_nobody_knows_is_an_error(reports):
-    with pytest.raises(RouterError, match=r"http://mesh\.invalid:9003: its host has no address"):
+def test_a_name_that_nobody_knows_is_an_error(reports, monkeypatch):
+    def fail(*_, **__):
+        raise socket.gaierror("unknown name")
+
+    monkeypatch.setattr(socket, "getaddrinfo", fail)
+    with raises(RouterError, "UnresolvedHost", "http://mesh.invalid:9003"):
         reports("http://mesh.invalid:9003").routes(PLACE)
-    with pytest.raises(RouterError, match="no Envoy is known"):
+    with raises(RouterError, "EnvoyNotConfigured"):
         reports().routes(PLACE)
 
 
@@ -178,7 +184,7 @@ def test_a_name_that_nobody_knows_is_an_error(reports):
 def test_nonsense_is_an_error_and_never_an_empty_report(awkward, reports, raw):
     envoy = awkward()
     envoy.raw = raw
-    with pytest.raises(RouterError, match="Envoy at http"):
+    with raises(RouterError, "RoutesUnavailable", envoy.url):
         reports(envoy.url).routes(PLACE)
 
 

@@ -6,6 +6,7 @@ from sluice_kube.errors import SluiceError
 from sluice_operator.seldon.errors import ModelUnknownError, StorageUnknownError
 from sluice_operator.seldon.model_uri import ModelUriResolver, parse_registry_uri, to_seldon_uri
 from sluice_operator.types import Revision
+from support.messages import assert_message, raises
 from support.models.mlflow_app import mlflow_in_process
 from support.seldon.world import revision
 
@@ -47,25 +48,25 @@ def test_a_model_is_found(registry, uri, found):
 
 
 @pytest.mark.parametrize(
-    ("uri", "words"),
+    ("uri", "code", "names"),
     [
-        ("models:/churn/77", "RESOURCE_DOES_NOT_EXIST.*version=77"),
-        ("models:/nobody/1", "nobody"),
-        ("models:/churn@nobody", "alias nobody not found"),
-        ("models:/churn/3", "--no-serve-artifacts"),
-        ("models:/churn/latest", "write models:/NAME/VERSION with a number"),
-        ("models:/churn", "write models:/NAME/VERSION"),
-        ("models:/a/b/1", "write models:/NAME/VERSION"),
-        ("models:/churn@", "write models:/NAME/VERSION"),
+        ("models:/churn/77", "NotRegistered", ["RESOURCE_DOES_NOT_EXIST", "version=77"]),
+        ("models:/nobody/1", "NotRegistered", ["nobody"]),
+        ("models:/churn@nobody", "NotRegistered", ["alias nobody not found"]),
+        ("models:/churn/3", "ProxiedArtifacts", ["--no-serve-artifacts"]),
+        ("models:/churn/latest", "InvalidModelUri", ["models:/NAME/VERSION"]),
+        ("models:/churn", "InvalidModelUri", ["models:/NAME/VERSION"]),
+        ("models:/a/b/1", "InvalidModelUri", ["models:/NAME/VERSION"]),
+        ("models:/churn@", "InvalidModelUri", ["models:/NAME/VERSION"]),
     ],
 )
-def test_a_model_that_cannot_be_had_says_why(registry, uri, words):
-    with pytest.raises(ModelUnknownError, match=words):
+def test_a_model_that_cannot_be_had_says_why(registry, uri, code, names):
+    with raises(ModelUnknownError, code, *names):
         registry.resolve(named(uri))
 
 
 def test_without_a_registry_the_setting_is_named():
-    with pytest.raises(ModelUnknownError, match="SLUICE_MLFLOW_URL"):
+    with raises(ModelUnknownError, "RegistryNotConfigured", "SLUICE_MLFLOW_URL"):
         ModelUriResolver().resolve(named("models:/churn/1"))
     assert ModelUriResolver().resolve(revision("a")) == "s3://models/a"
 
@@ -91,7 +92,7 @@ def answering(status, text):
 )
 @pytest.mark.parametrize("uri", ["models:/churn/1", "models:/churn@champion"])
 def test_a_registry_that_is_unwell_is_asked_again(status, text, uri):
-    with pytest.raises(StorageUnknownError, match=f"MLflow at {URL}"):
+    with pytest.raises(StorageUnknownError, match=URL):
         answering(status, text).resolve(named(uri))
 
 
@@ -99,7 +100,7 @@ def test_a_registry_that_is_away_is_asked_again():
     def away(request):
         raise httpx.ConnectError("refused")
 
-    with pytest.raises(StorageUnknownError, match=r"does not answer.*refused.*traffic unchanged"):
+    with raises(StorageUnknownError, "RegistryUnreachable", "refused"):
         ModelUriResolver(URL, transport=httpx.MockTransport(away)).resolve(named("models:/churn/1"))
 
 
@@ -114,4 +115,4 @@ def test_no_refusal_of_the_registry_shows_its_password(status):
     storage = ModelUriResolver("http://ann:LowTide@mlflow:5000", refusing)
     with pytest.raises(SluiceError) as refused:
         storage.resolve(Revision(name="churn-1", uri="models:/churn/1"))
-    assert "MLflow at http://***@mlflow:5000" in str(refused.value)
+    assert_message(refused.value, "MLflow", "http://***@mlflow:5000")

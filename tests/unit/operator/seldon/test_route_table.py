@@ -7,6 +7,7 @@ import pytest
 from sluice_operator.seldon.errors import RouterError
 from sluice_operator.seldon.route_table import RouteTable, merge_tables
 from sluice_operator.types import Routes
+from support.messages import assert_message, raises
 from support.seldon.dump import data, dump, mirror_for, mirrors, routes_for
 from support.seldon.world import DEPLOYMENT, ONE, TWO, only
 
@@ -103,7 +104,7 @@ def first(routes):
 def test_what_seldon_does_not_make_is_no_report(change):
     routes = copy.deepcopy(split())
     change(routes)
-    with pytest.raises(RouterError, match="Envoy's routes for churn are not Seldon's"):
+    with raises(RouterError, "UnexpectedRoute", "churn"):
         table(data(routes))
 
 
@@ -118,15 +119,17 @@ def test_what_seldon_does_not_make_is_no_report(change):
 def test_a_table_that_could_send_anybody_anywhere_is_no_report_for_anybody(change):
     config = copy.deepcopy(data(split()))
     change(config)
-    with pytest.raises(RouterError, match="Envoy has a route"):
+    with pytest.raises(RouterError) as told:
         RouteTable(json.dumps(dump(config)))
+    assert told.value.code in {"UnknownRouteTable", "UnexpectedRoute"}
+    assert_message(told.value)
 
 
 def test_one_odd_deployment_leaves_the_others_readable():
     odd = routes_for("odd", {"odd": 100})
     both = RouteTable(json.dumps(dump(data(split(), odd)), indent=1))
     assert both.routes(DEPLOYMENT).weights[TWO.name] == 10
-    with pytest.raises(RouterError, match="'odd' is not <model>_<version>"):
+    with raises(RouterError, "UnexpectedRoute", "'odd'", "<model>_<version>"):
         both.routes("odd")
 
 

@@ -6,6 +6,7 @@ import pytest
 from sluice_kube.resources import SELDON_DEPLOYMENT, SELDON_MODEL
 from sluice_operator.seldon.version import V1
 from sluice_operator.types import DesiredTraffic, Routes
+from support.messages import assert_message
 from support.seldon.states import Manner
 from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld, only
 from support.seldon_double.secret import SECRET
@@ -68,7 +69,7 @@ def test_a_secret_of_another_remote_is_named_with_the_uri_that_it_does_not_fit(w
     wants(world, "vault")
     said = world.run(PREPARING).failed[TWO.name]
     assert "name from URI (s3) does not match secret (minio)" in said
-    assert f"Secret vault does not fit {TWO.uri}: call the rclone remote in it s3" in said
+    assert_message(said, "Secret vault", TWO.uri, "rclone", "s3")
 
 
 def test_a_secret_for_a_local_folder_is_said_to_be_too_much(world):
@@ -76,7 +77,7 @@ def test_a_secret_for_a_local_folder_is_said_to_be_too_much(world):
     folder = replace(TWO, uri="/models/b")  # as Seldon is given a file: URI
     wants(world, "vault", of=folder)
     said = world.run(replace(PREPARING, candidate=folder)).failed[TWO.name]
-    assert "Secret vault does not fit /models/b: a local folder needs no model.secretName" in said
+    assert_message(said, "Secret vault", "/models/b", "model.secretName")
 
 
 def test_a_secret_that_comes_later_does_not_mend_a_failed_model(world):

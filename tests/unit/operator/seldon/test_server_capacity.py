@@ -7,6 +7,7 @@ from sluice_kube.resources import SELDON_MODEL, SELDON_SERVER
 from sluice_operator.api.v1alpha1 import Backend, Isolation
 from sluice_operator.seldon.server_capacity import KEEPS_ROUTES, find_capacity
 from sluice_operator.types import DesiredTraffic
+from support.messages import assert_message
 from support.seldon.states import Manner
 from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld, revision
 
@@ -98,8 +99,7 @@ def test_a_limit_names_the_server_and_the_number_that_it_needs(world):
     serve(world, server("shared", 2))
     wants(world, 2)
     limit = world.run(ADOPTED).limit
-    assert "model.replicas is 2, but Server shared has 2 Pods" in limit
-    assert "give the Server 3 replicas" in limit
+    assert_message(limit, "model.replicas", "Server shared", 2, 3)
 
 
 def test_another_number_is_written_while_a_candidate_has_traffic(world):
@@ -191,8 +191,7 @@ def test_a_server_of_its_own_that_does_not_start_names_the_secrets_that_it_needs
     world.run(DesiredTraffic(stable=ONE, candidate=TWO, epoch=2))
     not_ready(world, TWO.name, "ScheduleFailed")
     said = world.observe().waiting[TWO.name]
-    assert f"Server {TWO.name} has no Pod that answers" in said
-    assert "Secrets ledger-token and store-keys" in said
+    assert_message(said, f"Server {TWO.name}", "ledger-token", "store-keys")
 
 
 def not_ready(world, name, message, since="2025-12-31T00:00:00Z", **status):

@@ -5,6 +5,7 @@ from sluice_operator.errors import UnsupportedRoutingError
 from sluice_operator.seldon.observed import ObservedObjects, Readiness
 from sluice_operator.seldon.traffic import Fallback, require_supported, safe_routes
 from sluice_operator.types import DesiredTraffic, Revision, Routes
+from support.messages import raises
 from support.seldon.world import DEPLOYMENT, ONE, TWO, only
 
 ENTRY = Fallback(name=DEPLOYMENT)
@@ -17,27 +18,34 @@ def seen(*ready, requested_routes=None):
 
 
 @pytest.mark.parametrize(
-    ("routing", "words"),
+    ("routing", "code", "names"),
     [
-        (DesiredTraffic(stable=ONE, candidate=TWO, weight=5, mirror=5), "mirror: {percent: 0}"),
-        (DesiredTraffic(stable=ONE, mirror=5), "mirror: 5 percent of nothing"),
-        (DesiredTraffic(candidate=TWO, weight=5), "weight: 5 percent of nothing"),
+        (
+            DesiredTraffic(stable=ONE, candidate=TWO, weight=5, mirror=5),
+            "WeightWithMirror",
+            ["mirror: {percent: 0}"],
+        ),
+        (DesiredTraffic(stable=ONE, mirror=5), "MissingRevision", ["mirror: 5"]),
+        (DesiredTraffic(candidate=TWO, weight=5), "MissingRevision", ["weight: 5"]),
         (
             DesiredTraffic(stable=ONE, candidate=TWO, weight=101),
-            "weight: 101 is not between 0 and 100",
+            "PercentOutOfRange",
+            ["weight: 101", 0, 100],
         ),
         (
             DesiredTraffic(stable=Revision(name="Bad_Name", uri="x")),
-            "name 'Bad_Name': not a DNS label",
+            "InvalidName",
+            ["'Bad_Name'"],
         ),
         (
             DesiredTraffic(stable=Revision(name=DEPLOYMENT, uri="x")),
-            "bears the deployment's own name",
+            "RevisionNameConflict",
+            [DEPLOYMENT],
         ),
     ],
 )
-def test_what_seldon_cannot_do_is_refused_with_the_reason(routing, words):
-    with pytest.raises(UnsupportedRoutingError, match=words.replace("{", r"\{")):
+def test_what_seldon_cannot_do_is_refused_with_the_reason(routing, code, names):
+    with raises(UnsupportedRoutingError, code, *names):
         require_supported(DEPLOYMENT, routing)
 
 

@@ -19,6 +19,7 @@ from sluice_operator.simulation.trial import (
     choose_poll_interval,
     run_trial,
 )
+from support.messages import assert_message
 
 ERRORS = {"name": "errors", "metric": "ErrorRate", "comparison": "Relative", "margin": "1.5"}
 SLO = {"name": "slo", "metric": "ErrorRate", "comparison": "Absolute", "margin": "0.02"}
@@ -69,7 +70,8 @@ def test_a_bad_candidate_is_taken_back_by_the_gate_that_is_named():
 def test_who_is_undecided_when_time_is_over_pauses_or_goes_home():
     slow = {"rate": 0.5}
     paused = run_trial(trial(spec_of({"setWeight": 10}, check("slo")), **slow), 1)
-    assert (paused.end, paused.cause) == (TrialOutcome.PAUSED, "slo undecided")
+    assert paused.end is TrialOutcome.PAUSED
+    assert_message(paused.cause, "slo")
     home = spec_of({"setWeight": 10}, check("slo", onInconclusive="Rollback"))
     assert run_trial(trial(home, **slow), 1).end is TrialOutcome.ROLLED_BACK
 
@@ -116,7 +118,7 @@ def test_what_cannot_work_is_said_with_what_would_help():
     assert not found.is_feasible
     assert found.wait.median is None or found.wait.median > timedelta(days=1)
     ways = dict(found.alternatives)
-    assert ways["a mirror of 100 %"].median < timedelta(days=60)
+    assert ways[TrafficShare(mirror=100).words].median < timedelta(days=60)
 
 
 def test_a_proof_that_is_had_in_time_needs_no_way_out():

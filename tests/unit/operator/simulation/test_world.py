@@ -5,6 +5,7 @@ from sluice_operator.errors import ServingEngineError
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import World
 from sluice_operator.types import DesiredTraffic, GateQuery, Revision, Routes
+from support.messages import assert_message
 
 ONE = Revision(name="churn-one", uri="models:/churn/1")
 TWO = Revision(name="churn-two", uri="models:/churn/2")
@@ -135,7 +136,8 @@ def test_metrics_that_are_down_are_an_error_and_lose_nothing():
     world.metrics_down = True
     world.advance(10 * SECOND)
     blind = ask(world, "Relative", cursor)
-    assert (blind.error, blind.cursor, blind.stable) == ("no answer", cursor, None)
+    assert (blind.away, blind.cursor, blind.stable) == (True, cursor, None)
+    assert_message(blind.error)
     world.metrics_down = False
     assert ask(world, "Relative", cursor).stable.total > 500
 
