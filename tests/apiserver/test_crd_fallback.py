@@ -3,12 +3,12 @@
 import pytest
 from sluice_operator.api.gate_templates import index_templates, resolve_spec
 from sluice_operator.api.v1alpha1 import GateTemplate, Spec
-from sluice_operator.api.validation.validate import validate_spec
+from sluice_operator.api.validation.validate import RULES, validate_spec
 from sluice_operator.errors import SpecError
 from support.admission.objects import BEST, ERRORS, EXPERIMENT, FAST, SLO, deployment, template
 from support.kube.sluice_kinds import Admission, install_kinds
 
-REFUSAL = "fallbacks can overload stable"
+REFUSAL = next(rule for rule in RULES if rule.name == "fallback-has-an-absolute-gate").message
 CANARY, TRIAL = {"type": "Canary"}, {"type": "ABTest", "experiment": EXPERIMENT}
 OBSERVED = {"role": "Observe"}
 FULL = [ERRORS | OBSERVED | {"name": f"gate-{number}"} for number in range(32)]
@@ -41,7 +41,7 @@ def admission(control_plane):
 )
 def test_laptop_and_api_server_demand_an_absolute_gate_alike(admission, fields, is_refused):
     document = deployment(fallback={}, **fields)
-    ours = "".join(validate_spec(Spec.model_validate(document["spec"])))
+    ours = "".join(one.message for one in validate_spec(Spec.model_validate(document["spec"])))
     for answer in (ours, admission.says(document)):
         assert REFUSAL in answer if is_refused else not answer
 
@@ -49,5 +49,6 @@ def test_laptop_and_api_server_demand_an_absolute_gate_alike(admission, fields, 
 def test_gates_of_templates_count_once_merged():
     spec = Spec.model_validate(deployment(fallback={}, gateTemplates=HOUSE)["spec"])
     resolve_spec(spec, index_templates([GateTemplate.model_validate(template(SLO))]))
-    with pytest.raises(SpecError, match=REFUSAL):
+    with pytest.raises(SpecError) as told:
         resolve_spec(spec, index_templates([GateTemplate.model_validate(template(FAST))]))
+    assert [problem.rule for problem in told.value.problems] == ["fallback-has-an-absolute-gate"]

@@ -8,7 +8,7 @@ from pathlib import Path
 import httpx
 import pytest
 import yaml
-from sluice_operator.api.crd import RESOURCES, Resource
+from sluice_operator.api.crd import RESOURCES, Resource, build_schema
 from sluice_operator.api.load import parse, parse_template
 from sluice_operator.api.status import (
     ConditionStatus,
@@ -115,24 +115,32 @@ def test_kubectl_applies_a_sample(control_plane: ControlPlane, client, namespace
     assert told.returncode == 0, told.stderr
 
 
+def read_description(path: str) -> str:
+    """Return the description of a kind or field from the schema, on one line."""
+    kind, *fields = path.split(".")
+    node = build_schema(next(one for one in RESOURCES if one.plural == f"{kind}s"))
+    for field in fields:
+        node = node.get("items", node)["properties"][field]
+    return " ".join(node["description"].split())
+
+
 @pytest.mark.parametrize(
-    ("path", "sentence"),
+    ("path", "child", "layout"),
     [
-        ("modeldeployment", "One model under one name, and how its versions replace each other."),
-        (
-            "modeldeployment.spec.strategy",
-            "FIELD: strategy <Object> DESCRIPTION: How a new model is tried.",
-        ),
-        ("modeldeployment.spec.strategy", "Run in order; after the last one the candidate is"),
-        ("modeldeployment.spec.strategy.steps", "Percent of requests that the candidate answers"),
-        ("modeldeployment.spec.gates.role", "ENUM: Guardrail Objective Observe"),
-        ("modeldeployment.status.traffic", "Percent of requests that the router sends"),
-        ("rolloutrun.status.decisions", "What every gate knew."),
-        ("rolloutaction.spec.revision", "The revision that the person saw"),
+        ("modeldeployment", "", "{}"),
+        ("modeldeployment.spec.strategy", "", "FIELD: strategy <Object> DESCRIPTION: {}"),
+        ("modeldeployment.spec.strategy", ".steps", "{}"),
+        ("modeldeployment.spec.strategy.steps", ".setWeight", "{}"),
+        ("modeldeployment.spec.gates.role", "", "ENUM: Guardrail Objective Observe"),
+        ("modeldeployment.status.traffic", ".observedWeight", "{}"),
+        ("rolloutrun.status.decisions", ".gates", "{}"),
+        ("rolloutaction.spec.revision", "", "{}"),
     ],
 )
-def test_kubectl_explains_a_field_in_our_words(path, sentence, control_plane, client) -> None:
-    assert sentence in explained(control_plane, path)
+def test_kubectl_explains_a_field_in_our_words(path, child, layout, control_plane, client) -> None:
+    description = read_description(path + child)
+    assert description
+    assert layout.format(description) in explained(control_plane, path)
 
 
 @pytest.mark.parametrize("resource_", RESOURCES, ids=lambda resource: resource.plural)

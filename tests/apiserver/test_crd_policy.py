@@ -8,11 +8,13 @@ from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import ROLLOUT_ACTION, TRAINING_RUN
 from sluice_operator.api.access_policy import get_rbac_verb
+from sluice_operator.api.validation.validate import RULES
 from sluice_operator.types import ActionVerb
 from support.admission.objects import action, incident, training_run
 from support.eventually import eventually
 from support.kube.control_plane import ControlPlane
 from support.kube.sluice_kinds import Admission, install_kinds, policy_in_force, resource
+from support.messages import assert_message
 
 Asks = Callable[..., str]
 
@@ -52,6 +54,11 @@ def bind(plane: ControlPlane, namespace: str, user: str, role: dict[str, str]) -
         assert answer.status_code == httpx.codes.CREATED, answer.text
 
 
+def parse_denial(answer: str) -> str:
+    """Return the message of the admission policy that denied a request, or an empty string."""
+    return answer.partition("denied request: ")[2]
+
+
 CREATE = {"resources": ["rolloutactions"], "verbs": ["create"]}
 
 
@@ -78,16 +85,15 @@ def test_whoever_has_the_verb_may_ask_for_it(verb, guarded, namespace, asked_by)
 def test_whoever_lacks_the_verb_is_told_which(verb, guarded, namespace, asked_by) -> None:
     others = [get_rbac_verb(other) for other in ActionVerb if other is not verb]
     grant(guarded, namespace, "bob", CREATE, {"resources": ["modeldeployments"], "verbs": others})
-    told = (
-        f"bob may not {get_rbac_verb(verb)} modeldeployments/churn; ask for a role with that verb"
-    )
-    eventually(lambda: told in asked_by("bob", verb), within=20)
+    told = eventually(lambda: parse_denial(asked_by("bob", verb)), within=20)
+    assert_message(told, "bob", get_rbac_verb(verb), "modeldeployments/churn")
 
 
 def test_a_right_may_be_for_one_deployment_only(guarded, namespace, asked_by) -> None:
     only = {"resources": ["modeldeployments"], "verbs": ["abort"], "resourceNames": ["other"]}
     grant(guarded, namespace, "cyd", CREATE, only)
-    eventually(lambda: "cyd may not abort modeldeployments/churn" in asked_by("cyd", "Abort"))
+    told = eventually(lambda: parse_denial(asked_by("cyd", "Abort")))
+    assert_message(told, "cyd", "abort", "modeldeployments/churn")
 
 
 def test_nobody_signs_with_the_name_of_another(guarded, namespace, asked_by) -> None:
@@ -95,14 +101,15 @@ def test_nobody_signs_with_the_name_of_another(guarded, namespace, asked_by) -> 
     grant(guarded, namespace, "dan", CREATE, mine)
     eventually(lambda: asked_by("dan", "Promote") == "", within=20)
     told = asked_by("dan", "Promote", by="ann")
-    assert "spec.by: the API server knows you as dan; write that name" in told
+    assert_message(parse_denial(told), "spec.by", "dan")
 
 
 def test_the_administrator_cannot_lie_either(guarded, namespace) -> None:
     with guarded.client() as client:
         admission = Admission(client, namespace)
         assert admission.says(action("Undo", by="admin"), "rolloutactions") == ""
-        assert "knows you as admin" in admission.says(action("Undo", by="ann"), "rolloutactions")
+        told = admission.says(action("Undo", by="ann"), "rolloutactions")
+        assert_message(parse_denial(told), "spec.by", "admin")
 
 
 def test_a_releaser_may_ask_for_everything_and_wish_for_nothing(
@@ -153,18 +160,24 @@ def test_a_releaser_adds_to_an_incident_under_the_own_name(guarded, namespace, r
     def says(*signers: str) -> str:
         return releaser.says_to_edit(incident(*signers), "incidents", "churn-1")
 
-    eventually(lambda: "knows you as eve" in says("ann", "ann", "eve"), within=20)
+    told = eventually(lambda: parse_denial(says("ann", "ann", "eve")), within=20)
+    assert_message(told, "spec.actions[].by", "eve")
     assert says("ann", "eve") == ""
-    assert "cannot be changed or removed" in says()
+    append_only = next(rule for rule in RULES if rule.name == "incident-actions-only-grow").message
+    assert append_only in says()
     without = {"spec": {"actions": None}}
-    assert "cannot be changed or removed" in releaser.says_to_edit(without, "incidents", "churn-1")
+    assert append_only in releaser.says_to_edit(without, "incidents", "churn-1")
 
 
 def test_a_training_run_says_who_has_asked_for_it(guarded, namespace, releaser) -> None:
     plural = "trainingruns"
-    eventually(lambda: "you as eve" in releaser.says(training_run(by="ann"), plural), within=20)
-    assert "you as eve" in releaser.says(training_run(), plural)
-    assert "only the monitor" in releaser.says(training_run(cause="Drift"), plural)
+    told = eventually(
+        lambda: parse_denial(releaser.says(training_run(by="ann"), plural)), within=20
+    )
+    assert_message(told, "spec.by", "eve")
+    assert parse_denial(releaser.says(training_run(), plural)) == told
+    told = releaser.says(training_run(cause="Drift"), plural)
+    assert_message(parse_denial(told), "spec.cause", "Manual")
     with guarded.client() as may_write_status:
         assert (
             Admission(may_write_status, namespace).says(training_run(cause="Drift"), plural) == ""

@@ -91,15 +91,15 @@ def test_a_new_name_that_no_service_may_have_is_refused_with_the_reason(backend,
 @pytest.mark.parametrize(
     ("rule", "named"),
     [
-        ("analysis-names-known-gates", "add the gate: eror"),
-        ("experiment-names-a-known-gate", "add the gate: fastest"),
-        ("pairs-need-a-mirror", "percent: 100}: pairs"),
-        ("shares-need-a-weight", "such a step: split"),
+        ("analysis-names-known-gates", "eror"),
+        ("experiment-names-a-known-gate", "fastest"),
+        ("pairs-need-a-mirror", "pairs"),
+        ("shares-need-a-weight", "split"),
     ],
 )
 def test_the_gate_that_breaks_a_rule_is_named(rule: str, named: str, admission: Admission) -> None:
     case = next(case for case in STILL if case.rule == rule)
-    assert named in admission.says(case.refused, plural_of(case))
+    assert f"{KNOWN[rule].message}: {named}" in admission.says(case.refused, plural_of(case))
 
 
 def test_an_object_from_before_the_rule_can_still_be_changed(

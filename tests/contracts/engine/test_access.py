@@ -15,6 +15,7 @@ from support.gateway.identity_provider import IdentityProvider
 from support.kube.control_plane_identity import Authority
 from support.local.engine_world import local_engine
 from support.local.standin_runtime import StandInRuntime, received, standin
+from support.messages import assert_message
 from support.rollout.specs import spec
 
 PROVIDER = IdentityProvider()
@@ -81,19 +82,19 @@ def test_a_refusal_is_json_and_says_why(world, name, foreign):
     serve(world, name, tokens={}, oidc=oidc, allowedClients=["shop"])
     world.await_status(200, name, shop)
     world.await_status(200, name, PROVIDER.sign(name, azp="shop"))
-    for token, status, why in (
-        ("", 401, "has no bearer token"),
-        (foreign, 401, "wrong, revoked or for another deployment"),
-        (PROVIDER.sign(name, exp=1), 401, "expired"),
-        (PROVIDER.sign(name, azp=["shop"]), 401, "claim that names the client"),
-        (PROVIDER.sign(name, azp="shop\0ping"), 401, "claim that names the client"),
-        (PROVIDER.sign("other"), 403, "Audiences"),
-        (PROVIDER.sign(name, sub="shop", azp="intern"), 403, "access denied"),
-        (intern, 403, "access denied"),
+    for token, status, names in (
+        ("", 401, []),
+        (foreign, 401, []),
+        (PROVIDER.sign(name, exp=1), 401, ["expired"]),
+        (PROVIDER.sign(name, azp=["shop"]), 401, ["claim"]),
+        (PROVIDER.sign(name, azp="shop\0ping"), 401, ["claim"]),
+        (PROVIDER.sign("other"), 403, ["Audiences"]),
+        (PROVIDER.sign(name, sub="shop", azp="intern"), 403, ["access denied"]),
+        (intern, 403, ["access denied"]),
     ):
         reply = world.ask(name, token)
         assert (reply.status, reply.headers["content-type"]) == (status, "application/json")
-        assert why in reply.error
+        assert_message(reply.error, *names, mask=[name])
         assert not reply.headers.get("x-sluice-route")
         assert reply.headers["www-authenticate"].startswith('Bearer realm="sluice"')
 
@@ -128,7 +129,7 @@ def test_refused_requests_cost_no_allowance_and_reach_no_revision(world, name):
     for token, limit, requests in ((greedy, "client", 2), (large, "deployment", 7)):
         reply = world.ask(name, token)
         wait = reply.headers["retry-after"]
-        assert reply.error.endswith(f"the {limit} has reached its limit; try again in {wait} s")
+        assert_message(reply.error, limit, wait, mask=[name, wait])
         assert int(wait) == pytest.approx(86400 / requests, abs=300)
     eventually(lambda: (len(received(one)) - 7, len(received(two)) - 7) == before)
     stats = httpx.get(f"{world.engine.admin_url}/stats?filter={name}", trust_env=False, timeout=30)
@@ -160,19 +161,20 @@ def test_a_token_file_that_cannot_be_used_closes_only_what_depends_on_it(world, 
     access = {"tokens": {}, "oidc": PROVIDER.build_oidc(name)}
     serve(world, name, **access)
     text = file.read_text()
-    for damage, why in (
-        (lambda: None, "is missing"),
-        (lambda: file.symlink_to(file), "cannot be read"),
-        (lambda: file.symlink_to(file.parent), "is not a file"),
-        (file.touch, "lists no token"),
-        (lambda: file.write_text(token), "line 1 is not"),
+    for damage, names in (
+        (lambda: None, [file]),
+        (lambda: file.symlink_to(file), [file]),
+        (lambda: file.symlink_to(file.parent), [file]),
+        (file.touch, []),
+        (lambda: file.write_text(token), ["line 1"]),
     ):
         file.unlink()
         damage()
         world.poll()
         world.await_status(401, name, token)
         (condition,) = world.apply(name, **access)
-        assert (condition.status, why in condition.message) == (False, True)
+        assert condition.status is False
+        assert_message(condition.message, *names, mask=[name])
         assert token not in condition.message
         assert world.ask("other", foreign).status == 200
         assert world.ask(name, PROVIDER.sign(name)).status == 200
@@ -232,7 +234,7 @@ def test_routes_change_and_close_while_the_tokens_cannot_be_written(world, name)
     try:
         world.apply(name, tokens={})
         world.await_status(401, name, token)
-        assert "cannot write" in world.engine.observe(name).error
+        assert_message(world.engine.observe(name).error, "filter.json", mask=[name])
     finally:
         obstacle.rmdir()
     world.await_status(200, name, token)
@@ -261,6 +263,6 @@ def test_beyond_loopback_a_deployment_is_open_only_if_it_says_so(world, name):
     body = {"metadata": {"name": name}}
     (condition,) = exposed.apply(body, spec())
     assert "anonymous: true" in condition.message
-    assert "admits no client" in world.await_status(403, name).error
+    assert_message(world.await_status(403, name).error, mask=[name])
     exposed.apply(body, spec(access={"anonymous": True}))
     world.await_status(200, name)

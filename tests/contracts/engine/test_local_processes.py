@@ -18,6 +18,7 @@ from sluice_operator.types import DesiredTraffic, Revision, Routes
 from support.eventually import eventually
 from support.local.engine_world import DEPLOYMENT, EngineWorld, local_engine, standin_world
 from support.local.standin_runtime import StandInRuntime, behave, received, standin
+from support.messages import assert_message, raises
 
 
 @pytest.fixture
@@ -90,7 +91,7 @@ def test_envoy_comes_back_on_its_port_with_its_routes(world):
     world.settle(world.both(weight=100))
     os.kill(envoy_pid(world), signal.SIGKILL)
     seen = eventually(lambda: (now := world.observe()).routes is None and now)
-    assert "Envoy at http://127.0.0.1" in seen.error
+    assert "http://127.0.0.1" in seen.error
 
     eventually(lambda: world.is_settled(world.both(weight=100)))
     assert world.observe().error == ""
@@ -112,7 +113,7 @@ def test_a_frozen_envoy_is_an_error_and_not_a_claim(alone):
     finally:
         os.kill(envoy_pid(alone), signal.SIGCONT)
     assert seen.routes is None
-    assert "does not answer" in seen.error
+    assert_message(seen.error, "Timeout", mask=[r"\w+Timeout\(.*\)"])
 
 
 def test_a_frozen_model_server_is_not_ready(alone):
@@ -170,9 +171,12 @@ def test_a_revision_that_crashes_at_every_start_fails_with_its_last_words(alone)
 
     failed = eventually(lambda: alone.observe().failed, within=30)
 
-    assert "crash loop" in failed[broken.name]
-    assert "RuntimeError: the model needs a GPU" in failed[broken.name]
-    assert f"{broken.name}.log" in failed[broken.name]
+    assert_message(
+        failed[broken.name],
+        "RuntimeError: the model needs a GPU",
+        f"{broken.name}.log",
+        mask=[r"\b\d+\b"],
+    )
     assert alone.count(5) == {alone.one.name: 5}
 
 
@@ -195,7 +199,7 @@ def test_a_revision_without_model_fails_with_the_path_that_is_missing(alone):
     nowhere = Revision(name="loans-nowhere", uri="/no/such/model")
     alone.route(DesiredTraffic(stable=alone.one, candidate=nowhere))
     failed = eventually(lambda: alone.observe().failed, within=30)
-    assert "/no/such/model is no folder" in failed[nowhere.name]
+    assert_message(failed[nowhere.name], "/no/such/model", mask=[r"\d+"])
 
 
 def test_a_changed_package_fails_with_the_file_that_differs(running, world):
@@ -256,21 +260,21 @@ def test_callers_are_told_why_nobody_answers_them(alone):
 
     assert answer(DEPLOYMENT).json()["name"] == DEPLOYMENT
     assert answer("nobody").status_code == 404
-    assert "no model of that name" in answer("nobody").json()["error"]
+    assert_message(answer("nobody").json()["error"])
     missing = Revision(name="later-1", uri=str(alone.engine._servers / "missing"))
     alone.engine.route("later", DesiredTraffic(stable=missing))
     eventually(lambda: answer("later").status_code == 503)
     assert answer("later").headers["retry-after"] == "1"
-    assert answer("later").json() == {
-        "error": "no model server of later answers yet; try again soon"
-    }
+    body = answer("later").json()
+    assert list(body) == ["error"]
+    assert_message(body["error"], "later")
 
 
 def test_a_port_that_is_taken_is_refused_by_number_and_option(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as squatter:
         port = squatter.getsockname()[1]
         engine = LocalEngine(LocalEngineConfig(folder=tmp_path, port=port), StandInRuntime())
-        with pytest.raises(PortTakenError, match=rf"127.0.0.1:{port} is taken .* --port"), engine:
+        with raises(PortTakenError, "PortTaken", f"127.0.0.1:{port}", "--port"), engine:
             pass
 
 
@@ -311,7 +315,7 @@ def test_an_engine_that_is_closed_leaves_nothing_behind_and_refuses_work(tmp_pat
         pids = [envoy_pid(world), server_pid(world, world.one), server_pid(world, world.two)]
     assert not any(is_alive(pid) for pid in pids)
     assert not list((tmp_path / "servers").iterdir())
-    with pytest.raises(ServingEngineError, match="being ended"):
+    with raises(ServingEngineError, "EngineStopping"):
         world.route(world.both())
 
 
@@ -330,7 +334,7 @@ def test_an_engine_whose_envoy_cannot_start_says_why_and_leaves_nothing(tmp_path
     engine = LocalEngine(
         LocalEngineConfig(folder=tmp_path, port=PortPool().acquire()), StandInRuntime()
     )
-    with pytest.raises(ServingEngineError, match=r"bootstrap\.json: cannot write"), engine:
+    with raises(ServingEngineError, "EnvoyStartFailed", "bootstrap.json", mask=[r"\d+"]), engine:
         pass
     assert set(children_of(os.getpid())) <= before
 

@@ -9,6 +9,7 @@ from sluice_operator.errors import UnsupportedRoutingError
 from sluice_operator.types import DesiredTraffic, Revision, Routes, ServingStatus
 from support.eventually import eventually
 from support.local.engine_world import DEPLOYMENT, EngineWorld
+from support.messages import raises
 
 
 def test_all_requests_go_to_stable_when_the_candidate_has_no_weight(world: EngineWorld):
@@ -170,15 +171,29 @@ def test_deployments_do_not_disturb_each_other(world):
 
 
 @pytest.mark.parametrize(
-    ("routing", "words"),
+    ("routing", "code", "name"),
     [
-        (DesiredTraffic(stable=Revision(name="Über Modell", uri="x")), "not a DNS label"),
-        (DesiredTraffic(stable=Revision(name="a/b", uri="x")), "not a DNS label"),
-        (DesiredTraffic(stable=Revision(name="a", uri="x"), weight=101), "weight: 101"),
-        (DesiredTraffic(stable=Revision(name="a", uri="x"), mirror=-1), "mirror: -1"),
+        (
+            DesiredTraffic(stable=Revision(name="Über Modell", uri="x")),
+            "InvalidName",
+            "Über Modell",
+        ),
+        (DesiredTraffic(stable=Revision(name="a/b", uri="x")), "InvalidName", "a/b"),
+        (
+            DesiredTraffic(stable=Revision(name="a", uri="x"), weight=101),
+            "PercentOutOfRange",
+            "weight: 101",
+        ),
+        (
+            DesiredTraffic(stable=Revision(name="a", uri="x"), mirror=-1),
+            "PercentOutOfRange",
+            "mirror: -1",
+        ),
     ],
 )
-def test_a_routing_that_no_router_can_carry_is_refused_and_changes_nothing(world, routing, words):
-    with pytest.raises(UnsupportedRoutingError, match=words):
+def test_a_routing_that_no_router_can_carry_is_refused_and_changes_nothing(
+    world, routing, code, name
+):
+    with raises(UnsupportedRoutingError, code, name):
         world.engine.route(DEPLOYMENT, routing)
     assert world.is_settled(world.both())

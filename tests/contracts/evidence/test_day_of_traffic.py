@@ -9,6 +9,7 @@ import pytest
 from sluice_cli.rehearse.prometheus_baseline import measure_baseline
 from sluice_operator.api.load import parse
 from sluice_operator.errors import SpecError
+from support.messages import raises
 from support.prometheus.server import PrometheusServer, prometheus
 
 STABLE, OLD, OTHER = "churn-0000000a", "churn-0000000b", "fraud-0000000c"
@@ -65,7 +66,7 @@ def test_a_revision_can_be_named(server):
 
 
 def test_without_requests_a_rate_is_asked_for(server):
-    with pytest.raises(SpecError, match="give --rate"):
+    with raises(SpecError, "NoBaselineTraffic", "--rate"):
         measure_baseline(server.url, deployment("loans"))
 
 
@@ -73,5 +74,5 @@ def test_labels_of_the_installation_tell_clusters_apart(server, monkeypatch):
     monkeypatch.setenv("SLUICE_PROMETHEUS_LABELS", "server=mlserver")
     assert measure_baseline(server.url, deployment("churn")).revision == STABLE
     monkeypatch.setenv("SLUICE_PROMETHEUS_LABELS", "server=other")
-    with pytest.raises(SpecError, match="has no requests"):
+    with raises(SpecError, "NoBaselineTraffic"):
         measure_baseline(server.url, deployment("churn"))

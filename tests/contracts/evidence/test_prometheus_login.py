@@ -18,6 +18,7 @@ from sluice_operator.evidence.prometheus.source import PrometheusCache, Promethe
 from sluice_operator.types import Counters
 from support.eventually import eventually
 from support.kube.control_plane_identity import Authority
+from support.messages import assert_message, raises
 from support.prometheus.asking import CANDIDATE, STABLE, ask, counts
 from support.prometheus.exporter import Exporter, exporter
 from support.prometheus.gate import gate_before
@@ -105,8 +106,7 @@ def test_requests_of_our_cluster_alone_count_and_none_is_lost_while_the_password
     elsewhere.serve(CANDIDATE, good=700, bad=300)
     eventually(lambda: ask(asked, cursor=cursor).error, within=20)
     refused = ask(asked, cursor=cursor)
-    assert "401" in refused.error
-    assert refused.error.endswith("check the user and the password")
+    assert_message(refused.error, 401)
     assert refused.away
     assert (refused.cursor, refused.stable, refused.candidate) == (cursor, None, None)
     (folder / "password").write_text(f"{PASSWORD}\n")
@@ -131,7 +131,7 @@ def test_a_token_that_runs_out_before_a_store_with_tenants_loses_no_request(serv
         here.serve(STABLE, good=20)
         here.serve(CANDIDATE, good=6, bad=1)
         refused = eventually(lambda: (w := ask(asked, cursor=cursor)).error and w, within=20)
-        assert f"the token in {file} is unknown there or has run out: renew it" in refused.error
+        assert_message(refused.error, file)
         assert (refused.cursor, refused.candidate) == (cursor, None)
         file.write_text("of tomorrow")
 
@@ -156,8 +156,9 @@ def test_a_login_in_the_url_works_on_and_is_in_no_message(server, folder):
 
 def test_a_certificate_of_an_unknown_authority_is_named_with_the_way_out(server, folder):
     said = ask(source(server, folder, SLUICE_PROMETHEUS_CA_FILE="")).error
-    assert "CERTIFICATE_VERIFY_FAILED" in said
-    assert said.endswith("name the file with the CA that signed it in SLUICE_PROMETHEUS_CA_FILE")
+    assert_message(
+        said, "CERTIFICATE_VERIFY_FAILED", "SLUICE_PROMETHEUS_CA_FILE", mask=[r"ConnectError\(.*\)"]
+    )
 
 
 def test_a_rehearsal_logs_in_with_the_variables_of_the_operator(server, folder, monkeypatch):
@@ -165,10 +166,10 @@ def test_a_rehearsal_logs_in_with_the_variables_of_the_operator(server, folder, 
     monkeypatch.setenv("SLUICE_PROMETHEUS_PASSWORD_FILE", str(folder / "password"))
     monkeypatch.setenv("SLUICE_PROMETHEUS_CA_FILE", str(folder / "ca.pem"))
     monkeypatch.setenv("SLUICE_SERVING_PYTHON", "of no concern")
-    with pytest.raises(SpecError, match="Prometheus has scraped seldon_model"):
+    with raises(SpecError, "PrometheusQueryFailed", "seldon_model", mask=[r"\b\d+\b"]):
         measure_baseline(server.url, CHURN)
     monkeypatch.setenv("SLUICE_PROMETHEUS_PASSWORD_FILE", str(folder / "none"))
-    with pytest.raises(PrometheusError, match="none: No such file"):
+    with raises(PrometheusError, "UnreadableCredentials", folder / "none", "No such file"):
         measure_baseline(server.url, CHURN)
 
 
@@ -183,13 +184,14 @@ def test_a_laptop_asks_the_prometheus_that_its_environment_names(server, folder,
         "SLUICE_SERVING_PYTHON": "/usr/bin/python3",
     }
     orders = Counters(total="orders_total", bad="orders_failed_total", label="revision")
-    for cluster, said in (("eu", "has scraped orders_total for"), ("us", "has no sample of")):
+    for cluster, has_samples in (("eu", True), ("us", False)):
         ours = environment | {"SLUICE_PROMETHEUS_LABELS": f"cluster={cluster}"}
         source = build_prometheus_sources(ours)[Metric.COUNTERS]
-        eventually(
-            lambda source=source, said=said: (
-                said in ask(source, metric=Metric.COUNTERS, counters=orders).error
-            ),
-            within=20,
-        )
+
+        def report(source=source, has_samples=has_samples):
+            window = ask(source, metric=Metric.COUNTERS, counters=orders)
+            # A source with samples counts as away until it has enough history.
+            return window.away == has_samples and "orders_total" in window.error and window.error
+
+        assert_message(eventually(report, within=20), mask=[r"\b\d+\b"])
     assert build_prometheus_sources({"SLUICE_SERVING_PYTHON": "/usr/bin/python3"}) == {}

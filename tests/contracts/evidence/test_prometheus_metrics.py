@@ -11,6 +11,7 @@ from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from sluice_operator.types import Counters, Window
 from support.eventually import eventually
+from support.messages import assert_message
 from support.prometheus.asking import ask, question
 from support.prometheus.exporter import BUCKETS, Exporter, exporter
 from support.prometheus.fleet import CANDIDATE, STABLE
@@ -158,7 +159,7 @@ def test_counters_that_begin_anew_are_counted_on(exported, sums, settle):
 @pytest.mark.parametrize("wrong", ["rate(orders_total[5m])", "{a='b'}", "", "a + b"])
 def test_what_is_no_selector_is_an_error_that_shows_one(sums, wrong):
     gate = sums(metric="Counters", counters=Counters(bad=wrong, total="orders_total"))
-    assert "does not select one metric; write for example" in gate.read().error
+    assert_message(gate.read().error, repr(wrong), "checkout_failures_total")
 
 
 def test_inputs_are_counted_by_bin_beside_the_shares_of_the_profile(exported, sums, source):
@@ -188,7 +189,8 @@ def test_inputs_are_counted_by_bin_beside_the_shares_of_the_profile(exported, su
 def test_a_revision_without_a_profile_has_no_counts(exported, sums):
     exported.rows("churn-0000000c", "age", young=3)
     gate = sums(metric="FeatureDrift", comparison="Absolute", candidate="churn-0000000c")
-    eventually(lambda: "no sluice_profile_share of churn-0000000c" in gate.read().error, 30)
+    error = eventually(lambda: "sluice_profile_share" in (found := gate.read().error) and found, 30)
+    assert_message(error, "churn-0000000c")
 
 
 def test_every_query_can_be_pasted(server, source):

@@ -18,6 +18,7 @@ from sluice_operator.registry.uri import RegisteredModel
 from sluice_operator.rollout.status import Phase
 from sluice_operator.types import ActionVerb
 from support.local.simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, uri, wanted
+from support.messages import assert_message
 from support.models.mlflow_app import digest_of
 from support.monitor.retraining_world import ScriptedLauncher
 
@@ -77,13 +78,15 @@ def test_a_moved_alias_is_rolled_out_and_the_outcome_written_back(laptop, mlflow
     assert laptop.home.rollouts.find(NAME)["metadata"]["generation"] == 1
     assert {one.equal for one in laptop.home.replay(NAME, 2)} == {True}
     assert mlflow.champion == 2
+    cause = laptop.status.history[-1].cause
+    assert_message(cause)
     assert mlflow.read_tags(2) == {
         "sluice.digest": digest_of(2),
         "sluice.rollout.deployment": "default/churn",
         "sluice.rollout.run": "churn-2",
         "sluice.rollout.outcome": "Promoted",
-        "sluice.rollout.cause": "all steps done",
-        "sluice.verdict.default.churn-2": "Promoted: all steps done",
+        "sluice.rollout.cause": cause,
+        "sluice.verdict.default.churn-2": f"Promoted: {cause}",
     }
 
 
@@ -91,7 +94,9 @@ def test_a_rejected_version_waits_for_retry_and_is_reported_once(laptop, mlflow)
     serve(laptop)
     mlflow.move(3)
     laptop.until(Phase.ROLLED_BACK).run(1)
-    assert mlflow.read_tags(3)["sluice.verdict.default.churn-2"].startswith("RolledBack: Gate err")
+    verdict = mlflow.read_tags(3)["sluice.verdict.default.churn-2"]
+    assert verdict.startswith("RolledBack: ")
+    assert_message(verdict, "errors", mask=[r"\d[\d.,]*(e[+-]?\d+)?"])
     before = laptop.status
     mlflow.requests.clear()
     laptop.restart()
@@ -207,7 +212,7 @@ def test_a_deleted_alias_leaves_traffic_as_it_is(laptop, mlflow):
 def test_a_first_model_waits_for_its_alias(laptop, mlflow):
     apply(laptop, "models:/churn@next").run(1).restart()
     assert laptop.run(1).status.phase is Phase.PENDING
-    assert "alias next not found; set the alias" in conditions(laptop)["Stalled"]["message"]
+    assert_message(conditions(laptop)["Stalled"]["message"], "alias next not found")
     mlflow.move(2, "next")
     assert history(laptop.until(Phase.HEALTHY)) == ["2 Promoted"]
 
@@ -215,7 +220,7 @@ def test_a_first_model_waits_for_its_alias(laptop, mlflow):
 def test_a_workspace_without_a_registry_says_so_and_gets_none(tmp_path):
     registry = WorkspaceRegistry(f"sqlite:///{tmp_path}/mlflow.db")
     laptop = apply(SimulatedLaptop(home=Home(root=tmp_path / "home"), registry=registry)).run(1)
-    assert "nothing was trained there yet" in conditions(laptop)["Stalled"]["message"]
+    assert_message(conditions(laptop)["Stalled"]["message"])
     assert not (tmp_path / "mlflow.db").exists()
     laptop.home.delete(NAME)
     assert laptop.run(1).home.deployments() == ()
@@ -350,7 +355,7 @@ def test_a_deployment_that_is_created_anew_does_not_serve_what_was_taken_back(la
     assert laptop.run(5).home.deployments() == ()
     apply(laptop).run(2).restart()
     assert (laptop.run(2).status.phase, mlflow.champion) == (Phase.PENDING, 1)
-    assert "churn/3 ended as RolledBack in default/" in conditions(laptop)["Stalled"]["message"]
+    assert_message(conditions(laptop)["Stalled"]["message"], "churn/3", "RolledBack", "default/")
     mlflow.move(1)
     assert history(laptop.until(Phase.HEALTHY)) == ["1 Promoted"]
 

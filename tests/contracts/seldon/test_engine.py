@@ -8,6 +8,7 @@ from sluice_kube.resources import SELDON_EXPERIMENT, SELDON_MODEL, SELDON_SERVER
 from sluice_operator.api.v1alpha1 import Backend, Isolation
 from sluice_operator.types import DesiredTraffic, Routes
 from support.eventually import eventually
+from support.messages import assert_message
 from support.seldon.double_engine import Driven
 from support.seldon.double_world import (
     BACK_SECONDS,
@@ -220,7 +221,9 @@ def test_more_replicas_than_there_is_room_for_cost_no_answer_and_are_told(paired
             paired.tell(DesiredTraffic(stable=one))
         assert paired.world.count(FEW, paired.name) == {one.name: FEW}
     assert {answer.status for answer in answers} == {OK}
-    assert f"Server {paired.backend.server} has 2 Pods" in paired.engine.observe(paired.name).limit
+    server = paired.backend.server
+    limit = paired.engine.observe(paired.name).limit
+    assert_message(limit, f"Server {server}", 2, mask=[server])
 
 
 def test_revisions_answer_on_while_one_of_their_model_servers_is_away(paired: Driven, pair: Pair):
