@@ -90,5 +90,5 @@ def _start_servers(settings: Settings, replica: Replica, servers: ExitStack) -> 
         raise SpecError(
             f"Cannot listen on {host}, ports {settings.metrics_port} and {settings.health_port}:"
             f" {taken.strerror}. Change SLUICE_BIND, SLUICE_METRICS_PORT or SLUICE_HEALTH_PORT.",
-            code="CannotListen",
+            code="PortTaken",
         ) from None
