@@ -1,6 +1,7 @@
 """`sluice impact` on a project that is really trained: before a change, and after it."""
 
 import json
+import re
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -25,6 +26,7 @@ from sluice_pipelines.settings import parse_settings
 from sluice_pipelines.train import ClusterTarget
 from support.cli.command_line import sluice
 from support.local.simulated import wanted
+from support.messages import assert_message
 from support.models.mlflow_server import mlflow_server
 
 pytestmark = pytest.mark.timeout(600)
@@ -166,27 +168,27 @@ def test_a_package_that_nothing_needs_runs_all_steps_too(shop, tmp_path, monkeyp
 
 
 @pytest.mark.parametrize(
-    ("kind", "name", "role", "why"),
+    ("kind", "name", "role", "names"),
     [
-        ("column", "year", "feature", "year of shops.csv as opened: in features.numeric"),
-        ("column", "opened", "feature", "passed to mine.add"),
-        ("column", "shop", "join key", "looks up opened in shops.csv"),
-        ("column", "idle", "target", "the target gone"),
-        ("column", "paid", "rule only", "paid >= 0"),
-        ("column", "flat", "dropped", "features.select"),
-        ("file", "shops.csv", "data", "takes opened from shops.csv"),
-        ("file", "days", "data", "its rows"),
-        ("file", "sluice.yaml", "project", "trained from"),
-        ("step", "split", "step", "made with split"),
-        ("package", "sklearn>=2", "model", "needs scikit-learn=="),
-        ("package", "SciPy", "model", "which requires scipy"),
-        ("package", "python", "model", "python==3"),
+        ("column", "year", "feature", ["year", "shops.csv", "opened", "features.numeric"]),
+        ("column", "opened", "feature", ["mine.add"]),
+        ("column", "shop", "join key", ["opened", "shops.csv"]),
+        ("column", "idle", "target", ["gone"]),
+        ("column", "paid", "rule only", ["paid >= 0"]),
+        ("column", "flat", "dropped", ["features.select"]),
+        ("file", "shops.csv", "data", ["opened", "shops.csv"]),
+        ("file", "days", "data", []),
+        ("file", "sluice.yaml", "project", []),
+        ("step", "split", "step", ["split"]),
+        ("package", "sklearn>=2", "model", ["scikit-learn=="]),
+        ("package", "SciPy", "model", ["scipy"]),
+        ("package", "python", "model", ["python==3"]),
     ],
 )
-def test_a_model_says_how_it_depends_on_the_change(shop, kind, name, role, why):
+def test_a_model_says_how_it_depends_on_the_change(shop, kind, name, role, names):
     first = shop.ask(kind, name)["models"][-1]
     assert (first["uri"], first["role"]) == ("models:/churn/1", role)
-    assert why in first["why"]
+    assert_message(first["why"], *names, mask=[r"\d+(\.\w+)+"])
 
 
 def test_a_changed_step_changes_only_what_follows_it(shop):
@@ -210,14 +212,25 @@ def test_a_copy_without_a_difference_touches_no_model(shop):
 def test_deployments_say_what_they_serve_and_whether_they_retrain(shop):
     assert deployments(shop.ask("file", "mine.py"))["live"]["retrains"] is False
     said = sluice(shop.folder, "impact", "column", "year").stdout
-    for text in (
-        "follows models:/churn@challenger",
-        "retraining starts by NewData",
-        "candidate is models:/churn/1 (feature)",
-        "stable is s3://models/old (unknown",
-        "not looked at: s3://models/old",
-    ):
-        assert text in said
+    impact = shop.ask("column", "year")
+    live, pinned = (deployments(impact)[name] for name in ("live", "pinned"))
+    (gap,) = (gap for gap in impact["notLookedAt"] if "s3://models/old" in gap)
+    assert_message(
+        "\n".join(one for one in live["reasons"] if "@" in one), "models:/churn@challenger"
+    )
+    assert_message(live["retraining"], "NewData")
+    assert_message(
+        "\n".join(pinned["reasons"]),
+        "candidate",
+        "models:/churn/1",
+        "feature",
+        "stable",
+        "s3://models/old",
+    )
+    assert_message(next(line for line in said.splitlines() if gap in line))
+    shown = "".join(re.findall(r"\w", said))  # panels wrap their lines
+    for text in (*live["reasons"], live["retraining"], *pinned["reasons"]):
+        assert "".join(re.findall(r"\w", text)) in shown
 
 
 @pytest.mark.parametrize(
@@ -232,14 +245,16 @@ def test_deployments_say_what_they_serve_and_whether_they_retrain(shop):
 def test_an_unknown_name_is_an_error_with_near_names(shop, kind, name, near):
     done = sluice(shop.folder, "impact", kind, name)
     assert done.returncode == 1
-    assert f"did you mean {near}" in done.stderr
+    assert "[UnknownName]" in done.stderr
+    assert_message(next(line for line in done.stderr.splitlines() if name in line), near)
 
 
 def test_what_cannot_be_read_is_named_and_nothing_is_made(tmp_path):
     (tmp_path / "sluice.yaml").write_text("name: [")
     said = sluice(tmp_path, "impact", "column", "year").stderr
-    for gap in ("deployments: there is no .sluice", "project: sluice.yaml", "models: there is no"):
-        assert f"not looked at: {gap}" in said
+    assert_message(
+        said, ".sluice", "sluice.yaml", "mlflow.db", mask=[r"(did not find|expected the) .*"]
+    )
     assert [one.name for one in tmp_path.iterdir()] == ["sluice.yaml"]
 
 
@@ -247,7 +262,7 @@ def test_the_same_number_with_another_digest_is_another_model(shop, tmp_path):
     model = {"uri": "models:/churn/1", "digest": f"sha256:{'0' * 64}"}
     Home(root=tmp_path).apply(wanted("1", model=model))
     impact = shop.ask("column", "year", "--home", tmp_path)
-    assert "(unknown" in deployments(impact)["churn"]["reasons"][0]
+    assert_message(deployments(impact)["churn"]["reasons"][0], "models:/churn/1")
 
 
 def test_the_graph_of_a_cluster_has_the_steps_inside_its_exit_handler(shop):
@@ -270,9 +285,12 @@ def test_a_server_is_read_page_by_page(shop, tmp_path):
             client.create_model_version(name, source, run.run_id, tags={DIGEST_TAG: digest})
         client.set_registered_model_alias("whole", "champion", "1")
         foreign, lost, whole = read_registry(uri, page_size=1)
-        done = sluice(tmp_path, "impact", "file", shop.folder / "shops.csv", "--registry", uri)
-    assert "not registered by Sluice" in foreign.problem
-    assert "cannot be read" in lost.problem
+        words = ("impact", "file", shop.folder / "shops.csv", "--registry", uri)
+        done, listed = sluice(tmp_path, *words), sluice(tmp_path, *words, "-o", "json")
+    assert_message(foreign.problem)
+    assert_message(lost.problem, mask=["The following failures.*"])
     assert (whole.project, whole.dropped) == (trained.project, {"flat"})
     assert "models:/whole/1 @champion" in done.stdout
-    assert "by name only" in done.stdout
+    why = json.loads(listed.stdout)["models"][0]["why"]
+    assert_message(why, "shops.csv")
+    assert all(word in done.stdout for word in why.split())

@@ -26,6 +26,7 @@ from sluice_pipelines.settings import STEPS, ClusterSettings
 from sluice_pipelines.train import ClusterTarget, training_pipeline
 from support.data.training_projects import tumour_project, tumour_rows
 from support.eventually import eventually
+from support.messages import assert_message, raises
 from support.servers.webhook import listener
 
 NAME = "tumours"
@@ -85,7 +86,7 @@ def test_what_people_open_has_a_suffix_and_the_card_counts_the_rows(laptop):
     assert sorted(first.report.parent.iterdir()) == [first.quarantine, first.report]
     assert (first.quarantine.name, first.report.name) == ("quarantine.csv", "report.html")
     card = first.package_path / "sluice" / "card.md"
-    assert "569 of 569 rows of the source kept" in card.read_text()
+    assert_message(next(line for line in card.read_text().splitlines() if "569" in line))
 
 
 def test_the_registered_package_is_complete_and_as_it_was_sealed(laptop):
@@ -103,7 +104,7 @@ def test_every_row_is_in_training_or_held_out(laptop):
 
 def test_the_report_and_the_verdict_are_written(laptop):
     assert "<svg" in laptop.first.artifacts["report"].read_text()
-    assert "Accepted" in laptop.first.artifacts["verdict"].read_text()
+    assert_message(laptop.first.artifacts["verdict"].read_text().splitlines()[0])
 
 
 def test_every_step_was_seen_to_run_and_to_end(laptop):
@@ -139,7 +140,9 @@ def test_an_unchanged_project_is_not_trained_again(laptop):
 
 
 def test_a_failed_rule_blocks_registration_and_is_named(laptop):
-    with pytest.raises(PipelineFailedError, match=r"log_loss <= 0\.001: 0\.\d+ is above") as failed:
+    with raises(
+        PipelineFailedError, "Acceptance", "log_loss <= 0.001", mask=[r"0\.(?!001\b)\d+", r"/\S+"]
+    ) as failed:
         laptop.train(acceptance=[{"metric": "log_loss", "maximum": 0.001}])
     assert failed.value.step == "register"
     assert "\n" not in str(failed.value)
@@ -183,8 +186,7 @@ def test_the_pipeline_of_a_cluster_runs_here_too_and_tells_of_its_end(tmp_path, 
             pipeline(base=str(tmp_path))
     assert [(one["pipeline"], one["state"]) for one in heard] == [("train-tumours", "FAILED")]
     (reason,) = {step.note for (step,) in seen if step.note}
-    assert "tumours.csv" in reason
-    assert reason.endswith("; trying again in 1 s")
+    assert_message(reason, "tumours.csv", "1 s")
 
 
 def test_an_interrupted_run_leaves_no_process_and_no_half_made_registry(tmp_path):

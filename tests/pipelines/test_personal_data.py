@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pandas as pd
 import yaml
+from sluice_components.personal import hide_groups, mark_personal
 from sluice_components.project.load import load_project
 from sluice_pipelines.runner import run_local
 
@@ -68,7 +69,10 @@ def test_no_file_of_a_training_run_shows_a_personal_value(tmp_path) -> None:
     assert result.rows.quarantined == 2
     for value, places in ((EMAIL, {"raw"}), (str(PHONE), {"raw"}), (TOWN, TABLES)):
         assert {file.name for file, text in texts.items() if value in text} == places
-    assert "group 1" in result.report.read_text()
+    towns = mark_personal(
+        pd.DataFrame({"town": [TOWN]}), load_project(tmp_path / "sluice.yaml").columns
+    )
+    assert hide_groups(towns, "town")[0] in result.report.read_text()
     assert "***" in result.quarantine.read_text()
     card = (result.package_path / "sluice" / "card.md").read_text()
     assert "`email unique`, `mean of age 30 to 70`" in card

@@ -13,6 +13,7 @@ from sluice_components.project.load import load_project
 from sluice_components.registry import folder_at
 from sluice_package.package import ModelPackage
 from sluice_pipelines.runner import run_local
+from support.messages import assert_message
 
 pytestmark = pytest.mark.timeout(900)
 SERVING = Path(__file__).parents[2] / "serving" / "src"
@@ -32,7 +33,9 @@ def test_an_amount_is_drafted_trained_packaged_and_served_with_an_interval(tmp_p
     package = ModelPackage.open(folder_at(result.source), expect_digest=result.digest)
     assert (package.contract.classes, package.contract.interval.coverage) == ((), 0.9)
     assert package.profile.columns["target"].kind == package.profile.answers.prediction.kind
-    assert "Prediction interval: ± " in package.card
+    assert_message(
+        next(line for line in package.card.splitlines() if "±" in line), mask=[r"\d[\d,.]*"]
+    )
     signature = yaml.safe_load(package.read("MLmodel"))["signature"]
     assert '"type": "double", "name": "target"' in signature["outputs"]
 

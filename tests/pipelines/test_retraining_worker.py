@@ -16,10 +16,12 @@ from sluice_monitor.retraining.launcher import REQUEST_VARIABLE, Report, Request
 from sluice_monitor.retraining.process import WORKER, build_local_retrainer
 from sluice_monitor.retraining.training import TrainingOptions, carry_out
 from sluice_operator.laptop.home import Home
+from sluice_pipelines.errors import PipelineFailedError, find_failure_in_log
 from sluice_pipelines.settings import ClusterSettings
 from support.data.training_projects import tumour_project, write_tumour_project
 from support.eventually import eventually
 from support.kubeflow.double import kubeflow_double
+from support.messages import assert_message
 from support.monitor.retraining_world import Deployed
 
 REQUEST = Request(
@@ -71,13 +73,14 @@ def test_the_inputs_of_a_champion_that_was_trained_by_hand_give_no_version(tmp_p
     set_champion(f"sqlite:///{tmp_path}/workspace/mlflow.db", "tumours", "1")
     status = retrain_on_drift(tmp_path, stable=1).status
     assert (status.state, status.model) == ("Unchanged", "models:/tumours/1"), status.message
-    assert "stable already (569 rows read" in status.message
+    assert_message(status.message, "models:/tumours/1", 569)
 
 
 def test_a_run_moves_the_alias_and_its_cause_reaches_the_registry(trained) -> None:
     run, uri = trained
-    assert run.status.message.startswith("registered models:/tumours/1 (569 rows read, 0 in q")
-    assert "569 rows read, 569 kept" in Path(run.status.log).read_text()
+    assert_message(run.status.message, "models:/tumours/1", 569, 0)
+    log = Path(run.status.log).read_text().splitlines()
+    assert_message(next(line for line in log if line.split().count("569") == 2))
     assert run.status.fingerprints.data == run.spec.fingerprints.data
     assert "evaluate" in Path(run.status.log).read_text()
     client = connect(uri)
@@ -128,7 +131,7 @@ def test_a_change_shows_in_its_own_fingerprint(tmp_path, monkeypatch, name, adde
 
 @pytest.mark.parametrize("uri", ["models:/wines@challenger", "models:/tumours@staging"])
 def test_a_project_must_move_the_alias_that_is_followed(tmp_path, uri) -> None:
-    assert f"but the deployment follows {uri}" in check(write_tumour_project(tmp_path), uri).message
+    assert_message(check(write_tumour_project(tmp_path), uri).message, uri)
 
 
 @pytest.mark.parametrize("spoil", [Path.unlink, lambda path: path.write_text("")])
@@ -158,7 +161,7 @@ def test_a_leftover_that_never_ends_is_named_and_is_no_fault_of_the_inputs(tmp_p
         report = carry_out(REQUEST.model_copy(update={"name": "two"}), options)
         (left,) = double.runs
     assert report.state == "Interrupted"
-    assert report.message.endswith(left)
+    assert_message(report.message, left, mask=[left])
 
 
 def test_kubeflow_gets_one_run_for_a_request_after_a_leftover_has_ended(trained, tmp_path) -> None:
@@ -192,4 +195,23 @@ def test_a_full_disk_is_named_and_is_no_fault_of_the_inputs(tmp_path, monkeypatc
     monkeypatch.setattr("sluice_monitor.retraining.training.take_fingerprints", fill_disk)
     report = check(write_tumour_project(tmp_path))
     assert report.state == "Interrupted"
-    assert report.message.startswith(f"{tmp_path}: the disk is full")
+    assert_message(report.message, tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("error", "state"),
+    [
+        ("sluice_components.errors.StoreUnavailableError: any text", "Interrupted"),
+        ("sluice_components.errors.RegistryUnavailableError: any text", "Interrupted"),
+        ("sluice_components.errors.RegistrationError: database or disk is full", "Interrupted"),
+        ("OSError: [Errno 28] No space left on device", "Interrupted"),
+        ("sluice_components.errors.SourceError: any text", "Failed"),
+    ],
+)
+def test_an_outage_in_a_step_is_recognised_by_its_code(tmp_path, monkeypatch, error, state) -> None:
+    def fail(*_) -> None:
+        failure = find_failure_in_log(["Traceback (most recent call last):", error])
+        raise PipelineFailedError("ingest", failure.message, "train.log", code=failure.code)
+
+    monkeypatch.setattr("sluice_monitor.retraining.training.take_fingerprints", fail)
+    assert check(write_tumour_project(tmp_path)).state == state

@@ -16,6 +16,7 @@ from sluice_pipelines.runner import run_local
 from sluice_pipelines.verification import make_again
 from support.data.training_projects import tumour_project, tumour_rows
 from support.ledger.review_rows import enqueue, review_row
+from support.messages import assert_message
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -43,8 +44,10 @@ def test_reviewed_rows_are_learned_from_and_accounted_for(tmp_path):
         told = print_result(first, Console(file=text), project)
         assert told["reviewed"]["by"] == {"ann": 2, "bo": 1}
         for said in (text.getvalue(), package.card):
-            assert "398 rows for training, 171 held out" in said
-            assert "3 reviewed rows added for training, labelled by ann 2, bo 1" in said
+            use = next(line for line in said.splitlines() if {"398", "171"} <= set(line.split()))
+            reviews = next(line for line in said.splitlines() if "ann 2" in line)
+            assert_message(use, 398, 171)
+            assert_message(reviews, 3, "ann 2", "bo 1")
         assert package.profile.rows == 398
         assert train().seconds["train"] == 0
 
@@ -56,7 +59,7 @@ def test_reviewed_rows_are_learned_from_and_accounted_for(tmp_path):
         assert make_again(package, base=tmp_path).digest == package.digest
 
         label(0, "ann", "0")
-        assert "corrected or erased" in make_again(package, base=tmp_path).differences[0]
+        assert_message(make_again(package, base=tmp_path).differences[0])
 
 
 def test_in_a_cluster_both_steps_get_the_token_of_the_ledger(tmp_path):

@@ -15,6 +15,7 @@ from sluice_pipelines.module_runner import start_module_runner
 from sluice_pipelines.settings import ClusterSettings
 from sluice_pipelines.train import ClusterTarget, build_arguments
 from support.data.training_projects import tumour_project, write_tumour_project
+from support.messages import assert_message
 
 
 def demand(milliseconds):
@@ -51,12 +52,12 @@ def test_a_model_is_registered_if_it_keeps_the_demands_and_a_retraining_is_refus
         report = carry_out(Request(uri="models:/tumours@challenger"), options)
         assert find_descendants(os.getpid()) <= before
 
-    assert "Compiled to ONNX: equal classes" in shown.getvalue()
-    assert " on 171 rows " in told["compilation"]
-    assert "serving test (onnx model, 20 requests of 1 row, 20 a second)" in shown.getvalue()
+    assert told["compilation"] in shown.getvalue()
+    assert_message(told["compilation"], "ONNX", 171, mask=[r"\b(?!171\b)\d[\d,.e-]*"])
+    assert_message(next(line for line in shown.getvalue().splitlines() if "onnx" in line), 20, 1)
     assert "  <= 100000\n" in shown.getvalue()
     client = connect(f"sqlite:///{workspace}/mlflow.db")
     assert told["serving"]["metrics"].keys() < client.get_run(told["run"]).data.metrics.keys()
     assert report.state == "Refused", report.message
-    assert "latency_p95_ms <= 0.001: " in report.message
+    assert "latency_p95_ms <= 0.001" in report.message
     assert len(client.search_model_versions()) == 1

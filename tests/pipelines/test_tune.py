@@ -17,6 +17,7 @@ from sluice_pipelines.runner import (
 from sluice_pipelines.settings import ClusterSettings
 from sluice_pipelines.train import ClusterTarget, training_pipeline
 from support.data.training_rows import trips
+from support.messages import assert_message
 from support.models.package_making import trip_project
 
 pytestmark = pytest.mark.timeout(900)
@@ -39,7 +40,8 @@ def test_a_search_is_told_of_while_it_runs_in_the_report_and_in_mlflow(tmp_path)
 
     result = run_local(project, base=tmp_path, workspace=tmp_path / "work", on_progress=seen.append)
 
-    assert any("of 3 trials" in step.note for steps in seen for step in steps)
+    notes = [step.note for steps in seen for step in steps if step.note]
+    assert_message(notes[-1], 3, mask=[r"\d+\.\d+"])
     assert "LogisticRegression" in result.report.read_text()
     package = ModelPackage.open(folder_at(result.source), expect_digest=result.digest)
     assert "max_iter=321" in package.card

@@ -13,6 +13,7 @@ from sluice_pipelines.errors import RecordError
 from sluice_pipelines.runner import TrainingResult, Workspace, run_local
 from sluice_pipelines.verification import STEPS, make_again
 from support.data.training_projects import tumour_project, tumour_rows
+from support.messages import assert_message, raises
 from typer.testing import CliRunner
 
 pytestmark = pytest.mark.timeout(900)
@@ -73,15 +74,19 @@ def test_a_model_is_made_again_and_nothing_is_left(trained, project, tmp_path, m
 def test_a_changed_source_is_the_first_step_that_differs(trained, project, changed_source):
     done = verify(project, folder=changed_source, output="text")
     assert done.exit_code == 1
-    told = "the data of tumours.csv have changed since: 569 rows then, 570 now"
-    assert f"{MODEL}: ingest gives another result: {told}" in done.output
+    assert_message(
+        next(line for line in done.output.splitlines() if MODEL in line),
+        "ingest",
+        "tumours.csv",
+        569,
+        570,
+    )
 
 
 def test_a_source_that_is_gone_is_told_with_the_way_out(trained, project, tmp_path):
     done = verify(project, folder=tmp_path, output="text")
     assert done.exit_code == 1
-    assert "ingest gives another result: it fails now: " in done.output
-    assert f"sources were looked for in {tmp_path}; --folder names another place" in done.output
+    assert_message(done.stdout, MODEL, "ingest", tmp_path, "--folder", mask=[r" +\d+\.\d+"])
 
 
 def test_what_an_older_record_lacks_is_told_and_the_rest_compared(
@@ -92,19 +97,25 @@ def test_what_an_older_record_lacks_is_told_and_the_rest_compared(
     found = make_again(older, base=changed_source)
     assert found.unrecorded == ("data.raw", "data.quarantined")
     assert found.step == "split"
-    assert found.differences == ("other rows are held out: 171 rows then, 172 now",)
+    (difference,) = found.differences
+    assert_message(difference, 171, 172)
 
 
 def test_a_record_without_parameters_cannot_be_verified(trained, tmp_path):
     package = ModelPackage.open(trained.package_path)
     older = without(package, tmp_path / "older", parameters={"values"})
-    with pytest.raises(RecordError, match=r"lineage.json: `parameters.values` is missing"):
+    with raises(RecordError, "MissingParameters", "lineage.json", "parameters.values"):
         make_again(older, base=tmp_path)
 
 
 @pytest.mark.parametrize(
-    ("model", "said"),
-    [("tumours/9", "has no version 9 of tumours"), ("tumours", "names no version")],
+    ("model", "code", "names"),
+    [
+        ("tumours/9", "ModelVersionNotFound", ["tumours", 9]),
+        ("tumours", "InvalidModelUri", ["tumours"]),
+    ],
 )
-def test_a_version_that_does_not_exist_is_told(trained, project, model, said):
-    assert said in str(verify(project, model).exception)
+def test_a_version_that_does_not_exist_is_told(trained, project, model, code, names):
+    error = verify(project, model).exception
+    assert error.code == code
+    assert_message(error, *names)

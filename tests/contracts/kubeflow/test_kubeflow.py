@@ -93,8 +93,10 @@ def test_a_run_may_be_terminated_twice(kubeflow, name, uploaded) -> None:
 
 
 def test_a_run_that_is_not_there_is_named(kubeflow) -> None:
-    with pytest.raises(KubeflowNotFoundError, match="no run, version or schedule has that id"):
-        kubeflow.get_run_status(str(uuid4()))
+    run = str(uuid4())
+    with pytest.raises(KubeflowNotFoundError, match=run) as failed:
+        kubeflow.get_run_status(run)
+    assert failed.value.code == "KubeflowNotFound"
 
 
 def test_a_schedule_takes_the_place_of_the_one_before(kubeflow, name, uploaded) -> None:
@@ -129,8 +131,10 @@ def test_of_a_project_that_never_ran_nothing_is_scheduled(kubeflow) -> None:
 
 
 def test_a_schedule_that_is_gone_is_named(kubeflow) -> None:
-    with pytest.raises(KubeflowNotFoundError, match="schedule"):
-        kubeflow.unschedule(str(uuid4()))
+    schedule = str(uuid4())
+    with pytest.raises(KubeflowNotFoundError, match=schedule) as failed:
+        kubeflow.unschedule(schedule)
+    assert failed.value.code == "KubeflowNotFound"
 
 
 def test_a_step_whose_program_fails_is_tried_again(double, kubeflow, name) -> None:

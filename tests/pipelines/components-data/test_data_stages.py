@@ -10,6 +10,7 @@ from sluice_components.project.config import as_parameter
 from sluice_components.project.load import load_project
 from sluice_components.split.component import split
 from sluice_components.validate.component import validate
+from support.messages import assert_message
 
 PROJECT = """\
 name: tumours
@@ -69,10 +70,9 @@ def test_the_data_stages_run_as_kubeflow_tasks(project_file, tmp_path):
     train, holdout = read_frame(parts / "train"), read_frame(parts / "holdout")
     quarantine = read_frame(outputs(tmp_path / "runs", "validate") / "quarantine")
     assert len(train) + len(holdout) + len(quarantine) == 569
-    assert sorted(quarantine["reasons"]) == [
-        "mean_radius: not of type float ('large')",
-        "mean_texture: below 0 (-1.0)",
-    ]
+    radius, texture = sorted(quarantine["reasons"])
+    assert_message(radius, "mean_radius", "float", "'large'")
+    assert_message(texture, "mean_texture", 0, "-1.0")
     shares = pd.concat([part["outcome"].value_counts(normalize=True) for part in (train, holdout)])
     assert shares["benign"].tolist() == pytest.approx([0.628, 0.628], abs=0.01)
 

@@ -6,6 +6,7 @@ import pytest
 from sluice_components.credentials import find_passwords, hide_passwords, read_secret_files
 from sluice_components.errors import RegistrationError, RegistryUnavailableError, SecretError
 from sluice_components.registry import connect
+from support.messages import assert_message, raises
 from support.serving.process import free_ports
 
 
@@ -39,7 +40,7 @@ def test_a_password_may_lie_in_a_file(monkeypatch, tmp_path) -> None:
     read_secret_files()
     assert os.environ["MLFLOW_TRACKING_PASSWORD"] == "sesame"
     (tmp_path / "password").unlink()
-    with pytest.raises(SecretError, match="correct MLFLOW_TRACKING_PASSWORD_FILE"):
+    with raises(SecretError, "UnreadableSecret", "MLFLOW_TRACKING_PASSWORD_FILE"):
         read_secret_files()
 
 
@@ -47,10 +48,9 @@ def test_a_registry_that_is_away_is_told_at_once_without_its_login(free_port) ->
     with pytest.raises(RegistryUnavailableError) as away:
         connect(f"http://ann:sesame@127.0.0.1:{free_port}")
     said = str(away.value)
-    assert said.startswith(f"http://***@127.0.0.1:{free_port}: the registry does not answer: ")
+    assert_message(said, f"http://***@127.0.0.1:{free_port}", mask=[r"(?<=Errno )\d+"])
     assert "refused" in said
     assert "sesame" not in said
-    assert said.count("the registry") == 1
     assert "MLFLOW_HTTP_REQUEST_MAX_RETRIES" not in os.environ
 
 
@@ -67,7 +67,9 @@ def test_a_registry_that_refuses_the_login_is_not_taken_for_one_that_is_away() -
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Closed) as server:
         Thread(target=server.serve_forever, daemon=True).start()
-        with pytest.raises(RegistrationError, match="refuses the login") as refused:
+        with raises(
+            RegistrationError, "AuthenticationFailed", mask=[r"\(API request.*\)"]
+        ) as refused:
             connect(f"http://127.0.0.1:{server.server_port}")
         server.shutdown()
     assert not isinstance(refused.value, RegistryUnavailableError)

@@ -4,6 +4,7 @@ import pytest
 from sluice_components.hints import find_hints, find_unseen_categories
 from sluice_components.project.config import Project
 from support.data.tables import parquet_file
+from support.messages import assert_message
 
 
 def build_project(personal=()):
@@ -31,13 +32,13 @@ def hints(folder, **columns):
 def test_an_id_as_a_category_and_an_amount_as_classes_are_said(tmp_path):
     ids = [f"K{number:04}" for number in range(28)]
     amount, category = hints(tmp_path, id=ids, rentals=[number // 2 for number in range(28)])
-    assert amount.startswith("'rentals' has 14 different whole numbers")
-    assert category.startswith("'id' has another value in each of 28 rows")
+    assert_message(amount, "'rentals'", 14)
+    assert_message(category, "'id'", 28)
 
 
 def test_an_id_is_told_by_the_few_rows_that_a_small_table_leaves_for_training(tmp_path):
     (hint,) = hints(tmp_path, id=[f"K{number}" for number in range(18)], rentals=[0, 1] * 9)
-    assert hint.startswith("'id' has another value in each of 18 rows")
+    assert_message(hint, "'id'", 18)
 
 
 def test_classes_and_categories_that_repeat_draw_no_hint(tmp_path):
@@ -53,7 +54,7 @@ def warn(folder, held, personal=()):
 @pytest.mark.parametrize("personal", [(), ("id",)])
 def test_a_category_of_the_holdout_alone_is_named_unless_it_is_personal(tmp_path, personal):
     (warning,) = warn(tmp_path, ["Summer"] * 2 + ["Autumn"] * 6, personal)
-    assert warning.startswith("'id': 6 of 8 held-out rows have a category that no training row")
+    assert_message(warning, "'id'", 6, 8)
     assert ("Autumn" in warning) == (not personal)
 
 

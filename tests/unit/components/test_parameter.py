@@ -2,6 +2,7 @@ import json
 
 import pytest
 from sluice_components.parameter import LONGEST, pack, packed_size, shorten_names, unpack
+from support.messages import assert_message
 
 TYPED = "{{$.pipeline_job_resource_name}}"
 
@@ -34,4 +35,5 @@ def test_everything_else_stays_readable(value) -> None:
 
 def test_names_in_metadata_are_few_and_no_placeholders() -> None:
     names = shorten_names([TYPED, *(f"c{number}" for number in range(500))])
-    assert (names[0][:4], names[-1], len(names)) == ("{ {$", "and 401 more", 101)
+    assert (names[0][:4], len(names)) == ("{ {$", 101)
+    assert_message(names[-1], 401)

@@ -10,6 +10,7 @@ from sluice_components.project.config import Quality, Source, TableRules
 from sluice_components.split.leakage import check_leakage
 from sluice_components.validate.stage import validate
 from support.data.tables import contract, csv_file
+from support.messages import assert_message, raises
 
 SCHEMA = contract(
     email={"type": "string", "personal": True},
@@ -41,29 +42,31 @@ def test_quarantine_and_reasons_hide_values_and_what_nobody_needs_ends_here(tmp_
     report, clean, bad = run(tmp_path)
 
     assert list(clean.columns) == ["city", "gender", "visits"]
-    assert bad["reasons"].tolist() == [
-        "email: not unique (***)",
-        "gender: not one of the categories (***)",
-    ]
+    email, gender = bad["reasons"]
+    assert_message(email, "email", "***")
+    assert_message(gender, "gender", "***")
     assert set(bad[["email", "phone", "city", "gender"]].to_numpy().ravel()) == {"***"}
     assert set(report.examples.values()) == {"***"}
 
 
 def test_a_refusal_hides_values(tmp_path):
-    with pytest.raises(ContractError, match=r"email: not unique 1 \(first \*\*\*\)"):
+    with raises(ContractError, "TooManyQuarantined", "email", 1, "***"):
         run(tmp_path, max_quarantined=0.1)
 
 
 def test_groups_are_numbered_unless_the_project_names_them(tmp_path):
     clean = run(tmp_path)[1]
 
-    assert hide_groups(clean, "city").tolist() == ["group 1", "group 2"]
+    first, second = hide_groups(clean, "city")
+    assert_message(first, 1)
+    assert_message(second, 2)
     assert hide_groups(clean, "gender").tolist() == ["f", "m"]
     assert hide_groups(clean, "visits").tolist() == [1, 3]
     salaries = contract(pay={"type": "float", "personal": True})
     frame = mark_personal(pd.DataFrame({"pay": [*range(100), None]}), salaries.columns)
     parts = hide_groups(frame, "pay")
-    assert parts.value_counts().to_dict() == {f"part {n} of 4, by size": 25 for n in (1, 2, 3, 4)}
+    assert parts.value_counts().tolist() == [25] * 4
+    assert_message("\n".join(sorted(parts.dropna().unique())), 1, 2, 3, 4)
 
 
 def test_a_row_in_training_and_holdout_is_described_without_them(tmp_path):
@@ -96,9 +99,7 @@ def test_a_first_row_that_is_taken_for_names_is_not_shown(tmp_path):
     csv_file(tmp_path, "in.csv", "ada@x.org,Ulm", "bob@x.org,Bonn")
     columns = contract(mail={"type": "string", "personal": True}).columns
 
-    with pytest.raises(
-        SourceError, match=r"there is no column 'mail'; correct its name"
-    ) as refused:
+    with raises(SourceError, "UnknownColumn", "'mail'") as refused:
         ingest(Source(path="in.csv"), [], columns, base=tmp_path, raw=tmp_path / "raw")
 
     assert "ada" not in str(refused.value)

@@ -1,6 +1,7 @@
 import pytest
 from sluice_components.errors import RegistryUnavailableError
 from sluice_components.retry import retry
+from support.messages import assert_message
 
 
 class Registry:
@@ -20,10 +21,9 @@ def test_a_server_that_restarts_is_waited_for_and_told_of_at_once(capsys) -> Non
     waited = []
     assert retry(Registry(2).ask, RegistryUnavailableError, (5, 15, 30), waited.append) == "here"
     assert waited == [5, 15]
-    assert capsys.readouterr().out.splitlines() == [
-        "http://mlflow: no answer; trying again in 5 s",
-        "http://mlflow: no answer; trying again in 15 s",
-    ]
+    first, second = capsys.readouterr().out.splitlines()
+    assert_message(first, "http://mlflow: no answer", 5)
+    assert_message(second, "http://mlflow: no answer", 15)
 
 
 def test_outside_of_a_cluster_there_is_no_waiting(monkeypatch) -> None:

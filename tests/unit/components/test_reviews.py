@@ -12,6 +12,7 @@ from sluice_components.reviews.stage import add_reviews
 from sluice_components.train.stage import part_rows
 from sluice_package.schema import Column
 from support.ledger.review_rows import review_row
+from support.messages import assert_message, raises
 
 FEATURES = (
     Column(name="size", type="float", minimum=0),
@@ -48,20 +49,22 @@ def test_a_row_has_its_inputs_its_label_and_who_gave_it():
 
 
 @pytest.mark.parametrize(
-    ("inputs", "label", "reason"),
+    ("inputs", "label", "names"),
     [
-        (INPUTS, "2", "label is no class of the source"),
-        (INPUTS | {"size": -1}, "1", "size: below its minimum"),
-        (INPUTS | {"size": None}, "1", "size: missing"),
-        (INPUTS | {"shop": 1.5}, "1", "shop: not of type integer"),
-        (INPUTS | {"plan": "c"}, "1", "plan: not one of the categories"),
-        ({"other": 1}, "1", "without any of the features"),
-        (INPUTS | {"size": float(np.float32(9.1)), "shop": 9}, "1", "in the hold-out"),
+        (INPUTS, "2", []),
+        (INPUTS | {"size": -1}, "1", ["size", "minimum"]),
+        (INPUTS | {"size": None}, "1", ["size"]),
+        (INPUTS | {"shop": 1.5}, "1", ["shop", "integer"]),
+        (INPUTS | {"plan": "c"}, "1", ["plan", "categories"]),
+        ({"other": 1}, "1", []),
+        (INPUTS | {"size": float(np.float32(9.1)), "shop": 9}, "1", []),
     ],
 )
-def test_a_row_that_does_not_fit_is_counted(inputs, label, reason):
+def test_a_row_that_does_not_fit_is_counted(inputs, label, names):
     whole, report = add(inputs, label)
-    assert (len(whole), report.left_out) == (80, {reason: 1})
+    ((reason, count),) = report.left_out.items()
+    assert (len(whole), count) == (80, 1)
+    assert_message(reason, *names)
 
 
 def test_a_held_out_owner_stays_unseen_and_common_values_give_nothing_away():
@@ -84,8 +87,8 @@ def test_a_reviewed_number_is_learned_and_calibrates_no_interval():
 
 def test_only_the_ledger_of_a_project_that_was_never_served_may_be_absent(tmp_path):
     assert read_reviews(tmp_path, Reviewed(deployment="loans")) == {}
-    with pytest.raises(SourceError, match="there is no ledger at"):
+    with raises(SourceError, "LedgerNotFound", "typo.db"):
         read_reviews(tmp_path, Reviewed(deployment="loans", ledger="sqlite:///typo.db"))
-    with pytest.raises(SourceError, match="no ledger is named"):
+    with raises(SourceError, "LedgerNotConfigured", "reviewed.ledger"):
         read_reviews("s3://bucket", Reviewed(deployment="loans"))
     assert not list(tmp_path.iterdir())

@@ -3,6 +3,7 @@
 import pytest
 from sluice_components.project.load import load_project
 from sluice_components.row_use import describe_row_use
+from support.messages import assert_message
 
 PROJECT = """
 name: sales
@@ -20,16 +21,12 @@ estimator: {class: sklearn.linear_model.LogisticRegression}
 
 
 @pytest.mark.parametrize(
-    ("gap", "kept", "rest"),
-    [
-        ("0s", 100, ""),
-        ("0s", 130, ", 30 not used: without sold"),
-        ("1d", 130, ", 30 not used: without sold or in the gap of the split"),
-    ],
+    ("gap", "kept", "names"),
+    [("0s", 100, []), ("0s", 130, [30, "sold"]), ("1d", 130, [30, "sold", "gap"])],
 )
-def test_every_kept_row_is_accounted_for(tmp_path, gap, kept, rest):
+def test_every_kept_row_is_accounted_for(tmp_path, gap, kept, names):
     (tmp_path / "sluice.yaml").write_text(PROJECT.replace("GAP", gap))
 
     told = describe_row_use(load_project(tmp_path / "sluice.yaml"), kept=kept, train=80, holdout=20)
 
-    assert told == f"80 rows for training, 20 held out{rest}"
+    assert_message(told, 80, 20, *names)

@@ -9,7 +9,10 @@ from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_monitor.incident_log import KEPT_INCIDENTS
 from sluice_operator.controller.metadata import RESTORING_ANNOTATION
 from sluice_operator.laptop.home import Home
+from support.messages import assert_message
 from support.monitor.monitored_model import NAME, MonitoredModel
+
+DECIMAL = r"\d+\.\d+"
 
 
 @pytest.fixture
@@ -33,8 +36,7 @@ def test_drift_opens_one_incident_that_says_what_changed(model):
     model.serve(10, age=1, spend=2)
     (incident,) = model.incidents
     assert (incident.status.owner, incident.status.severity) == ("growth", "warning")
-    assert incident.status.summary.startswith("age has drifted: ")
-    assert "also spend; together 71%" in incident.status.summary
+    assert_message(incident.status.summary, "age", "spend", "71%", mask=[DECIMAL])
     assert [one.name for one in model.status.inputs] == ["age", "spend", "city"]
     assert model.monitors[0].snapshot()[0].incident == incident
 
@@ -124,9 +126,7 @@ def test_refused_rows_are_an_alarm_that_names_the_column(model):
     refused = {"refused": 100, "refused_columns": {"city": 100}}
     model.report(model.summarize().model_copy(update=refused).model_dump_json())
     model.wait(1)
-    assert model.incidents[0].status.summary == (
-        "100 of 600 rows were refused for a breach of the contract, lately in city"
-    )
+    assert_message(model.incidents[0].status.summary, 100, 600, "city")
 
 
 @pytest.mark.parametrize("days", [-90, 90])
@@ -162,7 +162,7 @@ def test_a_profile_without_the_column_is_not_no_drift(model):
     model.put_reference(model.reference.model_copy(update={"inputs": inputs}))
     model.serve(2, age=3)
     assert model.condition("InputDrift").status == "Unknown"
-    assert "lacks age" in model.status.message
+    assert_message(model.status.message, "age")
 
 
 @pytest.mark.parametrize("body", ['{"rows": "many"}', '{"rows": 2, "inputs": {"age": [1, 1]}}'])
@@ -179,7 +179,7 @@ def test_an_ignored_column_is_shown_and_a_mistyped_one_is_named(model):
     model.apply(ignoreColumns=["age", "Spend"])
     model.serve(2, age=1)
     assert (model.incidents, model.status.inputs[0].ignored) == ([], True)
-    assert model.condition("InputDrift").message.endswith("does not take: Spend")
+    assert_message(model.condition("InputDrift").message, "Spend", mask=[DECIMAL])
 
 
 def test_switching_off_ends_incident_findings_and_the_keeping_of_rows(model):
@@ -252,7 +252,7 @@ def test_a_dismissal_outlasts_the_next_incident(model):
     model.serve(12, age=1.5, spend=2)
     model.serve(10, age=1.5)
     assert model.endings == ["Dismissed", "Recovered"]
-    assert model.incidents[1].status.summary.startswith("spend has drifted")
+    assert_message(model.incidents[1].status.summary, "spend", mask=[DECIMAL])
     model.serve(10, age=-9)
     assert model.endings[2:] == ["Open"]
 

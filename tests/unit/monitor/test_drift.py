@@ -5,6 +5,7 @@ from sluice_monitor.drift import DriftChecker
 from sluice_operator.api.monitor import Monitor
 from sluice_package.summary import summarize
 from sluice_package.variation import HOUR
+from support.messages import assert_message
 from support.monitor.monitored_model import build_reference, draw_customers
 
 
@@ -27,4 +28,4 @@ def test_swings_to_one_side_are_usual_only_where_another_input_shows_a_cycle():
 
 
 def test_inputs_that_are_tested_loosely_are_named():
-    assert watch_evening(age_swing=1.5).message.endswith("swing widely: age")
+    assert_message(watch_evening(age_swing=1.5).message, "age")

@@ -7,6 +7,7 @@ import pytest
 from sluice_kube.resources import MODEL_DEPLOYMENT, TRAINING_RUN
 from sluice_monitor.retraining.launcher import Report, dump_report, parse_report
 from sluice_monitor.retraining.retrainer import Retrainer, RetrainingView
+from support.messages import assert_message
 from support.monitor.retraining_world import Deployed, RetrainingWorld
 
 
@@ -26,7 +27,7 @@ def test_drift_starts_a_run_and_the_incident_gets_the_verdict() -> None:
     assert world.story == ["Drift Promoted"]
     assert [one.reason for one in entries] == ["TrainingStarted", "TrainingSucceeded", "Promoted"]
     assert entries[:2] == earlier
-    assert entries[0].message == "Run churn-1 started (Drift: age has moved)"
+    assert_message(entries[0].message, "churn-1", "Drift", "age has moved")
 
 
 @pytest.mark.parametrize(
@@ -74,7 +75,7 @@ def test_the_same_inputs_are_not_trained_twice(end) -> None:
         world.end_rollout(2, end)
         world.advance()
     view = world.advance(days=30)
-    assert f"are those of run churn-1 ({end})" in view.message
+    assert_message(view.message, "churn-1", end)
     assert view.entries[-1].reason == "RetrainingBlocked"
     assert world.advance(days=1).entries == view.entries
     world.change(data="more")
@@ -87,7 +88,7 @@ def test_pauses_double_until_the_incident_has_had_its_runs() -> None:
     for hours in (1, 2, 4):
         assert not world.end_training("Failed").is_exhausted
         world.change(data=str(hours))
-        assert "automatic runs pause until" in world.advance(hours=hours, minutes=-1).message
+        assert_message(world.advance(hours=hours, minutes=-1).message)
         world.advance(minutes=1)
     world.end_training("Failed")
     world.change(data="more")
@@ -109,7 +110,7 @@ def test_a_source_that_cannot_be_read_is_named_and_uses_up_no_run() -> None:
     world = RetrainingWorld()
     world.launcher.inputs = None
     world.open_incident("Decay")
-    assert world.advance().message == "Cannot retrain: rows.csv: no such file"
+    assert_message(world.advance().message, "rows.csv: no such file")
     world.change(data="back")
     world.advance(minutes=5)
     assert world.story == ["Decay Running"]
@@ -117,7 +118,7 @@ def test_a_source_that_cannot_be_read_is_named_and_uses_up_no_run() -> None:
 
 def test_missed_times_give_one_run_and_unchanged_inputs_none() -> None:
     world = RetrainingWorld(schedule="30 4 * * *")
-    assert "scheduled for 2026-01-01 04:30:00 UTC" in world.advance(hours=4).message
+    assert_message(world.advance(hours=4).message, "2026-01-01 04:30:00 UTC")
     world.advance(days=400)
     world.end_training(version=2)
     world.end_rollout(2, "Promoted")
@@ -129,7 +130,7 @@ def test_missed_times_give_one_run_and_unchanged_inputs_none() -> None:
 
 @pytest.mark.parametrize("schedule", ["0 0 30 2 *", "0 5-1 * * *"])
 def test_a_schedule_without_a_time_is_reported(schedule) -> None:
-    assert "names no time that exists" in RetrainingWorld(schedule=schedule).advance().message
+    assert_message(RetrainingWorld(schedule=schedule).advance().message, "schedule")
 
 
 def test_a_clock_that_is_set_back_a_year_costs_one_pause() -> None:
@@ -148,7 +149,7 @@ def test_a_person_waits_for_the_interval_unless_they_force_it() -> None:
     world = drifting()
     world.end_training("Failed")
     world.ask("again")
-    assert "minInterval allows the next run at" in world.advance().message
+    assert_message(world.advance().message, "minInterval")
     world.ask("now", force=True)
     world.advance()
     assert world.story == ["Drift Failed", "Manual Skipped", "Manual Running"]
@@ -156,21 +157,21 @@ def test_a_person_waits_for_the_interval_unless_they_force_it() -> None:
 
 
 @pytest.mark.parametrize(
-    ("spec", "phase", "words"),
+    ("spec", "phase", "names"),
     [
-        ({}, "Paused", "Pending: a rollout is under way"),
-        ({}, "Baking", "Pending: a rollout is under way"),
-        ({"suspend": True}, "Healthy", "Pending: the deployment is suspended"),
-        ({"retraining": {"suspend": True}}, "Healthy", "Pending: spec.retraining.suspend"),
-        ({"retraining": None}, "Healthy", "Skipped: the deployment has no spec.retraining"),
+        ({}, "Paused", ["Pending"]),
+        ({}, "Baking", ["Pending"]),
+        ({"suspend": True}, "Healthy", ["Pending"]),
+        ({"retraining": {"suspend": True}}, "Healthy", ["Pending", "spec.retraining.suspend"]),
+        ({"retraining": None}, "Healthy", ["Skipped", "spec.retraining"]),
     ],
 )
-def test_not_even_force_starts_a_run_that_the_deployment_cannot_take(spec, phase, words) -> None:
+def test_not_even_force_starts_a_run_that_the_deployment_cannot_take(spec, phase, names) -> None:
     world = RetrainingWorld()
     world.set_spec(**spec)
     world.set_status(phase=phase)
     world.ask("now", force=True)
-    assert words in world.reconcile(world.retrainer, world.now).message
+    assert_message(world.reconcile(world.retrainer, world.now).message, *names)
     assert not world.launcher.tasks
 
 
@@ -237,9 +238,9 @@ def test_the_run_of_a_deleted_deployment_frees_its_place_and_keeps_its_name() ->
     other.ask("churn-1")
     other.reconcile(world.retrainer, world.now)
     world.open_incident("Decay")
-    assert "the limit is 1 at once" in world.advance().message
+    assert_message(world.advance().message, 1)
     world.api.delete(MODEL_DEPLOYMENT, "default", "other")
-    assert world.advance(seconds=5).message == "No new run: run churn-2 is training"
+    assert_message(world.advance(seconds=5).message, "churn-2")
 
 
 def test_runs_that_a_backup_brings_back_without_their_status_are_not_repeated() -> None:
@@ -274,7 +275,7 @@ def test_a_long_report_outlasts_the_cut_of_a_pod_with_eight_containers(character
 def test_a_damaged_run_is_named_and_starts_no_other() -> None:
     world = RetrainingWorld()
     view = world.retrainer.reconcile(world.body, [world.ask("odd", cause="Whim")], None, world.now)
-    assert view.message.startswith("Cannot retrain: TrainingRun odd: cause:")
+    assert_message(view.message, "TrainingRun", "odd", "cause")
 
 
 def test_a_deployment_at_rest_costs_no_request() -> None:
@@ -284,7 +285,7 @@ def test_a_deployment_at_rest_costs_no_request() -> None:
     without = world.body
     world.api.requests.clear()
     assert world.retrainer.reconcile(without, [], None, world.now) == RetrainingView()
-    assert world.retrainer.reconcile(resting, [], None, world.now).message == "No run is due"
+    assert_message(world.retrainer.reconcile(resting, [], None, world.now).message)
     assert not world.api.requests
 
 

@@ -3,13 +3,13 @@
 import json
 import os
 
-import pytest
 from sluice_components.errors import ProjectError
 from sluice_components.project.config import Project
 from sluice_components.workspace import lock_workspace
 from sluice_pipelines.cache import content_key, prepare_cache
 from sluice_pipelines.runner import run_local
 from support.data.training_projects import tumour_project
+from support.messages import raises
 
 
 def test_the_key_changes_with_one_cell_and_not_with_the_time_of_the_file(tmp_path):
@@ -39,7 +39,7 @@ def test_a_second_run_in_a_workspace_is_refused(tmp_path):
     project = tumour_project(tmp_path)
     with (
         lock_workspace(tmp_path / "work"),
-        pytest.raises(ProjectError, match="another run is under way there; wait for it, or give"),
+        raises(ProjectError, "WorkspaceLocked", tmp_path / "work", "--workspace"),
     ):
         run_local(project, base=tmp_path, workspace=tmp_path / "work")
 

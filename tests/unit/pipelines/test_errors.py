@@ -1,7 +1,8 @@
 """From the output of a failed step to one line for a person."""
 
 import pytest
-from sluice_pipelines.errors import PipelineFailedError, find_error_in_log
+from sluice_pipelines.errors import PipelineFailedError, find_error_in_log, find_failure_in_log
+from support.messages import assert_message
 
 FRAMES = [
     "    Traceback (most recent call last):",
@@ -13,6 +14,7 @@ FRAMES = [
 def test_our_own_errors_speak_for_themselves():
     lines = [*FRAMES, "    sluice_components.errors.TargetError: one class only", "    "]
     assert find_error_in_log(lines) == "one class only"
+    assert find_failure_in_log(lines).code == "Target"
 
 
 def test_a_message_of_several_lines_is_kept_whole():
@@ -35,26 +37,27 @@ def test_the_last_error_of_a_chain_counts():
 
 
 def test_a_step_that_was_killed_is_quoted():
-    assert "its last words: reading rows" in find_error_in_log(["    reading rows", "", "    "])
+    failure = find_failure_in_log(["    reading rows", "", "    "])
+    assert failure.code == "StepKilled"
+    assert_message(failure.message, "reading rows")
 
 
 @pytest.mark.parametrize(
-    ("error", "said"),
+    ("error", "code"),
     [
-        ("OSError: [Errno 28] Error writing bytes to file", "OSError: [Errno 28] Error writing"),
-        ("OSError: [Errno 28] No space left on device", "the disk is full; make room"),
-        ("sqlite3.OperationalError: database or disk is full", "the disk is full; make room"),
-        (
-            "numpy._core._exceptions._ArrayMemoryError: Unable to allocate 9 GiB",
-            "ran out of memory",
-        ),
-        ("pyarrow.lib.ArrowMemoryError: malloc of size 64 failed", "ran out of memory"),
+        ("OSError: [Errno 28] Error writing bytes to file", "StepFailed"),
+        ("OSError: [Errno 28] No space left on device", "DiskFull"),
+        ("sqlite3.OperationalError: database or disk is full", "DiskFull"),
+        ("numpy._core._exceptions._ArrayMemoryError: Unable to allocate 9 GiB", "OutOfMemory"),
+        ("pyarrow.lib.ArrowMemoryError: malloc of size 64 failed", "OutOfMemory"),
     ],
 )
-def test_a_machine_that_is_too_small_is_told_with_the_way_out(error, said):
-    assert find_error_in_log([*FRAMES, f"    {error}"]).startswith(said)
+def test_a_machine_that_is_too_small_is_told_with_the_way_out(error, code):
+    failure = find_failure_in_log([*FRAMES, f"    {error}"])
+    assert failure.code == code
+    assert_message(failure.message, error.rpartition(".")[2])
 
 
 def test_the_message_names_step_reason_and_log():
     failed = PipelineFailedError("train", "one class only", "logs/train.log")
-    assert str(failed) == "train: one class only (log: logs/train.log)"
+    assert_message(failed, "train", "one class only", "logs/train.log")

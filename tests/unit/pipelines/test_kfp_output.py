@@ -8,6 +8,7 @@ from types import SimpleNamespace
 from sluice_pipelines import kfp_output
 from sluice_pipelines.kfp_output import KfpOutputParser, find_upstream_steps
 from sluice_pipelines.progress import StepState
+from support.messages import assert_message
 
 TASKS = {
     "register": frozenset({"package"}),
@@ -113,7 +114,7 @@ def test_why_an_attempt_failed_is_told_before_the_next_one():
     )
     watch.write(started("ingest") + raised + ended("ingest", "FAILURE", "ERROR"))
     watch.write("11:15:29.1 - INFO - Task ingest failed (attempt 1/4). Retrying in 30.0s...\n")
-    assert steps[-1][0].note == "a.csv: gone; trying again in 30 s"
+    assert_message(steps[-1][0].note, "a.csv: gone", 30)
     assert watch.failed == ""
     watch.write(started("ingest") + ended("ingest"))
     assert (steps[-1][0].state, steps[-1][0].note) == (StepState.DONE, "")

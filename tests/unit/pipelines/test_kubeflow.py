@@ -20,7 +20,9 @@ from sluice_pipelines.kubeflow.wait import PollSettings, wait_for_run
 from sluice_pipelines.progress import StepState
 from support.kube.endpoint import endpoint
 from support.kubeflow.double import KubeflowDouble, kubeflow_double
+from support.messages import assert_message, raises
 
+DIGEST = r"\b[0-9a-f]{12}\b"
 TEXT = "pipelineInfo: {name: train-tumours}\nroot: {}\nschemaVersion: 2.1.0\n"
 
 
@@ -87,21 +89,23 @@ def test_a_run_that_fails_names_the_step_the_reason_and_the_page(double, kubeflo
     double.paint(run, "FAILED", {"train": ("FAILED", "OOMKilled")}, error="1 task failed")
     with pytest.raises(RunFailedError) as failed:
         wait_for_run(kubeflow, run, lambda _: None, Course().polling())
-    assert "train: OOMKilled; 1 task failed" in str(failed.value)
+    assert failed.value.steps == ("train",)
+    assert_message(failed.value, "train", "OOMKilled", "1 task failed", mask=[run, DIGEST])
     assert f"{double.url}/#/runs/details/{run}" in str(failed.value)
 
 
 def test_a_step_that_fails_without_a_word_is_named_all_the_same(double, kubeflow) -> None:
     run = started(kubeflow)
     double.paint(run, "FAILED", {"train": "SUCCEEDED", "register": "FAILED"})
-    with pytest.raises(RunFailedError, match="failed: register: failed; its log says why"):
+    with raises(RunFailedError, "RunFailed", "register", mask=[run, DIGEST]) as failed:
         wait_for_run(kubeflow, run, lambda _: None, Course().polling())
+    assert failed.value.steps == ("register",)
 
 
 def test_a_run_that_somebody_stops_has_not_ended_well(double, kubeflow) -> None:
     run = started(kubeflow)
     double.paint(run, "CANCELED")
-    with pytest.raises(RunFailedError, match="canceled: Kubeflow gives no reason"):
+    with raises(RunFailedError, "RunFailed", "canceled", mask=[run, DIGEST]):
         wait_for_run(kubeflow, run, lambda _: None, Course().polling())
 
 
@@ -121,34 +125,36 @@ def test_an_outage_of_kubeflow_is_borne(double, kubeflow) -> None:
 def test_an_outage_without_end_is_told(double, kubeflow) -> None:
     run = started(kubeflow)
     double.refuse = 503
-    with pytest.raises(KubeflowUnavailableError, match="HTTP 503"):
+    with raises(KubeflowUnavailableError, "KubeflowServerError", "HTTP 503", mask=[run]):
         wait_for_run(kubeflow, run, lambda _: None, Course().polling(outage_seconds=20))
 
 
 def test_a_port_where_nobody_listens_says_how_to_get_there() -> None:
-    with pytest.raises(KubeflowUnavailableError, match=r"127\.0\.0\.1:1: no answer.*port-forward"):
+    with pytest.raises(KubeflowUnavailableError, match=r"127\.0\.0\.1:1\b") as failed:
         Kubeflow("http://127.0.0.1:1")
+    assert failed.value.code == "KubeflowUnavailable"
+    assert "port-forward" in str(failed.value)
 
 
 @pytest.mark.parametrize(
-    ("status", "kind", "said"),
+    ("status", "kind", "expected"),
     [
-        (401, KubeflowAccessError, f"set {TOKEN}"),
-        (403, KubeflowAccessError, "ask for the right"),
-        (404, KubeflowVersionError, r"Kubeflow Pipelines 2\.0 or later"),
-        (400, KubeflowError, "HTTP 400: .*as the test wishes"),
-        (502, KubeflowUnavailableError, "HTTP 502.*try again"),
+        (401, KubeflowAccessError, ["AuthenticationFailed", TOKEN]),
+        (403, KubeflowAccessError, ["Forbidden"]),
+        (404, KubeflowVersionError, ["UnsupportedKubeflowVersion", "2.0"]),
+        (400, KubeflowError, ["KubeflowRequestRejected", "HTTP 400", "as the test wishes"]),
+        (502, KubeflowUnavailableError, ["KubeflowServerError", "HTTP 502"]),
     ],
 )
-def test_a_refusal_says_what_to_do(double, kubeflow, status, kind, said) -> None:
+def test_a_refusal_says_what_to_do(double, kubeflow, status, kind, expected) -> None:
     double.refuse = status
-    with pytest.raises(kind, match=said):
+    with raises(kind, *expected):
         kubeflow.upload("train-tumours", TEXT)
 
 
 def test_a_token_from_the_environment_is_shown(double, monkeypatch) -> None:
     double.token = "let-me-in"
-    with pytest.raises(KubeflowAccessError, match="no login"):
+    with raises(KubeflowAccessError, "AuthenticationFailed", TOKEN):
         Kubeflow(double.url)
     monkeypatch.setenv(TOKEN, "let-me-in")
     assert Kubeflow(double.url).schedules("train-tumours") == ()
@@ -198,16 +204,16 @@ def test_times_may_be_written_as_in_crontab(given, read) -> None:
 
 @pytest.mark.parametrize("given", ["", "daily", "1 2 3", "30 4 * * 1 ; rm", "a b c d e f g"])
 def test_what_is_no_time_is_refused(given) -> None:
-    with pytest.raises(ProjectError, match="not a time; write minute, hour"):
+    with raises(ProjectError, "InvalidCron"):
         to_kubeflow_cron(given)
 
 
 @pytest.mark.parametrize(
-    ("given", "said"),
-    [("75 4 * * *", "75 is no minute; it goes from 0 to 59"), ("0 4 * * 8", "8 is no weekday")],
+    ("given", "names"),
+    [("75 4 * * *", ["75", "minute", "59"]), ("0 4 * * 8", ["8", "weekday"])],
 )
-def test_a_number_out_of_its_range_is_named(given, said) -> None:
-    with pytest.raises(ProjectError, match=said):
+def test_a_number_out_of_its_range_is_named(given, names) -> None:
+    with raises(ProjectError, "CronValueOutOfRange", *names):
         to_kubeflow_cron(given)
 
 
@@ -235,7 +241,7 @@ def test_a_server_that_is_silent_is_left_after_a_while(double, monkeypatch) -> N
     monkeypatch.setattr("sluice_pipelines.kubeflow.client._TIMEOUT", (1, 1))
     kubeflow = Kubeflow(double.url)
     double.silent = 3
-    with pytest.raises(KubeflowUnavailableError, match="no answer"):
+    with raises(KubeflowUnavailableError, "KubeflowUnavailable", double.url, mask=[r"port=\d+"]):
         kubeflow.get_run_status("1")
 
 
@@ -250,8 +256,7 @@ def test_the_beginning_of_an_outage_is_told_once(double, kubeflow) -> None:
     course = Course(lambda: None, lambda: None, recover)
     wait_for_run(kubeflow, run, lambda _: None, course.polling(notify=told.append))
     (words,) = told
-    assert "HTTP 503" in words
-    assert "the run goes on" in words
+    assert_message(words, "HTTP 503", mask=[run])
 
 
 def test_a_token_may_lie_in_a_file_and_be_renewed_there(double, monkeypatch, tmp_path) -> None:
@@ -261,19 +266,19 @@ def test_a_token_may_lie_in_a_file_and_be_renewed_there(double, monkeypatch, tmp
     kubeflow = Kubeflow(double.url)
     assert kubeflow.schedules("train-tumours") == ()
     double.token = "renewed"
-    with pytest.raises(KubeflowAccessError, match=f"renew it in the file that {TOKEN_FILE} names"):
+    with raises(KubeflowAccessError, "AuthenticationFailed", TOKEN_FILE):
         kubeflow.schedules("train-tumours")
     (tmp_path / "token").write_text("renewed")
     assert kubeflow.schedules("train-tumours") == ()
     monkeypatch.setenv(TOKEN_FILE, str(tmp_path / "gone"))
-    with pytest.raises(KubeflowAccessError, match="gone: the token cannot be read"):
+    with raises(KubeflowAccessError, "UnreadableToken", tmp_path / "gone"):
         Kubeflow(double.url)
 
 
 def test_a_token_without_an_address_is_refused(monkeypatch) -> None:
     monkeypatch.setenv(TOKEN, "let-me-in")
     monkeypatch.delenv("KF_PIPELINES_ENDPOINT", raising=False)
-    with pytest.raises(KubeflowAccessError, match="state `host` in"):
+    with raises(KubeflowAccessError, "MissingKubeflowHost", "`host`"):
         Kubeflow()
 
 
@@ -314,5 +319,5 @@ def test_without_a_host_kubeflow_is_asked_as_the_user_of_the_kubeconfig(kubeconf
 
 
 def test_without_a_host_and_a_kubeconfig_both_ways_are_named(kubeconfig):
-    with pytest.raises(KubeflowAccessError, match=r"there is no kubeconfig at .*--host"):
+    with raises(KubeflowAccessError, "MissingCredentials", kubeconfig, "--host"):
         Kubeflow()

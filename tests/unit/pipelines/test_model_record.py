@@ -7,6 +7,7 @@ from sluice_components.project.config import Features
 from sluice_package.contract import Contract
 from sluice_package.schema import Column, Schema
 from sluice_pipelines.model_record import list_changes, list_other_features
+from support.messages import assert_message
 
 
 def recorded(**changes):
@@ -14,21 +15,22 @@ def recorded(**changes):
 
 
 @pytest.mark.parametrize(
-    ("lineage", "told"),
+    ("lineage", "names"),
     [
-        (recorded(), []),
-        ({}, []),
-        ({"code": {"digest": "sha256:0"}}, ["Sluice is another version"]),
-        (recorded(python="3.10.1"), ["Python was 3.10.1, and is "]),
-        (recorded(requirements=["pandas==1.5.0"]), ["pandas was 1.5.0, and is "]),
-        (recorded(requirements=["gone==1.5.0"]), ["gone was 1.5.0, and is not installed"]),
-        (recorded(digest="sha256:0"), ["other packages are installed beside the libraries"]),
+        (recorded(), None),
+        ({}, None),
+        ({"code": {"digest": "sha256:0"}}, ["Sluice"]),
+        (recorded(python="3.10.1"), ["Python", "3.10.1"]),
+        (recorded(requirements=["pandas==1.5.0"]), ["pandas", "1.5.0"]),
+        (recorded(requirements=["gone==1.5.0"]), ["gone", "1.5.0"]),
+        (recorded(digest="sha256:0"), []),
     ],
 )
-def test_other_versions_are_named(lineage, told):
+def test_other_versions_are_named(lineage, names):
     found = list(list_changes(lineage))
-    assert len(found) == len(told)
-    assert all(line.startswith(start) for line, start in zip(found, told, strict=True))
+    assert len(found) == (names is not None)
+    for line in found:
+        assert_message(line, *names, mask=[r"\d+(\.\w+)+"])
 
 
 def test_another_selection_of_features_is_named():
@@ -39,5 +41,7 @@ def test_another_selection_of_features_is_named():
 
     told = list(list_other_features(then, Features(numeric=("hour", "noise", "speed")), now))
 
-    assert told == ["`features.select` now keeps speed", "`features.select` now drops noise"]
+    added, removed = told
+    assert_message(added, "features.select", "speed")
+    assert_message(removed, "features.select", "noise")
     assert not list(list_other_features(then, Features(numeric=("hour", "noise")), None))

@@ -8,7 +8,7 @@ import pytest
 from sluice_components.errors import ProjectError
 from sluice_kube.errors import AlreadyExistsError, ForbiddenError, UnavailableError
 from sluice_kube.resources import name_of
-from sluice_pipelines.errors import find_error_in_log
+from sluice_pipelines.errors import POD_MARK, find_error_in_log
 from sluice_pipelines.manifest import compile_pipeline
 from sluice_pipelines.pod.executor import PodExecutor, PodTimeouts
 from sluice_pipelines.pod.failure_reason import find_problem
@@ -19,6 +19,7 @@ from sluice_pipelines.train import ClusterTarget
 from support.data.training_projects import tumour_project
 from support.eventually import eventually
 from support.kube.pod_node import expand
+from support.messages import assert_message, raises
 
 GROUND = RunConfig(
     pipeline="train-tumours",
@@ -93,7 +94,7 @@ def test_outputs_may_lie_on_a_claim():
 
 
 def test_what_is_not_translated_is_refused_and_not_left_out():
-    with pytest.raises(ProjectError, match=r"train: .*'nodeSelector'.*run it in Kubeflow"):
+    with raises(ProjectError, "UnsupportedPodSetting", "train", "nodeSelector"):
         build_pod(work(platform={"nodeSelector": {"labels": {"gpu": "yes"}}}), GROUND)
 
 
@@ -105,7 +106,7 @@ def test_an_account_that_is_missing_is_told_with_the_ways_to_one():
         def force_delete(self, *_):
             """There is none."""
 
-    with pytest.raises(ForbiddenError, match="name another as `service_account`"):
+    with raises(ForbiddenError, "ServiceAccountNotFound", "service_account"):
         PodExecutor(WithoutAccount(), GROUND).run_step(work(), print)
 
 
@@ -125,7 +126,7 @@ def test_outputs_that_this_machine_does_not_see_are_named(known, tmp_path):
     handler = PodTaskHandler(
         Succeeding(), known, image="", full_command=["--executor_input", given]
     )
-    with pytest.raises(ProjectError, match=r"which is not here; mount the claim `outputs_claim`"):
+    with raises(ProjectError, "OutputsNotMounted", "outputs_claim"):
         handler.run()
     (tmp_path / "ingest").mkdir()
     assert handler.run().name == "SUCCESS"
@@ -138,17 +139,17 @@ def test_names_of_pods_fit_and_differ():
 
 
 @pytest.mark.parametrize(
-    ("pod", "said"),
+    ("pod", "name"),
     [
-        (failed(reason="DeadlineExceeded", message="too long"), "raise `timeout`"),
-        (failed(reason="Evicted", message="low on memory"), "raise `memory`"),
-        (failed(containerStatuses=ended(137, "OOMKilled")), "memory limit of 4Gi"),
-        (failed(containerStatuses=ended(126, "Error")), "ended with status 126"),
+        (failed(reason="DeadlineExceeded", message="too long"), "`timeout`"),
+        (failed(reason="Evicted", message="low on memory"), "`memory`"),
+        (failed(containerStatuses=ended(137, "OOMKilled")), "4Gi"),
+        (failed(containerStatuses=ended(126, "Error")), "126"),
     ],
 )
-def test_the_end_of_a_pod_is_told_with_what_to_do(pod, said):
+def test_the_end_of_a_pod_is_told_with_what_to_do(pod, name):
     trouble = find_problem(pod)
-    assert said in trouble.text
+    assert_message(trouble.text, name)
     assert not trouble.may_pass
 
 
@@ -173,7 +174,7 @@ def test_a_pod_on_its_way_is_no_trouble(status):
 
 
 def test_what_is_wrong_with_a_pod_is_the_reason_of_its_step():
-    lines = ["Pod ml/train-1", "    Pod failed: OOMKilled; raise it", "    a last line"]
+    lines = ["Pod ml/train-1", f"    {POD_MARK}OOMKilled; raise it", "    a last line"]
     assert find_error_in_log(lines) == "OOMKilled; raise it"
 
 
@@ -254,11 +255,13 @@ class Crowded:
 def test_a_step_outlasts_a_full_quota_a_busy_api_server_and_a_complaint_in_its_log():
     cluster, shown = Crowded(NO_QUOTA, UnavailableError("busy"), AlreadyExistsError()), []
     assert PodExecutor(cluster, GROUND, PodTimeouts(poll=0)).run_step(work(), shown.append)
-    assert shown[1:] == ["done", "away; the next run deletes the Pod"]
+    output, warning = shown[1:]
+    assert output == "done"
+    assert_message(warning, "away")
 
 
 def test_a_quota_that_stays_too_small_is_named():
-    with pytest.raises(ForbiddenError, match="raise the ResourceQuota"):
+    with raises(ForbiddenError, "QuotaExceeded", "ResourceQuota"):
         PodExecutor(Crowded(NO_QUOTA), GROUND, PodTimeouts(stuck=-1)).run_step(work(), print)
 
 

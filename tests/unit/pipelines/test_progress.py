@@ -4,6 +4,7 @@ import io
 
 from rich.console import Console
 from sluice_pipelines.progress import Step, StepState, show_progress
+from support.messages import assert_message
 
 
 def test_without_a_terminal_each_step_is_one_line_when_it_has_ended():
@@ -37,8 +38,7 @@ def test_an_attempt_that_is_not_the_last_says_why_and_when_it_goes_on():
         on_progress((Step(name="ingest", state=StepState.WAITING, note=note),))
         on_progress((Step(name="ingest", state=StepState.RUNNING),))
         on_progress((Step(name="ingest", state=StepState.FAILED, seconds=4),))
-    assert page.getvalue().splitlines() == [
-        "ingest     failed      4.0 s",
-        f"ingest: {note}",
-        "ingest     failed      4.0 s",
-    ]
+    first, retry, second = page.getvalue().splitlines()
+    assert first == second
+    assert_message(first, "ingest", "failed", "4.0")
+    assert_message(retry, "ingest", note)

@@ -19,6 +19,7 @@ from sluice_pipelines.settings import (
 )
 from support.data.training_projects import tumour_project
 from support.house import ROOT, snippets
+from support.messages import assert_message, raises
 
 
 def settings_in(folder, **values):
@@ -47,11 +48,14 @@ def test_every_problem_is_told_with_its_key(tmp_path) -> None:
             nmespace="ml",
             steps={"train": {"memory": "much"}},
         )
+    assert {one.path: one.code for one in wrong.value.problems} == {
+        ("image",): "MutableImageTag",
+        ("steps", "train", "memory"): "InvalidValue",
+        ("nmespace",): "UnknownField",
+    }
     lines = str(wrong.value).splitlines()
     assert len(lines) == 3
-    assert any(line.startswith("cluster.yaml: image: ") for line in lines)
-    assert any(line.startswith("cluster.yaml: steps.train.memory: ") for line in lines)
-    assert any(line.startswith("cluster.yaml: nmespace: ") for line in lines)
+    assert_message(wrong.value, "cluster.yaml", "image", "steps.train.memory", "nmespace")
 
 
 @pytest.mark.parametrize("image", ["sluice", "sluice:latest", "r:5000/sluice", "a b:1", ""])
@@ -68,24 +72,27 @@ def test_an_image_with_a_tag_or_a_digest_is_taken(image) -> None:
 
 
 def test_a_step_that_is_none_is_refused(tmp_path) -> None:
-    with pytest.raises(ProjectError, match="'tran' is none of fingerprint, ingest"):
+    with raises(ProjectError, "InvalidClusterSettings", "'tran'", "fingerprint", "ingest") as wrong:
         settings_in(tmp_path, steps={"tran": {}})
+    assert [one.code for one in wrong.value.problems] == ["UnknownStep"]
 
 
 def test_only_a_search_is_divided(tmp_path) -> None:
     tune = settings_in(tmp_path, steps={"tune": {"parallel": 8}}).step("tune")
     assert (tune.parallel, tune.memory_limit, tune.timeout) == (8, "8Gi", timedelta(hours=12))
-    with pytest.raises(ProjectError, match=r"steps\.train\.parallel: only `tune` is divided"):
+    with raises(ProjectError, "InvalidClusterSettings", "steps.train.parallel", "tune") as wrong:
         settings_in(tmp_path, steps={"train": {"parallel": 2}})
-    with pytest.raises(ProjectError, match=r"steps\.tune\.parallel: .*less than or equal to 8"):
+    assert [one.code for one in wrong.value.problems] == ["UnsupportedParallelism"]
+    with raises(ProjectError, "InvalidClusterSettings", "steps.tune.parallel", 8) as wrong:
         settings_in(tmp_path, steps={"tune": {"parallel": 9}})
+    assert [one.code for one in wrong.value.problems] == ["OutOfRange"]
 
 
 def test_a_file_that_is_not_yaml_or_not_there_is_named(tmp_path) -> None:
     (tmp_path / "cluster.yaml").write_text("steps: [")
-    with pytest.raises(ProjectError, match=r"cluster\.yaml: not YAML"):
+    with raises(ProjectError, "InvalidYaml", "cluster.yaml", mask=["while parsing.*"]):
         load_settings(tmp_path / "cluster.yaml")
-    with pytest.raises(ProjectError, match="cannot be read"):
+    with raises(ProjectError, "UnreadableFile", "absent.yaml"):
         load_settings(tmp_path / "absent.yaml")
 
 
@@ -103,7 +110,7 @@ def test_the_manifest_of_a_deployment_is_read_from_beside(tmp_path) -> None:
 def test_a_manifest_of_something_else_is_refused(tmp_path, text) -> None:
     settings = settings_in(tmp_path, deploy={"manifest": "tumours.yaml"})
     (tmp_path / "tumours.yaml").write_text(text)
-    with pytest.raises(ProjectError, match="holds no ModelDeployment with a name"):
+    with raises(ProjectError, "InvalidManifest", "tumours.yaml", "ModelDeployment"):
         read_manifest(settings, tmp_path)
 
 
@@ -135,9 +142,9 @@ def test_the_page_knows_every_key_and_its_example_is_accepted() -> None:
 @pytest.mark.parametrize(
     ("key", "names"),
     [
-        ("base", "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"),
-        ("tracking_uri", "MLFLOW_TRACKING_USERNAME and MLFLOW_TRACKING_PASSWORD"),
-        ("artifacts", "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"),
+        ("base", ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"]),
+        ("tracking_uri", ["MLFLOW_TRACKING_USERNAME", "MLFLOW_TRACKING_PASSWORD"]),
+        ("artifacts", ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"]),
     ],
 )
 def test_a_login_is_taken_out_of_an_address_and_its_place_is_named(key, names, tmp_path) -> None:
@@ -146,8 +153,7 @@ def test_a_login_is_taken_out_of_an_address_and_its_place_is_named(key, names, t
     settings = load_settings(path, notes.append)
     assert getattr(settings, key) == "https://store.example/x"
     (note,) = notes
-    assert note.startswith(f"cluster.yaml: {key}: ")
-    assert note.endswith(f"{names} of the Secret keys")
+    assert_message(note, "cluster.yaml", key, *names, "keys")
     assert "sesame" not in note
 
 
@@ -159,6 +165,6 @@ def test_a_login_in_the_manifest_to_deploy_is_named_with_its_place(tmp_path) -> 
     }
     (tmp_path / "loyal.yaml").write_text(yaml.safe_dump(manifest))
     settings = ClusterSettings(deploy={"manifest": "loyal.yaml"})
-    with pytest.raises(ProjectError, match=r"spec\.labels\[0\]\.from: holds a login") as refused:
+    with raises(ProjectError, "InlineCredentials", "spec.labels[0].from") as refused:
         read_manifest(settings, tmp_path)
     assert "secret" not in str(refused.value)

@@ -36,6 +36,7 @@ from sluice_components.train.columns import build_calendar_steps
 from sluice_package.contract import Contract
 from sluice_package.layout import COMPILED, ONNX_MODEL
 from sluice_package.portable.session import CompiledModel, SessionError
+from support.messages import assert_message, raises
 from support.models.compiled_models import PRICE, build_contract, draw_orders, train_on_orders
 
 HOLDOUT, UNSEEN = draw_orders(100, seed=1), draw_orders(1500, seed=2)
@@ -202,7 +203,7 @@ def test_what_the_original_refuses_is_refused(name: str, value: Any, tmp_path: P
     model, contract = train_on_orders(kind, "late", {}, unseen="refuse", many=None, text=[])
     compiled = compile_and_load(model, contract, tmp_path)
 
-    with pytest.raises(SessionError, match="unknown category"):
+    with raises(SessionError, "UnsupportedRow"):
         compiled.predict(read_columns(UNSEEN[:1].assign(**{name: value}), contract))
 
 
@@ -267,27 +268,28 @@ def test_probes_find_a_difference_that_the_holdout_lacks(change: Any, tmp_path: 
         Wrapper(native, change), build_contract(native, [PRICE]), rows[:90], tmp_path
     )
 
-    assert "answers differently on 0 of 90 rows of data and " in found.describe()
+    assert found.holdout.rows == 90
+    assert_message(found.describe(), "0", 90, mask=[r"\b(?!0\b|90\b)\d[\d,.e-]*"])
     assert not (tmp_path / ONNX_MODEL).exists()
 
 
 @pytest.mark.parametrize(
-    ("model", "reason"),
+    ("model", "name"),
     [
-        (BaggingClassifier(), "BaggingClassifier has no converter"),
-        (make_pipeline(FunctionTransformer(np.sin), LogisticRegression()), "the function sin in"),
+        (BaggingClassifier(), "BaggingClassifier"),
+        (make_pipeline(FunctionTransformer(np.sin), LogisticRegression()), "sin"),
         (
             HistGradientBoostingClassifier(max_iter=2, categorical_features=[0]),
-            "categorical splits",
+            "HistGradientBoostingClassifier",
         ),
     ],
 )
-def test_a_part_without_a_converter_is_named(model: Any, reason: str, tmp_path: Path) -> None:
+def test_a_part_without_a_converter_is_named(model: Any, name: str, tmp_path: Path) -> None:
     model.fit(HOLDOUT[["count"]], HOLDOUT["late"])
 
     compile_model(model, build_contract(model, ["count"]), HOLDOUT, tmp_path)
 
-    assert reason in json.loads((tmp_path / COMPILED).read_bytes())["reason"]
+    assert_message(json.loads((tmp_path / COMPILED).read_bytes())["reason"], name)
     assert not (tmp_path / ONNX_MODEL).exists()
 
 
@@ -298,7 +300,7 @@ def test_a_forest_of_millions_of_nodes_is_refused(tmp_path: Path) -> None:
 
     found = compile_model(model, build_contract(model, names), HOLDOUT, tmp_path)
 
-    assert "more than 1,000,000 load too slowly" in found.describe()
+    assert_message(found.describe(), "1,000,000", mask=[r"\b[\d,]+0,000\b"])
 
 
 @pytest.mark.parametrize("personal", [(), ("shop", "note")])

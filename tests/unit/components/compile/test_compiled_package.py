@@ -12,6 +12,7 @@ from sluice_package.package import ModelPackage
 from sluice_package.predictor import load_predictor
 from sluice_package.seal import seal
 from support.data.training_rows import trips
+from support.messages import assert_message
 from support.models.package_making import trip_package, trip_project
 
 
@@ -43,7 +44,9 @@ def test_the_compiled_model_serves_without_the_pickle(
     assert (compiled.engine, original.engine) == ("onnx", "original")
     assert (compiled.datatype, found.predictions) == (original.datatype, expected.predictions)
     assert found.confidences == pytest.approx(expected.confidences)
-    assert "Compiled to ONNX: equal classes" in package.card
+    assert_message(
+        next(line for line in package.card.splitlines() if "ONNX" in line), mask=[r"\d[\d,.e-]*"]
+    )
 
 
 def test_an_older_package_serves_without_a_warning(package: ModelPackage, tmp_path: Path) -> None:
@@ -63,30 +66,25 @@ def test_other_answers_to_the_check_rows_let_the_original_serve(
     )
 
     assert predictor.engine == "original"
-    assert "answers 1 of 8 check rows differently" in str(predictor.warning)
+    assert_message(predictor.warning, 1, 8, mask=[r"\d+(\.\d+)+"])
 
 
 @pytest.mark.parametrize(
-    ("files", "words"),
-    [
-        ({ONNX_MODEL: b"no model"}, "cannot load"),
-        ({COMPILED: b'{"later": 1}'}, "cannot read"),
-        ({COMPILED: b"{}"}, "cannot read"),
-    ],
+    "files", [{ONNX_MODEL: b"no model"}, {COMPILED: b'{"later": 1}'}, {COMPILED: b"{}"}]
 )
 def test_what_cannot_be_loaded_lets_the_original_serve(
-    package: ModelPackage, files: dict[str, Any], words: str, tmp_path: Path
+    package: ModelPackage, files: dict[str, Any], tmp_path: Path
 ) -> None:
     predictor = load_predictor(seal_copy(package, tmp_path, files))
 
     assert predictor.engine == "original"
-    assert words in str(predictor.warning)
+    assert_message(predictor.warning, mask=[r"\[ONNXRuntimeError\].*"])
 
 
 def test_card_and_server_say_why_a_model_is_not_compiled(tmp_path: Path) -> None:
     project = trip_project(estimator={"class": "sklearn.neighbors.KNeighborsClassifier"})
     package = ModelPackage.open(tmp_path / "package", trip_package(tmp_path, project))
 
-    said = "Not compiled, so the original model serves: KNeighborsClassifier has no converter."
-    assert said in package.card
-    assert load_predictor(package).engine_reason == said
+    reason = load_predictor(package).engine_reason
+    assert reason in package.card
+    assert_message(reason, "KNeighborsClassifier")

@@ -17,6 +17,7 @@ from sluice_components.compile.conversion import convert_model
 from sluice_components.compile.probes import build_probes, read_columns
 from sluice_package.layout import ONNX_MODEL
 from sluice_package.portable.session import CompiledModel
+from support.messages import assert_message
 from support.models.compiled_models import build_contract, draw_orders
 
 ROWS = draw_orders(200)
@@ -28,7 +29,7 @@ ROWS = draw_orders(200)
         (preprocessing.Binarizer(threshold=0.1), ["count"], "Binarizer"),
         (preprocessing.Normalizer(), ["count"], "Normalizer"),
         (preprocessing.QuantileTransformer(n_quantiles=3), ["count"], "QuantileTransformer"),
-        (CountVectorizer(dtype=np.uint8), "shop", "64 bits"),
+        (CountVectorizer(dtype=np.uint8), "shop", "dtype"),
         (FeatureUnion([("a", "passthrough")], transformer_weights={"a": 2}), [0], "weights`"),
     ],
 )
@@ -39,7 +40,7 @@ def test_such_a_step_is_not_compiled(step: Any, column: Any, reason: str, tmp_pa
 
     found = compile_model(model, build_contract(model, names), ROWS, tmp_path)
 
-    assert f"{reason} has no converter" in found.describe()
+    assert_message(found.describe(), reason)
 
 
 def test_lightgbm_that_may_skip_trees_is_not_compiled(tmp_path: Path) -> None:

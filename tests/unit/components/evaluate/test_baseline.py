@@ -1,5 +1,8 @@
 """A constant answer beside the model: what it scores, and when people are warned."""
 
+import re
+from html import escape
+
 import numpy as np
 import pytest
 from sklearn.dummy import DummyClassifier
@@ -9,10 +12,13 @@ from sluice_components.evaluate.predictions import RegressionPredictions, predic
 from sluice_components.evaluate.report import html_report, markdown_verdict
 from sluice_components.evaluate.show import summarize
 from sluice_components.evaluate.stage import EvaluationConfig, evaluate
-from sluice_components.evaluation_report import CheckState, Evaluation
+from sluice_components.evaluation_report import CheckState, Evaluation, tabulate_metrics
+from sluice_components.markdown import escape_markdown
 from sluice_components.project.config import Acceptance, Metric
 from support.data.training_rows import FEATURES, TARGET, answers, estimator, examples, fitted, trips
+from support.messages import assert_message
 
+DECIMAL = r"\d+\.\d+"
 RULE = Acceptance(metric=Metric.BALANCED_ACCURACY, minimum=0.3)
 CONFIG = EvaluationConfig(target=TARGET, features=FEATURES.names, acceptance=(RULE,))
 
@@ -38,7 +44,7 @@ def test_a_constant_answer_scores_what_scikit_learns_dummy_does():
     rows = np.zeros((300, 1))
     guess = predict_holdout(DummyClassifier().fit(rows, learned), rows, truth, ("a", "b", "c"))
     baseline = build_constant(learned, guess).measure(measure_all(guess))
-    assert baseline.answer == "always 'b'"
+    assert_message(baseline.answer, "'b'")
     assert baseline.metrics == pytest.approx(measure_all(guess))
     assert baseline.metrics["roc_auc"] == 0.5
 
@@ -46,12 +52,15 @@ def test_a_constant_answer_scores_what_scikit_learns_dummy_does():
 def test_a_model_worse_than_a_constant_answer_is_accepted_with_a_warning(poor):
     assert poor.accepted
     (warning,) = poor.warnings
-    assert "is worse than a constant answer (always '0')" in warning
-    assert "accuracy 0.8" in warning
-    assert "log_loss" in warning
-    for page in (html_report(poor, "title"), markdown_verdict(poor)):
-        assert "Warning: this model is worse than" in page
-        assert "constant answer" in page
+    assert_message(warning, "'0'", "accuracy", "0.8", "log_loss", mask=[DECIMAL])
+    page, verdict = html_report(poor, "title"), markdown_verdict(poor)
+    assert escape(warning) in re.sub("</?code>", "`", page)
+    assert_message(
+        next(line for line in verdict.splitlines() if escape_markdown(warning) in line),
+        mask=[DECIMAL],
+    )
+    for text in (page, verdict):
+        assert tabulate_metrics(poor)[0][-1] in text
 
 
 def test_what_the_project_demands_stands_first(poor):
@@ -65,12 +74,13 @@ def test_a_model_that_has_learned_something_is_no_reason_to_warn():
     said = answers([0, 1] * 50, [0.3, 0.6] * 50)
     found = checked(said, np.array(["0", "1"] * 9))
     assert found.state is CheckState.PASSED
-    assert "is better than a constant answer" in found.reason
+    assert_message(found.reason, mask=[DECIMAL])
 
 
 def test_too_few_rows_to_tell_are_a_reason_to_warn():
     found = checked(answers([0, 1, 1], [0.4, 0.9, 0.3]), np.array(["0", "1"]))
-    assert "is not shown to be better than a constant answer" in found.reason
+    assert found.state is CheckState.WARNING
+    assert_message(found.reason, mask=[DECIMAL])
 
 
 @pytest.mark.parametrize(("noise", "state"), [(20, CheckState.PASSED), (200, CheckState.WARNING)])
@@ -92,7 +102,7 @@ def test_a_record_of_before_there_was_a_baseline_is_read_and_shown(poor):
     old = Evaluation.model_validate(record)
     assert old.accepted
     assert old.warnings == ()
-    assert "constant answer" not in html_report(old, "title") + markdown_verdict(old)
+    assert tabulate_metrics(poor)[0][-1] not in html_report(old, "title") + markdown_verdict(old)
 
 
 def test_a_class_without_rows_has_a_dash_in_place_of_a_share(poor):

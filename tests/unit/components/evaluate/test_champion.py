@@ -15,7 +15,9 @@ from sluice_package.profile import profile_frame
 from sluice_package.schema import Column, ColumnType, Schema
 from sluice_package.seal import seal
 from support.data.training_rows import FEATURES, TARGET, estimator, fitted, trips
+from support.messages import assert_message
 
+DECIMAL = r"\d+\.\d+"
 RULE = Champion(metric=Metric.ACCURACY, margin=0.05, confidence=0.95)
 GUESS = estimator("dummy.DummyClassifier", strategy="prior")
 
@@ -59,7 +61,7 @@ def test_without_a_champion_there_is_nothing_to_lose_against():
     comparison = compare_with_champion(None, RULE, exam(), 7)
     assert comparison.standing is ChampionResult.NO_CHAMPION
     assert comparison.passed
-    assert "no champion yet" in comparison.reason
+    assert_message(comparison.reason)
 
 
 # who always says yes has perfect recall: nobody beats that
@@ -79,7 +81,7 @@ def test_a_worse_model_is_not_proven_to_be_as_good(tmp_path):
     assert comparison.standing is ChampionResult.NOT_PROVEN
     assert not comparison.passed
     assert comparison.low < -RULE.margin
-    assert "widen `champion.margin`" in comparison.reason
+    assert_message(comparison.reason, "champion.margin", mask=[DECIMAL])
 
 
 def test_the_same_model_passes_with_a_margin_and_not_without(tmp_path):
@@ -96,7 +98,7 @@ def test_a_champion_that_needs_another_column_is_not_comparable(tmp_path):
     comparison = compare_with_champion(ChampionPackage(folder=champion), RULE, exam(), 7)
     assert comparison.standing is ChampionResult.NOT_COMPARABLE
     assert not comparison.passed
-    assert "needs the column 'weight'" in comparison.reason
+    assert_message(comparison.reason, "'weight'")
 
 
 def test_a_champion_that_was_changed_is_never_unpickled(tmp_path):
@@ -116,7 +118,7 @@ def test_another_package_in_the_place_of_the_champion_is_never_unpickled(tmp_pat
     )
 
     assert comparison.standing is ChampionResult.NOT_COMPARABLE
-    assert f"{registered} was asked for" in comparison.reason
+    assert_message(comparison.reason, registered, mask=[r"sha256:[0-9a-f]+"])
     assert not (tmp_path / "unpickled").exists()
 
 

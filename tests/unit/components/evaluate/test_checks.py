@@ -20,7 +20,9 @@ from sluice_components.project.config import (
     StabilityCheck,
 )
 from support.data.training_rows import FEATURES, TARGET, answers, estimator, examples, fitted, trips
+from support.messages import assert_message
 
+DECIMAL = r"\d+\.\d+"
 STUMP = estimator("tree.DecisionTreeClassifier", min_samples_leaf=10_000)
 TRAIN, HOLDOUT = trips(600), trips(400, seed=9)
 
@@ -53,8 +55,8 @@ def test_an_honest_model_passes_all_checks():
 def test_a_model_that_always_says_the_same_is_refused_where_the_project_says_so():
     found, checks = found_of(STUMP, Checks(constant=True))
     assert not found.accepted
-    assert "constant: this model gives every row the same answer" in found.refusals[0]
-    assert "is not shown to be better" in checks["baseline"].reason
+    assert_message(found.refusals[0], "constant", mask=[DECIMAL])
+    assert_message(checks["baseline"].reason, mask=[DECIMAL])
 
 
 @pytest.mark.parametrize(
@@ -64,7 +66,7 @@ def test_a_model_that_always_says_the_same_is_refused_where_the_project_says_so(
 def test_a_constant_model_passes_with_a_warning_elsewhere(learner, checks):
     found, _ = found_of(learner, checks)
     assert found.accepted
-    assert "the same answer" in found.warnings[0]
+    assert_message(found.warnings[0], mask=[DECIMAL])
 
 
 def test_a_demand_on_the_baseline_is_kept_by_the_whole_interval():
@@ -75,7 +77,7 @@ def test_a_demand_on_the_baseline_is_kept_by_the_whole_interval():
         for margin in (0.1, 0.2)
     ]
     assert [one.state for one in states] == [CheckState.PASSED, CheckState.FAILED]
-    assert "must be above 0.2" in states[1].reason
+    assert_message(states[1].reason, "0.2", mask=[DECIMAL])
 
 
 class LastDigit:
@@ -94,7 +96,7 @@ def test_a_model_that_a_little_noise_turns_over_is_refused_where_the_project_say
     for rule, state in ((None, CheckState.WARNING), (StabilityCheck(), CheckState.FAILED)):
         result = check_stability(LastDigit(), inputs, ["distance"], said, rule)
         assert result.state is state
-        assert "of the answers become another class" in result.reason
+        assert_message(result.reason, mask=[r"\d+(\.\d+)?"])
 
 
 def test_noise_keeps_what_a_column_means():
@@ -124,7 +126,7 @@ def test_a_gap_is_refused_only_where_chance_cannot_explain_it(rows, share, state
     groups = {"side": pd.Series(["left"] * rows + ["right"] * rows)}
     result = check_fairness(groups, said, FairnessCheck(true_positive_rate=0.1))
     assert result.state is state
-    assert result.reason.startswith("side: ")
+    assert_message(result.reason, "side", mask=[DECIMAL])
 
 
 def test_groups_of_a_regression_are_compared_by_their_mean_errors():
@@ -134,19 +136,18 @@ def test_groups_of_a_regression_are_compared_by_their_mean_errors():
     groups = {"side": pd.Series(["left", "right"]).repeat(200)}
     result = check_fairness(groups, said, FairnessCheck(mean_error=2))
     assert result.state is CheckState.FAILED
-    assert "mean_error is 5 of 'right' and 0 of 'left', 5 apart where 2 is allowed" in result.reason
+    assert_message(result.reason, "mean_error", "'right'", "'left'", 5, 0, 2, mask=[DECIMAL])
 
 
 def test_a_feature_that_tells_the_target_is_named():
     leaky = [rows.assign(hour=rows[TARGET] * 10) for rows in (TRAIN, HOLDOUT)]
     found, checks = found_of(None, None, *leaky)
     assert found.accepted
-    assert "roc_auc 1 is too good to be true" in checks["leakage"].reason
-    assert "'hour' alone has roc_auc 1" in checks["leakage"].reason
+    assert_message(checks["leakage"].reason, "roc_auc", 1, "'hour'", mask=[DECIMAL])
     assert not found_of(None, Checks(leakage=LeakageCheck()), *leaky)[0].accepted
 
 
 def test_a_feature_that_only_one_class_has_is_named():
     late = [rows.assign(hour=rows["hour"].where(rows[TARGET] == 1)) for rows in (TRAIN, HOLDOUT)]
     reason = found_of(None, None, *late)[1]["leakage"].reason
-    assert "'hour' is filled in only where the target is '1'" in reason
+    assert_message(reason, "'hour'", "'1'", mask=[DECIMAL])

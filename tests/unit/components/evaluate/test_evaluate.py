@@ -4,7 +4,6 @@ import re
 from pathlib import Path
 
 import pandas as pd
-import pytest
 from sluice_components.dataset import write_frame
 from sluice_components.errors import LeakageError, ModelError, SourceError
 from sluice_components.evaluate.report import html_report, markdown_verdict
@@ -23,6 +22,7 @@ from support.data.training_rows import (
     refusing,
     trips,
 )
+from support.messages import assert_message, raises
 
 CONFIG = EvaluationConfig(
     target=TARGET,
@@ -72,7 +72,7 @@ def test_a_model_that_fails_a_rule_is_not_accepted_and_the_rule_is_named():
         config=EvaluationConfig(target=TARGET, features=FEATURES.names, acceptance=strict)
     )
     assert not found.accepted
-    assert re.fullmatch(r"brier <= 0\.01: 0\.\d+ is above 0\.01", found.refusals[0])
+    assert_message(found.refusals[0], "brier <= 0.01", mask=[r"0\.(?!01\b)\d+"])
 
 
 def test_three_classes_are_evaluated_like_two():
@@ -98,22 +98,22 @@ def test_a_model_without_probabilities_has_no_brier_score_and_fails_a_rule_on_it
     found = evaluation(model, config)
     assert "brier" not in found.metrics
     assert found.metrics["roc_auc"] > 0.6
-    assert "states no probabilities" in found.refusals[0]
+    assert_message(found.refusals[0], "brier")
 
 
 def test_a_column_that_is_not_there_is_named():
-    with pytest.raises(SourceError, match="no column 'hour'"):
+    with raises(SourceError, "UnknownColumn", "'hour'"):
         evaluation(holdout=HOLDOUT.drop(columns="hour"))
 
 
 def test_an_empty_holdout_is_refused():
-    with pytest.raises(SourceError, match="no rows"):
+    with raises(SourceError, "NoRows"):
         evaluation(holdout=HOLDOUT.iloc[:0])
 
 
 def test_a_category_that_the_model_refuses_is_told_with_the_way_out():
     model = fitted(TRAIN, features=refusing()).model
-    with pytest.raises(ModelError, match=r"(?s)ZZ.*features\.unseen: ignore"):
+    with raises(ModelError, "PredictionFailed", "ZZ", "features.unseen: ignore"):
         evaluation(model, holdout=HOLDOUT.assign(carrier="ZZ"))
 
 
@@ -134,9 +134,12 @@ def test_the_report_of_a_class_with_markup_in_its_name_is_still_a_page():
 
 
 def test_the_verdict_lists_every_rule():
-    text = markdown_verdict(evaluation())
-    assert "**Accepted: every rule is met**" in text
-    assert re.search(r"\| roc_auc >= 0\.6 \| 0\.\d{4} \| yes \|", text)
+    found = evaluation()
+    lines = markdown_verdict(found).splitlines()
+    assert found.accepted
+    assert_message(lines[0])
+    (rule,) = (line for line in lines if "roc_auc >= 0.6" in line)
+    assert_message(rule, mask=[r"0\.\d{4}\b"])
 
 
 def test_kubeflow_is_shown_the_metrics_the_matrix_and_the_curve():
@@ -153,17 +156,18 @@ def test_the_stage_writes_findings_report_and_verdict(tmp_path):
     written = Evaluation.model_validate_json((tmp_path / "evaluation").read_bytes())
     assert written == found
     assert "<svg" in (tmp_path / "report").read_text()
-    assert "Accepted" in (tmp_path / "verdict").read_text()
+    assert found.accepted
+    assert (tmp_path / "verdict").read_text() == markdown_verdict(found)
 
 
 def test_rows_that_were_trained_on_are_refused(tmp_path):
     leaky = pd.concat([HOLDOUT, TRAIN.iloc[[3]]])
-    with pytest.raises(LeakageError, match="1 of 401 rows were trained on"):
+    with raises(LeakageError, "HoldoutOverlap", 1, 401):
         run(tmp_path, TRAIN, leaky)
 
 
 def test_another_training_table_than_the_models_is_refused(tmp_path):
-    with pytest.raises(LeakageError, match="was trained on sha256:0000"):
+    with raises(LeakageError, "TrainingDataMismatch", "sha256:0000", mask=[r"sha256:[0-9a-f]+"]):
         run(tmp_path, TRAIN, HOLDOUT, trained_on="sha256:" + "0" * 64)
 
 

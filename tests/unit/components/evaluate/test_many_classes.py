@@ -1,5 +1,7 @@
 """Checks and plots of a model with many classes, whose names may be long."""
 
+import re
+
 import numpy as np
 import pandas as pd
 import pytest
@@ -11,6 +13,7 @@ from sluice_components.evaluate.plots import confusion_plot, importance_plot, ro
 from sluice_components.evaluate.predictions import predict_again, predict_holdout, rank_again
 from sluice_components.evaluation_report import CheckState, Importance
 from sluice_components.project.config import LeakageCheck
+from support.messages import assert_message
 
 CLASSES = [f"kind {number:02}" for number in range(40)]
 TRUTH = np.repeat(CLASSES, 30)
@@ -31,7 +34,7 @@ def test_a_model_that_confuses_classes_is_too_good_only_by_a_stated_limit(rule, 
 
 def test_the_weakest_classes_are_plotted_wherever_they_stand():
     drawn = roc_plot(roc_curves(SAID))
-    assert "the 6 weakest classes" in drawn
+    assert_message("\n".join(re.findall(r"<text[^>]*>([^\d<][^<]*)<", drawn)), 6)
     assert "kind 39" in drawn
 
 

@@ -1,5 +1,7 @@
 """What is found of a regression, beside what classifiers have."""
 
+import re
+
 import numpy as np
 import pytest
 from sklearn import metrics as reference
@@ -15,6 +17,7 @@ from sluice_components.evaluation_report import ChampionResult, Evaluation
 from sluice_components.project.config import Acceptance, Champion, RegressionMetric
 from sluice_package.contract import PredictionInterval
 from support.data.training_rows import FEATURES, estimator, examples, fitted, trips
+from support.messages import assert_message
 
 INTERVAL = PredictionInterval(coverage=0.9, margin=9.9, rows=100)
 REFERENCES = {
@@ -68,7 +71,7 @@ def test_a_share_of_zero_is_not_measurable():
     assert set(measure_all(answers)) == {"mean_absolute_error", "root_mean_squared_error",
                                          "median_absolute_error", "r2"}  # fmt: skip
     rule = Acceptance(metric=RegressionMetric.MEAN_ABSOLUTE_PERCENTAGE_ERROR, maximum=0.1)
-    assert "a true value is 0" in check_rule(rule, measure_all(answers)).reason
+    assert_message(check_rule(rule, measure_all(answers)).reason)
 
 
 @pytest.mark.parametrize("metric", REFERENCES, ids=str)
@@ -81,10 +84,8 @@ def test_a_clearly_better_model_lies_above_zero_whichever_way_the_metric_goes(me
 def test_an_error_passes_below_its_limit():
     rule = Acceptance(metric=RegressionMetric.MEAN_ABSOLUTE_ERROR, maximum=1_000_000)
     outcome = check_rule(rule, {"mean_absolute_error": 1_234_567.8})
-    assert (outcome.rule, outcome.reason) == (
-        "mean_absolute_error <= 1000000",
-        "1,234,568 is above 1000000",
-    )
+    assert outcome.rule == "mean_absolute_error <= 1000000"
+    assert_message(outcome.reason, "1,234,568", "1000000")
 
 
 def test_a_regression_is_compared_with_its_champion_and_not_with_a_classifier():
@@ -103,9 +104,7 @@ def test_a_regression_is_compared_with_its_champion_and_not_with_a_classifier():
     assert _find_obstacle(new, guess) == ""
     assert _compare(rule, guess, pair, 7).standing is ChampionResult.NOT_WORSE
     classifier = ChampionModel(digest="", model=None, features=())
-    assert "it is a classifier, and the new model predicts numbers" in _find_obstacle(
-        new, classifier
-    )
+    assert_message(_find_obstacle(new, classifier))
 
 
 def test_the_findings_have_what_applies_to_numbers(found):
@@ -129,8 +128,12 @@ def test_groups_are_compared_by_their_errors(found):
 
 def test_the_report_of_a_regression_shows_its_errors_and_no_classes(found):
     page = html_report(found, "rides")
-    for text in ("Predicted and actual", "Residuals", "split conformal", "mean absolute error"):
-        assert text in page
-    assert "Confusion" not in page
-    assert "a regression" in markdown_verdict(found)
+    assert_message("\n".join(re.findall(r"<(?:figcaption|th)>([^<]+)<", page)))
+    (method,) = (cell for cell in re.findall(r"<td>([^<]+)<", page) if "conformal" in cell)
+    assert_message(method, found.interval.rows)
+    facts = markdown_verdict(found).splitlines()
+    assert_message(
+        next(line for line in facts if found.holdout_digest[:19] in line),
+        mask=[r"sha256:[0-9a-f]+"],
+    )
     show_plots(found, None)  # Kubeflow has no plot for numbers

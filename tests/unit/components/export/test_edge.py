@@ -29,6 +29,7 @@ from sluice_package.profile import profile_frame
 from sluice_package.seal import seal
 from support.cli.command_line import sluice
 from support.data.training_rows import estimator, fitted, trips
+from support.messages import assert_message, raises
 from support.models.package_making import trip_package, trip_project
 
 ROW = {"distance": 900.5, "hour": 18, "carrier": "BB"}
@@ -100,8 +101,10 @@ def test_a_line_that_is_no_row_gets_an_error_and_the_next_an_answer(run):
     lines = [b"a,b", b"\xff", b"[1]", b"[" * 100_000, b'{"hour": 1, "hour": 2}', b""]
     done = run("python", "-m", "trips_edge", rows=b"\n".join([*lines, json.dumps(ROW).encode()]))
     *broken, twice, last = map(json.loads, done.stdout.splitlines())
-    assert [one["error"][:17] for one in broken] == ["not a JSON object"] * 4
-    assert twice == {"error": "hour: is given more than once", "line": 5}
+    assert len(broken) == 4
+    assert_message("\n".join(one["error"] for one in broken))
+    assert (twice.keys(), twice["line"]) == ({"error", "line"}, 5)
+    assert_message(twice["error"], "hour")
     assert last["prediction"] == 1
 
 
@@ -129,12 +132,13 @@ def test_a_damaged_file_is_named(bundle, tmp_path, name, damage):
 
 
 @pytest.mark.parametrize(
-    ("carrier", "said"),
-    [("BB", "data is 'BB', not a list"), ([], "has no rows"), (["AA"] * 2, "has 2 rows, but")],
+    ("carrier", "code", "names"),
+    [("BB", "InvalidType", ["'BB'"]), ([], "NoRows", []), (["AA"] * 2, "LengthMismatch", [2])],
 )
-def test_a_column_of_another_shape_is_refused(bundle, carrier, said):
-    with pytest.raises(InvalidInputError, match=f"carrier: {said}"):
+def test_a_column_of_another_shape_is_refused(bundle, carrier, code, names):
+    with raises(InvalidInputError, "InvalidInput", "carrier", *names) as refused:
         Model(bundle.folder).predict({"distance": [1], "hour": [2], "carrier": carrier})
+    assert [(one.field, one.code) for one in refused.value.problems] == [("carrier", code)]
 
 
 @pytest.mark.parametrize("gap", [np.nan, pd.NA])
@@ -190,15 +194,19 @@ def test_a_registered_version_and_its_folder_give_the_same_bundle_and_its_size(p
     files = [file for file in (tmp_path / "late_trips_edge").rglob("*") if file.is_file()]
     assert told["model"] == "models:/late-trips/1"
     assert told["total_bytes"] == sum(file.stat().st_size for file in files)
-    assert "late_trips_edge: exists already" in sluice(tmp_path, *export, package.folder).stderr
+    assert_message(
+        sluice(tmp_path, *export, package.folder).stderr, "late_trips_edge", "[OutputExists]"
+    )
     again = sluice(tmp_path, *export, package.folder, "--to", "[b]/late_trips_edge")
-    assert again.stdout.startswith("[b]/late_trips_edge: edge bundle of ")
-    assert f"KiB model\n{told['digest']}\n" in again.stdout
+    assert told["digest"] in again.stdout.splitlines()
+    assert_message(
+        again.stdout, "[b]/late_trips_edge", "KiB", mask=[r"sha256:[0-9a-f]+", r"\d[\d,.]*"]
+    )
 
 
 @pytest.mark.parametrize(("name", "better"), [("7-days", "model_7_days"), ("json", "json")])
 def test_a_name_that_cannot_be_imported_is_refused(package, tmp_path, name, better):
-    with pytest.raises(ExportError, match=f"call it {better}_edge"):
+    with raises(ExportError, "InvalidBundleName", f"{better}_edge"):
         export_edge(package, tmp_path / name)
 
 
@@ -208,11 +216,11 @@ def test_a_package_without_a_compiled_model_is_refused_with_its_reason(tmp_path)
     reason = json.loads((tmp_path / "package" / COMPILED).read_text())["reason"]
     done = sluice(tmp_path, "package", "export", "--edge", "package", "--to", "out")
     assert done.returncode == 1
-    assert f"the package has no compiled model: {reason};" in done.stderr
+    assert_message(done.stderr, reason, "[NoCompiledModel]")
     assert not (tmp_path / "out").exists()
 
 
 def test_a_package_of_an_earlier_version_is_refused(package, tmp_path):
     files = {path: one for path, one in package.manifest.files.items() if path != COMPILED}
-    with pytest.raises(ExportError, match="made before Sluice compiled models"):
+    with raises(ExportError, "OutdatedPackage"):
         export_edge(ModelPackage(folder=package.folder, manifest=manifest_of(files)), tmp_path)

@@ -11,6 +11,7 @@ from sluice_components.notify.stage import (
     parse_run_result,
     post_webhook,
 )
+from support.messages import assert_message
 from support.servers.webhook import listener
 
 FAILED = {
@@ -23,21 +24,21 @@ FAILED = {
 def test_a_webhook_hears_how_the_run_ended(monkeypatch) -> None:
     with listener(204) as (address, heard):
         monkeypatch.setenv(WEBHOOK, address)
-        assert notify_plain("train-tumours", FAILED, event=True) == "webhook: HTTP 204"
+        assert_message(notify_plain("train-tumours", FAILED, event=True), "HTTP 204")
+    assert_message(heard[0].pop("text"), "train-tumours", "failed", "Task train failed.")
     assert heard == [
         {
             "pipeline": "train-tumours",
             "run": "run-7",
             "state": "FAILED",
             "message": "Task train failed.",
-            "text": "train-tumours: failed: Task train failed.",
         }
     ]
 
 
 def test_a_webhook_that_stumbles_is_tried_again() -> None:
     with listener(500, 200) as (address, heard):
-        assert post_webhook(address, parse_run_result("p", FAILED)) == "webhook: HTTP 200"
+        assert_message(post_webhook(address, parse_run_result("p", FAILED)), "HTTP 200")
     assert len(heard) == 2
 
 
@@ -45,8 +46,7 @@ def test_a_page_to_log_in_on_has_not_been_told() -> None:
     """`urllib` follows a redirection of a POST with a GET, and finds a page that is there."""
     with listener(302) as (address, _):
         said = post_webhook(address, parse_run_result("p", FAILED), pause_seconds=0)
-    assert "not delivered" in said
-    assert "302" in said
+    assert_message(said, 302)
 
 
 @pytest.mark.parametrize("address", ["http://127.0.0.1:1/s3cret", "file:///etc/s3cret", "s3cret:x"])
@@ -58,17 +58,14 @@ def test_a_webhook_that_is_broken_fails_nothing_and_stays_secret(address) -> Non
 
 def test_where_nobody_asked_nobody_is_told(monkeypatch) -> None:
     monkeypatch.delenv(WEBHOOK, raising=False)
-    assert (
-        notify_plain("p", {"state": "SUCCEEDED"}, event=False)
-        == "no webhook is set and no event is wanted"
-    )
+    assert_message(notify_plain("p", {"state": "SUCCEEDED"}, event=False))
 
 
 def test_an_event_says_whether_it_went_well() -> None:
     now = datetime(2026, 1, 2, tzinfo=UTC)
     well = build_event(RunResult(pipeline="p", run="r", state="SUCCEEDED"), "ml", now)
     assert (well["reason"], well["type"]) == ("TrainingSucceeded", "Normal")
-    assert well["note"] == "p: succeeded (r)"
+    assert_message(well["note"], "p", "succeeded", "r")
     long = build_event(
         RunResult(pipeline="p", run="r", state="FAILED", message="é" * 2000), "ml", now
     )

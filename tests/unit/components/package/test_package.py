@@ -16,6 +16,7 @@ from sluice_components.package.stage import package
 from sluice_package.package import ModelPackage
 from sluice_package.verify import verify
 from support.data.training_rows import trips
+from support.messages import assert_message, raises
 from support.models.package_making import RAW, made, trip_package, trip_project
 
 TESTS = Path(__file__).parents[3]
@@ -84,7 +85,9 @@ def test_free_texts_are_counted_and_not_kept(tmp_path):
     sealed = ModelPackage.open(tmp_path / "package")
     carrier = sealed.profile.columns["carrier"]
     assert (carrier.count, carrier.categories) == (600, {})
-    assert "| carrier | string | text |" in sealed.card
+    assert_message(
+        next(line for line in sealed.card.splitlines() if "| carrier |" in line), "string"
+    )
 
 
 def test_a_model_without_probabilities_is_profiled_without_confidence(tmp_path):
@@ -164,8 +167,7 @@ def test_the_card_has_no_empty_field(sealed):
     for line in card.splitlines():
         assert not line.rstrip().endswith(":"), line
         assert "|  |" not in line, line
-    for section in ("Model", "Use", "Inputs", "Training data", "Evaluation", "Groups", "Origin"):
-        assert f"\n## {section}\n" in card
+    assert_message("\n".join(line for line in card.splitlines() if line.startswith("## ")))
 
 
 def test_a_warning_of_the_fit_stands_on_the_card(tmp_path):
@@ -174,13 +176,17 @@ def test_a_warning_of_the_fit_stands_on_the_card(tmp_path):
         "parameters": {"max_iter": 1},
     }
     trip_package(tmp_path, trip_project(estimator=estimator))
-    assert "scikit-learn warned: lbfgs failed" in (tmp_path / "package/sluice/card.md").read_text()
+    card = (tmp_path / "package/sluice/card.md").read_text()
+    assert_message(
+        next(line for line in card.splitlines() if "lbfgs failed" in line),
+        mask=[r"(?<=lbfgs failed).*"],
+    )
 
 
 def test_a_folder_that_holds_something_is_refused(tmp_path):
     (tmp_path / "package").mkdir()
     (tmp_path / "package" / "notes.txt").write_text("mine")
-    with pytest.raises(ModelError, match="holds files already"):
+    with raises(ModelError, "OutputExists", "package"):
         trip_package(tmp_path)
 
 

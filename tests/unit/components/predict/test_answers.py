@@ -12,6 +12,7 @@ from sluice_package.contract import Contract, PredictionInterval
 from sluice_package.example_requests import DATATYPES
 from sluice_package.model_loader import UnusableModelError
 from sluice_package.schema import Column, ColumnType, Schema
+from support.messages import assert_message, raises
 from support.models.batches import HEADER, TWO_LOANS, answer, run_batch, seal_project
 from support.models.packages import LOAN_COLUMNS, LOAN_CONTRACT, amount_package, loan_model, loans
 from support.serving.process import Server, running
@@ -50,10 +51,7 @@ def test_each_row_gets_the_answer_or_the_refusal_of_a_real_model_server(tmp_path
 
 def test_a_row_names_all_its_faults_and_counts_once(tmp_path):
     written = answer(tmp_path, f"{TWO_LOANS}9,-1,30.5,north,1\n")
-    assert (
-        written["refusal_reason"][2]
-        == "amount: -1.0 is below the minimum 0; age: '30.5' is not an integer"
-    )
+    assert_message(written["refusal_reason"][2], "amount", "-1.0", 0, "age", "'30.5'")
     summary = run_batch(tmp_path).summary
     assert (summary.rows, summary.refused, summary.refused_columns) == (
         2,
@@ -68,7 +66,7 @@ def test_dates_reach_the_model_as_times(tmp_path):
     seal_project(tmp_path, month, Contract(input=since, target="amount"))
     written = answer(tmp_path, "id,since\n1,03/04/2025\n2,25/06/2025\n3,today\n")
     assert list(written["prediction"][:2]) == [4, 6]
-    assert written["refusal_reason"][2] == "since: 'today' is not a time"
+    assert_message(written["refusal_reason"][2], "since", "'today'")
 
 
 def test_a_regression_has_its_interval(tmp_path):
@@ -95,12 +93,13 @@ def test_rows_on_which_the_model_fails_cost_no_other_its_answer(tmp_path):
     assert list(written["confidence"][known.index]) == pytest.approx(
         model.predict_proba(known).max(axis=1)
     )
-    assert set(written["refusal_reason"].drop(known.index)) == {"the model raised ValueError"}
+    (reason,) = set(written["refusal_reason"].drop(known.index))
+    assert_message(reason, "ValueError")
 
 
 def test_a_model_that_answers_nothing_is_refused_at_once(tmp_path):
     seal_project(tmp_path, LogisticRegression().fit(pd.DataFrame({"other": [0, 1]}), [0, 1]))
-    with pytest.raises(UnusableModelError, match="answers no row"):
+    with raises(UnusableModelError, "PredictionFailed", mask=[r"\d+(\.\d+)+"]):
         answer(tmp_path, TWO_LOANS)
 
 
@@ -109,10 +108,9 @@ def test_personal_values_stand_in_no_reason_and_no_message(tmp_path):
     seal_project(
         tmp_path, contract=LOAN_CONTRACT.model_copy(update={"input": Schema(columns=columns)})
     )
-    assert (
-        answer(tmp_path, f"{HEADER}1,5,17,north,1\n")["refusal_reason"][0]
-        == "age: *** is below the minimum 18"
-    )
-    with pytest.raises(SourceError, match="2 fields") as raised:
+    reason = answer(tmp_path, f"{HEADER}1,5,17,north,1\n")["refusal_reason"][0]
+    assert "17" not in reason
+    assert_message(reason, "age", "***", 18)
+    with raises(SourceError, "FieldCountMismatch", 2) as raised:
         answer(tmp_path, f"{TWO_LOANS}Ann,5\n")
     assert "Ann" not in str(raised.value)

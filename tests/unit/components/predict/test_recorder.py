@@ -16,6 +16,7 @@ from sluice_package.contract import Contract
 from sluice_package.layout import VARIATION
 from support.ledger.postgres_server import postgres
 from support.ledger.service import service, token_of
+from support.messages import assert_message, raises
 from support.models.batches import HEADER, TWO_LOANS, answer, run_batch, seal_project
 from support.models.packages import LOAN_CONTRACT
 
@@ -76,9 +77,9 @@ def test_a_ledger_that_fails_costs_no_answer_and_is_said(tmp_path):
     (tmp_path / "ledger.db").write_text("no database" * 20)
     report = run_batch(tmp_path, ledger=sqlite_url(tmp_path / "ledger.db"), model=STABLE)
     assert (len(pd.read_parquet(tmp_path / "out.parquet")), report.recorded) == (2, False)
-    with pytest.raises(BatchError, match="is complete, but the monitor has not seen"):
+    with raises(BatchError, "BatchNotRecorded", "out.parquet"):
         report.require_success()
-    assert "no ledger is known" in run_batch(tmp_path, model=STABLE).warnings[0]
+    assert_message(run_batch(tmp_path, model=STABLE).warnings[0])
 
 
 def shadowed(folder, percent):
@@ -109,10 +110,10 @@ def test_a_candidate_in_the_shadow_gets_pairs_and_no_answer_that_users_saw(tmp_p
 def test_a_candidate_that_fails_costs_no_answer_and_gains_no_evidence(tmp_path):
     (tmp_path / "in.csv").write_text(TWO_LOANS)
     asked = {"ledger": sqlite_url(tmp_path / "ledger.db"), "model": shadowed(tmp_path, 100)}
-    assert "shadow was not tried" in run_batch(tmp_path, **asked).warnings[0]
+    assert_message(run_batch(tmp_path, **asked).warnings[0])
     stricter = LOAN_CONTRACT.model_dump()
     stricter["input"]["columns"][0]["nullable"] = False
     seal_project(tmp_path / "next", contract=Contract.model_validate(stricter))
     report = run_batch(tmp_path, **asked)
     assert (report.recorded, report.mirrored) == (True, 0)
-    assert "refuses rows that stable answers: amount" in report.warnings[0]
+    assert_message(report.warnings[0], "amount")

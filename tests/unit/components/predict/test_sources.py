@@ -17,6 +17,7 @@ from sluice_components.table.format import TableFormat
 from sluice_components.table.settle import count_evidence
 from sluice_package.schema import ColumnType
 from support.data.workbooks import workbook
+from support.messages import assert_message, raises
 from support.models.batches import HEADER, TWO_LOANS, answer, run_batch, seal_project
 from support.models.packages import LOAN_CONTRACT, loan_model, loans
 
@@ -116,7 +117,7 @@ def test_the_last_row_says_what_the_first_one_means(tmp_path):
     text = HEADER + '1,"4,321",30,north,1\n' * 60
     assert answer(tmp_path, text + '2,"0,5",30,north,1\n')["confidence"][0] == confidence_of(4.321)
     assert answer(tmp_path, text + "2,0.5,30,north,1\n")["confidence"][0] == confidence_of(4321)
-    assert answer(tmp_path, text)["refusal_reason"][0] == "amount: '4,321' is not a number"
+    assert_message(answer(tmp_path, text)["refusal_reason"][0], "amount", "'4,321'")
     assert 'thousands: ","' in run_batch(tmp_path).warnings[0]
 
 
@@ -167,36 +168,37 @@ def test_inputs_that_the_source_lacks_are_joined_as_in_training(tmp_path):
     seal_project(tmp_path, joins=[join])
     text = "id,amount,region,member\nb,5,north,1\n,5,north,1\nc,5,north,1\n"
     assert answer(tmp_path, TWO_LOANS)["prediction"].notna().all()
-    with pytest.raises(SourceError, match=r"lacks age, which training joined from people\.csv"):
+    with raises(SourceError, "FileNotFound", "age", "people.csv"):
         answer(tmp_path, text)
     (tmp_path / "people.csv").write_text("id,years\n,50\na,20\nb,70\n")
     written = answer(tmp_path, text, keep=["amount"])
     assert written["confidence"][0] == confidence_of(5, age=70)
-    assert written["refusal_reason"][1:].str.startswith("age: is missing").all()
+    (reason,) = set(written["refusal_reason"][1:])
+    assert_message(reason, "age")
     (tmp_path / "people.csv").write_text("id,years\nb,20\nb,70\n")
-    with pytest.raises(JoinError, match="more than one row"):
+    with raises(JoinError, "DuplicateJoinKey", "people.csv", "id"):
         answer(tmp_path, text)
 
 
 @pytest.mark.parametrize(
-    ("text", "message"),
+    ("text", "code", "names"),
     [
-        ("", "the file is empty"),
-        (HEADER, "has no rows, so .* was not written"),
-        (HEADER.strip(), "has no rows"),
-        (f"{HEADER},,,,\n,,,,\n", "has only empty rows"),
-        (TWO_LOANS.replace("age", "AGE"), "did you mean 'AGE'"),
-        ("[]", "has no rows"),
-        (TWO_LOANS.replace("age", "aeg"), "no column 'age'; did you mean 'aeg'"),
-        ('{"age": 3}', "no column 'amount', which the model needs"),
-        (HEADER + "1,5,30,north,1\n" * 90 + "2,5", r"in\.csv:92: this line has 2 fields"),
-        ('[{"age": 3}, {"age": 4}', "record 3 of the list"),
+        ("", "EmptyFile", []),
+        (HEADER, "NoRows", ["out.parquet"]),
+        (HEADER.strip(), "NoRows", []),
+        (f"{HEADER},,,,\n,,,,\n", "NoRows", []),
+        (TWO_LOANS.replace("age", "AGE"), "UnknownColumn", ["'AGE'"]),
+        ("[]", "NoRows", []),
+        (TWO_LOANS.replace("age", "aeg"), "UnknownColumn", ["'age'", "'aeg'"]),
+        ('{"age": 3}', "UnknownColumn", ["'amount'"]),
+        (HEADER + "1,5,30,north,1\n" * 90 + "2,5", "FieldCountMismatch", ["in.csv:92", 2]),
+        ('[{"age": 3}, {"age": 4}', "InvalidRecord", [3]),
     ],
-    ids=lambda value: value[-20:],
+    ids=lambda value: value[-20:] if isinstance(value, str) else None,
 )
-def test_an_empty_or_broken_source_leaves_the_target_as_it_was(tmp_path, text, message):
+def test_an_empty_or_broken_source_leaves_the_target_as_it_was(tmp_path, text, code, names):
     (tmp_path / "out.parquet").write_text("yesterday")
-    with pytest.raises(SourceError, match=message):
+    with raises(SourceError, code, *names):
         answer(tmp_path, text)
     assert (tmp_path / "out.parquet").read_text() == "yesterday"
 
@@ -204,7 +206,7 @@ def test_an_empty_or_broken_source_leaves_the_target_as_it_was(tmp_path, text, m
 def test_a_file_without_rows_among_others_is_named(tmp_path):
     write_folder(loans(40), tmp_path / "days")
     (warning,) = run_batch(tmp_path, "days").warnings
-    assert "2.csv: has no rows" in warning
+    assert_message(warning, "2.csv")
 
 
 def test_a_sheet_that_is_left_out_is_named(tmp_path):
@@ -228,9 +230,10 @@ def test_a_category_that_training_has_not_seen_is_named_unless_personal(tmp_path
     inputs = LOAN_CONTRACT.input.model_copy(update={"columns": columns})
     seal_project(tmp_path, contract=LOAN_CONTRACT.model_copy(update={"input": inputs}))
     (tmp_path / "in.csv").write_text(TWO_LOANS.replace("north", "no\u0308rth"), encoding="utf-8")
-    said = [warning.partition(";")[0] for warning in run_batch(tmp_path).warnings]
-    named = r"region: 1 of 2 answers are for a category that training has not seen ('no\u0308rth')"
-    assert said == ([] if personal else [named])
+    warnings = run_batch(tmp_path).warnings
+    assert len(warnings) == (0 if personal else 1)
+    for warning in warnings:
+        assert_message(warning, "region", 1, 2, r"'no\u0308rth'")
 
 
 def test_error_cells_of_a_workbook_are_counted(tmp_path):
@@ -238,4 +241,4 @@ def test_error_cells_of_a_workbook_are_counted(tmp_path):
     rows = [line.split(",") for line in TWO_LOANS.splitlines()]
     (tmp_path / "in.xlsx").write_bytes(workbook(rows, broken))
     (warning,) = run_batch(tmp_path, "in.xlsx").warnings
-    assert "are read as missing, and the workbook has 1;" in warning
+    assert_message(warning, 1)

@@ -13,6 +13,7 @@ from sluice_components.predict.job import Locations
 from sluice_components.predict.stage import predict
 from support.file_size_limit import limit_file_size
 from support.ledger.postgres_server import postgres
+from support.messages import assert_message, raises
 from support.models.batches import HEADER, TWO_LOANS, answer, build_job, run_batch
 from support.models.packages import loans
 from support.servers.object_store import object_store
@@ -69,7 +70,7 @@ def test_a_disk_that_takes_no_more_is_named_and_leaves_the_file_as_it_was(tmp_pa
 def test_a_database_file_that_filled_the_disk_gives_the_room_back(tmp_path):
     (tmp_path / "in.csv").write_text(HEADER + f"{'x' * 2000},5,30,north,1\n" * 3000)
     job = build_job(tmp_path, write="shop.db", table="answers")
-    with pytest.raises(OutputError, match="room on the disk"), limit_file_size(1_000_000):
+    with raises(OutputError, "WriteFailed", "answers"), limit_file_size(1_000_000):
         predict(job, Locations())
     assert [path.stat().st_size for path in tmp_path.glob("shop*")] == [0]
 
@@ -92,7 +93,7 @@ def test_of_two_batches_at_once_the_second_is_refused(tmp_path, server, table):
             refused.append(pytest.raises(OutputError, predict, job, Locations()))  # noqa: RUF061
 
     predict(job, Locations(), run_second)
-    assert refused[0].match("another batch is writing it")
+    assert refused[0].value.code == "OutputLocked"
     assert (
         len(select(job.target, "select * from answers") if table else pd.read_csv(job.target)) == 2
     )
@@ -110,16 +111,16 @@ def test_of_two_batches_at_once_the_second_is_refused(tmp_path, server, table):
 )
 def test_the_target_is_no_part_of_what_is_read(tmp_path, read, write):
     (tmp_path / "link.csv").symlink_to("in.csv")
-    with pytest.raises(OutputError, match="what the batch reads"):
+    with raises(OutputError, "OutputOverlapsSource"):
         run_batch(tmp_path, read, write)
 
 
 def test_no_column_of_the_source_is_taken_for_an_answer(tmp_path):
     text = TWO_LOANS.replace("id", "Prediction")
-    with pytest.raises(OutputError, match=r"'Prediction'.*--prefix new_"):
+    with raises(OutputError, "OutputColumnConflict", "'Prediction'", "--prefix new_"):
         answer(tmp_path, text)
     assert {"Prediction", "new_prediction"} < set(answer(tmp_path, text, prefix="new_"))
-    with pytest.raises(SourceError, match="'regoin', which --keep names"):
+    with raises(SourceError, "UnknownColumn", "'regoin'", "--keep"):
         answer(tmp_path, text, keep=["regoin"])
 
 
@@ -128,7 +129,7 @@ def test_formulas_stay_text_in_csv_and_that_is_said(tmp_path):
     (tmp_path / "in.csv").write_text(HEADER + "".join(f"{one},5,30,north,1\n" for one in ids))
     (warning,) = run_batch(tmp_path, "in.csv", "out.csv").warnings
     assert list(pd.read_csv(tmp_path / "out.csv")["id"]) == ["'=1+1", *ids[1:]]
-    assert warning.startswith("id: 1 cells")
+    assert_message(warning, "id", 1)
 
 
 def test_cells_of_any_type_reach_every_target(tmp_path, database):
@@ -150,10 +151,12 @@ def test_a_table_is_replaced_as_a_whole_and_only_if_it_is_one_of_answers(tmp_pat
     (tmp_path / "in.csv").write_text(f"{HEADER}9,5,30,north,1\n")
     with pytest.raises(KeyboardInterrupt):
         predict(build_job(tmp_path, write=database, table="answers"), Locations(), interrupt)
-    with pytest.raises(OutputError, match="exists with other columns"):
+    with pytest.raises(OutputError) as refused:
         run_batch(tmp_path, "in.csv", database, table="answers", keep=["id"])
-    with pytest.raises(OutputError, match="what the batch reads"):
+    assert refused.value.code == "TableSchemaMismatch"
+    with pytest.raises(OutputError) as refused:
         run_batch(tmp_path, database, database, table="answers", source={"query": "answers"})
+    assert refused.value.code == "OutputOverlapsSource"
     run_batch(tmp_path, database, database, table="again", source={"query": "answers"}, keep=["id"])
     assert select(database, "select id, prediction from again") == [("007", 1), ("008", 0)]
 

@@ -26,6 +26,7 @@ from sluice_components.serving_report import ServingReport
 from sluice_package.digest import content_paths, sha256_of_file
 from sluice_package.manifest import manifest_of
 from sluice_package.verify import verify
+from support.messages import assert_message, raises
 from support.models.package_making import trip_package, trip_project
 
 
@@ -177,32 +178,37 @@ def test_without_a_signature_it_is_refused(trips, shelf, tmp_path):
     described = yaml.safe_load((trips / "MLmodel").read_text())
     del described["signature"]
     (tmp_path / "package" / "MLmodel").write_text(yaml.safe_dump(described))
-    with pytest.raises(RegistrationError, match="MLmodel has no signature"):
+    with raises(RegistrationError, "MissingSignature", "MLmodel"):
         register(resealed(tmp_path / "package"), shelf)
 
 
 def test_without_a_profile_it_is_refused(trips, shelf, tmp_path):
     bare = without(trips, tmp_path / "package", "sluice/profile.json")
-    with pytest.raises(RegistrationError, match=r"sluice/profile\.json is missing"):
+    with raises(RegistrationError, "MissingPackageFile", "sluice/profile.json"):
         register(bare, shelf)
 
 
 def test_without_a_card_it_is_refused(trips, shelf, tmp_path):
     bare = without(trips, tmp_path / "package", "sluice/card.md")
-    with pytest.raises(RegistrationError, match=r"sluice/card\.md is missing"):
+    with raises(RegistrationError, "MissingPackageFile", "sluice/card.md"):
         register(bare, shelf)
 
 
 def test_without_findings_it_is_refused(trips, shelf, tmp_path):
     bare = without(trips, tmp_path / "package", "sluice/metrics.json")
-    with pytest.raises(RegistrationError, match=r"sluice/metrics\.json is missing"):
+    with raises(RegistrationError, "MissingPackageFile", "sluice/metrics.json"):
         register(bare, shelf)
 
 
 def test_a_failed_rule_is_refused_by_name_and_leaves_a_run_that_says_so(shelf, tmp_path):
     strict = trip_project(acceptance=[{"metric": "brier", "maximum": 0.01}])
     trip_package(tmp_path, strict)
-    with pytest.raises(AcceptanceError, match=r"brier <= 0\.01: 0\.\d+ is above 0\.01"):
+    with raises(
+        AcceptanceError,
+        "AcceptanceFailed",
+        "brier <= 0.01",
+        mask=[r"0\.(?!01\b)\d+"],
+    ):
         register(tmp_path / "package", shelf)
     client = connect(shelf.tracking_uri)
     experiment = client.get_experiment_by_name(shelf.name).experiment_id
@@ -215,12 +221,12 @@ def test_a_changed_package_is_refused_with_the_file(trips, shelf, tmp_path):
     shutil.copytree(trips, tmp_path / "package")
     with (tmp_path / "package" / "model.pkl").open("ab") as file:
         file.write(b"!")
-    with pytest.raises(RegistrationError, match=r"model\.pkl: content differs"):
+    with raises(RegistrationError, "ContentMismatch", "model.pkl", mask=[r"\b[0-9a-f]{12}\b"]):
         register(tmp_path / "package", shelf)
 
 
 def test_a_folder_that_is_no_package_is_refused(shelf, tmp_path):
-    with pytest.raises(RegistrationError, match="not registered"):
+    with raises(RegistrationError, "NotAPackage"):
         register(tmp_path, shelf)
 
 
@@ -240,13 +246,13 @@ def test_the_crowned_version_is_the_champion(trips, shelf):
 
 def test_a_file_that_is_no_registry_is_told_at_once(tmp_path):
     (tmp_path / "mlflow.db").write_text("my notes, and more of them than a header is long")
-    with pytest.raises(RegistrationError, match=r"mlflow\.db: .*file is not a database"):
+    with raises(RegistrationError, "InvalidRegistry", "mlflow.db", "file is not a database"):
         connect(f"sqlite:///{tmp_path / 'mlflow.db'}")
 
 
 def test_a_place_where_no_registry_can_be_made_is_told_at_once(tmp_path):
     (tmp_path / "occupied").write_text("a file, not a folder")
-    with pytest.raises(RegistrationError, match="give another place"):
+    with raises(RegistrationError, "InvalidRegistry", "occupied"):
         connect(f"sqlite:///{tmp_path / 'occupied' / 'mlflow.db'}")
 
 
@@ -290,7 +296,8 @@ def test_a_deployed_model_keeps_its_version_at_another_commit(trips, shelf, tmp_
 def test_the_summary_of_rows_counts_reviewed_ones_apart_and_names_nobody():
     reviewed = {"by": {"ann": 7, "bob": 3}, "left_out": {"held out": 2}}
     said = summarize_rows({"training_rows": 1010, "holdout_rows": 200, "reviewed": reviewed})
-    assert said == "1,000 for training, 200 held out, 10 reviewed rows added, 2 left out"
+    assert {"ann", "bob"}.isdisjoint(said.replace(",", " ").split())
+    assert_message(said, "1,000", 200, 10, 2)
 
 
 def measured(folder: Path, milliseconds: float) -> ServingReport:
@@ -303,7 +310,7 @@ def measured(folder: Path, milliseconds: float) -> ServingReport:
 def test_each_serving_test_of_a_known_package_is_recorded_and_decides_anew(trips, shelf):
     client, first = connect(shelf.tracking_uri), register(trips, shelf, None, measured(trips, 3))
     assert register(trips, shelf, None, measured(trips, 4)) == first
-    with pytest.raises(AcceptanceError, match="latency_p99_ms <= 10: 12 is above 10"):
+    with raises(AcceptanceError, "ServingTestFailed", "latency_p99_ms <= 10", 12):
         register(trips, replace(shelf, alias="other"), None, measured(trips, 12))
 
     assert version_by_alias(client, shelf.name, "other") is None
@@ -318,5 +325,5 @@ def test_each_serving_test_of_a_known_package_is_recorded_and_decides_anew(trips
 def test_a_package_that_asks_for_a_serving_test_needs_its_own_report(trips, shelf, tmp_path):
     trip_package(tmp_path, trip_project(serving_test={}))
     for report in (None, measured(trips, 3)):
-        with pytest.raises(RegistrationError, match="this package was not tested"):
+        with raises(RegistrationError, "MissingServingTest", "serving_test"):
             register(tmp_path / "package", shelf, None, report)

@@ -18,6 +18,7 @@ from sluice_package.package import ModelPackage
 from sluice_pipelines.child_processes import find_descendants
 from support.data.training_rows import trips
 from support.eventually import eventually
+from support.messages import assert_message, raises
 from support.models.package_making import trip_package, trip_project
 
 RAISES, DIFFERS, IS_SLOW, HANGS = 1, 2, 3, 4
@@ -65,13 +66,12 @@ def test_rows_with_gaps_are_answered_as_in_training_also_from_a_short_holdout(me
     assert rows["distance"].isna().any()
     report = measure(rows, rows_per_request=50)
     assert report.refusals == ()
-    assert report.title == "serving test (original model, 20 requests of 50 rows, 20 a second)"
+    assert_message(report.title, "original", 20, 50)
 
 
 def test_errors_and_wrong_answers_are_counted_apart_and_refused_without_a_rule(measure):
     (refusal,) = measure(trips(4).assign(hour=[RAISES, DIFFERS, DIFFERS, 12])).refusals
-    assert "request_error_rate <= 0: 0.25 is above 0 (5 failed, first: HTTP 500 " in refusal
-    assert refusal.endswith("than the trained model in 10 of them")
+    assert_message(refusal, "request_error_rate <= 0", "0.25", 5, "HTTP 500", 10)
 
 
 def test_a_stated_share_of_errors_is_allowed(measure):
@@ -83,12 +83,14 @@ def test_a_stated_share_of_errors_is_allowed(measure):
 def test_the_queue_before_a_server_that_cannot_keep_up_counts_as_latency(measure):
     report = measure(trips(1).assign(hour=IS_SLOW), {"metric": "latency_p95_ms", "maximum": 500})
     assert report.metrics["latency_p95_ms"] > 900  # 19 answers of 100 ms, all due within a second
-    assert report.refusals[0].endswith(" is above 500")
+    (rule,) = (one for one in report.acceptance if one.rule == "latency_p95_ms <= 500")
+    assert rule.reason in report.refusals[0]
+    assert_message(rule.reason, 500, mask=[r"\b(?!500\b)\d[\d,.]{2,}"])
 
 
 def test_a_request_without_an_answer_is_an_error_and_as_slow_as_the_timeout(measure):
     report = measure(trips(1).assign(hour=HANGS), requests_per_second=1, timeout="1s")
-    assert "first: no answer within 1 s" in report.refusals[0]
+    assert_message(report.refusals[0], "1 s")
     assert report.metrics["latency_p50_ms"] == 1000
 
 
@@ -102,14 +104,15 @@ def test_the_message_of_the_server_is_not_quoted_where_a_column_is_personal(pack
         build_report(one, cases, [answer], ServingDemands(), "onnx").refusals[0]
         for one in (package, make_package(tmp_path, schema=columns))
     )
-    assert plain.endswith("HTTP 422 hour: row 0: 77)")
-    assert hidden.endswith("HTTP 422)")
+    assert "77" not in hidden
+    assert_message(plain, "HTTP 422", "hour: row 0: 77")
+    assert_message(hidden, "HTTP 422")
 
 
 def test_a_refused_package_is_told_with_its_reason_and_leaves_no_process(package, tmp_path):
     before = find_descendants(os.getpid())
     with (
-        pytest.raises(ModelServerError, match=r"refuses the package: .*no manifest\.json"),
+        raises(ModelServerError, "ModelLoadFailed", "manifest.json"),
         serve_package(replace(package, folder=tmp_path)),
     ):
         pass
@@ -117,13 +120,16 @@ def test_a_refused_package_is_told_with_its_reason_and_leaves_no_process(package
 
 
 @pytest.mark.parametrize(
-    ("python", "said"),
-    [("/no/python", "is not installed there"), (sys.executable, "exited with 1 .*'mlserver'")],
+    ("python", "code", "name"),
+    [
+        ("/no/python", "ServingRuntimeNotInstalled", "/no/python"),
+        (sys.executable, "ModelServerStartFailed", "'mlserver'"),
+    ],
     ids=["absent", "without-runtime"],
 )
-def test_a_missing_runtime_is_named(package, monkeypatch, python, said):
+def test_a_missing_runtime_is_named(package, monkeypatch, python, code, name):
     monkeypatch.setenv("SLUICE_SERVING_PYTHON", python)
-    with pytest.raises(ModelServerError, match=said), serve_package(package):
+    with raises(ModelServerError, code, name, mask=[r"\S*/python[\d.]*"]), serve_package(package):
         pass
 
 

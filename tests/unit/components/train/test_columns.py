@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import numpy as np
 import pandas as pd
 import pytest
+from pydantic import ValidationError
 from sluice_components.errors import TrainingError
 from sluice_components.model_inputs import select_inputs
 from sluice_components.project.config import Estimator, Features, Scaling, Unseen
@@ -17,6 +18,7 @@ from sluice_package.contract import Contract
 from sluice_package.example_requests import DATATYPES
 from sluice_package.schema import Column, ColumnType, Schema
 from support.data.training_rows import TARGET, estimator, fitted
+from support.messages import assert_message, raises
 
 SERVING = Path(__file__).parents[4] / "serving" / "src"
 TREES = estimator("ensemble.HistGradientBoostingClassifier", max_iter=5)
@@ -170,13 +172,16 @@ def test_numbers_are_scaled_as_the_project_says(scaling, span):
 
 
 def test_a_text_without_words_is_refused_by_name():
-    with pytest.raises(TrainingError, match="text 'note' has no words"):
+    with raises(TrainingError, "EmptyVocabulary", "'note'"):
         fitted(visits().assign(note="- 1"), features=Features(text=("note",)))
 
 
 def test_unseen_categories_cannot_be_refused_and_have_a_mean():
-    with pytest.raises(ValueError, match="`many` has a mean for unseen categories"):
+    with pytest.raises(ValidationError) as refused:
         Features(categorical=("zip",), many=50, unseen=Unseen.REFUSE)
+    (cause,) = (one["ctx"]["error"] for one in refused.value.errors())
+    assert cause.code == "ConflictingFields"
+    assert_message(cause, "`many`")
 
 
 def test_more_words_than_a_dense_row_should_have_stay_sparse():

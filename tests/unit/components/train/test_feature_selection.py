@@ -1,10 +1,10 @@
 """Training drops the columns that do not help, and says why; package and comparison follow."""
 
 import pickle
+from html import escape
 
 import numpy as np
 import pandas as pd
-import pytest
 from sluice_components.dataset import write_frame
 from sluice_components.errors import TrainingError
 from sluice_components.evaluate.stage import evaluate_plain
@@ -16,8 +16,10 @@ from sluice_components.train.stage import drop_features, train_plain
 from sluice_package.package import ModelPackage
 from sluice_pipelines.train import build_arguments
 from support.data.training_rows import TARGET, estimator, trips
+from support.messages import assert_message, raises
 from support.models.package_making import RAW, trip_project
 
+SCORE = r"[-+]?\d+(\.\d+)?(e-\d+)?"
 LINEAR = estimator(max_iter=300)
 NUMBERS = ("distance", "miles", "hour", "noise", "empty")
 CATEGORIES = ("carrier", "airline", "country", "side")
@@ -53,14 +55,12 @@ def test_constants_copies_and_noise_are_dropped_each_with_its_reason():
     reasons, left = choose(frame, wanted)
 
     assert left == ("distance", "hour", "carrier")
-    assert reasons["empty"] == "it has no value in any of 1,500 training rows"
-    assert reasons["country"] == "it has the same value in all 1,500 training rows"
-    assert reasons["miles"] == "it tells the same as 'distance' in all 1,500 training rows"
-    assert reasons["airline"] == "it tells the same as 'carrier' in all 1,500 training rows"
-    assert "no more than chance" in reasons["noise"]
-    assert "no more than chance" in reasons["side"]
-    assert "no more than chance" in reasons["code"]
-    assert "worse without it" in reasons["hour"]
+    assert_message(reasons["empty"], "1,500")
+    assert_message(reasons["country"], "1,500")
+    assert_message(reasons["miles"], "'distance'", "1,500")
+    assert_message(reasons["airline"], "'carrier'", "1,500")
+    for name in ("noise", "side", "code", "hour"):
+        assert_message(reasons[name], mask=[SCORE])
 
 
 def test_columns_that_only_look_alike_are_no_copies():
@@ -138,22 +138,22 @@ def test_what_the_own_function_needs_is_kept():
     reasons, left = choose(wide_trips(), wanted)
 
     assert left == ("hour", "noise", "distance")
-    assert reasons["noise"] == "my_features.add needs it"
+    assert_message(reasons["noise"], "my_features.add")
 
 
 def test_few_rows_prove_nothing():
     reasons, left = choose(wide_trips(80), Features(numeric=("hour", "noise"), select=True))
 
     assert left == ("hour", "noise")
-    assert reasons["noise"] == "80 training rows are too few to tell whether it helps"
+    assert_message(reasons["noise"], 80)
 
     rare = wide_trips().assign(late=lambda rows: (rows.index < 20).astype(int))
     reasons, _ = choose(rare, Features(numeric=("hour", "noise"), select=True))
-    assert reasons["noise"].startswith("20 training rows outside of the largest class are too few")
+    assert_message(reasons["noise"], 20)
 
 
 def test_a_project_of_useless_columns_is_refused():
-    with pytest.raises(TrainingError, match=r"none of the 2 features helps to predict 'late' \("):
+    with raises(TrainingError, "NoUsefulFeatures", 2, "'late'", mask=[SCORE]):
         choose(wide_trips(), Features(numeric=("noise", "empty"), select=True))
 
 
@@ -187,7 +187,9 @@ def test_a_dropped_column_is_neither_asked_for_nor_in_the_way_of_a_comparison(tm
     assert [column.name for column in package.contract.input.columns] == kept
     assert {one.feature for one in found.importances} == set(kept)
     assert found.champion.standing is ChampionResult.NOT_WORSE
-    assert "did not help in training: `miles`, `noise`" in package.card
-    assert "it tells the same as" in (tmp_path / "2" / "report").read_text()
+    assert_message(next(line for line in package.card.splitlines() if "`miles`" in line), "`noise`")
+    (copy,) = (one.reason for one in found.selection.columns if one.column == "miles")
+    assert escape(copy) in (tmp_path / "2" / "report").read_text()
+    assert_message(copy, "'distance'")
     model = pickle.loads((tmp_path / "2" / "model").read_bytes())
     assert list(model.feature_names_in_) == kept

@@ -7,6 +7,7 @@ from sluice_components.errors import ProjectError
 from sluice_components.model_inputs import select_inputs
 from sluice_components.project.config import Estimator, Features
 from support.data.training_rows import FEATURES, TARGET, fitted, trips
+from support.messages import raises
 
 FAST = {"n_estimators": 5, "n_jobs": 1}
 
@@ -45,5 +46,5 @@ def test_a_model_states_the_library_that_it_needs():
 
 
 def test_what_is_no_estimator_is_refused_by_name():
-    with pytest.raises(ProjectError, match=r"pandas\.DataFrame has no method `fit`"):
+    with raises(ProjectError, "NotAnEstimator", "pandas.DataFrame", "`fit`"):
         fitted(trips(), Estimator(class_="pandas.DataFrame"), FEATURES)

@@ -17,6 +17,7 @@ from sluice_package.schema import Column
 from sluice_package.verify import verify
 from support.data.project_texts import changed, write_project
 from support.data.training_rows import FEATURES, estimator, fitted, trips
+from support.messages import raises
 from support.models.package_making import trip_package, trip_project
 
 TEXT = """\
@@ -60,29 +61,40 @@ def test_a_model_brings_its_function_and_gives_requests_the_same_columns(learner
 
 
 @pytest.mark.parametrize(
-    ("body", "message"),
+    ("body", "code", "names"),
     [
-        ("return frame[['speed']]", "my_features.py:2: KeyError: .*speed"),
-        ("return frame['hour']", r"my_features.py:1: add_speed must return a table"),
-        ("return frame", "gives no further column"),
-        ("return frame.assign(hour=0)", "my_features.py:1: add_speed changes 'hour'"),
+        ("return frame[['speed']]", "FunctionFailed", ["my_features.py:2", "KeyError", "speed"]),
+        ("return frame['hour']", "FunctionFailed", ["my_features.py:1", "add_speed"]),
+        ("return frame", "FunctionFailed", ["add_speed"]),
+        (
+            "return frame.assign(hour=0)",
+            "FunctionFailed",
+            ["my_features.py:1", "add_speed", "'hour'"],
+        ),
         (
             "return frame.assign(late=frame['hour'] - frame['hour'].mean())",
-            "'late' is another value when fewer rows are asked about",
+            "RowDependentFunction",
+            ["'late'"],
         ),
         (
             "return frame.assign(late=frame['hour'] > frame['hour'].median())",
-            "'late' is another value when fewer rows are asked about",
+            "RowDependentFunction",
+            ["'late'"],
         ),
         (
             "return frame.assign(**{name: 1 for name in frame['carrier'].unique()})",
-            "gives the columns .., and gave .., .., .. in training",
+            "FunctionFailed",
+            ["AA", "BB", "CC"],
         ),
-        ("import nowhere", "my_features.py:2: ModuleNotFoundError: No module named 'nowhere'"),
+        (
+            "import nowhere",
+            "FunctionFailed",
+            ["my_features.py:2", "ModuleNotFoundError: No module named 'nowhere'"],
+        ),
     ],
 )
-def test_what_is_wrong_with_a_function_is_told_with_file_and_line(body, message):
-    with pytest.raises(TrainingError, match=rf"^features\.function: .*{message}"):
+def test_what_is_wrong_with_a_function_is_told_with_file_and_line(body, code, names):
+    with raises(TrainingError, code, "features.function", *names):
         fitted(trips(), features=own(f"def add_speed(frame):\n    {body}\n"))
 
 
@@ -96,7 +108,7 @@ def test_sums_may_be_rounded_otherwise_for_a_single_row():
 def test_a_function_that_its_decorator_hides_is_refused():
     text = "def hide(one):\n    return lambda frame: one(frame)\n@hide\ndef add_speed(frame): ..."
 
-    with pytest.raises(TrainingError, match=r"my_features.py: a decorator hides add_speed"):
+    with raises(TrainingError, "FunctionHiddenByDecorator", "my_features.py", "add_speed"):
         fitted(trips(), features=own(text))
 
 
@@ -104,31 +116,36 @@ def test_errors_of_a_function_show_no_value_of_a_personal_column():
     frame = mark_personal(trips(), [Column(name="distance", type="float", personal=True)])
     text = "def add_speed(frame):\n    return {}[frame['distance'].max()]\n"
 
-    with pytest.raises(TrainingError, match=r"my_features.py:2: KeyError; its text is not shown"):
+    with raises(TrainingError, "FunctionFailed", "my_features.py:2", "KeyError") as refused:
         fitted(frame, features=own(text))
+    assert str(frame["distance"].max()) not in str(refused.value)
 
 
 @pytest.mark.parametrize(
-    ("text", "message"),
+    ("text", "code", "names"),
     [
-        (None, "features.function: there is no my_features.py beside the project file"),
-        ("def add_sped(frame): ...", "no function 'add_speed'; did you mean 'add_sped'?"),
-        ("x = 1\ndef add_speed(frame: ...", "my_features.py:2: "),
-        ("import nowhere\ndef add_speed(frame): ...", "my_features.py:1: there is no module 'no"),
-        ("import raw\ndef add_speed(frame): ...", "my_features.py:1: raw does not travel with"),
-        ("def add_speed(frame):\n    import raw", "my_features.py:2: raw does not travel with"),
+        (None, "FileNotFound", ["my_features.py"]),
+        ("def add_sped(frame): ...", "UnknownFunction", ["'add_speed'", "'add_sped'"]),
+        ("x = 1\ndef add_speed(frame: ...", "InvalidSyntax", ["my_features.py:2"]),
+        (
+            "import nowhere\ndef add_speed(frame): ...",
+            "MissingModule",
+            ["my_features.py:1", "nowhere"],
+        ),
+        ("import raw\ndef add_speed(frame): ...", "LocalImport", ["my_features.py:1", "raw"]),
+        ("def add_speed(frame):\n    import raw", "LocalImport", ["my_features.py:2", "raw"]),
     ],
 )
-def test_a_module_is_looked_at_before_any_data_is_read(tmp_path, text, message):
+def test_a_module_is_looked_at_before_any_data_is_read(tmp_path, text, code, names):
     (tmp_path / "raw.py").write_text("")
     if text is not None:
         (tmp_path / "my_features.py").write_text(text)
     asked = changed(("[plan]}", "[plan], function: my_features.add_speed}"))
 
-    with pytest.raises(ProjectError) as wrong:
+    with raises(ProjectError, "InvalidProject", "features.function", *names) as wrong:
         load_project(write_project(tmp_path, asked))
 
-    assert message in str(wrong.value)
+    assert [one.code for one in wrong.value.problems] == [code]
 
 
 def test_the_source_travels_with_the_project(tmp_path):

@@ -10,6 +10,7 @@ from sluice_components.dataset import write_frame
 from sluice_components.errors import TrainingError
 from sluice_components.train.prediction_interval import choose_calibration_rows, find_margin
 from sluice_components.train.stage import train_plain
+from support.messages import raises
 
 
 @pytest.mark.parametrize("coverage", [0.5, 0.9, 0.95])
@@ -77,5 +78,5 @@ def test_rows_of_one_owner_calibrate_together():
 
 
 def test_too_few_rows_for_a_coverage_are_refused_with_the_way_out():
-    with pytest.raises(TrainingError, match=r"40 are too few .* hold 0\.99 .* `target\.interval`"):
+    with raises(TrainingError, "TooFewRows", 40, "0.99", "target.interval"):
         choose_calibration_rows(pd.DataFrame({"y": range(40)}), 0.99)

@@ -9,6 +9,7 @@ from sluice_components.errors import ProjectError, SourceError, TargetError, Tra
 from sluice_components.project.config import as_parameter
 from sluice_components.train.stage import train_plain
 from support.data.training_rows import FEATURES, TARGET, estimator, fitted, trips
+from support.messages import raises
 
 FOREST = estimator("ensemble.RandomForestClassifier", n_estimators=5)
 
@@ -58,40 +59,42 @@ def test_a_model_opens_where_nothing_of_sluice_is_installed(learner):
 
 
 def test_one_class_is_refused():
-    with pytest.raises(TargetError, match=r"'late' has one class only \(1\)"):
+    with raises(TargetError, "SingleClass", "'late'", 1):
         fitted(trips().assign(**{TARGET: 1}))
 
 
 def test_no_rows_are_refused():
-    with pytest.raises(TrainingError, match="there are none"):
+    with raises(TrainingError, "NoRows"):
         fitted(trips().iloc[:0])
 
 
 def test_a_feature_without_a_value_is_refused_by_name():
-    with pytest.raises(TrainingError, match="'distance' has no value in any of 400 rows"):
+    with raises(TrainingError, "EmptyFeature", "'distance'", 400):
         fitted(trips().assign(distance=np.nan))
 
 
 def test_an_absent_feature_is_refused_by_name():
-    with pytest.raises(SourceError, match="no column 'carrier'"):
+    with raises(SourceError, "UnknownColumn", "'carrier'"):
         fitted(trips().drop(columns="carrier"))
 
 
 def test_an_absent_target_is_refused_by_name():
-    with pytest.raises(SourceError, match="no column 'late'"):
+    with raises(SourceError, "UnknownColumn", "'late'"):
         fitted(trips().drop(columns=TARGET))
 
 
 def test_a_class_that_does_not_exist_is_refused_with_the_field():
-    with pytest.raises(ProjectError, match=r"estimator\.class: sklearn\.linear_model\.Nothing"):
+    with raises(
+        ProjectError, "EstimatorNotFound", "estimator.class", "sklearn.linear_model.Nothing"
+    ):
         fitted(trips(), estimator("linear_model.Nothing"))
 
 
 def test_a_parameter_that_does_not_exist_is_refused_with_the_field():
-    with pytest.raises(ProjectError, match=r"estimator\.parameters: .*'strength'"):
+    with raises(ProjectError, "InvalidEstimatorParameters", "estimator.parameters", "'strength'"):
         fitted(trips(), estimator(strength=3))
 
 
 def test_a_value_that_the_estimator_rejects_is_told_with_the_parameters():
-    with pytest.raises(TrainingError, match=r"could not be fitted: .*its parameters were C=-1"):
+    with raises(TrainingError, "FitFailed", "C=-1"):
         fitted(trips(), estimator(C=-1))

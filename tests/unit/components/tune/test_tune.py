@@ -8,6 +8,7 @@ from itertools import islice
 
 import pandas as pd
 import pytest
+from pydantic import ValidationError
 from sluice_components.dataset import write_frame
 from sluice_components.errors import TrainingError
 from sluice_components.evaluation_report import Search
@@ -20,6 +21,7 @@ from sluice_components.tune.search_run import _start_workers
 from sluice_components.tune.stage import run_trials_plain, tune_plain
 from sluice_components.tune.trial import Bar, Scores, Trials, can_win, choose_folds, run_trial
 from support.data.training_rows import FEATURES, TARGET, estimator, trips
+from support.messages import assert_message, raises
 
 LOGISTIC = "sklearn.linear_model.LogisticRegression"
 C_RANGE = {"C": {"low": 1e-6, "high": 10.0, "log": True}}
@@ -86,7 +88,7 @@ def test_a_grid_that_the_budget_cuts_short_is_warned_of(tmp_path, monkeypatch):
     monkeypatch.setenv("LOKY_MAX_CPU_COUNT", "1")
     grid = {"C": [0.1, 1.0]}
     (warning,) = search(tmp_path, tune("grid", grid, trials=2, folds=2))[1].warnings
-    assert warning.endswith("the grid has 2 combinations; raise `tune.trials`")
+    assert_message(warning, 2, "tune.trials")
     assert search(tmp_path, tune("grid", grid, trials=3, folds=2))[1].warnings == ()
 
 
@@ -203,7 +205,7 @@ def test_neither_lack_of_memory_nor_an_emptied_file_spoils_a_trial_for_good(tmp_
 
 
 def test_a_process_that_is_killed_is_explained():
-    with pytest.raises(TrainingError, match="lack of memory"), _start_workers(2) as workers:
+    with raises(TrainingError, "SearchProcessKilled", mask=[r"\d+"]), _start_workers(2) as workers:
         workers.submit(os._exit, 9).result()
 
 
@@ -247,14 +249,17 @@ def test_a_trial_is_stopped_when_it_cannot_win_any_more():
 
 
 @pytest.mark.parametrize(
-    ("choice", "message"),
+    ("choice", "code", "names"),
     [
-        ({"low": 1}, "a range looks like"),
-        ({"low": 2, "high": 1}, "`low` must be less than `high`"),
-        ({"low": 0, "high": 1, "log": True}, "`low` must be above 0"),
-        ([], "nothing to choose"),
+        ({"low": 1}, "InvalidSearchRange", ["low", "high"]),
+        ({"low": 2, "high": 1}, "InvalidRange", ["`low`", "`high`"]),
+        ({"low": 0, "high": 1, "log": True}, "InvalidLogRange", ["`low`", 0]),
+        ([], "EmptyValue", []),
     ],
 )
-def test_a_wrong_range_is_explained(choice, message):
-    with pytest.raises(ValueError, match=f"C: .*{message}"):
+def test_a_wrong_range_is_explained(choice, code, names):
+    with pytest.raises(ValidationError) as refused:
         Candidate.model_validate({"class": LOGISTIC, "parameters": {"C": choice}})
+    (cause,) = (one["ctx"]["error"] for one in refused.value.errors())
+    assert cause.code == code
+    assert_message(cause, "C", *names)

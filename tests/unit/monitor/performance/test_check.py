@@ -8,6 +8,7 @@ import pytest
 from sluice_operator.api.monitor import Monitor, Review
 from sluice_package.holdout import parse_performance
 from sluice_package.variation import DAY, HOUR
+from support.messages import assert_message
 from support.monitor.labelled_traffic import (
     START,
     Watch,
@@ -16,6 +17,8 @@ from support.monitor.labelled_traffic import (
     draw_classes,
     draw_numbers,
 )
+
+DECIMAL = r"\d+\.\d+"
 
 pytestmark = pytest.mark.filterwarnings("error::RuntimeWarning")
 QUIET = (False, False)
@@ -82,7 +85,7 @@ def test_a_decay_below_the_least_size_is_no_alarm(watch, rng, least, alarm):
 def test_a_halved_base_rate_is_a_label_shift_and_discredits_the_estimate(watch, rng):
     watch.play(draw_classes(rng, 1000, rate=0.5))
     assert list_alarms(watch) == (False, True)
-    assert watch.report().figure.message.startswith("The estimate is unreliable. Label shift: ")
+    assert_message(watch.report().figure.message, mask=[DECIMAL])
 
 
 def test_harder_inputs_are_estimated_without_labels_and_are_no_label_shift(watch, rng):
@@ -106,7 +109,7 @@ def test_nine_of_ten_intervals_hold_what_labels_show_later(rng, draw, centre):
 
 def test_answers_beyond_those_of_the_holdout_discredit_the_estimate(regression, rng):
     regression.answer(draw_numbers(rng, 1000, centre=3))
-    assert "unlike any on the hold-out" in regression.report().figure.message
+    assert_message(regression.report().figure.message, mask=[DECIMAL])
 
 
 @pytest.mark.parametrize("has_times", [True, False])
@@ -130,7 +133,8 @@ def test_labels_that_stop_prove_no_health_and_end_no_alarm(watch, rng, flipped, 
     watch.play(draw_classes(rng, 1000, flipped=flipped))
     watch.answer(draw_classes(rng, 1000), 3 * DAY)
     decay = watch.report().findings[0]
-    assert (decay.alarm, "No label has come for 3 days" in decay.message) == (alarm, True)
+    assert decay.alarm == alarm
+    assert_message(decay.message, "3 days", mask=[DECIMAL])
 
 
 def test_few_labels_are_shown_but_not_judged(watch, rng):
@@ -157,7 +161,7 @@ def test_answers_wait_for_the_class_whose_labels_come_later(watch, rng, is_fixed
             due.setdefault(step + delay, []).append(one)
         alarms.add(any(watch.label(due.pop(step))))
     assert (True in alarms, list_alarms(watch)[0]) == (flipped > 0, flipped > 0)
-    assert "sooner than others" in watch.report().findings[0].message
+    assert_message(watch.report().findings[0].message, mask=[DECIMAL])
 
 
 def test_labels_that_are_no_class_are_named_and_leave_no_alarm_behind(watch, rng):
@@ -165,7 +169,7 @@ def test_labels_that_are_no_class_are_named_and_leave_no_alarm_behind(watch, rng
     assert find_gap(watch) == "UnreadableLabels"
     watch.play(draw_classes(rng, 3000))
     assert list_alarms(watch) == QUIET
-    assert "no class of the model: 3,000" in watch.report().findings[0].message
+    assert_message(watch.report().findings[0].message, "3,000", mask=[DECIMAL])
 
 
 @pytest.mark.parametrize("labelled", [0, 0.3, 1])
@@ -201,7 +205,7 @@ def test_of_many_classes_the_one_that_shifts_is_named(rng):
     watch = Watch(build_reference(holdout))
     assert watch.play(same) == QUIET
     assert watch.play(replace(later, truth=np.where(rng.random(4000) < 0.2, 3, later.truth)))[1]
-    assert "of class '3'" in watch.report().findings[1].message
+    assert_message(watch.report().findings[1].message, "'3'", mask=[DECIMAL])
 
 
 def test_a_perfect_holdout_makes_no_alarm_of_a_few_errors(rng):
@@ -218,7 +222,7 @@ def test_absurd_labels_neither_raise_nor_hide_an_alarm(regression, rng):
         labels = regression.answer(draw_numbers(rng, 2000, scale=scale))
         absurd = [replace(labels[-1], label=text) for text in ("1e50", "1e300", "nan", "x")]
         assert regression.label(labels + absurd) == (scale > 1, False)
-    assert "no number: 6" in regression.report().findings[0].message
+    assert_message(regression.report().findings[0].message, 6, mask=[DECIMAL, r"\d{10,}"])
 
 
 def test_a_regression_without_a_number_among_its_labels_says_so(regression, rng):
@@ -228,7 +232,7 @@ def test_a_regression_without_a_number_among_its_labels_says_so(regression, rng)
 
 def test_a_regression_that_says_too_little_has_a_label_shift(regression, rng):
     assert regression.play(draw_numbers(rng, 3000, bias=0.5))[1]
-    assert "lie above the prediction" in regression.report().findings[1].message
+    assert_message(regression.report().findings[1].message, mask=[DECIMAL])
 
 
 def test_a_model_without_probabilities_is_judged_but_not_estimated(rng):
@@ -236,7 +240,7 @@ def test_a_model_without_probabilities_is_judged_but_not_estimated(rng):
     watch.play(replace(draw_classes(rng, 2000, flipped=0.4), probability=None))
     figure = watch.report().figure
     assert (list_alarms(watch), figure.estimated) == ((True, True), ())
-    assert figure.message == "No estimate: the model states no probabilities."
+    assert_message(figure.message)
 
 
 def test_answers_recorded_without_confidence_show_decay_only(watch, rng):
@@ -295,7 +299,7 @@ def test_a_fully_labelled_batch_counts_in_full(regression, rng, span, delay, sel
     report = regression.report()
     assert sum(one.rows for one in report.figure.measured) == 1104
     assert report.findings[0].alarm is False
-    assert "on the latest 552 labels" in report.findings[0].message
+    assert_message(report.findings[0].message, 552, mask=[DECIMAL])
 
 
 @pytest.mark.parametrize(("selected", "alarm"), [(150, None), (2000, False)])
@@ -309,18 +313,16 @@ def test_selected_rows_stand_for_a_batch_only_as_most_of_it(regression, rng, sel
 @pytest.mark.parametrize(("rate", "count"), [(1, 1100), (0, 1100), (1, 150)])
 def test_weighted_counts_are_called_so(watch, rng, rate, count):
     watch.label(select(watch.answer(draw_classes(rng, 2100, rate=rate))[:count][::-1], 100))
-    assert "100 labels of unsure or unusual rows count as" in watch.report().findings[0].message
+    assert_message(watch.report().findings[0].message, 100, mask=[DECIMAL])
 
 
 def test_the_finding_names_the_last_window_where_that_is_of_other_labels(watch, rng):
     watch.label(watch.answer_batch(draw_classes(rng, 863), 0))
-    assert "window" not in watch.report().findings[0].message
+    assert_message(watch.report().findings[0].message, 863, mask=[DECIMAL])
     watch.label(watch.answer_batch(draw_classes(rng, 136), 0))
     report = watch.report()
-    said = (
-        f"999 labels ({report.figure.measured[-1].value:.2%} in the last measured window, of 136)"
-    )
-    assert said in report.findings[0].message
+    last = f"{report.figure.measured[-1].value:.2%}"
+    assert_message(report.findings[0].message, 999, last, 136, mask=[DECIMAL])
 
 
 def watch_weather(rng, worst=1.7):
@@ -334,7 +336,7 @@ def test_a_great_change_that_a_bad_day_may_explain_is_unknown(rng):
     watch = watch_weather(rng)
     watch.play(draw_numbers(rng, 600, bias=2.5), 4)
     assert find_gap(watch) == "NotProven"
-    assert watch.report().figure.message.startswith("The estimate is unreliable. Labels differ")
+    assert_message(watch.report().figure.message, mask=[DECIMAL])
     watch.play(draw_numbers(rng, 4000), 4)
     assert list_alarms(watch) == QUIET
 
