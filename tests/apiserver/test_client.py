@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from sluice_kube.client import ClientOptions, KubernetesClient
+from sluice_kube.error_response import OPERATOR_ROLE
 from sluice_kube.errors import (
     ClusterError,
     ForbiddenError,
@@ -29,6 +30,7 @@ from sluice_operator.seldon.version import V2
 from support.eventually import eventually
 from support.kube.control_plane import ControlPlane
 from support.kube.world import THING, definition
+from support.messages import assert_message, raises
 
 RBAC = "rbac.authorization.k8s.io"
 CLUSTER_ROLE = Kind(
@@ -187,7 +189,7 @@ def test_a_replacement_by_a_field_that_the_schema_does_not_know_is_warned_of(
 
 def test_a_version_that_is_not_served_counts_as_not_installed(cluster, strict, namespace) -> None:
     newer = Kind(group=strict.group, version="v2", kind=strict.kind, plural=strict.plural)
-    with pytest.raises(KindNotInstalledError, match="a version of it that serves v2"):
+    with raises(KindNotInstalledError, "KindNotInstalled", "v2", mask=[namespace]):
         cluster.get(newer, namespace, "churn")
 
 
@@ -220,7 +222,7 @@ STALE = {"token": "stale", "client-certificate-data": None, "client-key-data": N
 
 def test_a_login_that_is_not_known_is_told(control_plane: ControlPlane, tmp_path: Path) -> None:
     file = write_kubeconfig(control_plane, tmp_path / "config", {**STALE})
-    with pytest.raises(ForbiddenError, match="does not know who we are"):
+    with raises(ForbiddenError, "Unauthorized"):
         KubernetesClient(login(file)).get(LEASE, "default", "sluice")
 
 
@@ -249,15 +251,15 @@ def test_one_right_too_few_is_named(
     cluster.apply(CLUSTER_ROLE, role)
     eventually(lambda: not operator.allowed("patch", SELDON_EXPERIMENT))
     missing = missing_permissions(operator, lease_namespace=namespace)
-    assert [said.split(";")[0] for said in missing] == [
-        f"cannot patch {kind}.mlops.seldon.io" for kind in ("models", "experiments", "servers")
-    ]
-    with pytest.raises(ForbiddenError) as refused:
+    kinds = ("models", "experiments", "servers")
+    for said, kind in zip(missing, kinds, strict=True):
+        assert_message(said, "patch", f"{kind}.mlops.seldon.io")
+    with raises(ForbiddenError, "Forbidden", mask=[namespace]) as refused:
         operator.apply(SELDON_EXPERIMENT, thing(namespace))
     assert 'cannot patch resource "experiments" in API group "mlops.seldon.io"' in str(
         refused.value
     )
-    assert str(refused.value).endswith("; grant it to that user")
+    assert OPERATOR_ROLE not in str(refused.value)
 
 
 def test_the_operators_events_are_taken(operator: KubernetesApi, namespace: str) -> None:
@@ -313,7 +315,7 @@ def test_an_api_server_that_hangs_is_given_up(own_plane) -> None:
     cluster.get(LEASE, "default", "sluice")
     own_plane.freeze_api_server()
     start = time.monotonic()
-    with pytest.raises(UnavailableError, match="no answer"):
+    with raises(UnavailableError, "ConnectionFailed", mask=[r"\(.*\)"]):
         cluster.get(LEASE, "default", "sluice")
     assert time.monotonic() - start < 5
     own_plane.thaw_api_server()

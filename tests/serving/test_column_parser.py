@@ -3,6 +3,7 @@ import pandas as pd
 import pytest
 from sluice_package.schema import Column, ColumnType
 from sluice_serving.column_parser import InvalidValueError, parser_for
+from support.messages import raises
 
 
 def read(values, kind, **contract):
@@ -49,50 +50,52 @@ def test_times_are_read_in_utc():
 
 
 @pytest.mark.parametrize(
-    ("values", "kind", "contract", "problem"),
+    ("values", "kind", "contract", "code", "names"),
     [
-        ([1, 2.5], ColumnType.INTEGER, {}, "row 1: 2.5 is not an integer"),
-        ([1, "2"], ColumnType.INTEGER, {}, "row 1: '2' is not an integer"),
-        ([True], ColumnType.INTEGER, {}, "row 0: True is not an integer"),
-        ([2**63], ColumnType.INTEGER, {}, f"row 0: {2**63} does not fit into 64 bits"),
-        ([None, 2**64], ColumnType.INTEGER, {"nullable": True}, "row 1: .* not fit into 64 bits"),
-        ([1, None], ColumnType.INTEGER, {}, "row 1: None is missing"),
-        ([1, float("nan")], ColumnType.INTEGER, {}, "row 1: nan is missing"),
-        ([1, 121], ColumnType.INTEGER, {"maximum": 120}, "row 1: 121 is above the maximum 120"),
+        ([1, 2.5], ColumnType.INTEGER, {}, "NotAnInteger", ("row 1", "2.5")),
+        ([1, "2"], ColumnType.INTEGER, {}, "NotAnInteger", ("row 1", "'2'")),
+        ([True], ColumnType.INTEGER, {}, "NotAnInteger", ("row 0", "True")),
+        ([2**63], ColumnType.INTEGER, {}, "Overflow", ("row 0", 2**63)),
+        ([None, 2**64], ColumnType.INTEGER, {"nullable": True}, "Overflow", ("row 1", 2**64)),
+        ([1, None], ColumnType.INTEGER, {}, "MissingValue", ("row 1", "None")),
+        ([1, float("nan")], ColumnType.INTEGER, {}, "MissingValue", ("row 1", "nan")),
+        ([1, 121], ColumnType.INTEGER, {"maximum": 120}, "AboveMaximum", ("row 1", 121, 120)),
         (
             [20240602],
             ColumnType.INTEGER,
             {"maximum": 20240601},
-            "20240602 is above the maximum 20240601",
+            "AboveMaximum",
+            (20240602, 20240601),
         ),
-        (["a", 1, "b"], ColumnType.FLOAT, {}, r"row 0: 'a' is not a number \(and 1 more rows\)"),
-        ([[1.0]], ColumnType.FLOAT, {}, r"row 0: \[1.0\] is not a number"),
-        ([{}], ColumnType.FLOAT, {"nullable": True}, "row 0: {} is not a number"),
-        ([None], ColumnType.FLOAT, {}, "row 0: None is missing, and the column allows no"),
-        ([1.0, float("inf")], ColumnType.FLOAT, {}, "row 1: inf is not finite"),
-        ([1, 10**400], ColumnType.FLOAT, {}, r"row 1: 1000+… does not fit into 64 bits"),
-        ([-0.1], ColumnType.FLOAT, {"minimum": 0}, r"row 0: -0.1 is below the minimum 0"),
-        (["a", 3], ColumnType.STRING, {}, "row 1: 3 is not a text in UTF-8"),
-        ([b"\xff"], ColumnType.STRING, {}, r"row 0: b'\\xff' is not a text in UTF-8"),
-        ([None], ColumnType.STRING, {}, "row 0: None is missing"),
+        (["a", 1, "b"], ColumnType.FLOAT, {}, "NotANumber", ("row 0", "'a'", " 1 ")),
+        ([[1.0]], ColumnType.FLOAT, {}, "NotANumber", ("row 0", "[1.0]")),
+        ([{}], ColumnType.FLOAT, {"nullable": True}, "NotANumber", ("row 0", "{}")),
+        ([None], ColumnType.FLOAT, {}, "MissingValue", ("row 0", "None")),
+        ([1.0, float("inf")], ColumnType.FLOAT, {}, "NotFinite", ("row 1", "inf")),
+        ([1, 10**400], ColumnType.FLOAT, {}, "Overflow", ("row 1", "1000", "0…")),
+        ([-0.1], ColumnType.FLOAT, {"minimum": 0}, "BelowMinimum", ("row 0", "-0.1")),
+        (["a", 3], ColumnType.STRING, {}, "NotAString", ("row 1", "3")),
+        ([b"\xff"], ColumnType.STRING, {}, "NotAString", ("row 0", "b'\\xff'")),
+        ([None], ColumnType.STRING, {}, "MissingValue", ("row 0", "None")),
         (
             ["a", "c"],
             ColumnType.STRING,
             {"categories": ["a", "b"]},
-            "row 1: 'c' is not one of a, b",
+            "UnknownCategory",
+            ("row 1", "'c'", "a, b"),
         ),
-        (["yes"], ColumnType.BOOLEAN, {}, "row 0: 'yes' is neither true nor false"),
-        ([1, 2], ColumnType.BOOLEAN, {}, "row 1: 2 is neither true nor false"),
-        ([None], ColumnType.BOOLEAN, {}, "row 0: None is missing"),
-        (["soon"], ColumnType.TIMESTAMP, {}, "row 0: 'soon' is not a time in ISO 8601"),
-        (["now"], ColumnType.TIMESTAMP, {}, "row 0: 'now' is not a time in ISO 8601"),
-        (["today"], ColumnType.TIMESTAMP, {}, "row 0: 'today' is not a time in ISO 8601"),
-        ([5], ColumnType.TIMESTAMP, {}, "row 0: 5 is not a time in ISO 8601"),
-        ([None], ColumnType.TIMESTAMP, {}, "row 0: None is missing"),
+        (["yes"], ColumnType.BOOLEAN, {}, "NotABoolean", ("row 0", "'yes'")),
+        ([1, 2], ColumnType.BOOLEAN, {}, "NotABoolean", ("row 1", "2")),
+        ([None], ColumnType.BOOLEAN, {}, "MissingValue", ("row 0", "None")),
+        (["soon"], ColumnType.TIMESTAMP, {}, "NotATimestamp", ("row 0", "'soon'")),
+        (["now"], ColumnType.TIMESTAMP, {}, "NotATimestamp", ("row 0", "'now'")),
+        (["today"], ColumnType.TIMESTAMP, {}, "NotATimestamp", ("row 0", "'today'")),
+        ([5], ColumnType.TIMESTAMP, {}, "NotATimestamp", ("row 0", " 5 ")),
+        ([None], ColumnType.TIMESTAMP, {}, "MissingValue", ("row 0", "None")),
     ],
 )
-def test_a_value_that_does_not_fit_is_named_with_its_row(values, kind, contract, problem):
-    with pytest.raises(InvalidValueError, match=problem):
+def test_a_value_that_does_not_fit_is_named_with_its_row(values, kind, contract, code, names):
+    with raises(InvalidValueError, code, *names):
         read(values, kind, **contract)
 
 

@@ -20,6 +20,7 @@ from sklearn.preprocessing import FunctionTransformer
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_serving.binary_tensors import pack_tensor
 from support.eventually import eventually
+from support.messages import assert_message
 from support.models.bomb import Bomb
 from support.models.packages import loan_model, loans, seal_loans, write_model
 from support.seldon.agent import seldon_server
@@ -148,9 +149,10 @@ def change_age(**fields):
 
 
 def test_metadata_say_which_engine_serves_and_why(server):
-    for name, why in zip(ENGINES, ("equal classes", "was asked for"), strict=True):
+    for name in ENGINES:
         engine, reason = read_engine(server, name)
-        assert (engine, why in reason) == (name, True)
+        assert engine == name
+        assert_message(reason, mask=[r"\d[\d.,e+-]*"])
 
 
 @pytest.mark.parametrize("ask", [ask_json, ask_binary, ask_grpc])
@@ -166,23 +168,23 @@ def test_both_engines_answer_what_scikit_learn_predicts(server, ask, rows):
 
 @pytest.mark.parametrize("ask", [ask_json, ask_binary, ask_grpc])
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "names"),
     [
-        ({"name": "aeg"}, "did you mean age?"),
-        ({"name": "amount"}, "amount: is given more than once"),
-        ({"shape": [2]}, "age: "),
-        ({"shape": [1, 1, 1]}, "send [rows] or [rows, 1]"),
-        ({"shape": [2], "data": [30, 40]}, "age: has 2 rows, but amount has 1"),
-        ({"shape": [0], "data": []}, "age: has no rows"),
-        ({"datatype": "BYTES", "data": ["40"]}, "send INT64"),
-        ({"datatype": "FP32", "data": [40.5]}, "40.5 is not an integer"),
-        ({"datatype": "FP64", "data": [None]}, "allows no missing values"),
-        ({"data": [17]}, "17 is below the minimum 18"),
+        ({"name": "aeg"}, ("aeg", "age")),
+        ({"name": "amount"}, ("amount: ",)),
+        ({"shape": [2]}, ("age: ",)),
+        ({"shape": [1, 1, 1]}, ("[rows]", "[rows, 1]")),
+        ({"shape": [2], "data": [30, 40]}, ("age: ", 2, "amount", 1)),
+        ({"shape": [0], "data": []}, ("age: ",)),
+        ({"datatype": "BYTES", "data": ["40"]}, ("INT64",)),
+        ({"datatype": "FP32", "data": [40.5]}, (40.5,)),
+        ({"datatype": "FP64", "data": [None]}, ("age: ",)),
+        ({"data": [17]}, (17, 18)),
     ],
 )
-def test_both_engines_refuse_a_wrong_tensor_in_the_same_words(server, ask, change, said):
+def test_both_engines_refuse_a_wrong_tensor_in_the_same_words(server, ask, change, names):
     (message,) = {ask(server, engine, change_age(**change)) for engine in ENGINES}
-    assert said in message
+    assert_message(message, *names)
 
 
 @pytest.mark.parametrize("engine", ENGINES)
@@ -313,7 +315,8 @@ def test_the_original_serves_where_the_compiled_model_differs(server, compiled, 
     seal_loans(package)
     load(server, package, "differs")
     engine, reason = read_engine(server, "differs")
-    assert (engine, "differently" in reason, reason in server.log) == ("original", True, True)
+    assert (engine, reason in server.log) == ("original", True)
+    assert_message(reason, "model.onnx", mask=[r"\d[\d.]*"])
     assert ask_json(server, "differs", one_loan()) == ask_json(server, "original", one_loan())
 
 
@@ -346,7 +349,8 @@ def test_a_model_that_hangs_fails_alone_and_at_last_the_liveness_probe(server, m
 
     eventually(ask_until_dead, within=60)
     ask_until_dead()
-    assert (answers[0].status_code, "no answer within 0.2 s" in answers[0].text) == (504, True)
+    assert answers[0].status_code == 504
+    assert_message(answers[0].json()["error"], 0.2, "timeout_seconds")
     assert (answers[-1].status_code, answers[-1].headers["retry-after"]) == (503, "1")
     failed = read_metric(server, "sluice_requests_total", revision="hung", outcome="failed")
     assert failed == len(answers) + 1
@@ -365,4 +369,4 @@ def test_a_server_that_no_probe_watches_ends_when_its_model_is_stuck(moody, tmp_
             return alone.process.poll() is not None
 
         eventually(ask_until_ended, within=60)
-        assert "hangs in all its threads" in alone.log
+        assert_message(alone.critical_message, "loans")

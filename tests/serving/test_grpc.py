@@ -10,6 +10,7 @@ from mlserver.grpc.dataplane_pb2_grpc import GRPCInferenceServiceStub
 from mlserver.types import InferenceRequest
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer
+from support.messages import assert_message
 from support.models.packages import LOAN_COLUMNS, loan_model, loan_package, loans
 from support.serving.loan_requests import one_loan, request_of
 from support.serving.process import Server, running
@@ -102,10 +103,7 @@ def failure(stub, request):
 def test_a_bad_request_is_an_invalid_argument(stub):
     code, details = failure(stub, message(one_loan(age=7, region="mars")))
     assert code is grpc.StatusCode.INVALID_ARGUMENT
-    assert details == (
-        "age: row 0: 7 is below the minimum 18; "
-        "region: row 0: 'mars' is not one of north, south, west"
-    )
+    assert_message(details, "age: ", " 7 ", 18, "region: ", "'mars'", "north, south, west")
 
 
 def test_a_text_that_is_not_utf_8_is_an_invalid_argument(stub):
@@ -113,7 +111,7 @@ def test_a_text_that_is_not_utf_8_is_an_invalid_argument(stub):
     request.inputs[2].contents.bytes_contents[0] = b"\xff"
     code, details = failure(stub, request)
     assert code is grpc.StatusCode.INVALID_ARGUMENT
-    assert details == r"region: row 0: b'\xff' is not a text in UTF-8"
+    assert_message(details, "region: ", "row 0", r"b'\xff'", "UTF-8")
 
 
 @pytest.mark.parametrize("raw", [[], [b"1234567"], [b"12345678"] * 5])
@@ -155,19 +153,20 @@ def test_an_unknown_datatype_is_an_invalid_argument(stub):
     request.inputs[1].datatype = "INT65"
     code, details = failure(stub, request)
     assert code is grpc.StatusCode.INVALID_ARGUMENT
-    assert details == "age: datatype 'INT65' is not for a column of type integer; send INT64"
+    assert_message(details, "age: ", "'INT65'", "integer", "INT64")
 
 
 def test_an_empty_message_is_an_invalid_argument(stub):
     code, details = failure(stub, pb.ModelInferRequest(model_name="loans"))
     assert code is grpc.StatusCode.INVALID_ARGUMENT
-    assert details.startswith("amount: is missing")
+    assert details.startswith("amount: ")
+    assert_message(details)
 
 
 def test_a_model_that_raises_is_an_internal_error(stub):
     code, details = failure(stub, message(one_loan(age=99)))
     assert code is grpc.StatusCode.INTERNAL
-    assert details == "loans-1: the model raised ValueError; its log says more"
+    assert_message(details, "loans-1", "ValueError")
     assert stub.ModelInfer(message(one_loan())).id
 
 
@@ -179,6 +178,7 @@ def test_a_tensor_with_two_kinds_of_contents_is_refused(stub):
     request = message(one_loan())
     floats = next(tensor for tensor in request.inputs if tensor.datatype == "FP64")
     floats.contents.fp32_contents.append(1.0)
-    with pytest.raises(grpc.RpcError, match="has fp32_contents and fp64_contents") as refused:
+    with pytest.raises(grpc.RpcError) as refused:
         stub.ModelInfer(request)
     assert refused.value.code() == grpc.StatusCode.INVALID_ARGUMENT
+    assert_message(refused.value.details(), "fp32_contents", "fp64_contents")

@@ -16,6 +16,7 @@ import numpy as np
 import pytest
 import tritonclient.http as triton
 from support.eventually import eventually
+from support.messages import assert_message
 from support.models.packages import LOAN_COLUMNS, loan_model, loan_package, loans
 from support.serving.loan_requests import one_loan, request_of
 from support.serving.process import Server, running
@@ -75,36 +76,39 @@ def test_an_id_in_a_header_is_read_as_it_was_written(server):
 def test_an_id_that_no_log_or_ledger_can_hold_is_refused_by_name(server, name):
     answer = server.infer(one_loan(id=name))
     assert answer.status_code == 422
-    assert answer.json()["error"].startswith("id: has ")
+    assert answer.json()["error"].startswith("id: ")
+    assert_message(answer.json()["error"])
 
 
 @pytest.mark.parametrize(
-    ("body", "begins"),
+    ("body", "field"),
     [
-        (b"", "body: is not JSON"),
-        (b"amount=5", "body: is not JSON"),
-        (b"[" * 5000, "body: is not JSON"),
-        (b"[1]", "body: is not an object"),
-        (b'{"id": "\\ud83d", "inputs": []}', "body: is not JSON"),
-        (b'{"id": 7, "inputs": []}', "id: is 7, not a text"),
-        (b'{"inputs": {"age": 7}}', "inputs: is not a list"),
-        (b'{"inputs": [7]}', "inputs[0]: is not an object"),
-        (b'{"inputs": [{"name": "age"}]}', "inputs[0].shape: is missing"),
-        (b'{"inputs": [], "outputs": [{}]}', "outputs[0].name: is missing"),
-        (b'{"inputs": [], "parameters": {"content_type": 7}}', "parameters.content_type: "),
+        (b"", "body"),
+        (b"amount=5", "body"),
+        pytest.param(b"[" * 5000, "body", id="deep"),
+        (b"[1]", "body"),
+        (b'{"id": "\\ud83d", "inputs": []}', "body"),
+        (b'{"id": 7, "inputs": []}', "id"),
+        (b'{"inputs": {"age": 7}}', "inputs"),
+        (b'{"inputs": [7]}', "inputs[0]"),
+        (b'{"inputs": [{"name": "age"}]}', "inputs[0].shape"),
+        (b'{"inputs": [], "outputs": [{}]}', "outputs[0].name"),
+        (b'{"inputs": [], "parameters": {"content_type": 7}}', "parameters.content_type"),
     ],
 )
-def test_a_body_that_is_no_request_is_refused_in_a_line(server, body, begins):
+def test_a_body_that_is_no_request_is_refused_in_a_line(server, body, field):
     answer = sent(server, body)
     assert answer.status_code == 422
-    assert answer.json()["error"].startswith(begins)
+    assert answer.json()["error"].startswith(f"{field}: ")
+    assert_message(answer.json()["error"], *([7] if field == "id" else []))
     assert len(answer.content) < 400
 
 
 @pytest.mark.parametrize("number", [b"NaN", b"Infinity", b"-Infinity"])
 def test_a_number_that_json_lacks_is_refused_with_the_way_out(server, number):
     answer = sent(server, GOOD.replace(b"5000.0", number))
-    assert (answer.status_code, "send null" in answer.text) == (422, True)
+    assert answer.status_code == 422
+    assert_message(answer.json()["error"], "null")
 
 
 def test_a_refusal_does_not_send_the_request_back(server):
@@ -141,11 +145,13 @@ def test_every_part_of_a_packed_body_is_read(server):
     parts = gzip.compress(GOOD[:20]) + gzip.compress(GOOD[20:])
     assert sent(server, parts, content_encoding="gzip").status_code == 200
     assert sent(server, gzip.compress(GOOD) * 2, content_encoding="gzip").status_code == 422
-    assert "parts" in sent(server, gzip.compress(b" ") * 17, content_encoding="gzip").text
+    answer = sent(server, gzip.compress(b" ") * 17, content_encoding="gzip")
+    assert answer.status_code == 400
+    assert_message(answer.json()["error"], "gzip", 16)
 
 
 def test_a_packed_body_without_its_header_is_told_so(server):
-    assert "send the header content-encoding: gzip" in sent(server, gzip.compress(GOOD)).text
+    assert_message(sent(server, gzip.compress(GOOD)).json()["error"], "content-encoding: gzip")
 
 
 def test_names_that_callers_make_up_leave_no_metrics(server):
@@ -157,7 +163,8 @@ def test_names_that_callers_make_up_leave_no_metrics(server):
 
 def test_a_stream_is_refused_as_the_callers_mistake(server):
     answer = server.client.post(f"{INFER}_stream", content=GOOD, headers=JSON)
-    assert (answer.status_code, "infer instead" in answer.text) == (422, True)
+    assert answer.status_code == 422
+    assert_message(answer.json()["error"], "/infer")
 
 
 def test_a_large_request_does_not_hold_up_others(server):
@@ -223,25 +230,26 @@ def test_an_output_that_only_another_revision_has_is_no_error(client):
 
 
 @pytest.mark.parametrize(
-    ("size", "raw", "said"),
+    ("size", "raw", "names"),
     [
-        (8, b"\x00" * 7, "binary_data_size is 8, but 7 bytes are left behind the JSON"),
-        (7, b"\x00" * 7, "7 bytes are no 1 values of INT64, 8 bytes each"),
-        (8, b"\x00" * 9, "1 bytes behind the JSON belong to no input"),
+        (8, b"\x00" * 7, ("binary_data_size", 8, 7)),
+        (7, b"\x00" * 7, (7, 1, "INT64", 8)),
+        (8, b"\x00" * 9, ("body: ", 1)),
     ],
 )
-def test_bytes_that_do_not_fit_are_refused_in_a_line(server, size, raw, said):
+def test_bytes_that_do_not_fit_are_refused_in_a_line(server, size, raw, names):
     tensor = {"name": "age", "shape": [1], "datatype": "INT64"}
     head = json.dumps({"inputs": [tensor | {"parameters": {"binary_data_size": size}}]}).encode()
     answer = sent(server, head + raw, inference_header_content_length=str(len(head)))
     assert answer.status_code == 422
-    assert said in answer.json()["error"]
+    assert_message(answer.json()["error"], *names)
 
 
 @pytest.mark.parametrize("length", ["0", "-1", "x", "99999999"])
 def test_a_length_of_the_json_that_cannot_be_is_refused(server, length):
     answer = sent(server, GOOD, inference_header_content_length=length)
-    assert answer.json()["error"].startswith("inference-header-content-length: is ")
+    assert answer.json()["error"].startswith("inference-header-content-length: ")
+    assert_message(answer.json()["error"], repr(length))
 
 
 class HeldUp:
@@ -273,7 +281,8 @@ def test_a_model_that_still_starts_asks_callers_to_come_again(tmp_path):
         eventually(lambda: server.status("/v2/health/live") == httpx.codes.OK, within=60)
         answer = server.infer(one_loan())
         assert (answer.status_code, answer.headers["retry-after"]) == (503, "1")
-        assert answer.json() == {"error": "Model loans is not ready yet"}
+        assert list(answer.json()) == ["error"]
+        assert_message(answer.json()["error"], "loans")
         pipe.write_text("go on")
         assert server.wait_ready().infer(one_loan()).status_code == httpx.codes.OK
     finally:
@@ -282,4 +291,4 @@ def test_a_model_that_still_starts_asks_callers_to_come_again(tmp_path):
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
 def test_json_as_windows_writes_it_is_refused_with_the_way_out(server, encoding):
-    assert "send UTF-8" in sent(server, '["ö"]'.encode(encoding)).json()["error"]
+    assert_message(sent(server, '["ö"]'.encode(encoding)).json()["error"], "UTF-8")

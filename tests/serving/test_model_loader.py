@@ -9,6 +9,7 @@ from sluice_package.model_code import import_text, name_module
 from sluice_package.package import ModelPackage
 from sluice_serving.errors import RefusedPackageError
 from sluice_serving.model_loader import load_model
+from support.messages import raises
 from support.models.packages import (
     LOAN_COLUMNS,
     ML_MODEL,
@@ -64,26 +65,30 @@ def test_models_with_modules_of_one_name_keep_their_own_functions(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("description", "problem"),
+    ("description", "code", "name"),
     [
-        ("flavors: {}", "there is no sklearn flavour"),
-        ("", "there is no sklearn flavour"),
-        ("{", "there is no sklearn flavour"),
-        ("flavors: {sklearn: 3}", "the sklearn flavour is no mapping"),
-        ("flavors: {sklearn: {}}", "pickled_model is missing"),
-        ("flavors: {sklearn: {serialization_format: skops}}", "serialization_format is skops"),
-        ("flavors: {sklearn: {pickled_model: model.pkl, code: code}}", "it brings code_paths"),
+        ("flavors: {}", "MissingFlavour", "sklearn"),
+        ("", "MissingFlavour", "sklearn"),
+        ("{", "MissingFlavour", "sklearn"),
+        ("flavors: {sklearn: 3}", "InvalidFlavour", "sklearn"),
+        ("flavors: {sklearn: {}}", "MissingModelFile", "pickled_model"),
+        ("flavors: {sklearn: {serialization_format: skops}}", "UnsupportedSerialization", "skops"),
+        (
+            "flavors: {sklearn: {pickled_model: model.pkl, code: code}}",
+            "UnsupportedCodePaths",
+            "code_paths",
+        ),
     ],
 )
-def test_a_description_that_cannot_be_served_is_refused(tmp_path, description, problem):
-    with pytest.raises(RefusedPackageError, match=problem):
+def test_a_description_that_cannot_be_served_is_refused(tmp_path, description, code, name):
+    with raises(RefusedPackageError, code, name):
         load_model(sealed(tmp_path, description))
 
 
 def test_a_description_cannot_name_a_file_outside_of_the_package(tmp_path):
     (tmp_path / "outside.pkl").write_bytes(pickle.dumps(loan_model()))
     package = sealed(tmp_path / "package", "flavors: {sklearn: {pickled_model: ../outside.pkl}}")
-    with pytest.raises(Exception, match=r"no \.\./outside\.pkl in the package"):
+    with raises(Exception, "FileNotInPackage", "../outside.pkl"):
         load_model(package)
 
 
@@ -96,7 +101,7 @@ def test_a_model_of_another_library_is_loaded_where_that_is_installed(tmp_path):
 
 def test_a_library_that_the_server_lacks_is_named(tmp_path):
     content = b"\x80\x05cnowhere.models\nthing\n."
-    with pytest.raises(RefusedPackageError, match="needs the library nowhere, which this server"):
+    with raises(RefusedPackageError, "MissingLibrary", "nowhere"):
         load_model(sealed(tmp_path, content=content))
 
 
@@ -106,5 +111,6 @@ def test_a_library_that_the_server_lacks_is_named(tmp_path):
     ids=["no pickle", "unknown module", "exits"],
 )
 def test_what_cannot_be_unpickled_is_refused(tmp_path, content):
-    with pytest.raises(RefusedPackageError, match=r"model\.pkl cannot be unpickled here"):
+    code = "MissingLibrary" if b"nowhere" in content else "ModelLoadFailed"
+    with raises(RefusedPackageError, code, "model.pkl", mask=[r"\d+\.\d+\.\w+"]):
         load_model(sealed(tmp_path, content=content))

@@ -6,6 +6,7 @@ from sluice_serving import model_threads
 from sluice_serving.errors import FailedModelError, ModelTimeoutError, OverloadedModelError
 from sluice_serving.model_threads import MAX_THREADS, ModelThreads
 from support.eventually import eventually
+from support.messages import raises
 
 
 def test_an_endless_loop_is_ended_at_its_deadline():
@@ -36,10 +37,10 @@ def test_calls_pass_one_that_hangs_within_the_bounds_of_threads_and_queue(monkey
             assert await threads.run(lambda: 7, 60) == 7
             calls.append(asyncio.create_task(threads.run(hang, 60)))
             await asyncio.to_thread(begun.acquire)
-        with pytest.raises(OverloadedModelError, match="busy for"):
+        with raises(OverloadedModelError, "ModelBusy"):
             await threads.run(hang, 0.05)
         calls += [asyncio.create_task(threads.run(hang, 60)) for _ in range(3)]
-        with pytest.raises(OverloadedModelError, match="2 requests already wait"):
+        with raises(OverloadedModelError, "QueueFull", 2):
             await calls.pop()
         free.set()
         return await asyncio.gather(*calls)
@@ -69,5 +70,5 @@ def test_an_interrupt_raised_by_a_model_does_not_end_the_event_loop():
     def interrupt():
         raise KeyboardInterrupt
 
-    with pytest.raises(FailedModelError, match="raised KeyboardInterrupt"):
+    with raises(FailedModelError, "ModelRaised", "KeyboardInterrupt"):
         asyncio.run(ModelThreads().run(interrupt, 30))

@@ -16,6 +16,7 @@ from sluice_package.predictor import Predictions, load_predictor
 from sluice_serving.output_guard import OutputGuard
 from sluice_serving.output_limits import OutputSpec, build_class_limits, choose_max_share
 from support.eventually import eventually
+from support.messages import assert_message
 from support.models.packages import LOAN_CONTRACT, amount_package, loan_package, loan_profile, loans
 from support.serving.loan_requests import one_loan
 from support.serving.process import Server, running
@@ -57,21 +58,21 @@ def test_rows_outside_are_flagged_or_replaced(check, kind, spec, flagged, replac
 
 
 @pytest.mark.parametrize(
-    ("kind", "spec", "words"),
+    ("kind", "spec", "names"),
     [
-        ("numbers", {"classes": ["1"]}, "predicts numbers"),
-        ("numbers", {"maximum": "-1"}, "give both"),
-        ("numbers", {"replacement": "nan"}, "FP64, which 'nan' is not"),
-        ("classes", {"minimum": "0"}, "predicts classes"),
-        ("classes", {"classes": ["7"]}, "no class of the model"),
-        ("classes", {"replacement": "unsure"}, "INT64, which 'unsure' is not"),
-        ("classes", {"later": "field"}, "cannot read it"),
+        ("numbers", {"classes": ["1"]}, ("classes", "minConfidence")),
+        ("numbers", {"maximum": "-1"}, ("minimum", "maximum")),
+        ("numbers", {"replacement": "nan"}, ("FP64", "'nan'")),
+        ("classes", {"minimum": "0"}, ("minimum", "maximum")),
+        ("classes", {"classes": ["7"]}, ("classes",)),
+        ("classes", {"replacement": "unsure"}, ("INT64", "'unsure'")),
+        ("classes", {"later": "field"}, ()),
     ],
 )
-def test_a_spec_that_does_not_fit_flags_all_and_says_why(check, kind, spec, words):
+def test_a_spec_that_does_not_fit_flags_all_and_says_why(check, kind, spec, names):
     checked = check(kind, action="Replace", **spec)
     assert (checked.answer, checked.marks) == (ANSWERS[kind], {"flagged": [True] * 3})
-    assert words in checked.problem
+    assert_message(checked.problem, "spec.outputs", *names)
 
 
 @pytest.mark.parametrize(

@@ -22,6 +22,7 @@ from sklearn.tree import DecisionTreeClassifier
 from sluice_package.contract import Contract
 from sluice_serving.errors import FailedModelError, RefusedPackageError
 from sluice_serving.predictor import Predictor, predict_is_argmax
+from support import messages
 from support.models.packages import LOAN_COLUMNS, LOAN_CONTRACT, loan_model, loans
 
 FRAME = loans(400, seed=9)[[column.name for column in LOAN_COLUMNS.columns]]
@@ -106,7 +107,7 @@ def test_a_number_that_is_not_finite_is_no_answer():
     model = DummyRegressor(strategy="constant", constant=np.inf)
     model.constant_ = np.array([[np.inf]])
     model.n_outputs_ = 1
-    with pytest.raises(FailedModelError, match="a number that is not finite"):
+    with messages.raises(FailedModelError, "NonFinitePrediction"):
         Predictor(model, Contract(input=LOAN_COLUMNS, target="late")).predict(FRAME)
 
 
@@ -140,12 +141,12 @@ def test_the_ledger_is_told_what_labels_can_say(labels, classes, are_texts):
 
 def test_a_model_of_other_classes_than_its_contract_is_refused():
     model = LogisticRegression().fit([[0.0], [1.0]], ["no", "yes"])
-    with pytest.raises(RefusedPackageError, match=r"knows the classes \('no', 'yes'\), its contr"):
+    with messages.raises(RefusedPackageError, "ClassMismatch", "('no', 'yes')"):
         Predictor(model, LOAN_CONTRACT)
 
 
 def test_an_object_that_cannot_predict_is_refused():
-    with pytest.raises(RefusedPackageError, match="StandardScaler, which cannot predict"):
+    with messages.raises(RefusedPackageError, "NotAnEstimator", "StandardScaler"):
         Predictor(StandardScaler(), LOAN_CONTRACT)
 
 
@@ -162,18 +163,18 @@ def raises(x):
 
 
 @pytest.mark.parametrize(
-    ("how", "message"),
+    ("how", "names"),
     [
-        (raises, "the model raised ZeroDivisionError$"),
-        (lambda _: sys.exit(3), "the model raised SystemExit$"),
-        (lambda _: "nonsense", "the model raised ValueError$"),
-        (lambda _: np.ones((3, 2)), "the model raised"),
-        (lambda _: None, "the model raised"),
+        (raises, ("ZeroDivisionError",)),
+        (lambda _: sys.exit(3), ("SystemExit",)),
+        (lambda _: "nonsense", ("ValueError",)),
+        (lambda _: np.ones((3, 2)), ()),
+        (lambda _: None, ()),
     ],
 )
-def test_whatever_the_model_does_it_fails_one_request_only(how, message):
+def test_whatever_the_model_does_it_fails_one_request_only(how, names):
     predictor = Predictor(Failing(how).fit([[1.0]] * 2, [0, 1]), LOAN_CONTRACT)
-    with pytest.raises(FailedModelError, match=message):
+    with messages.raises(FailedModelError, "ModelRaised", *names):
         predictor.predict(FRAME)
 
 

@@ -1,6 +1,7 @@
 import pytest
 from sluice_serving.errors import RejectedRequestError
 from sluice_serving.request_id import generate_request_id, identify_request
+from support.messages import raises
 
 
 def test_the_id_of_the_body_wins_over_the_header():
@@ -33,8 +34,9 @@ def test_the_id_is_plain_text_once_chosen():
     [("x" * 257, {}, "id"), (None, {"x-request-id": "x" * 257}, "x-request-id")],
 )
 def test_an_id_that_no_ledger_should_keep_is_refused(body, headers, field):
-    with pytest.raises(RejectedRequestError, match=f"^{field}: has 257 characters"):
+    with raises(RejectedRequestError, "RejectedRequest", 257) as raised:
         identify_request(body, headers)
+    assert [(one.field, one.code) for one in raised.value.problems] == [(field, "RequestIdTooLong")]
 
 
 def test_a_mirrored_copy_is_known_by_the_header_of_the_router():

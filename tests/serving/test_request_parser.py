@@ -8,6 +8,7 @@ from sluice_package.profile import profile_frame
 from sluice_package.schema import Column, ColumnType, Schema
 from sluice_serving.errors import RejectedRequestError
 from sluice_serving.request_parser import RequestParser
+from support.messages import raises
 from support.models.packages import LOAN_CONTRACT
 
 
@@ -33,10 +34,11 @@ def loan(**changes):
     return [tensor for tensor in (tensors | changes).values() if tensor is not None]
 
 
-def problems(tensors, contract=LOAN_CONTRACT):
-    with pytest.raises(RejectedRequestError) as rejected:
+def problems(tensors, *names, contract=LOAN_CONTRACT):
+    """Return the field and code of each problem; the message must contain the names."""
+    with raises(RejectedRequestError, "RejectedRequest", *names) as rejected:
         RequestParser(contract).parse(tensors)
-    return [str(problem) for problem in rejected.value.problems]
+    return [(problem.field, problem.code) for problem in rejected.value.problems]
 
 
 def test_inputs_become_a_table_in_the_order_of_the_contract():
@@ -68,20 +70,18 @@ def test_a_text_is_read_without_blanks_if_the_model_has_learned_it_so(learned, e
 
 
 def test_a_missing_field_is_named():
-    assert problems(loan(age=None)) == ["age: is missing"]
+    assert problems(loan(age=None)) == [("age", "MissingField")]
 
 
 def test_a_misspelt_field_is_named_with_what_was_meant():
-    found = problems(loan(region=sent("regoin", "BYTES", ["north", "west"])))
-    assert found == [
-        "region: is missing",
-        "regoin: is not a field of this model; did you mean region?",
-    ]
+    tensors = loan(region=sent("regoin", "BYTES", ["north", "west"]))
+    found = problems(tensors, " region")
+    assert found == [("region", "MissingField"), ("regoin", "UnknownField")]
 
 
 def test_an_unknown_field_that_resembles_none_is_told_what_there_is():
-    found = problems(loan(age=sent("zzz", "FP64", [1.0, 2.0])))
-    assert found[1] == "zzz: is not a field of this model; known are amount, age, region, member"
+    found = problems(loan(age=sent("zzz", "FP64", [1.0, 2.0])), "amount, age, region, member")
+    assert found[1] == ("zzz", "UnknownField")
 
 
 def test_a_field_that_only_another_revision_needs_is_left_out():
@@ -90,35 +90,33 @@ def test_a_field_that_only_another_revision_needs_is_left_out():
 
 
 def test_a_field_given_twice_is_named():
-    assert "age: is given more than once" in problems([*loan(), *loan(amount=None)])
+    assert ("age", "DuplicateField") in problems([*loan(), *loan(amount=None)])
 
 
 def test_a_datatype_that_does_not_fit_is_named_with_one_that_does():
-    assert problems(loan(age=sent("age", "BYTES", ["33", "44"]))) == [
-        "age: datatype 'BYTES' is not for a column of type integer; send INT64"
-    ]
+    found = problems(loan(age=sent("age", "BYTES", ["33", "44"])), "'BYTES'", "integer", "INT64")
+    assert found == [("age", "InvalidDatatype")]
 
 
 def test_unequal_lengths_are_named():
-    assert problems(loan(age=sent("age", "INT64", [33]))) == ["age: has 1 rows, but amount has 2"]
+    found = problems(loan(age=sent("age", "INT64", [33])), 1, "amount", 2)
+    assert found == [("age", "LengthMismatch")]
 
 
 def test_a_shape_that_is_not_that_of_the_data_is_named():
-    assert problems(loan(age=sent("age", "INT64", [33, 44], shape=[3]))) == [
-        "age: shape says 3 rows, data has 2"
-    ]
+    found = problems(loan(age=sent("age", "INT64", [33, 44], shape=[3])), 3, 2)
+    assert found == [("age", "ShapeMismatch")]
 
 
 @pytest.mark.parametrize("shape", [[], [2, 2], [1, 2], [2, 1, 1]])
 def test_a_shape_of_more_than_one_column_is_refused(shape):
-    found = problems(loan(age=sent("age", "INT64", [33, 44], shape=shape)))
-    assert found == [f"age: shape is {shape}; send [rows] or [rows, 1]"]
+    found = problems(loan(age=sent("age", "INT64", [33, 44], shape=shape)), shape, "[rows, 1]")
+    assert found == [("age", "InvalidShape")]
 
 
 def test_no_rows_are_refused_in_every_field():
     empty = [sent(t.name, t.datatype, []) for t in loan()]
-    assert problems(empty)[0] == "amount: has no rows; send at least one"
-    assert len(problems(empty)) == 4
+    assert problems(empty) == [(name, "NoRows") for name in ("amount", "age", "region", "member")]
 
 
 def test_no_inputs_at_all_are_refused():
@@ -127,14 +125,14 @@ def test_no_inputs_at_all_are_refused():
 
 @pytest.mark.parametrize("data", ["33", 33, None, {"0": 33}])
 def test_data_that_is_no_list_is_refused(data):
-    found = problems(loan(age=sent("age", "INT64", data, shape=[2])))
-    assert found == [f"age: data is {data!r}, not a list of values"]
+    found = problems(loan(age=sent("age", "INT64", data, shape=[2])), repr(data))
+    assert found == [("age", "NotAList")]
 
 
 @pytest.mark.parametrize("data", [[[33], 44], [[33], [44, 45]], [[33], []]])
 def test_ragged_data_is_refused(data):
-    found = problems(loan(age=sent("age", "INT64", data, shape=[2])))
-    assert found[0].startswith("age: row 1: ")
+    found = problems(loan(age=sent("age", "INT64", data, shape=[2])), "row 1")
+    assert found[0] == ("age", "InvalidShape")
 
 
 def test_all_problems_of_a_request_are_told_at_once():
@@ -144,20 +142,21 @@ def test_all_problems_of_a_request_are_told_at_once():
             age=sent("age", "INT64", [33, 7]),
             region=sent("region", "BYTES", ["mars", "west"]),
             member=None,
-        )
+        ),
+        *("row 0", -5.0, "row 1", " 7 ", 18, "'mars'", "north, south, west"),
     )
     assert found == [
-        "member: is missing",
-        "amount: row 0: -5.0 is below the minimum 0",
-        "age: row 1: 7 is below the minimum 18",
-        "region: row 0: 'mars' is not one of north, south, west",
+        ("member", "MissingField"),
+        ("amount", "BelowMinimum"),
+        ("age", "BelowMinimum"),
+        ("region", "UnknownCategory"),
     ]
 
 
 def test_very_many_problems_are_told_up_to_a_limit():
     columns = tuple(Column(name=f"c{i}", type=ColumnType.FLOAT) for i in range(50))
     contract = Contract(input=Schema(columns=columns), target="y")
-    with pytest.raises(RejectedRequestError, match=r"c19: is missing; and 30 more problems$"):
+    with raises(RejectedRequestError, "RejectedRequest", "c19", 30):
         RequestParser(contract).parse([])
 
 

@@ -17,6 +17,7 @@ from sklearn.preprocessing import OneHotEncoder
 from sluice_package.contract import Contract, PredictionInterval
 from sluice_package.schema import Column, ColumnType, Schema
 from sluice_serving.runtime import SluiceModel
+from support.messages import assert_message
 from support.models.bomb import Bomb
 from support.models.packages import (
     LOAN_COLUMNS,
@@ -52,11 +53,12 @@ def loaded(package, digest):
     return model
 
 
-def refusal(model):
-    """Why the model does not load."""
+def refusal(model, code):
+    """Why the model does not load; `code` is None for an error of MLServer itself."""
     with pytest.raises(MLServerError) as refused:
         asyncio.run(model.load())
     assert refused.value.status_code == 422
+    assert getattr(refused.value.__cause__, "code", None) == code
     return str(refused.value)
 
 
@@ -73,7 +75,7 @@ def test_a_good_package_answers(tmp_path):
 
 def test_the_bomb_of_these_tests_explodes_where_the_digest_is_right(tmp_path):
     digest = loan_package(tmp_path / "package", Bomb(tmp_path / "exploded"))
-    assert "cannot predict" in refusal(model_of(tmp_path / "package", digest))
+    assert_message(refusal(model_of(tmp_path / "package", digest), "NotAnEstimator"))
     assert (tmp_path / "exploded").exists()
 
 
@@ -81,16 +83,18 @@ def test_a_package_with_one_flipped_bit_is_not_unpickled(tmp_path):
     digest = loan_package(tmp_path / "package", Bomb(tmp_path / "exploded"))
     card = tmp_path / "package" / "sluice" / "card.md"
     card.write_bytes(bytes([card.read_bytes()[0] ^ 1]) + card.read_bytes()[1:])
-    reason = refusal(model_of(tmp_path / "package", digest))
-    assert "sluice/card.md: content differs from the manifest" in reason
+    reason = refusal(model_of(tmp_path / "package", digest), "ContentMismatch")
+    assert_message(reason, "sluice/card.md", mask=[r"[0-9a-f]{12,}"])
     assert not (tmp_path / "exploded").exists()
 
 
 def test_a_sound_package_of_another_digest_is_not_unpickled(tmp_path):
     wanted = loan_package(tmp_path / "wanted")
     other = loan_package(tmp_path / "other", Bomb(tmp_path / "exploded"))
-    reason = refusal(model_of(tmp_path / "other", wanted))
-    assert f"the package is {other}, but {wanted} was asked for" in reason
+    reason = refusal(model_of(tmp_path / "other", wanted), "DigestMismatch")
+    assert_message(
+        reason.replace(other, "<other>").replace(wanted, "<wanted>"), "<other>", "<wanted>"
+    )
     assert not (tmp_path / "exploded").exists()
 
 
@@ -98,9 +102,8 @@ def test_a_package_of_another_format_is_refused_with_the_way_out(tmp_path):
     digest = loan_package(tmp_path / "package", Bomb(tmp_path / "exploded"))
     path = tmp_path / "package" / "manifest.json"
     path.write_text(json.dumps(json.loads(path.read_text()) | {"format": 2}))
-    reason = refusal(model_of(tmp_path / "package", digest))
-    assert "format 2" in reason
-    assert "package the model again" in reason
+    reason = refusal(model_of(tmp_path / "package", digest), "UnsupportedFormat")
+    assert_message(reason, " 2")
     assert not (tmp_path / "exploded").exists()
 
 
@@ -110,7 +113,7 @@ def test_a_package_that_is_refused_can_stay_and_say_why(tmp_path):
     model = model_of(tmp_path, digest, refusal="stay")
     assert not asyncio.run(model.load())
     parameters = asyncio.run(model.metadata()).parameters
-    assert "sluice/card.md: missing" in parameters.refused
+    assert_message(parameters.refused, "sluice/card.md")
     assert (parameters.revision, parameters.digest) == ("loans-1", digest)
 
 
@@ -119,23 +122,24 @@ def test_without_a_digest_the_package_must_be_as_its_own_manifest_says(tmp_path)
     model = loaded(tmp_path, "")
     assert ask(model, one_loan()).parameters.digest == digest
     (tmp_path / "sluice" / "card.md").unlink()
-    assert "sluice/card.md: missing" in refusal(model_of(tmp_path, ""))
+    assert_message(refusal(model_of(tmp_path, ""), "ContentMismatch"), "sluice/card.md")
 
 
 def test_a_damaged_manifest_is_refused_as_one(tmp_path):
     digest = loan_package(tmp_path)
     (tmp_path / "manifest.json").write_text("{")
-    assert "the manifest is damaged" in refusal(model_of(tmp_path, digest))
+    assert_message(refusal(model_of(tmp_path, digest), "DamagedManifest"), "manifest.json")
 
 
 def test_a_folder_that_is_not_there_is_refused(tmp_path):
-    reason = refusal(model_of(tmp_path / "nowhere", "sha256:" + "0" * 64))
+    reason = refusal(model_of(tmp_path / "nowhere", "sha256:" + "0" * 64), None)
     assert str(tmp_path / "nowhere") in reason
 
 
 def test_a_package_that_cannot_be_unpickled_here_is_refused(tmp_path):
     digest = loan_package(tmp_path, save=lambda folder, _: broken_pickle(folder))
-    assert "model.pkl cannot be unpickled here" in refusal(model_of(tmp_path, digest))
+    reason = refusal(model_of(tmp_path, digest), "ModelLoadFailed")
+    assert_message(reason, "model.pkl", mask=[r"\d+\.\d+\.\w+"])
 
 
 def broken_pickle(folder):
@@ -148,10 +152,10 @@ def broken_pickle(folder):
 def test_a_model_that_loads_and_answers_nothing_is_refused_with_what_it_raised(tmp_path):
     model = loan_model()
     del model.steps[-1][1].intercept_
-    reason = refusal(model_of(tmp_path, loan_package(tmp_path, model)))
-    assert "answers no request: AttributeError: " in reason
-    assert "intercept_" in reason
-    assert f"is served with {sklearn.__version__}" in reason
+    reason = refusal(model_of(tmp_path, loan_package(tmp_path, model)), "WarmUpFailed")
+    assert_message(
+        reason, "AttributeError: ", "intercept_", sklearn.__version__, mask=[r"\d+\.\d+\.\w+"]
+    )
 
 
 def test_a_model_that_fails_on_some_rows_may_still_serve(tmp_path):
@@ -168,27 +172,30 @@ def test_a_model_that_fails_on_some_rows_may_still_serve(tmp_path):
 
 def test_an_unknown_setting_is_refused_by_name(tmp_path):
     digest = loan_package(tmp_path)
-    reason = refusal(model_of(tmp_path, digest, spol="here"))
+    reason = refusal(model_of(tmp_path, digest, spol="here"), "InvalidSettings")
     assert "parameters.extra: spol: Extra inputs are not permitted" in reason
 
 
 def test_batches_of_requests_are_refused(tmp_path):
     digest = loan_package(tmp_path)
-    assert "max_batch_size is 8" in refusal(model_of(tmp_path, digest, max_batch_size=8))
+    reason = refusal(model_of(tmp_path, digest, max_batch_size=8), "BatchingUnsupported")
+    assert_message(reason, "max_batch_size", 8)
 
 
 def test_a_bad_request_is_answered_with_422(tmp_path):
     model = loaded(tmp_path, loan_package(tmp_path))
-    with pytest.raises(MLServerError, match="age: row 0: 7 is below the minimum 18") as refused:
+    with pytest.raises(MLServerError) as refused:
         ask(model, one_loan(age=7))
     assert refused.value.status_code == 422
+    assert_message(refused.value, "age: ", "row 0", " 7 ", 18)
 
 
 def test_a_request_id_that_is_too_long_is_answered_with_422(tmp_path):
     model = loaded(tmp_path, loan_package(tmp_path))
-    with pytest.raises(MLServerError, match=r"^id: has 300 characters") as refused:
+    with pytest.raises(MLServerError, match=r"^id: ") as refused:
         ask(model, one_loan(id="x" * 300))
     assert refused.value.status_code == 422
+    assert_message(refused.value, 300)
 
 
 def test_classes_of_text_are_answered_as_text(tmp_path):

@@ -5,12 +5,14 @@ Source of the environment: Seldon Core v1.17.1, operator/controllers/mlserver.go
 
 import json
 import os
+import re
 import subprocess
 
 import httpx
 import pytest
 from support.eventually import eventually
 from support.ledger.content import answers_to
+from support.messages import assert_message
 from support.models.bomb import Bomb
 from support.models.packages import loan_package
 from support.serving.loan_requests import one_loan
@@ -115,5 +117,6 @@ def test_a_package_of_another_digest_ends_the_container_and_its_log_says_why(
     loan_package(tmp_path / "models", Bomb(tmp_path / "exploded"))
     container = container_of(tmp_path / "models", digest="sha256:" + "0" * 64)
     container.process.wait(START_SECONDS)
-    assert "but sha256:000" in container.log
+    (reason, *_) = re.findall(r" CRITICAL - (.*)", container.log)
+    assert_message(reason, "sha256:000", mask=[r"[0-9a-f]{12,}"])
     assert not (tmp_path / "exploded").exists()

@@ -1,6 +1,7 @@
 import pytest
 from sluice_serving.errors import SettingsError
 from sluice_serving.settings import OnRefusedPackage, load_settings, read_on_refused_package
+from support.messages import raises
 
 GOOD = {"deployment": "loans", "revision": "loans-1", "digest": "sha256:" + "0" * 64}
 
@@ -15,7 +16,7 @@ def test_without_a_ledger_nothing_is_recorded():
 
 
 def test_a_ledger_without_a_spool_is_refused():
-    with pytest.raises(SettingsError, match="ledger is set but spool is not"):
+    with raises(SettingsError, "InvalidSettings", "ledger", "spool"):
         load_settings(GOOD | {"ledger": "sqlite:///l.db"})
 
 
@@ -29,7 +30,7 @@ def test_a_ledger_without_a_spool_is_refused():
     ],
 )
 def test_wrong_settings_are_named_by_field(extra, problem):
-    with pytest.raises(SettingsError, match=problem):
+    with raises(SettingsError, "InvalidSettings", problem):
         load_settings(extra)
 
 
@@ -83,7 +84,7 @@ def test_a_parameter_that_nobody_knows_is_refused():
 
 @pytest.mark.parametrize("text", ["{", "3", '[{"name": "digest"}]'])
 def test_parameters_that_seldon_would_not_write_are_refused(text):
-    with pytest.raises(SettingsError, match="PREDICTIVE_UNIT_PARAMETERS is"):
+    with raises(SettingsError, "InvalidParameters", "PREDICTIVE_UNIT_PARAMETERS", repr(text)):
         load_settings({}, name="model", environ={"PREDICTIVE_UNIT_PARAMETERS": text})
 
 

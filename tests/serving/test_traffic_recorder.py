@@ -32,6 +32,7 @@ from sluice_serving.settings import RuntimeSettings
 from sluice_serving.summary_queue import MAX_SUMMARIES, SummaryQueue
 from sluice_serving.traffic_recorder import TrafficRecorder
 from support.eventually import eventually
+from support.messages import assert_message
 from support.models.packages import (
     LOAN_CONTRACT,
     amount_package,
@@ -269,7 +270,8 @@ def test_an_odd_package_is_served_and_its_rows_are_counted(world, caplog):
     with world.serve() as service:
         ask(service, one_loan())
     assert (world.total().rows, world.reference().inputs) == (1, {})
-    assert "drift cannot be measured" in caplog.text
+    (message,) = [one for one in caplog.messages if str(world.package) in one]
+    assert_message(message.splitlines()[0])
 
 
 def test_a_service_without_the_routes_gets_predictions_and_the_loss_is_counted(world):

@@ -9,6 +9,7 @@ from contextlib import closing
 import pytest
 from support.eventually import eventually
 from support.ledger.content import recorded
+from support.messages import assert_message
 from support.serving.wrapper_process import Wrapper, running
 
 TRIP = {"data": {"names": ["distance", "hour", "carrier"], "ndarray": [[900.0, 20, "BB"]]}}
@@ -63,6 +64,6 @@ def test_when_the_worker_ends_all_end_and_say_why(wrapper):
     os.kill(first(wrapper, "mlserver start"), signal.SIGKILL)
     assert wrapper.process.wait(30) == 1
     assert wrapper.processes() == []
-    reason = "the worker ended with status -9; its log says why"
-    assert (wrapper.folder / "termination").read_text() == reason
+    reason = (wrapper.folder / "termination").read_text()
+    assert_message(reason, "worker", -9)
     assert reason in wrapper.log

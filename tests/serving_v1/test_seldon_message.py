@@ -1,6 +1,7 @@
 import pytest
 from sluice_serving_v1.errors import RejectedRequestError
 from sluice_serving_v1.seldon_message import to_seldon_message, to_v2_request
+from support.messages import raises
 
 DATATYPES = {"distance": "FP64", "carrier": "BYTES"}
 
@@ -44,26 +45,26 @@ def test_the_puid_of_the_message_is_the_id_of_the_request():
 
 
 @pytest.mark.parametrize(
-    ("message", "problem"),
+    ("message", "code", "names"),
     [
-        ([], "no JSON object; send a SeldonMessage"),
-        ({}, "data: is missing; send data with names and ndarray"),
-        ({"data": 3}, "data: is missing"),
-        ({"strData": "x"}, "data: is missing"),
-        ({"jsonData": {"rows": []}}, "jsonData: is no V2 request"),
-        ({"data": {"ndarray": [[1]]}}, "data.names: is missing; .*: distance, carrier"),
-        (data(), "data.ndarray: is missing; send a list of rows"),
-        (data(ndarray=[]), "data.ndarray: has no rows"),
-        (data(ndarray=[1.5, "AA"]), "data.ndarray: row 0 is 1.5, not a list of values"),
-        (data(ndarray=[[1.5, "AA"], [2]]), "row 1 has 1 values, data.names has 2"),
-        (data(tensor={"shape": [2, 2], "values": [1]}), "data.tensor: shape and values do not"),
-        (data(tensor={"shape": [2], "values": [1, 2]}), "data.tensor: shape and values do not"),
-        (data(tensor=3), "data.tensor: shape and values do not"),
-        (data(ndarray=[[1.5, "AA"]]) | {"meta": 3}, "meta: is no JSON object"),
+        ([], "InvalidBody", ("SeldonMessage",)),
+        ({}, "MissingField", ("data: ", "names", "ndarray")),
+        ({"data": 3}, "MissingField", ("data: ",)),
+        ({"strData": "x"}, "MissingField", ("data: ",)),
+        ({"jsonData": {"rows": []}}, "InvalidField", ("jsonData: ",)),
+        ({"data": {"ndarray": [[1]]}}, "MissingField", ("data.names: ", "distance, carrier")),
+        (data(), "MissingField", ("data.ndarray: ",)),
+        (data(ndarray=[]), "NoRows", ("data.ndarray: ",)),
+        (data(ndarray=[1.5, "AA"]), "NotAList", ("data.ndarray: ", "row 0", 1.5)),
+        (data(ndarray=[[1.5, "AA"], [2]]), "LengthMismatch", ("row 1", "data.names", 2)),
+        (data(tensor={"shape": [2, 2], "values": [1]}), "ShapeMismatch", ("data.tensor: ",)),
+        (data(tensor={"shape": [2], "values": [1, 2]}), "ShapeMismatch", ("data.tensor: ",)),
+        (data(tensor=3), "ShapeMismatch", ("data.tensor: ",)),
+        (data(ndarray=[[1.5, "AA"]]) | {"meta": 3}, "InvalidField", ("meta: ",)),
     ],
 )
-def test_what_is_no_request_is_told_what_to_send(message, problem):
-    with pytest.raises(RejectedRequestError, match=problem):
+def test_what_is_no_request_is_told_what_to_send(message, code, names):
+    with raises(RejectedRequestError, code, *names):
         to_v2_request(message, DATATYPES)
 
 

@@ -6,6 +6,7 @@ import pytest
 from sluice_serving_v1.errors import StartError
 from sluice_serving_v1.settings import Settings
 from sluice_serving_v1.worker import WorkerAddress, prepare_worker
+from support.messages import raises
 
 GOOD = {
     "PREDICTIVE_UNIT_PARAMETERS": '[{"name": "model_uri", "type": "STRING", "value": "/m"}]',
@@ -22,17 +23,17 @@ def test_seldon_says_where_the_package_is():
 
 
 @pytest.mark.parametrize(
-    ("changes", "problem"),
+    ("changes", "code", "name"),
     [
-        ({"PREDICTIVE_UNIT_PARAMETERS": ""}, "PREDICTIVE_UNIT_PARAMETERS has no model_uri"),
-        ({"PREDICTIVE_UNIT_PARAMETERS": "{"}, "PREDICTIVE_UNIT_PARAMETERS is '{', not a JSON"),
-        ({"PREDICTIVE_UNIT_PARAMETERS": "[3]"}, r"is '\[3\]', not a JSON list of objects"),
-        ({"SLUICE_WORKER_PYTHON": ""}, "SLUICE_WORKER_PYTHON is '.', no program"),
-        ({"SLUICE_WORKER_PYTHON": "/nowhere"}, "SLUICE_WORKER_PYTHON is '/nowhere', no program"),
+        ({"PREDICTIVE_UNIT_PARAMETERS": ""}, "MissingModelUri", "model_uri"),
+        ({"PREDICTIVE_UNIT_PARAMETERS": "{"}, "InvalidParameters", "'{'"),
+        ({"PREDICTIVE_UNIT_PARAMETERS": "[3]"}, "InvalidParameters", "'[3]'"),
+        ({"SLUICE_WORKER_PYTHON": ""}, "InvalidWorkerPython", "'.'"),
+        ({"SLUICE_WORKER_PYTHON": "/nowhere"}, "InvalidWorkerPython", "'/nowhere'"),
     ],
 )
-def test_what_is_missing_is_named(changes, problem):
-    with pytest.raises(StartError, match=problem):
+def test_what_is_missing_is_named(changes, code, name):
+    with raises(StartError, code, *changes, name):
         Settings.from_environment(GOOD | changes)
 
 

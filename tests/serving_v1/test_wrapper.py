@@ -9,6 +9,7 @@ from google.protobuf import json_format
 from seldon_core.proto.prediction_pb2 import SeldonMessage
 from support.eventually import eventually
 from support.ledger.content import answers_to
+from support.messages import assert_message
 from support.serving.wrapper_process import Wrapper, running
 
 REVISION = "trips-4f2a91c3"
@@ -102,14 +103,9 @@ def test_over_grpc_the_id_comes_from_the_metadata(wrapper):
 def test_a_bad_request_is_answered_with_422_and_names_each_field(wrapper):
     asked = one_trip(hour=99)
     asked["data"]["names"][0] = "distanse"
-    assert failure(wrapper.ask(asked)) == (
-        422,
-        "REJECTED_REQUEST",
-        (
-            "distance: is missing; distanse: is not a field of this model; did you mean distance?; "
-            "hour: row 0: 99 is above the maximum 23"
-        ),
-    )
+    status, reason, info = failure(wrapper.ask(asked))
+    assert (status, reason) == (422, "REJECTED_REQUEST")
+    assert_message(info, "distance: ", "distanse: ", " distance", "hour: ", "row 0", 99, 23)
 
 
 def test_over_grpc_a_bad_request_is_an_invalid_argument(wrapper):
@@ -117,7 +113,7 @@ def test_over_grpc_a_bad_request_is_an_invalid_argument(wrapper):
     with wrapper.model_stub() as stub, pytest.raises(grpc.RpcError) as refused:
         stub.Predict(asked)
     assert refused.value.code() is grpc.StatusCode.INVALID_ARGUMENT
-    assert refused.value.details() == "hour: row 0: 99.0 is above the maximum 23"
+    assert_message(refused.value.details(), "hour: ", "row 0", 99.0, 23)
 
 
 def test_over_grpc_nan_is_a_missing_value(wrapper):
@@ -136,22 +132,24 @@ def test_a_body_that_is_no_json_is_a_bad_request(wrapper):
 
 
 @pytest.mark.parametrize(
-    ("body", "said"),
+    ("body", "names"),
     [
-        (b"[" * 100_000, "The body is no JSON that can be read"),
-        (b'{"data": {"names": ["hour"], "ndarray": ["%s"]}}' % (b"7" * 9_000), "row 0 is '777"),
-        (b'{"data": {"names": ["carrier"], "ndarray": [["\\ud83d"]]}}', "body: is not JSON"),
-        (b'{"jsonData": {"inputs": [{"name": "hour", "data": [NaN]}]}}', "body: is not JSON"),
-        (b" " * (BODY_BYTES + 1), "more than 2000000 bytes; send fewer rows"),
+        (b"[" * 100_000, ("JSON",)),
+        (b'{"data": {"names": ["hour"], "ndarray": ["%s"]}}' % (b"7" * 9_000), ("row 0", "'777")),
+        (b'{"data": {"names": ["carrier"], "ndarray": [["\\ud83d"]]}}', ("body: ", "JSON")),
+        (b'{"jsonData": {"inputs": [{"name": "hour", "data": [NaN]}]}}', ("body: ", "JSON")),
+        (b" " * (BODY_BYTES + 1), (2000000,)),
     ],
     ids=["deep", "no row", "half a letter", "no number", "long"],
 )
-def test_nothing_that_a_request_holds_is_a_failure_of_the_model(wrapper, body, said):
+def test_nothing_that_a_request_holds_is_a_failure_of_the_model(wrapper, body, names):
     """Seldon's executor counts answers of 5xx, and gates would take a healthy revision back."""
     headers = {"content-type": "application/json"}
     status, _, info = failure(wrapper.client.post("/predict", content=body, headers=headers))
     assert status == httpx.codes.UNPROCESSABLE_ENTITY
-    assert said in info
+    assert_message(
+        info, *names, mask=[r"maximum recursion[\w ]*", r"(?<=column )\d+|(?<=char )\d+"]
+    )
     assert len(info) < 400
 
 

@@ -1,6 +1,7 @@
 """A sample that has been through a spreadsheet."""
 
 import pickle
+import re
 
 import pytest
 from support.cli.command_line import sluice
@@ -13,4 +14,5 @@ def test_codes_that_lost_their_zeros_come_with_a_warning(tmp_path, written, warn
     TRAIN.replace("Bern", written).to_csv(tmp_path / "sample.csv", index=False)
     done = sluice(tmp_path, "package", "--from", "m.pkl", "--data", "sample.csv")
     assert done.returncode == 0, done.stderr
-    assert (f"city: {TRAIN['city'].eq('Bern').sum()} of 400 values" in done.stderr) == warns
+    count = TRAIN["city"].eq("Bern").sum()
+    assert bool(re.search(rf"city: \D*{count}\D+400\b", done.stderr)) == warns

@@ -17,6 +17,7 @@ from sluice_package.package import ModelPackage
 from sluice_package.reference import Reference
 from support.cli.command_line import sluice
 from support.eventually import eventually
+from support.messages import assert_message
 from support.models.foreign_models import (
     INPUTS,
     KINDS,
@@ -39,6 +40,13 @@ def package(folder, model, *options, data="sample.csv", variables=NO_SERVER):
     done = sluice(folder, *words, **variables)
     assert done.returncode == 0, done.stderr
     return json.loads(done.stdout)
+
+
+def assert_error(stderr, code, *names):
+    """Assert the code of the error that ends the output, and the names in its message."""
+    message = stderr[stderr.rindex("sluice: ") :].rstrip()
+    assert message.endswith(f"[{code}]")
+    assert_message(message, *names)
 
 
 def refuse(folder, model, *options, data="sample.csv"):
@@ -100,10 +108,10 @@ def server(folder, made):
     ) as up:
         paths = [f"/v2/models/{kind}{end}/ready" for kind in made for end in ("", "-original")]
         eventually(
-            lambda: "Refused to serve" in up.log or all(up.status(one) == 200 for one in paths),
+            lambda: up.critical_message or all(up.status(one) == 200 for one in paths),
             within=240,
         )
-        assert "Refused to serve" not in up.log
+        assert not up.critical_message
         yield up
 
 
@@ -185,8 +193,9 @@ def test_another_process_in_another_folder_gives_the_same_digest(folder, made, t
     command = [Path(sys.executable).with_name("sluice"), "package", *words]
     said = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True).stdout
     assert made["cloudpickle"]["digest"] in said
-    assert "not used: shop, level, score" in said
-    assert "run this again with `--register NAME`" in said
+    for names in (("shop, level, score",), ("--register NAME",)):
+        (line,) = [line for line in said.splitlines() if names[0] in line]
+        assert_message(line, *names, mask=[r"[0-9a-f]{12,}"])
 
 
 def test_a_version_of_another_registry_becomes_one_of_the_workspace(folder, saved, monkeypatch):
@@ -212,8 +221,8 @@ def test_a_version_of_another_registry_becomes_one_of_the_workspace(folder, save
     assert sluice(folder, "rollout", "init", "churn").returncode == 0
     champion = load_champion(Path(found[0]["package"])).model
     assert [*champion.predict(LIVE)] == [*saved["pickle"].predictions]
-    assert "cannot be downloaded" in refuse(folder, "models:/Churn/7", "--registry", uri)
-    assert "is a package already" in refuse(folder, "models:/churn/1")
+    assert_error(refuse(folder, "models:/Churn/7", "--registry", uri), "DownloadFailed", "Churn/7")
+    assert_error(refuse(folder, "models:/churn/1"), "AlreadyPackaged", "models:/churn/1")
 
 
 def test_a_library_that_the_server_lacks_is_named(folder, tmp_path):
@@ -221,8 +230,11 @@ def test_a_library_that_the_server_lacks_is_named(folder, tmp_path):
         return rows["net income"] * len(__import__("fastavro").__name__)
 
     found = package(folder, save_function(tmp_path / "model", answer), variables={})
-    assert "cannot serve this package" in found["warnings"][-1]
-    assert "No module named 'fastavro'" in found["warnings"][-1]
+    assert_message(
+        found["warnings"][-1],
+        "No module named 'fastavro'",
+        mask=[r"[^\s(]*/bin/python[\d.]*", r"(?<===)[\w.]+"],
+    )
 
 
 def test_one_float_is_a_probability_if_two_classes_are_named(folder, tmp_path):
@@ -241,44 +253,44 @@ def test_personal_values_stand_nowhere_in_the_package(folder, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("function", "message"),
+    ("function", "code", "names"),
     [
-        (lambda rows: np.random.default_rng().random(len(rows)), "rows differently"),
-        (lambda rows: rows["age"] - rows["age"].mean(), "row 1 differently when it is asked alone"),
-        (lambda rows: rows["age"], "pass --regression"),
-        (lambda rows: rows["age"] / 0, "an answer is not finite"),
-        (lambda rows: [1.5], "gives 1 answers"),
-        (lambda rows: np.ones((len(rows), 2)), "not the probabilities"),
-        (lambda rows: rows["height"], "fails on the sample: KeyError: 'height'"),
+        (lambda rows: np.random.default_rng().random(len(rows)), "PredictionMismatch", ()),
+        (lambda rows: rows["age"] - rows["age"].mean(), "RowDependentPrediction", ("row 1",)),
+        (lambda rows: rows["age"], "UnknownClasses", ("--regression",)),
+        (lambda rows: rows["age"] / 0, "PredictionFailed", ("ValueError",)),
+        (lambda rows: [1.5], "PredictionCountMismatch", (" 1 ",)),
+        (lambda rows: np.ones((len(rows), 2)), "UnsupportedOutputShape", ()),
+        (lambda rows: rows["height"], "PredictionFailed", ("KeyError: 'height'",)),
     ],
 )
 def test_a_model_without_one_sure_answer_for_each_row_is_refused(
-    folder, tmp_path, function, message
+    folder, tmp_path, function, code, names
 ):
-    assert message in refuse(folder, save_function(tmp_path / "model", function))
+    assert_error(refuse(folder, save_function(tmp_path / "model", function)), code, *names)
 
 
 @pytest.mark.parametrize(
-    ("words", "message"),
+    ("words", "code", "names"),
     [
-        ("absent.pkl", "absent.pkl: no such file"),
-        ("sample.csv", "does not tell the format"),
-        (".", "is part of the model"),
-        ("models:/churn/1 -w nowhere", "there is no registry"),
-        ("forest.joblib", "takes 2 columns, and would get 8"),
-        ("pickle --features age,city", "names its inputs"),
-        ("pickle --target age", "is one of its inputs"),
-        ("pickle --target lefts", "did you mean 'left'?"),
-        ("pickle --personal cty", "did you mean 'city'?"),
-        ("pickle --classes a,b,c", "has 2 classes (no, yes)"),
-        ("booster.ubj --target left", "name the classes in this order with --classes"),
-        ("pyfunc-40", "gives group, age; choose one with --answer"),
-        ("pyfunc-40 --answer group --classes old,new", "answers old, young"),
-        ("pickle --to skops", "holds files already"),
+        ("absent.pkl", "FileNotFound", ("absent.pkl",)),
+        ("sample.csv", "UnknownModelFormat", ("sample.csv",)),
+        (".", "OutputInsideModel", ("--to",)),
+        ("models:/churn/1 -w nowhere", "RegistryNotFound", ("--registry",)),
+        ("forest.joblib", "FeatureCountMismatch", (" 2 ", " 8 ")),
+        ("pickle --features age,city", "FeaturesAlreadyNamed", ("--features",)),
+        ("pickle --target age", "TargetIsFeature", ("'age'",)),
+        ("pickle --target lefts", "UnknownColumn", ("'lefts'", "'left'")),
+        ("pickle --personal cty", "UnknownColumn", ("'cty'", "'city'")),
+        ("pickle --classes a,b,c", "ClassCountMismatch", (" 2 ", "no, yes")),
+        ("booster.ubj --target left", "TargetClassMismatch", ("--classes",)),
+        ("pyfunc-40", "AmbiguousOutput", ("group, age", "--answer")),
+        ("pyfunc-40 --answer group --classes old,new", "UnlistedClasses", ("old, young",)),
+        ("pickle --to skops", "FolderNotEmpty", ("skops",)),
     ],
 )
-def test_a_mistake_is_named(folder, saved, words, message):
-    assert message in refuse(folder, *words.split())
+def test_a_mistake_is_named(folder, saved, words, code, names):
+    assert_error(refuse(folder, *words.split()), code, *names)
 
 
 @pytest.mark.parametrize(
@@ -287,14 +299,15 @@ def test_a_mistake_is_named(folder, saved, words, message):
 def test_half_a_file_is_refused(folder, saved, tmp_path, kind):
     content = saved[kind].path.read_bytes()
     (tmp_path / kind).write_bytes(content[: len(content) // 2])
-    assert "cannot be loaded as" in refuse(folder, tmp_path / kind)
+    assert refuse(folder, tmp_path / kind).rstrip().endswith("[ModelLoadFailed]")
 
 
 def test_a_sample_that_does_not_fit_is_refused(folder, saved):
     SAMPLE.drop(columns="age").to_csv(folder / "bad.csv", index=False)
-    assert "there is no column 'age'" in refuse(folder, "pickle", data="bad.csv")
+    assert_error(refuse(folder, "pickle", data="bad.csv"), "UnknownColumn", "'age'")
     SAMPLE.assign(age=["old", *SAMPLE["age"][1:]]).to_csv(folder / "bad.csv", index=False)
-    assert "row 1: age: 'old' is not an integer" in refuse(folder, "pickle", data="bad.csv")
+    refused = refuse(folder, "pickle", data="bad.csv")
+    assert_error(refused, "InvalidSampleRows", "row 1", "age", "'old'")
 
 
 @pytest.mark.parametrize(

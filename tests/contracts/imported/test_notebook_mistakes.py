@@ -11,9 +11,17 @@ from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer, OneHotEncoder, StandardScaler
 from sluice_package.package import ModelPackage
 from support.cli.command_line import sluice
+from support.messages import assert_message
 
 ROWS = load_diabetes(as_frame=True, scaled=False).frame[["age", "bmi", "bp", "target"]]
 INPUTS = ROWS.drop(columns="target")
+
+
+def find_baseline_warning(stderr):
+    """Return the warning about the constant baseline, the only one that names both flags."""
+    return "".join(
+        line for line in stderr.splitlines() if "--features" in line and "--classes" in line
+    )
 
 
 def read_warnings(folder, model, *options, rows=ROWS):
@@ -27,8 +35,10 @@ def read_warnings(folder, model, *options, rows=ROWS):
 
 def test_a_model_without_its_scaler_comes_with_a_warning(tmp_path):
     model = make_pipeline(StandardScaler(), Ridge()).fit(INPUTS, ROWS["target"])
-    assert "constant answer" not in read_warnings(tmp_path, model)
-    assert "worse than a constant answer" in read_warnings(tmp_path, model[-1])
+    assert not find_baseline_warning(read_warnings(tmp_path, model))
+    assert_message(
+        find_baseline_warning(read_warnings(tmp_path, model[-1])), mask=[r"-?\d[\d.,e+]*"]
+    )
 
 
 @pytest.mark.parametrize(("classes", "warns"), [("low,high", False), ("high,low", True)])
@@ -37,7 +47,7 @@ def test_classes_in_the_wrong_order_come_with_a_warning(tmp_path, classes, warns
     model = LogisticRegression(max_iter=1000).fit(INPUTS, is_high)
     rows = ROWS.assign(target=is_high.map({0: "low", 1: "high"}))
     said = read_warnings(tmp_path, model, "--classes", classes, rows=rows)
-    assert ("constant answer" in said) == warns
+    assert bool(find_baseline_warning(said)) == warns
 
 
 @pytest.mark.parametrize(("remainder", "named"), [("drop", "age, bp"), ("passthrough", "age")])
@@ -58,5 +68,5 @@ def test_truth_values_that_a_german_excel_has_saved_are_read_as_they_were_learne
         encode = make_column_transformer((OneHotEncoder(), ["heavy"]), remainder="passthrough")
         model = make_pipeline(FunctionTransformer(pd.DataFrame.copy), encode, Ridge())
         model.fit(saved[["age", "heavy"]], rows["target"])
-    assert "constant answer" not in read_warnings(tmp_path, model, "--to", "made", rows=saved)
+    assert not find_baseline_warning(read_warnings(tmp_path, model, "--to", "made", rows=saved))
     assert ModelPackage.open(tmp_path / "made").contract.input.columns[1].type == learned

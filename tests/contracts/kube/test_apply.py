@@ -139,7 +139,7 @@ def test_a_late_apply_does_not_hit_an_object_of_the_same_name(world: ClusterWorl
 def test_a_version_without_a_uid_is_a_bug(world: ClusterWorld) -> None:
     wanted = world.copy_of(world.cluster.create(THING, world.body()), weight=2)
     del wanted["metadata"]["uid"]
-    with pytest.raises(ValueError, match=r"churn: metadata.resourceVersion without metadata.uid"):
+    with pytest.raises(ValueError, match=r"churn: .*metadata\.resourceVersion.*metadata\.uid"):
         world.cluster.apply(THING, wanted)
 
 

@@ -69,9 +69,9 @@ def test_what_is_gone_is_not_replaced(world: ClusterWorld) -> None:
 def test_a_replacement_without_its_copy_is_a_bug(world: ClusterWorld, field: str) -> None:
     wanted = world.copy_of(world.cluster.create(THING, world.body()), weight=2)
     del wanted["metadata"][field]
-    with pytest.raises(ValueError, match=f"churn: metadata.{field} is missing"):
+    with pytest.raises(ValueError, match=rf"churn: metadata\.{field}\b"):
         world.cluster.replace(THING, wanted)
-    with pytest.raises(ValueError, match=f"churn: metadata.{field} is missing"):
+    with pytest.raises(ValueError, match=rf"churn: metadata\.{field}\b"):
         world.cluster.replace_status(THING, wanted)
 
 

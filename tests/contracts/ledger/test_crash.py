@@ -15,6 +15,7 @@ from support.ledger.postgres_server import PostgresServer, postgres
 from support.ledger.rows import answered, truth
 from support.ledger.service import ServiceProcess
 from support.ledger.world import postgres_size
+from support.messages import raises
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 BATCHES = 60
@@ -109,8 +110,9 @@ def test_every_answer_stands_for_rows_that_a_killed_database_still_has(server):
     for round_ in range(3):
         assert ledger.append_predictions([answered(f"{round_}-{n}") for n in range(50)]) == 50
         server.kill()
-        with pytest.raises(StoreError, match="cannot write"):
+        with pytest.raises(StoreError) as raised:
             ledger.append_predictions([answered("while it is away")])
+        assert raised.value.code == "DatabaseFailed"
         server.start()
         assert ledger.last_arrival() == postgres_size(url) == 50 * (round_ + 1)
     ledger.close()
@@ -155,7 +157,7 @@ def test_a_server_that_does_not_sync_is_refused(server):
     server.settings["fsync"] = "off"
     server.start()
     try:
-        with pytest.raises(StoreError, match="fsync = off"):
+        with raises(StoreError, "FsyncDisabled", "fsync", mask=[r"postgresql\S+"]):
             PostgresLedger(url)
     finally:
         server.kill()

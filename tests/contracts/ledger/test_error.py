@@ -12,6 +12,7 @@ from sluice_ledger.records import (
 )
 from support.ledger.rows import answered, truth
 from support.ledger.world import FullLedger
+from support.messages import assert_message
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 HOUR = 3600.0
@@ -143,15 +144,17 @@ def test_a_revision_that_predicts_classes_has_no_errors_and_is_named(ledger):
 
 
 @pytest.mark.parametrize(
-    ("label", "why"),
+    ("label", "names"),
     [
-        ("abc", "'abc' is no finite number, and the model predicts numbers"),
-        ("1e999", "is no finite number"),
-        ("inf", "is no finite number"),
-        ("1,234", r"'1,234' may be 1234 or 1\.234; write the one that is meant"),
+        ("abc", ("'abc'",)),
+        ("1e999", ("1e999",)),
+        ("inf", ("'inf'",)),
+        ("1,234", ("'1,234'", "1234", "1.234")),
     ],
 )
-def test_a_label_that_is_no_finite_number_is_refused(ledger, label, why):
+def test_a_label_that_is_no_finite_number_is_refused(ledger, label, names):
     answer(ledger, "r0", "1", "2")
-    with pytest.raises(RefusedError, match=why):
+    with pytest.raises(RefusedError) as refused:
         ledger.append_labels([truth("r0", label)])
+    assert refused.value.code == "InvalidLabel"
+    assert_message(refused.value.refusals[0].reason, *names)

@@ -10,6 +10,7 @@ from sluice_ledger.errors import RefusedError
 from support.ledger.rows import truth
 from support.ledger.service import Address, service, token_of
 from support.ledger.world import new_database
+from support.messages import assert_message, raises
 
 BODY_BYTES = 200_000
 WAITING_BYTES = 1 << 20
@@ -67,14 +68,15 @@ def test_too_many_records_are_refused_before_one_is_looked_at(tmp_path, database
     with service(database, tmp_path) as running, running.http() as http:
         said = http.post("/v1/labels", content=body, headers={"content-type": kind})
     assert said.status_code == 413
-    assert "hand in at most 20000 records at once" in said.json()["error"]
+    assert said.json()["code"] == "TooManyRecords"
+    assert_message(said.json()["error"], 20000)
 
 
 def test_refusals_are_counted_and_the_first_are_told(address):
     said = post(address, "/v1/labels", {"records": [{"request_id": "x" * 300}] * 250 + [0] * 50})
     told = said.json()
     assert (said.status_code, len(told["refused"]), told["refused_in_all"]) == (422, 100, 300)
-    with address.ledger() as ledger, pytest.raises(RefusedError, match="refused 300 records"):
+    with address.ledger() as ledger, raises(RefusedError, "InvalidRecord", " 300 "):
         ledger.append_labels([truth("", str(n)) for n in range(300)])
 
 
@@ -95,7 +97,8 @@ def test_a_label_is_read_as_the_server_of_the_model_has_said(address):
     said = post(address, "/v1/labels", {"records": labels}).json()
     assert said["new"] == 3
     assert [one["index"] for one in said["refused"]] == [0, 4]
-    assert said["refused"][1]["reason"].endswith("its classes are 0, 1")
+    assert said["refused"][1]["code"] == "InvalidLabel"
+    assert_message(said["refused"][1]["reason"], "0, 1")
     again = {
         "records": [{**labels[1], "label": "no"}, {**labels[2], "label": 0, "correction": True}]
     }

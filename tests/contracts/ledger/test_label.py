@@ -6,6 +6,7 @@ from sluice_ledger.errors import RefusedError
 from sluice_ledger.records import Label, MaturityQuery, Target
 from support.ledger.rows import answered, happened, truth
 from support.ledger.world import FullLedger
+from support.messages import assert_message
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 
@@ -54,8 +55,10 @@ def test_what_no_model_can_predict_is_refused_and_all_others_are_kept(ledger):
     declare(ledger, "0", "1")
     ledger.append_predictions([answered(f"r{n}") for n in range(4)])
     labels = [truth("r0"), truth("r1", "left"), truth("", "1"), truth("r2", "2"), truth("r3")]
-    with pytest.raises(RefusedError, match="its classes are 0, 1") as refused:
+    with pytest.raises(RefusedError) as refused:
         ledger.append_labels(labels)
+    assert refused.value.code == "InvalidLabel"
+    assert_message(refused.value.refusals[0].reason, "0, 1")
     assert [one.index for one in refused.value.refusals] == [1, 2, 3]
     assert ledger.arm_outcomes("churn", STABLE, 0).total == 2
 
@@ -105,9 +108,9 @@ def test_labels_whose_answer_has_to_be_there_are_refused_without_it(ledger):
     ledger.append_predictions([answered("r1")])
     taken = ledger.take_labels([truth("r0"), truth("r1")], answered_only=True)
     assert (taken.new, taken.unanswered) == (1, 0)
-    assert [(one.index, one.reason) for one in taken.refused] == [
-        (0, "request_id 'r0' belongs to no answer so far")
-    ]
+    (refusal,) = taken.refused
+    assert (refusal.index, refusal.code, refusal.field) == (0, "UnknownRequestId", "request_id")
+    assert_message(refusal.reason, "'r0'")
 
 
 def test_a_contradiction_is_told_with_both_words(ledger):
@@ -168,8 +171,10 @@ def test_a_revision_that_is_served_anew_may_have_other_classes(ledger):
     declare(ledger, "a", "b", are_texts=True)
     ledger.append_predictions([answered("r1", said="b")])
     assert ledger.append_labels([truth("r1", "b")]) == 1
-    with pytest.raises(RefusedError, match="its classes are a, b"):
+    with pytest.raises(RefusedError) as refused:
         ledger.append_labels([truth("r1", "1")])
+    assert refused.value.code == "InvalidLabel"
+    assert_message(refused.value.refusals[0].reason, "a, b")
 
 
 @pytest.mark.parametrize(("label", "wrong"), [(1.0, 0), (True, 0), (0, 1)])
@@ -181,6 +186,9 @@ def test_a_label_that_is_no_text_is_taken_as_what_it_is(ledger, label, wrong):
 
 @pytest.mark.parametrize("label", ["with\x00nul", "l" * 1025, float("nan")])
 def test_a_label_that_no_ledger_keeps_is_refused_by_each(ledger, label):
-    with pytest.raises(RefusedError, match="label: "):
+    with pytest.raises(RefusedError) as refused:
         ledger.append_labels([truth("r1", label), truth("r2")])
+    (refusal,) = refused.value.refusals
+    assert (refusal.code, refusal.field) == ("InvalidRecord", "label")
+    assert refusal.reason.startswith("label: ")
     assert ledger.last_arrival() == 1

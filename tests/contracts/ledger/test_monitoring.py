@@ -76,7 +76,7 @@ def test_what_can_never_be_kept_is_refused_and_holds_up_nothing(ledger):
         assert sorted(one.index for one in refused.value.refusals) == list(range(len(bad)))
         assert append([good]) == 0
     for body in bodies:
-        with pytest.raises(RefusedError, match="state document: body"):
+        with pytest.raises(RefusedError, match=r"\bstate\b.*\bbody\b"):
             ledger.put_document(STATE, body)
 
 

@@ -11,6 +11,7 @@ from sluice_ledger.http_client import HttpLedger
 from support.ledger.rows import document_key, queued, reviewed, summarized, truth
 from support.ledger.service import TOKENS, Address, service
 from support.ledger.world import new_database
+from support.messages import raises
 
 BODY_BYTES = 200_000
 REFERENCE, STATE, POLICY = map(document_key, ("reference", "state", "review-policy"))
@@ -50,13 +51,14 @@ def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Address]:
 @pytest.mark.parametrize("holder", [*TOKENS, "unknown"])
 def test_a_token_may_do_its_own_work_and_nothing_more(address, holder):
     allowed = ALLOWED.get(holder, set())
-    refusal = "403: .* needs " if holder in TOKENS else "401: "
+    status, code = (403, "Forbidden") if holder in TOKENS else (401, "Unauthorized")
     with address.ledger(holder) as ledger:
         for name in allowed:
             CALLS[name](ledger)
         for name in CALLS.keys() - allowed:
-            with pytest.raises(LedgerError, match=refusal):
+            with pytest.raises(LedgerError, match=f"{status}: ") as refused:
                 CALLS[name](ledger)
+            assert refused.value.code == code
 
 
 @pytest.mark.parametrize(
@@ -77,8 +79,9 @@ def test_an_odd_document_is_refused(address, query, body, status):
 def test_a_summary_longer_than_the_service_takes_is_refused_alone(address):
     bodies = ["a", "x" * BODY_BYTES, "c"]
     with address.ledger() as ledger:
-        with pytest.raises(RefusedError, match=r"record 1: .* send at most 200000"):
+        with raises(RefusedError, "RecordTooLarge", 200000) as refused:
             ledger.append_summaries(summarized(one[0], "long", one) for one in bodies)
+        assert [one.index for one in refused.value.refusals] == [1]
         assert ledger.read_summaries("churn", "long", 0).bodies == ("a", "c")
 
 
@@ -125,7 +128,7 @@ def earlier() -> Iterator[HttpLedger]:
 def test_an_earlier_service_takes_plain_labels_and_is_named_as_outdated_for_the_rest(earlier):
     assert earlier.append_labels([truth("r")]) == 1
     for call in (*CALLS.values(), lambda one: one.take_labels([reviewed("r")])):
-        with pytest.raises(OutdatedServiceError, match="upgrade the service"):
+        with raises(OutdatedServiceError, "OutdatedService"):
             call(earlier)
 
 

@@ -14,6 +14,7 @@ from sluice_ledger.records import Conflicts
 from sluice_ledger.url import open_ledger
 from support.ledger.rows import answered, happened, truth
 from support.ledger.world import new_database, postgres_size, shared_postgres
+from support.messages import assert_message, raises
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 FIRST_DAY = date(2026, 3, 1)
@@ -191,11 +192,11 @@ def test_the_key_of_a_subject_is_nowhere_to_be_read(ledger, database):
 @pytest.mark.parametrize(
     ("broken", "field"),
     [
-        ({"request": "with\x00nul"}, "request_id: holds the character NUL"),
+        ({"request": "with\x00nul"}, "request_id"),
         ({"request": ""}, "request_id"),
         ({"request": "r" * 257}, "request_id"),
         ({"request": "\ud800"}, "request_id"),
-        ({"request": "\U0001f600" * 129}, "request_id: is longer than 512 bytes"),
+        ({"request": "\U0001f600" * 129}, "request_id"),
         ({"request": "r", "row": -1}, "row"),
         ({"request": "r", "row": 2**31}, "row"),
         ({"request": "r", "at": float("nan")}, "at"),
@@ -208,7 +209,10 @@ def test_a_record_that_can_never_be_kept_does_not_hold_up_the_others(ledger, bro
     rows = [answered("before"), answered(**broken), answered("after")]
     with pytest.raises(RefusedError, match=field) as refused:
         ledger.append_predictions(rows)
-    assert [one.index for one in refused.value.refusals] == [1]
+    (refusal,) = refused.value.refusals
+    assert (refusal.index, refusal.code, refusal.field) == (1, "InvalidRecord", field)
+    names = {"with\x00nul": ["NUL"], "\U0001f600" * 129: [512]}.get(broken["request"], [])
+    assert_message(refusal.reason, field, *names)
     assert ledger.last_arrival() == 2
 
 
@@ -258,7 +262,7 @@ def test_no_question_of_a_gate_reads_a_prediction_or_scans_a_table(ledger, datab
 
 def test_a_ledger_of_a_newer_version_is_refused(ledger, database):
     raw(database, "INSERT INTO ledger_version VALUES (99)")
-    with pytest.raises(StoreError, match="version 99"):
+    with raises(StoreError, "UnsupportedSchemaVersion", " 99"):
         PostgresLedger(database)
 
 
@@ -284,8 +288,9 @@ def test_several_programs_that_start_at_once_make_the_tables_once():
 
 def test_a_database_that_is_away_is_an_error_without_the_password():
     url = "postgresql+psycopg://sluice:secret@127.0.0.1:1/ledger"
-    with pytest.raises(StoreError, match=r"cannot open: .*[Cc]onnection refused") as refused:
+    with pytest.raises(StoreError, match=r"[Cc]onnection refused") as refused:
         open_ledger(url)
+    assert refused.value.code == "DatabaseFailed"
     assert "secret" not in str(refused.value)
 
 

@@ -19,6 +19,7 @@ from support.eventually import eventually
 from support.ledger.rows import answered, truth
 from support.ledger.service import Address, service, token_of
 from support.ledger.world import new_database
+from support.messages import assert_message, raises
 
 BODY_BYTES = 200_000
 WAITING_BYTES = 1 << 20
@@ -99,7 +100,8 @@ def test_without_a_known_token_nothing_opens(address, header):
         said = http.get("/v1/arrival", headers=headers)
     assert said.status_code == 401
     assert said.headers["www-authenticate"] == "Bearer"
-    assert "token" in said.json()["error"]
+    assert said.json()["code"] in {"MissingToken", "InvalidToken"}
+    assert_message(said.json()["error"])
 
 
 def test_one_bad_record_is_refused_by_itself(address):
@@ -118,10 +120,10 @@ def test_one_bad_record_is_refused_by_itself(address):
 @pytest.mark.parametrize(
     ("body", "why"),
     [
-        (b"", "not JSON"),
-        (b"{", "not JSON"),
-        (b"\xff", "not JSON"),
-        (b"[" * 100_000, "not JSON"),
+        (b"", "JSON"),
+        (b"{", "JSON"),
+        (b"\xff", "JSON"),
+        pytest.param(b"[" * 100_000, "JSON", id="deep"),
         (b"[]", "records"),
         (b'{"records": 1}', "records"),
         (b'{"records": [], "more": 1}', "records"),
@@ -132,7 +134,8 @@ def test_a_body_that_is_not_one_is_refused_as_a_whole(address, body, why):
         headers = {"content-type": "application/json"}
         said = http.post("/v1/labels", content=body, headers=headers)
     assert said.status_code == 400
-    assert why in said.json()["error"]
+    assert said.json()["code"] == "InvalidBody"
+    assert_message(said.json()["error"], why)
 
 
 def test_a_body_of_another_kind_is_told_what_to_send(address):
@@ -229,7 +232,7 @@ def test_cloud_events_in_batched_mode_are_taken_one_by_one(address):
     reasons = {one["index"]: one["reason"] for one in said.json()["refused"]}
     assert (said.status_code, said.json()["new"]) == (422, 1)
     assert "at: Field required" in reasons[1]
-    assert "this path takes 'dev.sluice.label.v1'" in reasons[2]
+    assert_message(reasons[2], "'dev.sluice.label.v1'")
     assert "specversion" in reasons[3]
     assert reasons.keys() == {1, 2, 3, 4}
 
@@ -278,7 +281,8 @@ def test_more_than_fits_into_memory_is_sent_away_and_taken_later(address, databa
         thread.join()
 
     assert refused[0].headers["retry-after"] == "1"
-    assert "nothing of this request was kept" in refused[0].json()["error"]
+    assert refused[0].json()["code"] == "Overloaded"
+    assert_message(refused[0].json()["error"], mask=[r"\d{3,}"])
     taken = [one.json()["new"] for one in said if one.status_code == 200]
     assert sum(taken) == 1_000
     assert len(taken) + len([one for one in said if one.status_code == 429]) == 20
@@ -304,10 +308,10 @@ def test_a_service_without_its_database_lives_but_is_not_ready(tmp_path):
     with service(away, tmp_path) as running:
         with running.http() as http:
             alive, ready = http.get("/healthz"), http.get("/readyz")
-        with running.ledger() as ledger, pytest.raises(StoreError, match="trying again may help"):
+        with running.ledger() as ledger, pytest.raises(StoreError) as refused:
             ledger.append_predictions([answered("r1")])
     assert (alive.status_code, ready.status_code) == (200, 503)
-    assert "cannot open" in ready.json()["error"]
+    assert (refused.value.code, ready.json()["code"]) == ("LedgerUnavailable", "DatabaseFailed")
     assert ready.headers["retry-after"]
 
 
@@ -322,7 +326,7 @@ def test_the_client_names_the_records_that_were_refused(address):
 
 def test_a_token_that_may_not_is_an_error_that_waiting_does_not_help(address):
     with address.ledger("operator") as ledger:
-        with pytest.raises(LedgerError, match="token operator: has the scopes read") as refused:
+        with raises(LedgerError, "Forbidden", "operator", "read") as refused:
             ledger.append_predictions([answered("r1")])
         assert not isinstance(refused.value, StoreError)
 
@@ -343,7 +347,7 @@ def test_a_token_file_that_is_missing_is_named(address, tmp_path):
     ledger = HttpLedger(
         address.url, token_reader({"SLUICE_LEDGER_TOKEN_FILE": str(tmp_path / "gone")})
     )
-    with ledger, pytest.raises(StoreError, match=r"gone: cannot read the ledger's token"):
+    with ledger, raises(StoreError, "TokenFileUnreadable", "/gone"):
         ledger.last_arrival()
 
 
@@ -365,7 +369,7 @@ def test_a_token_that_has_run_out_loses_no_record_and_no_count(address, tmp_path
     source = LedgerEvidence(lambda: HttpLedger(address.url, read))
     shipper.start()
     spool.write([answered("run-out-1")])
-    eventually(lambda: "401: invalid token" in shipper.state.last_error)
+    eventually(lambda: "401: " in shipper.state.last_error)
     asked = GateQuery(
         gate="accuracy",
         metric="Accuracy",
@@ -375,7 +379,7 @@ def test_a_token_that_has_run_out_loses_no_record_and_no_count(address, tmp_path
         cursor="7,7",
     )
     (blind,) = source.windows("churn", (asked,))
-    assert "put a valid token into the file that SLUICE_LEDGER_TOKEN_FILE names" in blind.error
+    assert_message(blind.error, 401, "SLUICE_LEDGER_TOKEN_FILE")
     assert (blind.cursor, blind.stable, blind.candidate) == ("7,7", None, None)
     file.write_text(token_of("all"))
     eventually(lambda: shipper.state.shipped == 1, within=10)
@@ -387,7 +391,7 @@ def test_a_token_that_has_run_out_loses_no_record_and_no_count(address, tmp_path
 def test_a_token_of_odd_letters_is_never_sent(address):
     with (
         HttpLedger(address.url, lambda: "ü\n") as ledger,
-        pytest.raises(LedgerError, match="token"),
+        raises(LedgerError, "MalformedToken"),
     ):
         ledger.last_arrival()
 

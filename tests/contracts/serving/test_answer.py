@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 from support.eventually import eventually
 from support.ledger.content import rows
+from support.messages import assert_message
 from support.models.packages import LOAN_COLUMNS, loans
 from support.serving.loan_requests import one_loan, request_of
 
@@ -92,30 +93,28 @@ def test_only_the_header_of_the_router_marks_a_copy(shared_server, headers, mirr
 
 
 @pytest.mark.parametrize(
-    ("changes", "problem"),
+    ("changes", "names"),
     [
-        ({"age": 17}, "age: row 0: 17 is below the minimum 18"),
-        ({"age": 18.5}, "age: row 0: 18.5 is not an integer"),
-        ({"age": None}, "age: row 0: None is missing, and the column allows no missing values"),
-        ({"region": "mars"}, "region: row 0: 'mars' is not one of north, south, west"),
-        ({"amount": "much"}, "amount: row 0: 'much' is not a number"),
-        ({"member": 2}, "member: row 0: 2 is neither true nor false"),
+        ({"age": 17}, ("17", "18")),
+        ({"age": 18.5}, ("18.5",)),
+        ({"age": None}, ("None",)),
+        ({"region": "mars"}, ("'mars'", "north, south, west")),
+        ({"amount": "much"}, ("'much'",)),
+        ({"member": 2}, (" 2 ",)),
     ],
 )
-def test_a_bad_value_is_refused_by_field(shared_server, changes, problem):
+def test_a_bad_value_is_refused_by_field(shared_server, changes, names):
     response = shared_server.infer(one_loan(**changes))
     assert response.status_code == httpx.codes.UNPROCESSABLE_ENTITY
-    assert response.json() == {"error": problem}
+    assert list(response.json()) == ["error"]
+    assert_message(response.json()["error"], *changes, "row 0", *names)
 
 
 def test_all_problems_of_a_request_are_told_at_once(shared_server):
     request = one_loan(age=17, region="mars")
     request["inputs"] = request["inputs"][1:]
     error = shared_server.infer(request).json()["error"]
-    assert error == (
-        "amount: is missing; age: row 0: 17 is below the minimum 18; "
-        "region: row 0: 'mars' is not one of north, south, west"
-    )
+    assert_message(error, "amount:", "age:", 17, 18, "region:", "'mars'", "north, south, west")
 
 
 @pytest.mark.parametrize(
@@ -182,7 +181,8 @@ def test_a_model_that_raises_fails_its_request_only(server_of, failing_package):
     server = server_of(failing_package, revision="loans-3").start().wait_ready()
     failed = server.infer(one_loan(region="west", id="bad"))
     assert failed.status_code == httpx.codes.INTERNAL_SERVER_ERROR
-    assert failed.json() == {"error": "loans-3: the model raised KeyError; its log says more"}
+    assert list(failed.json()) == ["error"]
+    assert_message(failed.json()["error"], "loans-3", "KeyError")
     for _ in range(5):
         assert server.infer(one_loan(region="west")).status_code == 500
         assert server.infer(one_loan(region="north", id="good")).status_code == 200

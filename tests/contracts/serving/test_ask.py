@@ -9,6 +9,7 @@ from sluice_cli.main import app
 from sluice_cli.served_model import ServedModel
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
+from support.messages import assert_message
 from support.models.packages import LOAN_COLUMNS, loans
 from typer.testing import CliRunner
 
@@ -61,7 +62,7 @@ def test_a_row_that_the_model_refuses_is_named_and_the_others_are_answered(url, 
     told = ask("loans.csv", "--url", url)
     assert "loans.csv:2" in told.output
     assert "loans.csv:4" in told.output
-    assert str(told.exception) == "loans.csv:3: age: 350 is above the maximum 120"
+    assert_message(told.exception, "loans.csv:3", "age", 350, 120)
 
 
 def test_a_cell_of_another_type_is_named_before_anything_is_asked(url, table):
@@ -72,14 +73,15 @@ def test_a_cell_of_another_type_is_named_before_anything_is_asked(url, table):
     table.write_text("\n".join([*lines[:2], ";".join(cells), *lines[3:]]))
     told = ask("loans.csv", "--url", url)
     assert told.output == ""
-    said = "loans.csv:3: age: 'old' is not of type integer; correct the cell"
-    assert str(told.exception) == said
+    assert told.exception.code == "TypeMismatch"
+    assert_message(told.exception, "loans.csv:3", "age", "'old'", "integer")
 
 
 def test_a_column_that_the_model_needs_and_the_table_lacks_is_named(url, table):
     table.write_text(table.read_text().replace("region", "regoin"))
     told = ask("loans.csv", "--url", url)
-    assert "there is no column 'region'; did you mean 'regoin'?" in str(told.exception)
+    assert told.exception.code == "UnknownColumn"
+    assert_message(told.exception, "'region'", "'regoin'")
 
 
 def test_an_example_is_like_the_training_data_where_the_package_is_here(shared_server, tmp_path):
@@ -97,7 +99,8 @@ def test_an_example_is_like_the_training_data_where_the_package_is_here(shared_s
 
 def test_who_asks_while_nothing_is_up_is_told_what_to_do(tmp_path):
     told = ask("--home", str(tmp_path))
-    assert "nothing is up; run `sluice up`, or say with --url" in str(told.exception)
+    assert told.exception.code == "NotRunning"
+    assert_message(told.exception, "sluice up", "--url")
 
 
 def test_outputs_that_do_not_fit_the_model_are_reported_once(url, table, capsys):
@@ -106,4 +109,6 @@ def test_outputs_that_do_not_fit_the_model_are_reported_once(url, table, capsys)
         served._client.headers["x-sluice-outputs"] = '{"minimum": 0}'  # as the gateway adds it
         for one in asked:
             served.infer(one["request"]["inputs"])
-    assert capsys.readouterr().err.count("remove minimum and maximum") == 1
+    reported = capsys.readouterr().err
+    assert reported.count("spec.outputs") == 1
+    assert_message(" ".join(reported.split()), "minimum", "maximum")

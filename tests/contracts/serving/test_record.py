@@ -158,5 +158,7 @@ def test_a_full_disk_costs_no_request_and_the_loss_is_counted(tmp_path, package,
     assert server.metric("sluice_ledger_spool_errors_total") >= 1
     assert server.metric("sluice_ledger_waiting") == 50_000
     assert server.metric("sluice_ledger_dropped_total") == 10_000
-    assert "Could not spool predictions" in server.log
+    assert any(
+        "WARNING" in line and str(tmp_path / "spool") in line for line in server.log.splitlines()
+    )
     ask(server, ids_of("still", 5))

@@ -5,6 +5,7 @@ import shutil
 
 import httpx
 import pytest
+from support.messages import assert_message
 from support.serving.loan_requests import one_loan
 
 
@@ -39,10 +40,10 @@ def refused(server):
 
 def test_a_changed_pickle_is_refused_before_it_is_unpickled(tmp_path, copy_of, server_of):
     (copy_of[0] / "model.pkl").write_bytes(pickle.dumps(Bomb(str(tmp_path / "exploded"))))
-    assert "model.pkl: content differs from the manifest" in refused(server_of(copy_of))
+    assert_message(refused(server_of(copy_of)), "model.pkl", mask=[r"[0-9a-f]{12,}"])
     assert not (tmp_path / "exploded").exists()
 
 
 def test_worker_processes_are_refused(package, server_of):
     server = server_of(package, settings={"parallel_workers": 1})
-    assert "parallel_workers is not 0" in server.start().wait_refused_by_log()
+    assert_message(server.start().wait_refused_by_log(), "settings.json", "parallel_workers")

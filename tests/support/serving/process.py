@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -97,6 +98,12 @@ class Server:
         """What the process has written so far."""
         return (self.folder / "log").read_text(errors="replace")
 
+    @property
+    def critical_message(self) -> str:
+        """The first complete message that was logged as critical; empty if there is none."""
+        found = re.search(r" CRITICAL - (.*)\n", self.log)
+        return found[1] if found else ""
+
     def status(self, path: str) -> int:
         """The status of a GET, or 0 if nobody answers."""
         try:
@@ -125,9 +132,8 @@ class Server:
         return str(document.get("parameters", {}).get("refused", ""))
 
     def wait_refused_by_log(self) -> str:
-        """Wait until the log says that the package is refused; the log."""
-        eventually(lambda: "Refused to serve" in self.log, within=START_SECONDS)
-        return self.log
+        """Wait until the log reports that the package is refused, and return that message."""
+        return eventually(lambda: self.critical_message, within=START_SECONDS)
 
     def infer(self, body: dict[str, Any], **headers: str) -> httpx.Response:
         """POST a V2 request; underscores in the names of headers stand for hyphens."""

@@ -16,6 +16,7 @@ from sluice_kube.login import default_namespace, login
 from sluice_kube.resources import MODEL_DEPLOYMENT, POD, SELDON_EXPERIMENT, Kind
 from support.eventually import eventually
 from support.kube.endpoint import Endpoint, endpoint
+from support.messages import raises
 from support.serving.process import free_ports
 
 PATH = "/apis/mlops.seldon.io/v1alpha1/namespaces/shop/experiments"
@@ -136,7 +137,7 @@ def test_a_busy_server_is_not_asked_before_the_time_that_it_names(
         client.get(SELDON_EXPERIMENT, "shop", "churn")
     server.code, server.headers = 200, {}
     now[0] += 19
-    with pytest.raises(UnavailableError, match="wants 1 s of rest"):
+    with raises(UnavailableError, "RateLimited", " 1 "):
         client.apply(SELDON_EXPERIMENT, {"metadata": LIVE["metadata"]})
     assert len(server.asked) == 1
     now[0] += 1.5
@@ -145,7 +146,7 @@ def test_a_busy_server_is_not_asked_before_the_time_that_it_names(
 
 def test_redirects_are_not_followed(server: Endpoint) -> None:
     server.code, server.headers = 307, {"Location": f"{server.url}/elsewhere"}
-    with pytest.raises(UnavailableError, match="HTTP 307"):
+    with raises(UnavailableError, "ApiServerUnavailable", 307):
         client_of(server).get(SELDON_EXPERIMENT, "shop", "churn")
     assert len(server.asked) == 1
 
@@ -153,7 +154,7 @@ def test_redirects_are_not_followed(server: Endpoint) -> None:
 def test_a_server_that_does_not_answer_is_given_up_in_time(server: Endpoint) -> None:
     server.silent = threading.Event()
     start = time.monotonic()
-    with pytest.raises(UnavailableError, match="may or may not have been carried out"):
+    with raises(UnavailableError, "ConnectionFailed", mask=[r"\(.*\)"]):
         client_of(server, read_seconds=0.2).apply(SELDON_EXPERIMENT, LIVE)
     assert time.monotonic() - start < 5
 
@@ -161,19 +162,21 @@ def test_a_server_that_does_not_answer_is_given_up_in_time(server: Endpoint) -> 
 def test_a_server_that_is_away_is_named(server: Endpoint) -> None:
     (port,) = free_ports(1)
     server.url = f"http://127.0.0.1:{port}"
-    with pytest.raises(UnavailableError, match=f"get experiments.* no answer from .*:{port}"):
+    with raises(
+        UnavailableError, "ConnectionFailed", "get experiments", f":{port}", mask=[r"\(.*\)"]
+    ):
         client_of(server).get(SELDON_EXPERIMENT, "shop", "churn")
 
 
 def test_a_page_in_place_of_json_is_quoted(server: Endpoint) -> None:
     server.body = b"<html>Welcome</html>"
-    with pytest.raises(UnavailableError, match=r"no JSON but '<html>Welcome"):
+    with raises(UnavailableError, "InvalidResponse", "<html>Welcome"):
         client_of(server).get(SELDON_EXPERIMENT, "shop", "churn")
 
 
 def test_an_answer_that_breaks_off_is_no_answer(server: Endpoint) -> None:
     server.breaks_off = True
-    with pytest.raises(UnavailableError, match="no answer"):
+    with raises(UnavailableError, "ConnectionFailed", mask=[r"\(.*\)"]):
         client_of(server).get(SELDON_EXPERIMENT, "shop", "churn")
 
 
@@ -217,7 +220,7 @@ def test_a_context_that_is_not_there_is_refused(tmp_path: Path) -> None:
 
 
 def test_without_a_kubeconfig_nobody_logs_in(tmp_path: Path) -> None:
-    with pytest.raises(LoginError, match=r"nowhere.*KUBECONFIG.*ServiceAccount"):
+    with raises(LoginError, "CredentialsUnavailable", "nowhere", "KUBECONFIG", "ServiceAccount"):
         login(tmp_path / "nowhere")
 
 

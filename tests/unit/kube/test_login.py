@@ -13,6 +13,7 @@ from sluice_kube.login import default_namespace, login
 from sluice_kube.proxy import find_proxy
 from sluice_kube.resources import LEASE
 from support.kube.endpoint import endpoint
+from support.messages import raises
 
 
 @pytest.fixture
@@ -58,7 +59,7 @@ def test_a_kubeconfig_counts_in_a_pod_if_the_environment_names_it(write, monkeyp
 
 
 def test_without_a_current_context_it_is_said_how_to_choose_one(write):
-    with pytest.raises(LoginError, match=r"a: no context is chosen; .*use-context"):
+    with raises(LoginError, "NoCurrentContext", "/a:", "use-context"):
         login(write("a"))
 
 
@@ -79,7 +80,7 @@ def test_a_token_that_changes_in_its_file_is_read_again(write, tmp_path, monkeyp
 
 def test_a_command_that_fails_to_log_in_is_named(write):
     run = {"apiVersion": "client.authentication.k8s.io/v1", "command": "false"}
-    with pytest.raises(LoginError, match="`false`, which has to log in, has failed"):
+    with raises(LoginError, "CredentialPluginFailed", "`false`"):
         login(write("a", "a", {"exec": run}))
 
 
@@ -90,7 +91,7 @@ def test_a_login_that_cannot_be_renewed_is_an_error_of_the_cluster(write):
         raise ConfigException("Token file exists but empty.")
 
     configuration.refresh_api_key_hook = fail
-    with pytest.raises(LoginError, match=r"a\.example.* cannot be renewed: Token file"):
+    with raises(LoginError, "LoginRenewalFailed", "a.example", "Token file"):
         KubernetesClient(configuration).get(LEASE, "sluice", "x")
 
 
@@ -123,7 +124,7 @@ def test_a_token_of_a_few_minutes_is_not_fetched_for_each_request(write):
 def test_a_renewed_login_never_leads_to_another_cluster(write):
     known = login(write("a", "a"))
     write("a", "a", server="https://b.example")
-    with pytest.raises(LoginError, match=r"now names https://b\.example"):
+    with raises(LoginError, "ClusterChanged", "https://b.example"):
         known.renew()
 
 
@@ -143,7 +144,7 @@ def test_requests_act_as_the_user_that_the_kubeconfig_names(write):
 
 
 def test_groups_to_act_as_need_a_user(write):
-    with pytest.raises(LoginError, match="`as-groups` needs `as`"):
+    with raises(LoginError, "MissingImpersonatedUser", "`as-groups`", "`as`"):
         login(write("a", "a", {"as-groups": ["a"]}))
 
 
@@ -159,7 +160,7 @@ def test_requests_go_through_the_proxy_of_the_cluster(write):
 
 
 def test_a_proxy_of_another_kind_is_refused_with_a_way_out(write):
-    with pytest.raises(LoginError, match=r"socks5://127\.0\.0\.1:1: only .* `kubectl proxy`"):
+    with raises(LoginError, "UnsupportedProxy", "socks5://127.0.0.1:1", "kubectl proxy"):
         login(write("a", "a", **{"proxy-url": "socks5://127.0.0.1:1"}))
 
 

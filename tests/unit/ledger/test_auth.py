@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from sluice_ledger.server.auth import Scope, TokensError, TokenStore, generate_token, token_digest
+from support.messages import raises
 
 
 def write(path: Path, *entries: dict[str, object]) -> Path:
@@ -53,13 +54,13 @@ def test_tokens_change_without_a_restart(path):
 )
 def test_a_file_that_is_not_as_it_should_be_is_named_with_the_field(path, content, why):
     path.write_text(content)
-    with pytest.raises(TokensError, match=why) as refused:
+    with raises(TokensError, "InvalidTokenFile", why) as refused:
         TokenStore(path)
     assert str(path) in str(refused.value)
 
 
 def test_a_file_that_is_missing_is_named(path):
-    with pytest.raises(TokensError, match=r"tokens.json: cannot read the tokens: No such file"):
+    with raises(TokensError, "TokenFileUnreadable", "tokens.json", "No such file"):
         TokenStore(path)
 
 

@@ -2,6 +2,7 @@ import pytest
 from sluice_ledger.server.backpressure import BodyMemoryLimit
 from sluice_ledger.server.errors import HttpError
 from sluice_ledger.server.metrics import Metrics
+from support.messages import raises
 
 
 def test_what_has_left_makes_room_again():
@@ -10,7 +11,7 @@ def test_what_has_left_makes_room_again():
     with limit.reserve(60), limit.reserve(40):
         assert metrics.registry.get_sample_value("sluice_ledger_waiting_bytes") == 100
         with (
-            pytest.raises(HttpError, match="100 bytes of other") as full,
+            raises(HttpError, "Overloaded", 100) as full,
             limit.reserve(1),
         ):
             pass

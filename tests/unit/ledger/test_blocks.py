@@ -15,6 +15,7 @@ from sluice_ledger.sqlite import bulk_insert, packed_blocks, store
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.ticks import to_tick
 from support.ledger.rows import answered, truth
+from support.messages import assert_message, raises
 
 
 def block(request_id, rows=3, **changes):
@@ -159,8 +160,10 @@ def test_a_segment_that_is_shipped_twice_counts_once(tmp_path):
 def test_a_program_of_version_4_cannot_write_past_packed_answers(tmp_path, statement):
     with SqliteLedger(tmp_path / "db") as ledger:
         ledger.append_blocks([block("large", 300)])
-    with pytest.raises(sqlite3.IntegrityError, match="restart this program"):
+    with pytest.raises(sqlite3.IntegrityError) as raised:
         select(tmp_path / "db", statement)
+    assert raised.value.sqlite_errorname == "SQLITE_CONSTRAINT_TRIGGER"
+    assert_message(raised.value)
 
 
 @pytest.mark.parametrize("sizes", [[50] * 200, [20_000]], ids=["rows", "packed"])
@@ -168,7 +171,7 @@ def test_a_bulk_insert_that_fills_the_disk_leaves_tables_and_triggers_as_they_we
     with SqliteLedger(tmp_path / "db") as ledger:
         before = dump(tmp_path / "db")
         ledger._connection.execute("PRAGMA max_page_count = 80")
-        with pytest.raises(StoreError, match="full"):
+        with raises(StoreError, "DatabaseFailed", "disk is full", mask=[r"\d{5,}"]):
             ledger.append_blocks([block(f"r{at}", rows) for at, rows in enumerate(sizes)])
     assert dump(tmp_path / "db") == before
 

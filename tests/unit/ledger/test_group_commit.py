@@ -12,6 +12,7 @@ from sluice_ledger.server.metrics import Metrics
 from support.eventually import eventually
 from support.ledger.rows import answered
 from support.ledger.world import new_database
+from support.messages import raises
 
 
 class World:
@@ -80,5 +81,5 @@ def test_at_the_end_all_that_waits_is_written_and_nothing_more_is_taken(world):
     world.committer.close()
     assert all(one.done() for one in waiting)
     assert world.ledger.last_arrival() == 9
-    with pytest.raises(StoreError, match="about to end"):
+    with raises(StoreError, "ShuttingDown"):
         world.committer.submit(piece("late")).result(1)

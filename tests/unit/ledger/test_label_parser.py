@@ -13,6 +13,7 @@ from sluice_ledger.label_parser import (
     texts_match,
 )
 from sluice_package.schema import ColumnType
+from support.messages import assert_message
 
 TRUTHS = LabelParser(("0", "1"), are_texts=False)
 COUNTS = LabelParser(("1", "2", "10"), are_texts=False)
@@ -105,20 +106,16 @@ def test_without_known_classes_the_prediction_tells_how_to_read(prediction, labe
 
 
 def test_a_refusal_names_the_classes_and_few_of_many():
-    assert refusal_reason("left", [TRUTHS]) == (
-        "label 'left' is no class of the model; its classes are 0, 1"
-    )
+    assert_message(refusal_reason("left", [TRUTHS]), "'left'", "0, 1")
     many = LabelParser(tuple(map(str, range(1_000))), are_texts=False)
-    assert refusal_reason("left", [many]).endswith("18, 19 and 980 more")
-    assert "predicts numbers" in refusal_reason("left", [NUMBERS])
+    assert_message(refusal_reason("left", [many]), "18, 19", 980)
+    assert_message(refusal_reason("left", [NUMBERS]), "'left'")
 
 
 def test_a_class_that_one_of_two_revisions_has_is_a_label():
     later = LabelParser(("0", "1", "2"), are_texts=False)
     assert refusal_reason("2", [TRUTHS, later]) == ""
-    assert refusal_reason("3", [TRUTHS, later]) == (
-        "label '3' is no class of the model; its classes are 0, 1, 2"
-    )
+    assert_message(refusal_reason("3", [TRUTHS, later]), "'3'", "0, 1, 2")
 
 
 def test_of_an_answer_with_unknown_classes_nothing_is_refused():

@@ -6,6 +6,7 @@ import pytest
 from sluice_ledger.errors import StoreError
 from sluice_ledger.http_client import HttpLedger
 from sluice_ledger.network import find_proxy, format_proxy
+from support.messages import raises
 
 PROXY = "http://proxy.example:3128"
 BOTH = {"http_proxy": PROXY, "HTTPS_PROXY": PROXY}
@@ -76,7 +77,14 @@ def test_the_ledger_s_client_takes_the_proxy_and_names_it_without_its_login(prox
     monkeypatch.setenv("http_proxy", f"http://ann:sesame@{place}")
     with (
         HttpLedger("http://ledger.example") as ledger,
-        pytest.raises(StoreError, match=rf"example \(through the proxy http://{place}\): 503"),
+        raises(
+            StoreError,
+            "LedgerUnavailable",
+            "ledger.example",
+            f"http://{place}",
+            503,
+            mask=[r"<!DOCTYPE[^;]*"],
+        ),
     ):
         ledger.last_arrival()
     assert asked == ["http://ledger.example/v1/arrival"]

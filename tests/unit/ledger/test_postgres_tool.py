@@ -5,6 +5,7 @@ import subprocess
 from pathlib import Path
 
 from support.house import ROOT
+from support.messages import assert_message
 
 TOOL = ROOT / "tools" / "postgres.sh"
 
@@ -48,7 +49,7 @@ def test_packages_that_cannot_be_had_are_said_with_the_reason(tmp_path: Path) ->
     program(tmp_path / "bin", "apt-get", 'echo "E: no network on the moon" >&2; exit 100')
     done = run(tmp_path / "home", f"{tmp_path / 'bin'}:{os.environ['PATH']}", tmp_path / "none")
     assert done.returncode == 1
-    assert "Debian's package postgresql-15 cannot be had" in done.stderr
+    assert_message(done.stderr, "postgresql-15")
     assert "E: no network on the moon" in done.stderr
     assert list((tmp_path / "home").iterdir()) == [tmp_path / "home" / "lock"]
 
@@ -80,7 +81,7 @@ def test_a_system_without_apt_is_told_what_to_set(tmp_path: Path) -> None:
     program(tmp_path / "bin", "id", "echo 1000")
     done = run(tmp_path / "home", str(tmp_path / "bin"), tmp_path / "none")
     assert done.returncode == 1
-    assert "apt-get is missing" in done.stderr
+    assert_message(done.stderr, "apt-get")
     assert "SLUICE_POSTGRES_BIN" in done.stderr
 
 

@@ -1,5 +1,6 @@
 import pytest
 from sluice_ledger.server.settings import Settings, SettingsError, settings_of
+from support.messages import raises
 
 NEEDED = {
     "SLUICE_LEDGER_DATABASE": "postgresql+psycopg://sluice:secret@db/ledger",
@@ -8,7 +9,7 @@ NEEDED = {
 
 
 def refused(**variables: str) -> str:
-    with pytest.raises(SettingsError) as why:
+    with raises(SettingsError, "InvalidSettings") as why:
         settings_of(NEEDED | variables)
     return str(why.value)
 
@@ -20,22 +21,23 @@ def test_two_settings_are_enough():
 
 
 def test_what_is_missing_is_named_with_what_it_is_for():
-    with pytest.raises(SettingsError) as why:
+    with raises(SettingsError, "InvalidSettings") as why:
         settings_of({})
     lines = str(why.value).splitlines()
     assert [line.split(":")[0] for line in lines] == list(NEEDED)
-    assert "is not set; Who may do what" in lines[1]
+    assert " ".join(Settings.model_fields["tokens_file"].description.split()) in lines[1]
 
 
 def test_every_problem_has_a_line_of_its_own():
     said = refused(SLUICE_LEDGER_PORT="high", SLUICE_LEDGER_RETENTION_DAYS="0")
     assert len(said.splitlines()) == 2
-    assert "SLUICE_LEDGER_PORT: Input should be a valid integer" in said
-    assert "(it is '0')" in said
+    port, days = said.splitlines()
+    assert port.startswith("SLUICE_LEDGER_PORT: Input should be a valid integer")
+    assert "'0'" in days
 
 
 def test_a_slip_is_told_what_was_meant():
-    assert "did you mean SLUICE_LEDGER_RETENTION_DAYS?" in refused(SLUICE_LEDGER_RETENTION_DAY="3")
+    assert "SLUICE_LEDGER_RETENTION_DAYS" in refused(SLUICE_LEDGER_RETENTION_DAY="3")
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,5 @@
 import os
+import re
 import subprocess
 import sys
 import textwrap
@@ -16,6 +17,7 @@ from sluice_ledger.url import open_ledger, sqlite_url
 from support.eventually import eventually
 from support.ledger.rows import answered, truth
 from support.ledger.world import new_database, postgres_size
+from support.messages import assert_message
 
 
 @pytest.fixture
@@ -107,7 +109,9 @@ def test_a_damaged_segment_gives_what_it_can_and_is_set_aside(world, caplog):
     eventually(lambda: shipper.state.damaged == 1)
     assert (shipper.state.torn, arrived(place)) == (1, 1)
     assert [path.suffix for path in segment.parent.iterdir()] == [".damaged"]
-    assert f"never reach the ledger; they are in {segment}.damaged" in caplog.text
+    eventually(lambda: f"{segment}.damaged" in caplog.text)
+    (message,) = [one for one in caplog.messages if f"{segment}.damaged" in one]
+    assert_message(message, mask=[re.escape(segment.name)])
 
 
 def test_a_full_disk_under_the_ledger_is_over_when_there_is_space(tmp_path):
@@ -144,7 +148,9 @@ def test_a_full_disk_under_the_ledger_is_over_when_there_is_space(tmp_path):
     )
     message, stopped = done.stdout.splitlines()
 
-    assert "ledger.db: cannot write" in message
+    assert_message(
+        message, "ledger.db", mask=[r"\d{5,}", "disk I/O error|database or disk is full"]
+    )
     assert stopped == "True"
     assert arrived(tmp_path / "ledger.db") == 2000
 
@@ -197,7 +203,9 @@ def test_the_ledger_learns_the_classes_of_a_model_before_its_answers(tmp_path):
     assert shipper.stop(timeout=10)
     with SqliteLedger(place) as ledger:
         ledger.append_predictions([answered("r1")])
-        assert "its classes are 0, 1" in ledger.take_labels([truth("r1", "left")]).refused[0].reason
+        (refusal,) = ledger.take_labels([truth("r1", "left")]).refused
+        assert refusal.code == "InvalidLabel"
+        assert_message(refusal.reason, "0, 1")
 
 
 def test_a_ledger_that_takes_no_classes_still_gets_the_answers(tmp_path):

@@ -1,4 +1,5 @@
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -11,6 +12,7 @@ from sluice_ledger.errors import SpoolError
 from sluice_ledger.spool import Spool
 from support.eventually import eventually
 from support.ledger.rows import answered
+from support.messages import assert_message, raises
 
 
 def requests_in(spool: Spool) -> list[str]:
@@ -156,8 +158,8 @@ def test_a_full_disk_is_an_error_that_names_the_folder_and_keeps_what_was_there(
     )
     message, _ = writer.communicate()
 
-    assert str(tmp_path) in message
-    assert "bytes free" in message
+    assert re.search(r"\d{5,}", message.replace(str(tmp_path), "")), "names the free space"
+    assert_message(message, tmp_path, mask=[r"\d{5,}"])
     assert requests_in(Spool(tmp_path)) == ["before", "after"]
 
 
@@ -165,7 +167,7 @@ def test_a_folder_that_cannot_be_made_is_an_error_that_names_it(tmp_path):
     (tmp_path / "file").write_text("")
     spool = Spool(tmp_path / "file" / "spool")
 
-    with pytest.raises(SpoolError, match=r"file/spool: cannot write"):
+    with raises(SpoolError, "SpoolFailed", "file/spool", mask=[r"\d{5,}"]):
         spool.write([answered("r1")])
 
 

@@ -13,6 +13,7 @@ from sluice_ledger.sqlite.store import SqliteLedger
 from support.ledger.rows import answered, happened, queued, summarized, truth
 from support.ledger.version_1 import VERSION_1
 from support.ledger.version_2 import VERSION_2
+from support.messages import raises
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 BEGIN = 1_000_000.0
@@ -107,7 +108,7 @@ def test_a_program_of_before_writes_nothing_past_the_new_tables(old):
 def test_an_upgrade_that_breaks_off_leaves_the_old_version(old):
     with closing(sqlite3.connect(old)) as raw, raw:
         raw.execute("CREATE TABLE moment (odd)")
-    with pytest.raises(StoreError, match="cannot open"):
+    with raises(StoreError, "DatabaseFailed", mask=[r"\d{5,}"]):
         SqliteLedger(old)
     with closing(sqlite3.connect(old)) as raw:
         assert raw.execute("SELECT last FROM arrival").fetchone() == (150,)

@@ -11,6 +11,7 @@ from sluice_ledger.records import PairedOutcomes
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.url import open_ledger, sqlite_url
 from support.ledger.rows import answered
+from support.messages import assert_message, raises
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 
@@ -53,9 +54,7 @@ def test_a_new_file_that_somebody_else_is_just_making_is_waited_for(tmp_path):
 def test_a_file_that_is_no_database_is_refused_by_name(tmp_path):
     path = tmp_path / "notes.txt"
     path.write_text("not a database, but long enough to be read as one " * 30)
-    with pytest.raises(
-        StoreError, match=r"notes.txt: cannot open: file is not a database; restore"
-    ):
+    with raises(StoreError, "DatabaseCorrupt", "notes.txt", "file is not a database"):
         SqliteLedger(path)
 
 
@@ -64,14 +63,14 @@ def test_a_ledger_to_which_another_process_writes_is_told(tmp_path, monkeypatch)
     SqliteLedger(tmp_path / "ledger.db").close()
     with closing(sqlite3.connect(tmp_path / "ledger.db", isolation_level=None)) as other:
         other.execute("BEGIN IMMEDIATE")
-        with pytest.raises(StoreError, match=r"another process is writing to it \(database is lo"):
+        with raises(StoreError, "DatabaseFailed", "database is locked"):
             SqliteLedger(tmp_path / "ledger.db")
 
 
 def test_a_folder_that_may_not_be_written_is_named(tmp_path, monkeypatch):
     (tmp_path / "ledger.db").mkdir()  # SQLite cannot open it, as it cannot in such a folder
     monkeypatch.setattr("os.access", lambda path, _: path != tmp_path)
-    with pytest.raises(StoreError, match=f"this account may not write to {tmp_path} "):
+    with raises(StoreError, "DatabaseFailed", f"{tmp_path} "):
         SqliteLedger(tmp_path / "ledger.db")
 
 
@@ -80,7 +79,7 @@ def test_a_ledger_of_a_newer_version_is_refused(tmp_path):
     SqliteLedger(path).close()
     with sqlite3.connect(path) as raw:
         raw.execute("PRAGMA user_version = 99")
-    with pytest.raises(StoreError, match="version 99"):
+    with raises(StoreError, "UnsupportedSchemaVersion", " 99"):
         SqliteLedger(path)
 
 
@@ -88,7 +87,7 @@ def test_a_database_of_something_else_is_refused(tmp_path):
     path = tmp_path / "other.db"
     with sqlite3.connect(path) as raw:
         raw.execute("CREATE TABLE someone_elses (x)")
-    with pytest.raises(StoreError, match="pass another file"):
+    with raises(StoreError, "UnsupportedSchemaVersion", "other.db"):
         SqliteLedger(path)
 
 
@@ -123,8 +122,9 @@ def test_a_full_disk_loses_nothing_and_is_over_when_there_is_space(tmp_path):
     )
     message, cursor_while_full, taken_later = done.stdout.splitlines()
 
-    assert "ledger.db: cannot write" in message
-    assert "bytes free" in message
+    assert_message(
+        message, "ledger.db", mask=[r"\d{5,}", "disk I/O error|database or disk is full"]
+    )
     assert (cursor_while_full, taken_later) == ("1", "5000")
     with SqliteLedger(path) as after:
         assert pairs(after).cursor == 5001
@@ -133,7 +133,7 @@ def test_a_full_disk_loses_nothing_and_is_over_when_there_is_space(tmp_path):
 def test_a_closed_ledger_says_so(tmp_path):
     ledger = SqliteLedger(tmp_path / "ledger.db")
     ledger.close()
-    with pytest.raises(StoreError, match="closed"):
+    with raises(StoreError, "DatabaseFailed", "closed database", mask=[r"\d{5,}"]):
         pairs(ledger)
 
 
@@ -147,5 +147,5 @@ def test_a_url_opens_the_file_that_it_names(tmp_path):
 
 @pytest.mark.parametrize("url", ["", "ledger.db", "sqlite:///", "postgresql://x/y"])
 def test_a_url_of_another_kind_is_refused_with_an_example(url):
-    with pytest.raises(LedgerError, match=r"write for example sqlite:///ledger.db"):
+    with raises(LedgerError, "InvalidLedgerUrl", "sqlite:///ledger.db"):
         open_ledger(url)

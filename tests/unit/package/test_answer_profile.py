@@ -9,6 +9,7 @@ from sluice_package.layout import PROFILE
 from sluice_package.manifest import manifest_of
 from sluice_package.package import ModelPackage
 from sluice_package.profile import Profile
+from support.messages import raises
 from support.models.packages import loan_package, loan_profile
 
 SURE, UNSURE = np.array([0.9, 0.8, 1.0]), np.array([0.5, 0.6])
@@ -35,7 +36,7 @@ def test_numbers_of_a_regression_are_sketched_as_numbers():
 
 
 def test_each_prediction_has_one_confidence():
-    with pytest.raises(ProfileError, match="1 predictions come with 2 confidences"):
+    with raises(ProfileError, "LengthMismatch", 1, 2):
         AnswerProfile.from_classes(["a"], UNSURE)
 
 
@@ -49,9 +50,9 @@ def test_merged_answers_are_the_answers_to_all():
 
 
 def test_answers_of_different_kinds_do_not_merge():
-    with pytest.raises(ProfileError, match="Confidence is in one profile only"):
+    with raises(ProfileError, "IncompatibleProfiles"):
         classified().merge(AnswerProfile.from_classes(["late"]))
-    with pytest.raises(ProfileError, match="Prediction is a category here and a number there"):
+    with raises(ProfileError, "IncompatibleProfiles", "category", "number"):
         AnswerProfile.from_classes(["late"]).merge(AnswerProfile.from_numbers(SURE))
 
 
@@ -60,7 +61,7 @@ def test_a_profile_keeps_its_answers_through_json_and_merging():
     assert Profile.model_validate_json(profile.model_dump_json()) == profile
     assert profile.merge(profile).answers.rows == 6
     assert loan_profile().merge(loan_profile()).answers is None
-    with pytest.raises(ProfileError, match="Answers are in one profile only"):
+    with raises(ProfileError, "IncompatibleProfiles"):
         profile.merge(loan_profile())
 
 

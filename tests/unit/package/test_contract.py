@@ -1,8 +1,20 @@
+from contextlib import contextmanager
+
 import pytest
 from pydantic import ValidationError
 from sluice_package.contract import Contract, PredictionInterval
 from sluice_package.schema import Column, ColumnType, Schema
+from support.messages import assert_message
 from support.models.packages import LOAN_COLUMNS
+
+
+@contextmanager
+def rejects(code, *names):
+    with pytest.raises(ValidationError) as raised:
+        yield
+    (problem,) = raised.value.errors()
+    assert problem["ctx"]["error"].code == code
+    assert_message(problem["ctx"]["error"], *names)
 
 
 def test_the_output_of_a_classification_is_one_of_its_classes():
@@ -17,7 +29,7 @@ def test_the_output_of_a_regression_is_a_number():
 
 def test_classes_have_no_interval():
     interval = PredictionInterval(coverage=0.9, margin=3.5, rows=40)
-    with pytest.raises(ValidationError, match="classes have no interval"):
+    with rejects("IntervalWithClasses", "interval", "classes"):
         Contract(input=LOAN_COLUMNS, target="late", classes=("0", "1"), interval=interval)
 
 
@@ -32,16 +44,16 @@ def test_the_profile_covers_the_inputs_and_then_the_output():
 
 
 def test_a_target_among_the_inputs_is_refused():
-    with pytest.raises(ValidationError, match="'age' is among the input columns"):
+    with rejects("TargetAmongInputs", "'age'"):
         Contract(input=LOAN_COLUMNS, target="age")
 
 
 def test_a_column_that_stands_twice_is_refused():
     column = Column(name="age", type=ColumnType.INTEGER)
-    with pytest.raises(ValidationError, match="column 'age' stands twice"):
+    with rejects("DuplicateColumn", "'age'"):
         Schema(columns=(column, column))
 
 
 def test_bounds_in_the_wrong_order_are_refused():
-    with pytest.raises(ValidationError, match=r"minimum 5\.0 is above maximum 3\.0"):
+    with rejects("InvalidRange", 5.0, 3.0):
         Column(name="age", type=ColumnType.INTEGER, minimum=5, maximum=3)

@@ -10,6 +10,7 @@ from sluice_package.buckets import (
 )
 from sluice_package.errors import ProfileError
 from sluice_package.number_sketch import NumberSketch
+from support.messages import raises
 
 
 def test_small_integers_have_a_bucket_each():
@@ -61,15 +62,15 @@ def test_the_quantile_of_a_constant_is_the_constant():
 
 
 def test_nothing_has_no_quantile():
-    with pytest.raises(ProfileError, match=r"No quantile 0\.5 of 0 values"):
+    with raises(ProfileError, "InvalidQuantile", 0.5, " 0 "):
         NumberSketch().quantile(0.5)
 
 
 def test_a_share_beyond_one_is_no_quantile():
-    with pytest.raises(ProfileError, match=r"No quantile 1\.5"):
+    with raises(ProfileError, "InvalidQuantile", 1.5):
         NumberSketch.from_values(np.ones(3)).quantile(1.5)
 
 
 def test_a_precision_of_another_version_is_refused():
-    with pytest.raises(ProfileError, match="Precision 40 is not between"):
+    with raises(ProfileError, "InvalidPrecision", 40):
         build_counts(40, {1: 1})

@@ -9,6 +9,7 @@ from sluice_package.portable import table_parser
 from sluice_package.portable.problems import InvalidInputError
 from sluice_package.portable.table_parser import TableParser
 from sluice_package.portable.times import parse_time
+from support.messages import raises
 
 TIMES = [
     "2020-02-29T23:04:05.123456+01:30",
@@ -74,12 +75,15 @@ def test_numbers_checked_as_one_matrix_fare_as_they_do_by_column(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("values", "said"),
+    ("values", "problems", "names"),
     [
-        ({"age": [1e30]}, "age: row 0: 1e+30 does not fit into 64 bits"),
-        ({"age": []}, "age: has no rows; send at least one"),
-        ({"aeg": [1]}, "age: is missing; aeg: is not a field of this model; did you mean age?"),
+        ({"age": [1e30]}, [("age", "Overflow")], ("row 0", "1e+30")),
+        ({"age": []}, [("age", "NoRows")], ()),
+        ({"aeg": [1]}, [("age", "MissingField"), ("aeg", "UnknownField")], ("aeg",)),
     ],
 )
-def test_a_table_that_does_not_fit_is_refused_by_name(values, said):
-    assert parse(TableParser([{"name": "age", "type": "integer"}]), values) == said
+def test_a_table_that_does_not_fit_is_refused_by_name(values, problems, names):
+    with raises(InvalidInputError, "InvalidInput", "age", *names) as raised:
+        TableParser([{"name": "age", "type": "integer"}]).parse(values)
+    assert [(one.field, one.code) for one in raised.value.problems] == problems
+    assert all("age" in one.text for one in raised.value.problems if one.code == "UnknownField")

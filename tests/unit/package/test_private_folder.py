@@ -2,6 +2,7 @@ import stat
 
 import pytest
 from sluice_package.private_folder import make_private
+from support.messages import assert_message
 
 OURS = ("ledger.db*", "logs")
 
@@ -30,13 +31,13 @@ def test_a_folder_that_others_could_read_is_closed_and_that_is_said_once(open_fo
     make_private(open_folder, OURS)
     make_private(open_folder, OURS)
     assert mode(open_folder) == 0o700
-    assert [record.getMessage() for record in caplog.records] == [
-        f"{open_folder}: other accounts could read it; it is yours alone now"
-    ]
+    (message,) = caplog.messages
+    assert_message(message, open_folder)
 
 
 def test_a_folder_with_other_things_in_it_is_left_open_and_that_is_said(open_folder, caplog):
     (open_folder / "holiday.jpg").touch()
     make_private(open_folder, OURS)
     assert mode(open_folder) == 0o755
-    assert "choose a folder of its own" in caplog.text
+    (message,) = caplog.messages
+    assert_message(message, open_folder)

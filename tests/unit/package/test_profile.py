@@ -4,6 +4,7 @@ import pytest
 from sluice_package.errors import ProfileError
 from sluice_package.profile import Profile, profile_frame
 from sluice_package.schema import Column, ColumnType, Schema
+from support.messages import raises
 from support.models.packages import LOAN_CONTRACT, loan_profile, loans
 
 
@@ -108,28 +109,28 @@ def test_times_are_counted_by_day_in_utc():
 
 
 def test_an_absent_column_is_named():
-    with pytest.raises(ProfileError, match="Column amount is not in the data"):
+    with raises(ProfileError, "MissingColumn", "amount"):
         profile_frame(loans().drop(columns="amount"), LOAN_CONTRACT.profiled)
 
 
 def test_a_text_among_numbers_is_named_with_its_column():
-    with pytest.raises(ProfileError, match=r"Column x: .*abc.*; its type is float"):
+    with raises(ProfileError, "TypeMismatch", " x", "abc", "float"):
         column(["1", "abc"], ColumnType.FLOAT)
 
 
 def test_a_truth_that_is_none_is_named_with_its_column():
-    with pytest.raises(ProfileError, match="Column x: 'maybe' is neither true nor false"):
+    with raises(ProfileError, "TypeMismatch", " x", "'maybe'"):
         column(["maybe"], ColumnType.BOOLEAN)
 
 
 def test_profiles_of_different_columns_do_not_merge():
     other = profile_frame(loans(), Schema(columns=LOAN_CONTRACT.input.columns))
-    with pytest.raises(ProfileError, match="Column late is in one profile only"):
+    with raises(ProfileError, "IncompatibleProfiles", "late"):
         loan_profile().merge(other)
 
 
 def test_profiles_of_different_kinds_do_not_merge():
     number = Profile(rows=1, columns={"x": column([1], ColumnType.FLOAT)})
     text = Profile(rows=1, columns={"x": column([1], ColumnType.STRING)})
-    with pytest.raises(ProfileError, match="Column x is a number here and a category there"):
+    with raises(ProfileError, "IncompatibleProfiles", " x", "number", "category"):
         number.merge(text)

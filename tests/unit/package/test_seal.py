@@ -1,11 +1,11 @@
 import json
 from hashlib import sha256
 
-import pytest
 from sluice_package.errors import SealError
 from sluice_package.profile import profile_frame
 from sluice_package.seal import seal
 from sluice_package.verify import verify
+from support.messages import raises
 from support.models.packages import (
     LOAN_COLUMNS,
     LOAN_CONTRACT,
@@ -79,7 +79,7 @@ def test_one_changed_metric_changes_the_digest(tmp_path):
 
 
 def test_a_folder_without_a_model_is_not_sealed(tmp_path):
-    with pytest.raises(SealError, match="no MLmodel there"):
+    with raises(SealError, "MissingModelFile", "MLmodel"):
         seal_loans(tmp_path)
     assert list(tmp_path.iterdir()) == []
 
@@ -87,7 +87,7 @@ def test_a_folder_without_a_model_is_not_sealed(tmp_path):
 def test_a_profile_without_the_output_is_refused(tmp_path):
     write_model(tmp_path, loan_model())
     inputs_only = profile_frame(loans(), LOAN_COLUMNS)
-    with pytest.raises(SealError, match="The profile lacks late"):
+    with raises(SealError, "IncompleteProfile", "late"):
         seal(
             tmp_path,
             contract=LOAN_CONTRACT,
@@ -100,7 +100,9 @@ def test_a_profile_without_the_output_is_refused(tmp_path):
 
 def test_a_metric_that_is_not_a_number_is_refused_by_the_name_of_its_file(tmp_path):
     write_model(tmp_path, loan_model())
-    with pytest.raises(SealError, match=r"sluice/metrics\.json: .*NaN is none"):
+    with raises(
+        SealError, "InvalidJson", "sluice/metrics.json", "NaN", mask=[r"Out of range float[\w :]*"]
+    ):
         seal(
             tmp_path,
             contract=LOAN_CONTRACT,
@@ -115,5 +117,5 @@ def test_a_link_among_the_files_is_refused(tmp_path):
     write_model(tmp_path / "package", loan_model())
     (tmp_path / "elsewhere").write_text("x")
     (tmp_path / "package" / "notes.txt").symlink_to(tmp_path / "elsewhere")
-    with pytest.raises(SealError, match=r"notes\.txt: a link"):
+    with raises(SealError, "SymbolicLink", "notes.txt"):
         seal_loans(tmp_path / "package")

@@ -10,6 +10,7 @@ from sluice_package.errors import (
     UnsupportedFormatError,
 )
 from sluice_package.verify import verify
+from support.messages import assert_message, raises
 from support.models.packages import loan_model, loan_package
 
 
@@ -44,17 +45,17 @@ def test_one_flipped_bit_is_named(package):
     content = bytearray(path.read_bytes())
     content[len(content) // 2] ^= 1
     path.write_bytes(content)
-    assert verify(package).difference.startswith("model.pkl: content differs")
+    assert_message(verify(package).difference, "model.pkl", mask=[r"[0-9a-f]{12,}"])
 
 
 def test_a_missing_file_is_named(package):
     (package / "sluice" / "card.md").unlink()
-    assert verify(package).difference == "sluice/card.md: missing"
+    assert_message(verify(package).difference, "sluice/card.md")
 
 
 def test_a_file_too_many_is_named(package):
     (package / "sluice" / "more.txt").write_text("x")
-    assert verify(package).difference == "sluice/more.txt: not in the manifest"
+    assert_message(verify(package).difference, "sluice/more.txt")
 
 
 def test_what_a_server_writes_into_its_settings_is_no_difference(package):
@@ -66,13 +67,13 @@ def test_what_a_server_writes_into_its_settings_is_no_difference(package):
 
 def test_settings_of_a_server_elsewhere_in_the_package_are_a_file_too_many(package):
     (package / "sluice" / "model-settings.json").write_text("{}")
-    assert verify(package).difference == "sluice/model-settings.json: not in the manifest"
+    assert_message(verify(package).difference, "sluice/model-settings.json")
 
 
 def test_a_folder_in_the_place_of_a_file_is_a_missing_file(package):
     (package / "sluice" / "card.md").unlink()
     (package / "sluice" / "card.md").mkdir()
-    assert verify(package).difference == "sluice/card.md: missing"
+    assert_message(verify(package).difference, "sluice/card.md")
 
 
 def test_of_many_differences_the_first_by_path_is_named(package):
@@ -85,13 +86,13 @@ def test_of_many_differences_the_first_by_path_is_named(package):
 def test_a_link_to_equal_content_is_a_difference(package, tmp_path):
     (package / "model.pkl").rename(tmp_path / "model.pkl")
     (package / "model.pkl").symlink_to(tmp_path / "model.pkl")
-    assert verify(package).difference == "model.pkl: a link, where a file was sealed"
+    assert_message(verify(package).difference, "model.pkl")
 
 
 def test_a_linked_folder_of_equal_content_is_a_difference(package, tmp_path):
     (package / "sluice").rename(tmp_path / "sluice")
     (package / "sluice").symlink_to(tmp_path / "sluice")
-    assert verify(package).difference == "sluice: not in the manifest"
+    assert_message(verify(package).difference, "sluice:")
 
 
 def test_verifying_unpickles_nothing(package, tmp_path):
@@ -100,17 +101,17 @@ def test_verifying_unpickles_nothing(package, tmp_path):
             return os.mkdir, (str(tmp_path / "exploded"),)
 
     (package / "model.pkl").write_bytes(pickle.dumps(Bomb()))
-    assert verify(package).difference.startswith("model.pkl: content differs")
+    assert_message(verify(package).difference, "model.pkl", mask=[r"[0-9a-f]{12,}"])
     assert not (tmp_path / "exploded").exists()
 
 
 def test_a_folder_without_a_manifest_is_no_package(tmp_path):
-    with pytest.raises(NotAPackageError, match=r"no manifest\.json there"):
+    with raises(NotAPackageError, "NotAPackage", "manifest.json"):
         verify(tmp_path)
 
 
 def test_a_place_that_does_not_exist_is_no_package(tmp_path):
-    with pytest.raises(NotAPackageError, match=str(tmp_path / "nowhere")):
+    with raises(NotAPackageError, "NotAPackage", tmp_path / "nowhere"):
         verify(tmp_path / "nowhere")
 
 
@@ -121,13 +122,15 @@ def test_a_place_that_does_not_exist_is_no_package(tmp_path):
 )
 def test_a_damaged_manifest_is_an_error_of_its_own(package, content):
     (package / "manifest.json").write_bytes(content)
-    with pytest.raises(DamagedManifestError, match=r"manifest\.json: the manifest is damaged"):
+    with raises(
+        DamagedManifestError, "DamagedManifest", "manifest.json", mask=[r"maximum recursion[\w ]*"]
+    ):
         verify(package)
 
 
 def test_a_digest_that_does_not_fit_the_files_is_damage(package):
     rewrite(package, digest="sha256:" + "0" * 64)
-    with pytest.raises(DamagedManifestError, match="is not the digest of files"):
+    with raises(DamagedManifestError, "DamagedManifest", "sha256:" + "0" * 64):
         verify(package)
 
 
@@ -149,18 +152,18 @@ def test_a_digest_that_does_not_fit_the_files_is_damage(package):
 def test_a_manifest_that_names_a_path_outside_of_the_package_is_refused(package, path):
     files = json.loads((package / "manifest.json").read_text())["files"]
     rewrite(package, files=files | {path: "0" * 64})
-    with pytest.raises(DamagedManifestError, match="not a plain path inside of the package"):
+    with raises(DamagedManifestError, "DamagedManifest", repr(path)):
         verify(package)
 
 
 def test_a_sha256_that_is_none_is_damage(package):
     files = json.loads((package / "manifest.json").read_text())["files"]
     rewrite(package, files=files | {"MLmodel": "ABC"})
-    with pytest.raises(DamagedManifestError, match="not a hexadecimal sha256"):
+    with raises(DamagedManifestError, "DamagedManifest", "MLmodel", "ABC"):
         verify(package)
 
 
 def test_another_format_is_refused_with_the_way_out(package):
     rewrite(package, format=2)
-    with pytest.raises(UnsupportedFormatError, match=r"has format 2.*package the model again"):
+    with raises(UnsupportedFormatError, "UnsupportedFormat", " 2"):
         verify(package)

@@ -7,6 +7,7 @@ from sluice_package.yaml_loader import (
     YamlLimits,
     load_yaml_documents,
 )
+from support.messages import raises
 
 
 def swelling(levels: int) -> str:
@@ -24,24 +25,25 @@ def test_aliases_are_read_as_what_they_stand_for() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "words"),
+    ("text", "code", "names"),
     [
-        (swelling(12), "line 6: more than 500,000 values"),
-        (f"{swelling(12)}merged:\n  <<: *l11\n", "more than 500,000 values"),
-        ("a: &a\n  b:\n  - *a\n", r"line 3: the alias \*a stands within itself"),
-        ("a: " + "{b: " * MAX_DEPTH + "}" * MAX_DEPTH, "line 1: nested more than 100 levels deep"),
-        ("a: " + "9" * 5000, "a value that cannot be read"),
-        ("born: 1999-02-31", "a value that cannot be read: day is out of range"),
+        (swelling(12), "TooManyYamlValues", ("line 6", "500,000")),
+        (f"{swelling(12)}merged:\n  <<: *l11\n", "TooManyYamlValues", ("500,000",)),
+        ("a: &a\n  b:\n  - *a\n", "RecursiveYamlAlias", ("line 3", "*a")),
+        ("a: " + "{b: " * MAX_DEPTH + "}" * MAX_DEPTH, "YamlTooDeep", ("line 1", 100)),
+        ("a: " + "9" * 5000, "InvalidYamlValue", ()),
+        ("born: 1999-02-31", "InvalidYamlValue", ("day is out of range",)),
     ],
+    ids=["aliases", "merge", "recursive", "deep", "number", "date"],
 )
-def test_what_is_past_a_limit_is_refused_in_one_line(text, words) -> None:
-    with pytest.raises(YamlLimitError, match=words) as refused:
+def test_what_is_past_a_limit_is_refused_in_one_line(text, code, names) -> None:
+    with raises(YamlLimitError, code, *names) as refused:
         load_yaml_documents(text)
     assert "\n" not in str(refused.value)
 
 
 def test_a_long_text_is_refused_before_it_is_read() -> None:
-    with pytest.raises(YamlLimitError, match="12 characters; at most 10 are read"):
+    with raises(YamlLimitError, "YamlTooLong", 12, 10):
         load_yaml_documents("[" * 12, YamlLimits(characters=10, values=10))
 
 
