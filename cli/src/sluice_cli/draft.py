@@ -71,12 +71,8 @@ def parse_source(given: Mapping[str, str], folder: Path) -> Source:
     if "://" not in values["path"]:
         values["path"] = os.path.relpath(values["path"], folder)
     found = parse_sections({"source": values})
-    problems = [
-        f"{format_path(problem.path)}: {problem.message}"
-        for problem in found.problems
-        if problem.path[0] == "source"
-    ]
-    if problems:
-        raise ProjectError("\n".join(problems), code="InvalidSource")
+    if problems := [problem for problem in found.problems if problem.path[0] == "source"]:
+        lines = (f"{format_path(problem.path)}: {problem.message}" for problem in problems)
+        raise ProjectError("\n".join(lines), code=problems[0].code, problems=problems)
     source: Source = found.sections["source"]
     return source
