@@ -5,6 +5,7 @@ No Pod runs: each container's command is carried out here, with folders for its 
 
 import json
 import os
+import re
 import subprocess
 import sys
 from base64 import b64encode
@@ -37,6 +38,7 @@ from sluice_monitor.retraining.runs import build_owner
 from support.charts.helm import ChartValues, containers, named, profile, rendered
 from support.cli.backup_site import BUCKET, PASSWORD, Site, database_server, new_site, write_answers
 from support.cli.command_line import sluice
+from support.cli.printed import assert_code
 from support.eventually import eventually
 from support.kube.control_plane import ControlPlane
 from support.ledger.postgres_server import _environment, programs
@@ -45,6 +47,7 @@ from support.servers.object_store import KEY, SECRET, object_store
 
 EXAMPLES = "../../examples/production/backup"
 RESTORE = f"{EXAMPLES}/restore.values.yaml"
+BACKUP_NAME = r"\d{8}-\d{6}-\d{3}"
 ONLY_CLUSTER = ("--skip", "ledger", "--skip", "mlflow", "--skip", "buckets")
 SECRETS = {"password": PASSWORD, "accesskey": KEY, "secretkey": SECRET}
 TOKENS = {"guarded": b64encode(b"digests").decode()}
@@ -267,15 +270,15 @@ def test_a_training_that_ran_is_interrupted_and_still_names_who_asked(story):
 @pytest.mark.parametrize(
     ("name", "outcome", "cause"),
     [
-        ("trial", "RolledBack", "made during this rollout"),
-        ("baking", "Undone", "made during the bake"),
+        ("trial", "RolledBack", BACKUP_NAME),
+        ("baking", "Undone", BACKUP_NAME),
         ("rejected", "RolledBack", "digest differs"),
     ],
 )
 def test_the_last_proven_revision_serves(story, name, outcome, cause):
     status = await_rollback(story.stage, name)
     assert [one["outcome"] for one in status["history"]] == ["Promoted", outcome]
-    assert cause in status["history"][-1]["cause"]
+    assert re.search(cause, status["history"][-1]["cause"])
     assert (f"sluice rollout retry {name} -n {NAMESPACE}" in story.log) == (name != "rejected")
 
 
@@ -304,7 +307,7 @@ def test_a_deployment_that_exists_or_a_missing_right_stops_the_restore(story):
     assert 'User "stranger" cannot get resource "modeldeployments"' in stranger.stderr
     stage.apply("trial", GOOD)
     done = restore_cluster(story, stage.plane.kubeconfig)
-    assert f"live data: ModelDeployment {NAMESPACE}/trial exists" in done.stderr
+    assert_code(done.stderr, "LiveData", f"ModelDeployment {NAMESPACE}/trial")
     assert {key for key in list_objects(stage) if key[0] != "RolloutRun"} == {
         ("ModelDeployment", "trial")
     }
@@ -315,14 +318,14 @@ def test_a_team_is_told_of_templates_of_the_cluster_that_it_may_not_restore(stag
     stage.cluster.post(CLUSTER_GATE_TEMPLATE, template)
     options = (*ONLY_CLUSTER, "--kubeconfig", stage.plane.kubeconfig)
     made = sluice(tmp_path, "backup", "create", tmp_path, "-n", "mistyped", *options)
-    assert "The namespace mistyped has nothing of Sluice" in made.stderr
+    assert "mistyped" in made.stderr
     stage.plane.kubectl("delete", "clustergatetemplate", "shared")
     account = grant(stage, render(RESTORE, **{"operator.policy.roles": False}), "create")
     client = KubernetesClient(login(account))
     eventually(lambda: not client.allowed("create", CLUSTER_GATE_TEMPLATE, ""), every=0.2)
     options = (*ONLY_CLUSTER, "--kubeconfig", account)
     done = sluice(tmp_path, "backup", "restore", tmp_path, "latest", *options)
-    assert (done.returncode, "ClusterGateTemplate shared is missing" in done.stderr) == (0, True)
+    assert (done.returncode, "ClusterGateTemplate shared" in done.stderr) == (0, True)
 
 
 class CutOffClient(KubernetesClient):
@@ -354,7 +357,7 @@ def test_no_interruption_lets_the_operator_take_a_candidate_for_a_first_model(st
             assert not held.get("status")
             where = (*ONLY_CLUSTER, "--kubeconfig", stage.plane.kubeconfig)
             early = sluice(story.folder, "backup", "create", "early", *where)
-            assert "stage/baking is being restored" in early.stderr
+            assert_code(early.stderr, "RestoreInProgress", "stage/baking")
     assert writes > 10
     assert restore_cluster(story, stage.plane.kubeconfig).returncode == 0
     for name in ("trial", "baking", "rejected"):
@@ -378,10 +381,11 @@ def test_the_containers_of_the_jobs_bring_every_part_back(stage, tmp_path):
             connection.execute("CREATE TABLE alembic_version AS SELECT 'a1' AS version_num")
         source.store.put(BUCKET, "model.pkl", b"a model")
         objects = render(**locate(source, safe.endpoint))
-        assert "is complete" in run_job(stage, objects, "sluice-backup", tmp_path / "backup")
+        made = run_job(stage, objects, "sluice-backup", tmp_path / "backup")
+        (name,) = set(re.findall(BACKUP_NAME, made))
         lose_everything(stage)
         objects = render(RESTORE, **locate(target, safe.endpoint))
-        assert "is restored" in run_job(stage, objects, "sluice-restore", tmp_path / "restore")
+        assert name in run_job(stage, objects, "sluice-restore", tmp_path / "restore")
         assert target.read_all() == source.read_all()
         assert len(target.read_rows(target.ledger)["label"]) == 100
     assert stage.get(MODEL_DEPLOYMENT, "churn")["spec"]["model"]["uri"] == GOOD

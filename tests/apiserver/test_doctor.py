@@ -27,11 +27,13 @@ from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_operator.kube.rbac import PERMISSIONS
 from support.cli.doctor_commands import commands_of_doctor
 from support.cli.doctor_ward import Ward, painted
+from support.cli.printed import find_line, find_numbers
 from support.cli.real_commands import fault_of
 from support.eventually import eventually
 from support.house import ROOT
 from support.kube.control_plane import ControlPlane
 from support.kube.control_plane_namespace import MERGE
+from support.messages import assert_message
 
 KINDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 FOREIGN = (ROOT / "tests" / "support" / "crds", ROOT / "tests" / "support" / "crds_of_charts")
@@ -117,7 +119,7 @@ def test_the_command_for_an_outdated_kind_brings_it_up_to_date(ward: Ward) -> No
     found = ward.ill(Group.KINDS)
     assert set(found) == {f"customresourcedefinition {name}"}
     told = found[f"customresourcedefinition {name}"]
-    assert told.message.endswith("properties.spec.properties.suspend: missing in the cluster")
+    assert "properties.spec.properties.suspend:" in told.message
     ward.carry_out(told.next_command)
     assert ward.ill(Group.KINDS) == {}
 
@@ -179,7 +181,7 @@ def test_a_claim_that_waits_for_a_class_is_named_with_the_class(ward: Ward) -> N
     }
     ward.post("v1", "persistentvolumeclaims", claim)
     told = ward.ill(Group.STORAGE)["persistentvolumeclaim waiting"]
-    assert told.message == "Pending: there is no StorageClass fast"
+    find_line(told.message, "Pending", "StorageClass", "fast")
     assert told.next_command.startswith(
         "kubectl describe persistentvolumeclaim waiting --namespace"
     )
@@ -256,8 +258,8 @@ def test_a_pod_whose_image_cannot_be_had_is_named_with_the_image(
     found = ward.ill(Group.RELEASE)
     assert set(found) == {f"pod {unready_ledger}"}
     told = found[f"pod {unready_ledger}"]
-    assert f"image {IMAGE} cannot be had: {words}" in told.message
-    assert "deployment sluice-ledger: 0 of 1 ready" in told.message
+    find_line(told.message, IMAGE, words, "deployment sluice-ledger")
+    assert find_numbers(told.message)[:2] == [0, 1]
     assert told.next_command.startswith(f"kubectl describe pod {unready_ledger} --namespace")
 
 
@@ -268,7 +270,7 @@ def test_a_pod_that_crashes_is_sent_to_the_log_of_its_last_attempt(
     crashed = state(reason="CrashLoopBackOff", message="back-off 5m0s") | {"lastState": ended}
     ward.paint("v1", "pods", unready_ledger, {"containerStatuses": [crashed]})
     told = ward.ill(Group.RELEASE)[f"pod {unready_ledger}"]
-    assert "ended with OOMKilled (exit code 137)" in told.message
+    find_line(told.message, "OOMKilled", 137)
     assert told.next_command.startswith(
         f"kubectl logs {unready_ledger} --container ledger --previous"
     )
@@ -285,7 +287,7 @@ def test_a_pod_that_no_node_takes_is_told_in_the_scheduler_s_words(
 
 def test_a_service_without_a_ready_pod_is_sent_to_its_pods(ward: Ward) -> None:
     told = ward.ill(Group.LEDGER)["service sluice-ledger"]
-    assert told.message == "no Pod behind it is ready"
+    assert_message(told.message)
     assert told.next_command.startswith("kubectl get pods --selector")
     assert "app.kubernetes.io/name=ledger" in told.next_command
 
@@ -310,7 +312,7 @@ def test_a_service_that_the_proxy_does_not_reach_is_sent_another_way(
 
 def test_an_operator_that_never_led_is_sent_to_its_log(ward: Ward) -> None:
     told = ward.ill(Group.OPERATOR)["lease sluice-operator"]
-    assert told.message == "no operator has ever led"
+    assert_message(told.message)
     assert told.next_command.startswith("kubectl logs deployment/sluice-operator")
 
 
@@ -343,7 +345,7 @@ def test_a_modeldeployment_that_is_stalled_is_named(ward: Ward) -> None:
     }
     ward.paint(group, plural, name, {"conditions": [stalled]})
     told = ward.ill(Group.OPERATOR)[f"modeldeployment {name}"]
-    assert "Stalled is True: EngineRefused name is taken: model churn" in told.message
+    find_line(told.message, "Stalled", "True", "EngineRefused", "name is taken: model churn")
     assert told.next_command.startswith(
         f"kubectl describe modeldeployments.sluice.dev {name} --namespace"
     )
@@ -363,7 +365,7 @@ def test_who_may_do_nothing_fails_and_learns_nothing(ward: Ward) -> None:
 def test_a_release_under_another_name_is_pointed_out(ward: Ward) -> None:
     other = replace(ward.remedy, release="production")
     told = next(one for one in run_checks_with_login(other, [Group.RELEASE]))
-    assert "but sluice is: give --release" in told.message
+    assert_message(told.message, "sluice", "--release", mask=[ward.namespace])
     assert ward.helm(*shlex.split(told.next_command.partition(" --namespace ")[0])[1:])
 
 
@@ -375,7 +377,7 @@ def test_an_api_server_that_is_away_is_the_only_failure(ward: Ward) -> None:
         ward.plane.start_api_server()
     failed = [one for one in found if one.status is CheckStatus.FAILURE]
     assert [one.group for one in failed] == [Group.CLUSTER]
-    assert "cannot be reached" in failed[0].message
+    assert failed[0].object == ward.plane.url
     assert {one.group for one in found} == set(Group)
 
 

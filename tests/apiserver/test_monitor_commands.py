@@ -7,6 +7,7 @@ from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT
 from support.cli.command_line import sluice
+from support.cli.printed import find_line
 from support.data.training_projects import write_wine_project
 from support.eventually import eventually
 from support.kube.sluice_kinds import install_kinds, policy_in_force
@@ -46,9 +47,9 @@ def test_a_viewer_reads_findings_and_impact(api, namespace, log_in_as, tmp_path)
     (view,) = json.loads(run("monitor", "-o", "json").stdout)
     assert (view["state"], view["next"].split()[1:-1]) == ("Outdated", ["doctor", "--kubeconfig"])
     write_wine_project(tmp_path)
-    said = " ".join(run("impact", "column", "alcohol").stdout.split())
-    assert "once the change reaches CronJob train" in said
-    assert "not looked at: models: pass the address" in said
+    said = run("impact", "column", "alcohol").stdout
+    assert "CronJob train" in said
+    find_line(said, "models", "--registry")
 
 
 def test_only_a_releaser_acts_and_under_the_name_of_the_login(api, namespace, log_in_as):

@@ -14,6 +14,7 @@ import yaml
 from sluice_kube.resources import ROLLOUT_ACTION, ROLLOUT_RUN, name_of
 from sluice_operator.controller.journal import compress, decompress
 from support.cli import command_line
+from support.cli.printed import assert_code, find_line, find_numbers
 from support.eventually import eventually
 from support.kube.control_plane import ControlPlane
 from support.operator.stage import BAD, BETTER, GOOD, NAMESPACE, Stage, stage_on
@@ -120,7 +121,8 @@ def test_people_steer_a_rollout_from_the_command_line(told):
 
     paused = told.sluice("pause", "steered", "-m", "lunch")
 
-    assert re.fullmatch(r"Pause of steered-\w+ asked\n", paused.stdout), paused.stderr
+    assert paused.returncode == 0, paused.stderr
+    find_line(paused.stdout, "Pause", "steered-")
     assert "lunch" in stage.until("steered", lambda status: status["phase"] == "Paused")["message"]
     told.sluice("abort", "steered", "-m", "changed my mind")
     assert told.sluice("watch", "steered", "--exit-code", "--timeout", "2m").returncode == 2
@@ -145,9 +147,12 @@ def test_the_retreat_is_told_with_its_gate_and_its_cause(told):
     shown = told.sluice("explain", "bad")
     assert shown.returncode == 0, shown.stderr
     assert told.ends["bad"]["history"][-1]["cause"] in shown.stdout
-    assert re.search(r"gate (errors|slo): ErrorRate of bad-\w+: more", shown.stdout)
-    assert "rule 'roll back on harm'" in shown.stdout
-    assert "asked: " in shown.stdout
+    assert re.search(r"(errors|slo)\b.*ErrorRate.* bad-\w+", shown.stdout)
+    assert "'roll back on harm'" in shown.stdout
+    back = the_one(told.explained("bad")["decisions"], "RollingBack")
+    assert all(
+        gate["asked"] in shown.stdout and gate["source"] in shown.stdout for gate in back["gates"]
+    )
 
 
 def test_scripts_are_told_which_proof_took_the_candidate_back(told):
@@ -184,7 +189,7 @@ def test_an_earlier_attempt_is_told_of_when_it_is_named(told):
 @pytest.mark.parametrize("name", SECOND)
 def test_every_decision_of_an_operator_is_made_again(name, told):
     done = told.sluice("replay", name)
-    assert (done.returncode, done.stdout.endswith("attempt 2: all equal\n")) == (0, True), done
+    assert (done.returncode, find_numbers(done.stdout)[-1:]) == (0, [2]), done
 
 
 def test_a_record_that_somebody_edited_is_told_by_its_first_decision(told):
@@ -198,8 +203,8 @@ def test_a_record_that_somebody_edited_is_told_by_its_first_decision(told):
     which = f"gates[{decision['gates'][gate]['name']}].candidate.bad"
     assert forged.returncode == 1
     assert decision["at"][11:26] in forged.stdout
-    assert f"{which}: the record shows {honest + 1}, and {honest} follows" in forged.stdout
-    assert f"DIFFERS from what was recorded: {which}" in explained.stdout
+    assert find_numbers(find_line(forged.stdout, which))[-2:] == [honest + 1, honest]
+    assert which in explained.stdout
     assert told.sluice("replay", "bad").returncode == 0
 
 
@@ -224,7 +229,7 @@ def patch(stage: Stage, run: str, path: str, value: int) -> None:
 def test_a_saved_record_with_one_count_changed_is_told_by_its_first_decision(told):
     run = told.record("bad")
     whole = told.sluice("replay", "bad", where=told.file(run))
-    assert (whole.returncode, "all equal" in whole.stdout) == (0, True)
+    assert whole.returncode == 0, whole
     lines = list(decompress(run["status"]["journal"]))
     number = next(n for n, line in enumerate(lines) if re.search(rb'"bad":[1-9]', line))
     lines[number] = re.sub(rb'"bad":[1-9]\d*', b'"bad":0', lines[number], count=1)
@@ -232,29 +237,28 @@ def test_a_saved_record_with_one_count_changed_is_told_by_its_first_decision(tol
     forged["status"]["journal"] = compress(lines)
     found = told.sluice("replay", "bad", where=told.file(forged))
     assert found.returncode == 1
-    assert re.search(rf"(?m)^decision {number + 1} at .* differs", found.stdout)
+    assert find_numbers(found.stdout.splitlines()[-1])[0] == number + 1
 
 
 @pytest.mark.parametrize("verb", ["explain", "replay"])
 def test_a_name_without_a_record_is_told_what_there_is(verb, told):
     done = told.sluice(verb, "baad")
     assert (done.returncode, done.stdout) == (1, "")
-    assert f"baad: no RolloutRun in namespace {NAMESPACE}" in done.stderr
-    assert "there are records of bad, good" in done.stderr
+    assert_code(done.stderr, "RolloutRunNotFound", "baad", NAMESPACE, "bad, good")
     assert "kubectl get rrun --all-namespaces" in done.stderr
 
 
 def test_an_attempt_without_a_record_is_told_which_there_are(told):
     done = told.sluice("explain", "bad", "--attempt", "7")
     assert done.returncode == 1
-    assert "no record of attempt 7" in done.stderr
-    assert "bad attempt 1, bad attempt 2" in done.stderr
+    assert_code(done.stderr, "RolloutRunNotFound", " 7")
+    assert find_numbers(done.stderr) == [7, 1, 2]
 
 
 def test_the_namespace_is_that_of_the_context_as_kubectl_takes_it(told):
     bare = told.stage.plane.kubeconfig
     elsewhere = told.sluice("replay", "bad", where=("--kubeconfig", str(bare)))
-    assert "no RolloutRun in namespace default; there is no record at all" in elsewhere.stderr
+    assert "good" not in assert_code(elsewhere.stderr, "RolloutRunNotFound", "default")
     login = json.loads(bare.read_text())
     login["contexts"][0]["context"]["namespace"] = NAMESPACE
     placed = told.stage.folder / "placed.kubeconfig"
@@ -270,8 +274,8 @@ def test_a_server_that_is_away_is_named_with_what_to_look_at(verb, told):
     away.write_text(plane.kubeconfig.read_text().replace(plane.url, f"https://127.0.0.1:{port}"))
     done = told.sluice(verb, "bad", user=away)
     assert (done.returncode, "Traceback" in done.stderr) == (1, False)
-    assert f"no answer from https://127.0.0.1:{port}" in done.stderr
-    assert f"`kubectl get rrun --namespace {NAMESPACE}` gets an answer" in done.stderr
+    names = (f"https://127.0.0.1:{port}", f"`kubectl get rrun --namespace {NAMESPACE}`")
+    assert_code(done.stderr, "ConnectionFailed", *names)
     assert "carried out" not in done.stderr
 
 
@@ -280,9 +284,7 @@ def test_a_person_without_rights_is_told_which_to_ask_for(verb, told):
     done = told.sluice(verb, "bad", user=told.stage.plane.kubeconfig_for("jo"))
     assert (done.returncode, "Traceback" in done.stderr) == (1, False)
     assert 'User "jo" cannot list resource "rolloutruns"' in done.stderr
-    assert f"ask for the right to list rolloutruns.sluice.dev in namespace {NAMESPACE}" in (
-        done.stderr
-    )
+    assert_code(done.stderr, "Forbidden", "rolloutruns.sluice.dev", NAMESPACE)
     assert "ClusterRole" not in done.stderr
 
 

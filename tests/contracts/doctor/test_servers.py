@@ -13,10 +13,12 @@ from sluice_cli.doctor import prometheus, seldon
 from sluice_cli.doctor.installation import Installation
 from sluice_cli.doctor.result import CheckResult, CheckStatus
 from sluice_cli.doctor.service import check_ledger, check_mlflow
+from support.cli.printed import find_line
 from support.eventually import eventually
 from support.kube.canned_api import APPS, NAMESPACED, operator_deployment, site_of
 from support.ledger.postgres_server import PostgresServer, postgres
 from support.ledger.service import service
+from support.messages import assert_message
 from support.models.mlflow_server import mlflow_server
 from support.prometheus.exporter import Exporter, exporter
 from support.prometheus.gate import gate_before
@@ -90,7 +92,7 @@ def test_a_real_prometheus_tells_its_targets_and_what_it_counts(
     watching: Installation, agent: Exporter
 ) -> None:
     before = watched_with("targets seldon-agents", watching)
-    assert before["targets seldon-agents"].message == "1 up"
+    assert_message(before["targets seldon-agents"].message, 1)
     assert before["series"].status is CheckStatus.NOT_INSTALLED
     agent.serve("churn-1", good=3)
 
@@ -129,7 +131,7 @@ def test_only_series_with_the_labels_of_the_operator_are_its_own(
     with site_before(PROMETHEUS, server.url, prometheus_labels="cluster=us") as others:
         found = watched_with("series", others)["series"]
     assert found.status is CheckStatus.NOT_INSTALLED
-    assert 'with cluster="us": no model was asked yet' in found.message
+    assert_message(found.message, 'cluster="us"')
 
 
 def test_a_store_with_tenants_is_asked_about_that_of_the_operator(
@@ -142,11 +144,11 @@ def test_a_store_with_tenants_is_asked_about_that_of_the_operator(
             eventually(
                 lambda: watched_with("series", site)["series"].status is CheckStatus.OK, within=20
             )
-            assert "no list of targets" in watched(site)["service sluice-prometheus"].message
+            assert_message(watched(site)["service sluice-prometheus"].message)
         with site_before(PROMETHEUS, gate.url) as site:
             (refused,) = prometheus.check(site)
     assert refused.status is CheckStatus.FAILURE
-    assert "name it in `settings.prometheusHeaders`" in refused.message
+    assert_message(refused.message, "settings.prometheusHeaders")
 
 
 @pytest.fixture
@@ -166,7 +168,7 @@ def test_a_real_ledger_fails_when_its_database_is_gone(
         database.kill()
         (ill,) = check_ledger(site)
     assert (well.status, ill.status) == (CheckStatus.OK, CheckStatus.FAILURE)
-    assert "/readyz answers HTTP 50" in ill.message
+    find_line(ill.message, "/readyz", " 50")
 
 
 def test_a_real_mlflow_is_well_whatever_it_is_called(tmp_path: Path) -> None:

@@ -4,6 +4,7 @@ from sluice_cli.model_registry import tracking_uri
 from sluice_components.registry import CHAMPION, DIGEST_TAG, connect, version_by_alias
 from sluice_operator.local.envoy_config import ROUTE_HEADER
 from sluice_package.manifest import read_manifest
+from support.cli.printed import find_line
 from support.eventually import eventually
 from support.local.world import IMMEDIATE, NAME, START_SECONDS, laptop_in
 
@@ -27,4 +28,4 @@ def test_the_version_that_the_alias_moves_to_answers_and_becomes_champion(tmp_pa
         release(first)
         release(laptop.package(knows_rare=False))
         assert laptop.view()["models"][laptop.ask().headers[ROUTE_HEADER]] == f"models:/{NAME}/2"
-        assert f"registry: {alias} is models:/{NAME}/2" in laptop.sluice("rollout", "get", NAME)
+        find_line(laptop.sluice("rollout", "get", NAME), alias, f"models:/{NAME}/2")

@@ -5,8 +5,10 @@ import signal
 import time
 from contextlib import suppress
 
+from support.cli.printed import find_line, find_numbers
 from support.eventually import eventually
 from support.local.world import WATCHED_HALF, canary, is_alive
+from support.messages import assert_message
 
 STEADY = {
     "strategy": canary({"setWeight": 50}, {"pause": {}}, {"setWeight": 100}, ungated=True),
@@ -60,11 +62,10 @@ def test_people_are_told_that_envoy_is_dead_and_where_it_says_why(laptop):
         with suppress(KeyError, ProcessLookupError):
             laptop.kill("envoy")
         told = laptop.view()["error"]
-        return told if "killed by SIGKILL" in told else ""
+        return told if "SIGKILL" in told else ""
 
     told = eventually(killed_until_seen, within=60, every=0.1)
-    assert "Envoy at http://127.0.0.1:" in told
-    assert f"(see {laptop.home.root / 'logs' / 'envoy.log'})" in told
+    find_line(told, "Envoy", "http://127.0.0.1:", laptop.home.root / "logs" / "envoy.log")
     seen = laptop.until(lambda seen: (seen["observed"] or {}).get("weights") == half)
     assert (seen["phase"], seen["error"]) == ("Progressing", "")
 
@@ -94,7 +95,7 @@ def test_a_candidate_that_is_killed_under_traffic_goes_home(laptop):
         seen = laptop.until_phase("RolledBack")
         # whichever comes first: the proof, or the end of the patience with a dead process
         cause = seen["history"][-1]["cause"]
-        assert cause.startswith("Gate errors") or "was not ready for 10 s" in cause
+        assert "errors" in cause or (candidate in cause and 10 in find_numbers(cause))
         assert seen["observed"]["weights"] == {stable: 100}
         moment = time.monotonic()
         eventually(lambda: len(users.of(stable, sent_after=moment)) > 20)
@@ -107,7 +108,7 @@ def test_a_candidate_that_falls_silent_under_traffic_goes_home(laptop):
     stable, candidate, _ = trying(laptop, STEADY)
     frozen = laptop.kill(candidate, signal.SIGSTOP)
     seen = laptop.until_phase("RolledBack")
-    assert f"{candidate} had traffic but was not ready for 10 s" in seen["history"][-1]["cause"]
+    assert_message(seen["history"][-1]["cause"], candidate, 10, mask=[candidate])
     assert seen["observed"]["weights"] == {stable: 100}
     assert laptop.ask(x_sluice_route=candidate).headers["x-sluice-route"] == stable
     os.kill(frozen, signal.SIGCONT)

@@ -22,8 +22,9 @@ def laptop(tmp_path):
 def test_a_dead_stable_is_named_and_holds_back_no_replacement(laptop):
     seen = laptop.until(lambda seen: seen["failed"])
     assert seen["phase"] == "Degraded"
-    assert seen["message"].startswith(f"{seen['stable']} does not answer: crash loop")
-    assert "is no folder" in seen["message"]
+    assert seen["message"].startswith(seen["stable"])
+    assert seen["failed"][seen["stable"]] in seen["message"]
+    assert str(laptop.folder / "packages" / str(laptop.packages)) in seen["message"]
     assert "Degraded" in laptop.sluice("rollout", "watch", "loans")
 
     candidate = laptop.apply(laptop.package(), **WATCHED_HALF)

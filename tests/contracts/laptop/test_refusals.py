@@ -2,7 +2,9 @@
 
 import pytest
 from sluice_operator.api.load import parse
+from support.cli.printed import ANY_CODE, assert_error
 from support.local.world import ERRORS, Laptop, canary
+from support.messages import assert_message
 
 FALLING = {"strategy": canary({"setWeight": 50}, {"setWeight": 10}), "gates": [ERRORS]}
 UNKNOWN_GATE = {
@@ -36,44 +38,43 @@ def refused(laptop: Laptop, *words: str) -> str:
 
 
 @pytest.mark.parametrize(
-    ("spec", "words"),
+    ("spec", "error"),
     [
-        (FALLING, "spec.strategy.steps[1].setWeight: 10 after 50; give weights in rising order"),
-        (UNKNOWN_GATE, "steps[1].analysis.gates: no gate is called 'erors'; spec.gates has errors"),
-        (UNKNOWN_FIELD, "spec.strategy.steps[0].setWieght: unknown field; did you mean setWeight?"),
+        (FALLING, ("RuleViolation", "spec.strategy.steps[1].setWeight", 10, 50)),
+        (UNKNOWN_GATE, ("RuleViolation", "steps[1].analysis.gates", "'erors'", "errors")),
+        (UNKNOWN_FIELD, ("UnknownField", "spec.strategy.steps[0].setWieght", "setWeight")),
     ],
     ids=["falling-weights", "unknown-gate", "unknown-field"],
 )
-def test_a_wrong_deployment_is_refused_by_its_field_and_not_remembered(laptop, spec, words):
+def test_a_wrong_deployment_is_refused_by_its_field_and_not_remembered(laptop, spec, error):
     file = laptop.write(laptop.document(laptop.folder / "package", **spec))
     said = refused(laptop, "apply", "-f", file)
     assert f"{file}: " in said
-    assert words in said
+    assert_error(said, *error)
     assert list(laptop.home.deployments()) == []
 
 
 def test_every_problem_is_told_at_once(laptop):
     said = refused(laptop, "apply", "-f", laptop.write(laptop.document(laptop.folder, **SEVERAL)))
-    assert "in rising order" in said
-    assert "no gate is enforced" in said
+    assert_message(said, "spec.strategy.steps[1].setWeight", "spec.gates")
 
 
 @pytest.mark.parametrize(
-    ("content", "words"),
+    ("content", "error"),
     [
-        (None, "cannot be read: No such file"),
-        (b"spec: [", "is not YAML"),
-        (b"\xff\xfe\x00", "is not text in UTF-8"),
-        (b"", "expected a ModelDeployment object"),
+        (None, ("UnreadableFile", "No such file")),
+        (b"spec: [", ("InvalidYaml",)),
+        (b"\xff\xfe\x00", ("InvalidEncoding", "UTF-8")),
+        (b"", ("NotAnObject", "ModelDeployment")),
     ],
     ids=["absent", "no-yaml", "binary", "empty"],
 )
-def test_a_file_that_is_no_deployment_is_named(laptop, content, words):
+def test_a_file_that_is_no_deployment_is_named(laptop, content, error):
     file = laptop.folder / "wanted.yaml"
     if content is not None:
         file.write_bytes(content)
     said = refused(laptop, "apply", "-f", str(file))
-    assert words in said
+    assert_error(said, *error)
     assert str(file) in said or content == b""
 
 
@@ -87,26 +88,21 @@ def test_a_file_that_is_no_deployment_is_named(laptop, content, words):
     ids=" ".join,
 )
 def test_an_unknown_deployment_is_named_beside_those_that_exist(applied, words):
-    assert "lones: no such deployment; there is loans" in refused(applied, *words)
+    assert_error(refused(applied, *words), ANY_CODE, "lones", "loans")
 
 
 def test_an_unknown_attempt_cannot_be_replayed(applied):
     said = refused(applied, "rollout", "replay", "loans", "--attempt", "7")
-    assert "loans: attempt 7 has no record" in said
+    assert_error(said, "AttemptNotFound", "loans", " 7")
 
 
 def test_a_deployment_that_nobody_has_looked_at_says_what_to_run(applied):
-    assert "no controller has looked at it; run `sluice up`" in refused(
-        applied, "rollout", "get", "loans"
-    )
-    assert "nothing runs yet, so there is nothing to pause" in refused(
-        applied, "rollout", "pause", "loans"
-    )
+    assert_error(refused(applied, "rollout", "get", "loans"), "NotReconciled", "`sluice up`")
+    assert_error(refused(applied, "rollout", "pause", "loans"), ANY_CODE, "pause")
 
 
 def test_apply_without_an_installation_is_remembered_and_says_so(laptop):
     document = laptop.document(laptop.folder / "package", strategy={"type": "Immediate"})
     said = laptop.sluice("apply", "-f", laptop.write(document))
-    assert "modeldeployment/loans applied" in said
-    assert "run `sluice up`" in said
+    assert_message(said, "modeldeployment/loans", "`sluice up`")
     assert list(laptop.home.deployments()) == ["loans"]

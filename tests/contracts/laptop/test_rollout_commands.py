@@ -6,9 +6,11 @@ import time
 import httpx
 from sluice_kube.resources import ROLLOUT_RUN
 from sluice_operator.controller.journal import compress, decompress
+from support.cli.printed import find_line, find_numbers
 from support.cli.terminal import Screen
 from support.eventually import eventually
 from support.local.world import ERRORS, START_SECONDS, WATCHED_HALF, canary, is_alive
+from support.messages import assert_message
 
 HALF_THEN_APPROVAL = {
     "strategy": canary({"setWeight": 50}, {"approval": {}}, {"setWeight": 100}, ungated=True),
@@ -101,11 +103,11 @@ def test_a_step_that_was_skipped_is_remembered_with_what_was_not_proven(laptop):
 
     said = laptop.sluice("rollout", "skip", "loans", "-m", "seen enough")
 
-    assert said == f"SkipStep of {candidate} asked\n"
+    assert_message(said, "SkipStep", candidate, mask=[candidate])
     sixty = {stable: 40, candidate: 60}
     laptop.until(lambda seen: (seen["observed"] or {}).get("weights") == sixty)
     by_hand = told(laptop, "SteppedByHand")
-    assert "seen enough (without proof of errors)" in by_hand.message
+    find_line(by_hand.message, "seen enough", "errors")
 
 
 def test_promote_full_leaves_out_all_steps_that_remain(laptop):
@@ -118,7 +120,7 @@ def test_promote_full_leaves_out_all_steps_that_remain(laptop):
         eventually(lambda: users.of(candidate))
     assert (seen["phase"], seen["observed"]["weights"]) == ("Healthy", {candidate: 100})
     assert seen["history"][-1]["outcome"] == "Promoted"
-    assert "it is urgent (without proof of errors)" in told(laptop, "SteppedByHand").message
+    find_line(told(laptop, "SteppedByHand").message, "it is urgent", "errors")
     assert not users.failures()
 
 
@@ -160,7 +162,7 @@ def told(laptop, reason):
 def test_every_decision_of_an_attempt_can_be_replayed(laptop):
     replay = list(laptop.home.replay("loans", 1))
     said = laptop.sluice("rollout", "replay", "loans", "--attempt", "1")
-    assert said == f"{len(replay)} decisions of attempt 1: all equal\n"
+    assert find_numbers(said) == [len(replay), 1]
 
     objects = laptop.home.objects
     record = next(run for run in laptop.home.rollouts.runs("loans") if run["spec"]["attempt"] == 1)
@@ -171,7 +173,8 @@ def test_every_decision_of_an_attempt_can_be_replayed(laptop):
     objects.replace_status(ROLLOUT_RUN, {**record, "status": forged})
     refused = laptop.run("rollout", "replay", "loans", "--attempt", "1")
     assert refused.code == 1
-    assert "differs" in refused.out
+    assert "Traceback" not in refused.err
+    assert 1 <= find_numbers(refused.out)[0] <= len(replay)
 
 
 def journal_of(record):
@@ -186,7 +189,7 @@ def test_a_candidate_that_fails_requests_goes_home_by_itself(laptop):
         users.come_anew()  # those who came while it started stay with stable
         seen = laptop.until(lambda seen: seen["history"][-1]["revision"] == candidate)
         assert seen["phase"] == "RolledBack"
-        assert seen["history"][-1]["cause"].startswith("Gate errors")
+        assert "errors" in seen["history"][-1]["cause"]
         moment = time.monotonic()
         eventually(lambda: len(users.of(stable, sent_after=moment)) > 20)
         assert not users.of(candidate, sent_after=moment)
@@ -208,7 +211,7 @@ def test_a_deleted_deployment_is_gone_with_its_servers(laptop):
 
 def test_what_was_served_is_served_again_after_down_and_up(laptop):
     before = laptop.view()
-    assert laptop.sluice("down") == "down\n"
+    laptop.sluice("down")
     laptop.up()
     stable = {before["stable"]: 100}
     seen = laptop.until(

@@ -6,6 +6,7 @@ from functools import partial
 
 import httpx
 from support.cli.command_line import sluice
+from support.cli.printed import assert_code, assert_error, assert_line, find_numbers
 from support.eventually import eventually
 from support.local.world import IMMEDIATE, START_SECONDS, Laptop
 from support.models.packages import loan_package
@@ -25,16 +26,19 @@ def test_a_token_works_until_it_is_revoked_and_no_start_leaves_the_model_open(tm
             url = f"http://{HOST}:{laptop.port}/v2/models/loans"
             return httpx.get(url, trust_env=False, timeout=30).status_code
 
+    def read_access():
+        return next(one for one in laptop.view()["conditions"] if one["type"] == "AccessEnforced")
+
     up = laptop.run(*laptop.up_words(), "--host", HOST)
     try:
         assert f"http://{HOST}:" in up.out, up.err
-        assert "loans is missing; run `sluice token create`" in up.err
+        assert_line(up.err, "loans", "`sluice token create`")
         laptop.until_phase("Healthy")
-        assert "No API token is accepted" in laptop.log()
-        assert "set SLUICE_TOKEN" in run("ask", "loans").stderr
+        assert str(laptop.home.locate_tokens("sluice-tokens", "loans")) in laptop.log()
+        assert_code(run("ask", "loans").stderr, "RefusedRequest", "SLUICE_TOKEN")
 
         token = run("token", "create", "loans", "shop").stdout.strip()
-        eventually(lambda: "accepts 1 API token" in json.dumps(laptop.view()))
+        eventually(lambda: find_numbers(read_access()["message"]) == [1])
         eventually(lambda: run("ask", "loans", SLUICE_TOKEN=token).stdout)
         told = run("ask", "loans", SLUICE_TOKEN=token)
         assert told.returncode == 0, told.stderr
@@ -47,6 +51,9 @@ def test_a_token_works_until_it_is_revoked_and_no_start_leaves_the_model_open(tm
         ask = partial(run, "ask", "loans", "--token-file", "token.txt")
         eventually(lambda: ask().returncode == 0)
         run("token", "revoke", "loans", "shop")
-        eventually(lambda: "revoked" in ask().stderr)
+        refusal = eventually(
+            lambda: (done := ask()).returncode and "--token-file" in done.stderr and done
+        )
+        assert_error(refusal.stderr, "RefusedRequest")
     finally:
         run("down")

@@ -9,7 +9,9 @@ from sluice_components.project.load import load_project
 from sluice_ledger.records import Prediction
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.cli.command_line import sluice
+from support.cli.printed import ANY_CODE, assert_code, assert_error, assert_line
 from support.ledger.rows import answered
+from support.messages import assert_message
 from support.models.packages import loan_package
 
 SHADOW = Path(__file__).parents[3] / "manifests" / "samples" / "shadow.yaml"
@@ -27,7 +29,7 @@ def test_init_writes_a_project_that_loads_and_a_schema_for_editors(tmp_path):
 def test_init_refuses_a_name_that_no_project_may_have(tmp_path, name, near):
     refused = sluice(tmp_path, "init", name)
     assert refused.returncode == 1
-    assert f"for example '{near}'" in refused.stderr
+    assert_error(refused.stderr, "InvalidName", f"'{near}'")
     assert "Traceback" not in refused.stderr
     assert list(tmp_path.iterdir()) == []
     assert sluice(tmp_path, "init", near).returncode == 0
@@ -37,7 +39,7 @@ def test_init_never_overwrites_a_project(tmp_path):
     (tmp_path / "sluice.yaml").write_text("mine")
     again = sluice(tmp_path, "init", "churn")
     assert (again.returncode, (tmp_path / "sluice.yaml").read_text()) == (1, "mine")
-    assert "exists; remove it, or give another with --file" in again.stderr
+    assert_error(again.stderr, "FileExists", "--file")
 
 
 def test_train_tells_each_mistake_of_a_project_with_its_line(tmp_path):
@@ -46,7 +48,7 @@ def test_train_tells_each_mistake_of_a_project_with_its_line(tmp_path):
     (tmp_path / "sluice.yaml").write_text(text)
     failed = sluice(tmp_path, "train")
     assert failed.returncode == 1
-    assert "did you mean 'target'" in failed.stderr.replace("\n", " ")
+    assert_line(assert_code(failed.stderr, "InvalidProject"), "tagret", "'target'")
     assert "Traceback" not in failed.stderr
 
 
@@ -81,8 +83,8 @@ def test_labels_are_handed_in_once(tmp_path):
     )
     ledger.append_predictions([prediction])
     (tmp_path / "labels.csv").write_text("request_id,label\na,1\n")
-    assert "1 new labels" in sluice(tmp_path, "ledger", "label", "labels.csv").stdout
-    assert "0 new labels" in sluice(tmp_path, "ledger", "label", "labels.csv").stdout
+    assert_message(sluice(tmp_path, "ledger", "label", "labels.csv").stdout, 1)
+    assert_message(sluice(tmp_path, "ledger", "label", "labels.csv").stdout, 0)
     assert ledger.arm_outcomes("churn", "churn-1", 0).wrong == 0
 
 
@@ -90,8 +92,8 @@ def test_events_are_handed_in_once(tmp_path):
     ledger = SqliteLedger(tmp_path / ".sluice" / "ledger.db")
     ledger.append_predictions([answered("a", "churn-1")])
     (tmp_path / "events.csv").write_text("event_id,request_id,name,value\ne,a,purchase,2.5\n")
-    assert "1 new events" in sluice(tmp_path, "ledger", "event", "events.csv").stdout
-    assert "0 new events" in sluice(tmp_path, "ledger", "event", "events.csv").stdout
+    assert_message(sluice(tmp_path, "ledger", "event", "events.csv").stdout, 1)
+    assert_message(sluice(tmp_path, "ledger", "event", "events.csv").stdout, 0)
     assert ledger.kpi_outcomes("churn", "churn-1", "purchase", 0).total == 2.5
 
 
@@ -102,7 +104,7 @@ def test_an_event_without_a_number_is_refused_and_none_of_its_file_is_kept(tmp_p
     )
     refused = sluice(tmp_path, "ledger", "event", "events.csv")
     assert refused.returncode == 1
-    assert "value 'much' is not a number" in refused.stderr.replace("\n", " ")
+    assert_error(refused.stderr, "InvalidNumber", "'much'")
     assert ledger.last_arrival() == 0
 
 
@@ -110,41 +112,41 @@ def test_a_label_file_without_its_columns_is_refused(tmp_path):
     (tmp_path / "labels.csv").write_text("id,truth\na,1\n")
     refused = sluice(tmp_path, "ledger", "label", "labels.csv")
     assert refused.returncode == 1
-    assert "no column label, request_id in the first line" in refused.stderr.replace("\n", " ")
+    assert_error(refused.stderr, "MissingColumn", "label, request_id")
 
 
 @pytest.mark.parametrize(
-    ("content", "words"),
+    ("content", "error"),
     [
-        (b"request_id,row,label\na,0,1\nb,x,1\n", "labels.csv:3: row is 'x'; write the position"),
-        (b"request_id,row,label\na,-1,1\n", "labels.csv:2: row is '-1'; write the position"),
-        (b"request_id,label\na,1\nb\n", "labels.csv:3: label is empty; fill it in"),
-        (b"request_id,label\n,1\n", "labels.csv:2: request_id is empty; fill it in"),
-        (b"request_id,label\na,\xff\xfe\n", "cannot be read"),
+        (b"request_id,row,label\na,0,1\nb,x,1\n", ("InvalidRowIndex", "labels.csv:3: row", "'x'")),
+        (b"request_id,row,label\na,-1,1\n", ("InvalidRowIndex", "labels.csv:2: row", "'-1'")),
+        (b"request_id,label\na,1\nb\n", ("EmptyValue", "labels.csv:3: label")),
+        (b"request_id,label\n,1\n", ("EmptyValue", "labels.csv:2: request_id")),
+        (b"request_id,label\na,\xff\xfe\n", ("InvalidEncoding",)),
     ],
     ids=["no-number", "negative", "short", "no-id", "no-text"],
 )
-def test_a_wrong_line_of_labels_is_named_and_nothing_is_taken(tmp_path, content, words):
+def test_a_wrong_line_of_labels_is_named_and_nothing_is_taken(tmp_path, content, error):
     (tmp_path / "labels.csv").write_bytes(content)
     refused = sluice(tmp_path, "ledger", "label", "labels.csv")
     assert refused.returncode == 1
-    assert words in refused.stderr
+    assert_error(refused.stderr, *error)
     assert "Traceback" not in refused.stderr
     (tmp_path / "labels.csv").write_text("request_id,row,label\na,0,1\n")
-    assert "1 new labels" in sluice(tmp_path, "ledger", "label", "labels.csv").stdout
+    assert_message(sluice(tmp_path, "ledger", "label", "labels.csv").stdout, 1)
 
 
 def test_labels_of_a_spreadsheet_are_taken(tmp_path):
     """It writes a mark before the first column, and its own line ends."""
     (tmp_path / "labels.csv").write_bytes(b"\xef\xbb\xbfrequest_id,row,label\r\na,,1\r\n")
-    assert "1 new labels" in sluice(tmp_path, "ledger", "label", "labels.csv").stdout
+    assert_message(sluice(tmp_path, "ledger", "label", "labels.csv").stdout, 1)
 
 
 def test_apply_remembers_what_is_wanted_and_says_that_nothing_is_up(tmp_path):
     applied = sluice(tmp_path, "apply", "-f", str(SHADOW))
     name = yaml.safe_load(SHADOW.read_text())["metadata"]["name"]
     assert applied.returncode == 0
-    assert "run `sluice up`" in applied.stdout
+    assert_message(applied.stdout, "`sluice up`")
     kept = tmp_path / ".sluice" / "objects" / "modeldeployments" / "default" / f"{name}.json"
     assert json.loads(kept.read_text())["spec"]["model"]
 
@@ -153,12 +155,12 @@ def test_apply_remembers_what_is_wanted_and_says_that_nothing_is_up(tmp_path):
 def test_a_deployment_that_does_not_exist_is_told(tmp_path, verb):
     refused = sluice(tmp_path, "rollout", verb, "nobody")
     assert refused.returncode == 1
-    assert "nobody: no such deployment" in refused.stderr
+    assert_error(refused.stderr, ANY_CODE, "nobody")
     assert "Traceback" not in refused.stderr
 
 
 def test_down_without_up_is_harmless(tmp_path):
-    assert "nothing is up" in sluice(tmp_path, "down").stdout
+    assert_message(sluice(tmp_path, "down").stdout)
 
 
 TEMPLATES = Path(__file__).parents[3] / "manifests" / "samples" / "templates.yaml"
@@ -169,18 +171,22 @@ def test_a_template_is_deleted_once_no_deployment_names_it(tmp_path):
     template, deployment = (line.split()[0] for line in applied.stdout.splitlines()[:2])
     used = sluice(tmp_path, "delete", template)
     assert (used.returncode, used.stdout) == (1, "")
-    assert f"still used by {deployment.partition('/')[2]}" in used.stderr
+    assert_error(used.stderr, "TemplateInUse", deployment.partition("/")[2])
     assert sluice(tmp_path, "delete", deployment).returncode == 0
     gone = sluice(tmp_path, "delete", template)
-    assert (gone.returncode, gone.stdout) == (0, f"{template} deleted\n")
+    assert gone.returncode == 0
+    assert_message(gone.stdout, template)
     again = sluice(tmp_path, "delete", template)
-    assert (again.returncode, "no such GateTemplate; there is none" in again.stderr) == (1, True)
+    assert again.returncode == 1
+    assert_error(again.stderr, "ObjectNotFound", "GateTemplate")
 
 
 def test_a_kind_that_nobody_knows_is_not_deleted(tmp_path):
     refused = sluice(tmp_path, "delete", "gates/house")
     assert refused.returncode == 1
-    assert "the kinds are modeldeployment, gatetemplate, clustergatetemplate" in refused.stderr
+    assert_error(
+        refused.stderr, "UnknownKind", "modeldeployment, gatetemplate, clustergatetemplate"
+    )
 
 
 def test_what_a_file_says_steers_no_terminal(tmp_path):
@@ -199,5 +205,5 @@ def test_a_failure_shows_no_password(tmp_path):
     url = "http://ann:LowTide@127.0.0.1:9"
     done = sluice(tmp_path, "rehearse", "-f", "d.yaml", "--prometheus", url)
     assert done.returncode == 1
-    assert "does not answer" in done.stderr
+    assert_code(done.stderr, "PrometheusUnreachable", "127.0.0.1:9")
     assert "LowTide" not in done.stderr + done.stdout

@@ -1,6 +1,5 @@
 """What it would have taken otherwise, of gates that count classes, bins or several edges."""
 
-import re
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +21,7 @@ from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import World
 from sluice_operator.types import Arm, CategoryCounts, Window
+from support.messages import assert_message
 from support.operator.world import CANARY, OperatorWorld
 
 GATES: dict[str, dict[str, Any]] = {
@@ -38,12 +38,12 @@ BEHAVIOURS = {
 }
 DRIFTED = Traffic(inputs=(0.55, 0.15, 0.15, 0.15))
 WHAT = {
-    "shift": r"fewer answers? '2' in shift",
-    "drift": r"fewer rows? of x\|0 in drift",
-    "slow": r"fewer answers? over [\d.]+ s in slow",
-    "other": r"fewer pairs? with different predictions in other",
+    "shift": ["'2'"],
+    "drift": ["x|0"],
+    "slow": [],
+    "other": [],
 }
-"""Gate to what its harm is told by."""
+"""The class or bin that the explanation of each gate names."""
 
 
 def retreat_by(gate: str, folder: Path) -> ReplayedDecision:
@@ -73,10 +73,8 @@ def retreat_by(gate: str, folder: Path) -> ReplayedDecision:
 def test_a_retreat_by_a_table_is_told_with_what_would_have_prevented_it(gate, tmp_path):
     replayed = retreat_by(gate, tmp_path)
     assert any(gate in event.message for event in replayed.decision.events)
-    told = [change for change in find_counterfactuals(replayed) if f"in {gate} " in change]
-    prevented = [change for change in told if change.endswith("nothing would have moved")]
-    assert prevented, told
-    assert any(re.search(WHAT[gate], change) for change in prevented), prevented
+    told = [change for change in find_counterfactuals(replayed) if f" {gate} " in change]
+    assert_message("\n".join(told), gate, *WHAT[gate])
 
 
 @pytest.mark.parametrize("gate", GATES)
@@ -120,34 +118,35 @@ EDGES = Window(
 )
 
 
-def moved(gate: str, window: Window, what: str, count: int) -> tuple[int, ...] | None:
-    """The candidate's column with that many more or fewer of something."""
+def moved(gate: str, window: Window, sign: int, row: str, count: int) -> tuple[int, ...] | None:
+    """The candidate's column with that many more or fewer in one class, bin or edge."""
     known = Gate.model_validate({"name": gate} | GATES[gate])
-    all_ways = [one for ways in possible_changes(known, window, None) for one in ways]
-    change = next(one for one in all_ways if one.describe(count) == f"{count} {what}")
+    fewer, more = possible_changes(known, window, None)
+    (change,) = (one for one in (more if sign > 0 else fewer) if row in one.describe(count))
+    assert_message(change.describe(count), count)
     found = change.apply(count)
     return None if found is None else found.table.candidate
 
 
 def test_answers_of_a_class_go_to_where_those_of_stable_are():
-    assert moved("shift", CLASSES, "fewer answers 'c'", 9) == (26, 23, 1)
-    assert moved("shift", CLASSES, "fewer answers 'c'", 11) is None
+    assert moved("shift", CLASSES, -1, "'c'", 9) == (26, 23, 1)
+    assert moved("shift", CLASSES, -1, "'c'", 11) is None
 
 
 def test_answers_of_a_class_come_from_where_those_of_the_candidate_are():
-    assert moved("shift", CLASSES, "more answers 'a'", 15) == (35, 10, 5)
-    assert moved("shift", CLASSES, "more answers 'a'", 31) is None
+    assert moved("shift", CLASSES, +1, "'a'", 15) == (35, 10, 5)
+    assert moved("shift", CLASSES, +1, "'a'", 31) is None
 
 
 def test_rows_of_a_bin_stay_in_their_field():
-    assert moved("drift", BINS, "fewer rows of y|1", 20) == (30, 20, 45, 5)
-    assert moved("drift", BINS, "more rows of x|0", 20) == (50, 0, 25, 25)
+    assert moved("drift", BINS, -1, "y|1", 20) == (30, 20, 45, 5)
+    assert moved("drift", BINS, +1, "x|0", 20) == (50, 0, 25, 25)
 
 
 def test_no_more_answers_are_over_an_edge_than_over_a_lower_one():
-    assert moved("slow", EDGES, "more answers over 0.25 s", 10) == (15, 15, 2)
-    assert moved("slow", EDGES, "fewer answers over 0.1 s", 7) == (1, 1, 1)
-    assert moved("slow", EDGES, "more answers over 0.5 s", 49) is None
+    assert moved("slow", EDGES, +1, "0.25", 10) == (15, 15, 2)
+    assert moved("slow", EDGES, -1, "0.1", 7) == (1, 1, 1)
+    assert moved("slow", EDGES, +1, "0.5", 49) is None
 
 
 def test_the_main_edge_and_the_arm_count_the_same():
@@ -155,7 +154,7 @@ def test_the_main_edge_and_the_arm_count_the_same():
         Gate.model_validate({"name": "slow"} | GATES["slow"]), EDGES, None
     )
     assert change.apply(2).candidate == Arm(total=50, bad=3)
-    assert change.describe(1) == "1 fewer answer over 0.25 s"
+    assert_message(change.describe(1), 1, 0.25)
 
 
 @given(st.lists(st.integers(0, 50), min_size=1).filter(any), st.data())

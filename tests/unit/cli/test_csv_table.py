@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 from sluice_cli.csv_table import read_csv_table
 from sluice_ledger.errors import LedgerError
+from support.messages import assert_message, raises
 
 COLUMNS = ("request_id", "label")
 PLAIN = "request_id,label\nä1,1\nb2,0\n"
@@ -48,7 +49,7 @@ def test_what_a_file_tells_of_itself_is_believed(tmp_path, content):
 
 def test_a_windows_code_page_is_named_or_asked_for(tmp_path):
     content = PLAIN.encode("cp1252")
-    with pytest.raises(LedgerError, match=r"csv:2: request_id cannot be read as UTF-8"):
+    with raises(LedgerError, "InvalidEncoding", "csv:2", "request_id", "UTF-8"):
         read(tmp_path, content)
     assert read(tmp_path, content, "cp1252")[0] == ("ä1", "1")
 
@@ -59,38 +60,42 @@ def test_letters_that_nobody_asks_for_may_be_of_any_code_page(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("content", "words"),
+    ("content", "error"),
     [
-        (b"r1,0\nr2,1\n", "no column label, request_id in the first line, where 'r1, 0' stands"),
-        (b"", "the file is empty"),
-        (b"request_id,label,Label\nr1,0,1\n", "csv:2: the column label stands twice"),
-        (b"Request ID;Truth\nr1;0\n", "no column label in .*; rename .* these: request_id;label"),
-        (b"r1;0\n", "add a first line with the names of the columns: request_id;label"),
-        (b"request_id,label\nr1,0,5\n", r"csv:2: has more values than there are columns"),
-        (b'request_id,label\nr1,0\nr2,"1\nr3,1\n', r"csv:3: a quote is opened and never closed"),
-        (b'request_id,note,label\nr1,"x,0\nr3,y,1\n', r"csv:2: a quote is opened"),
-        (b"request_id,label\nr1\n", r"csv:2: label is empty"),
-        (b"PK\x03\x04...", "Excel workbook"),
-        (b"PAR1...", "Parquet"),
-        (b"\xff\xfer\x00e\x00x", "cannot be read as utf-16"),
-        (b"request_id,label\nr1," + b"9" * 200_000, r"csv:2: cannot be read \(field larger"),
+        (b"r1,0\nr2,1\n", ("MissingColumn", "label, request_id", "'r1, 0'")),
+        (b"", ("EmptyFile",)),
+        (b"request_id,label,Label\nr1,0,1\n", ("DuplicateColumn", "csv:2", " label")),
+        (b"Request ID;Truth\nr1;0\n", ("MissingColumn", " label", "request_id;label")),
+        (b"r1;0\n", ("MissingColumn", "request_id;label")),
+        (b"request_id,label\nr1,0,5\n", ("TooManyValues", "csv:2")),
+        (b'request_id,label\nr1,0\nr2,"1\nr3,1\n', ("UnclosedQuote", "csv:3")),
+        (b'request_id,note,label\nr1,"x,0\nr3,y,1\n', ("UnclosedQuote", "csv:2")),
+        (b"request_id,label\nr1\n", ("EmptyValue", "csv:2", " label")),
+        (b"PK\x03\x04...", ("UnsupportedFileFormat", "Excel")),
+        (b"PAR1...", ("UnsupportedFileFormat", "Parquet")),
+        (b"\xff\xfer\x00e\x00x", ("InvalidEncoding", "utf-16")),
+        pytest.param(
+            b"request_id,label\nr1," + b"9" * 200_000,
+            ("InvalidCsv", "csv:2", "field larger"),
+            id="long-field",
+        ),
     ],
 )
-def test_what_cannot_be_read_is_named_with_its_cause(tmp_path, content, words):
-    with pytest.raises(LedgerError, match=words):
+def test_what_cannot_be_read_is_named_with_its_cause(tmp_path, content, error):
+    with raises(LedgerError, *error):
         read(tmp_path, content)
 
 
 def test_a_last_line_without_an_end_is_told_while_the_file_is_fresh(tmp_path, capsys):
     assert read(tmp_path, b"request_id,label\nr1,10") == [("r1", "10")]
-    assert "csv:2: the file was written just now" in capsys.readouterr().err
+    assert_message(capsys.readouterr().err, "csv:2")
     os.utime(tmp_path / "labels.csv", (1, 1))
     read_csv_table(tmp_path / "labels.csv", COLUMNS, None)
     assert capsys.readouterr().err == ""
 
 
 def test_an_unknown_encoding_is_said(tmp_path):
-    with pytest.raises(LedgerError, match="--encoding windows: unknown; write for example cp1252"):
+    with raises(LedgerError, "UnknownEncoding", "--encoding windows", "cp1252"):
         read(tmp_path, PLAIN.encode(), "windows")
 
 

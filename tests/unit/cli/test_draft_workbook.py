@@ -1,4 +1,5 @@
 from sluice_cli.draft import write_draft
+from support.cli.printed import assert_line
 from support.data.workbooks import workbook
 
 
@@ -7,4 +8,4 @@ def test_error_cells_of_a_workbook_are_counted(tmp_path, capsys):
     broken = '<row><c t="e"><v>#REF!</v></c></row>'
     (tmp_path / "in.xlsx").write_bytes(workbook(rows, broken))
     write_draft("shop", tmp_path / "sluice.yaml", {"path": str(tmp_path / "in.xlsx")}, "bought")
-    assert "are read as missing, and the workbook has 1;" in capsys.readouterr().out
+    assert_line(capsys.readouterr().out, "#", " 1")

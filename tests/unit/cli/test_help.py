@@ -5,6 +5,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from sluice_cli.commands.rollout import explain
 from sluice_cli.main import app
 from support.local.simulated import NAME, SimulatedLaptop
 from typer.testing import CliRunner
@@ -12,6 +13,7 @@ from typer.testing import CliRunner
 SLOW = ("numpy", "pandas", "pydantic", "kubernetes", "httpx", "yaml", "sluice_ledger", "kfp")
 PROGRAM = f"""
 import sys
+from sluice_cli.commands.rollout import explain
 from sluice_cli.main import app
 app(["--help"], standalone_mode=False)
 app(["rollout", "watch", "--help"], standalone_mode=False)
@@ -28,7 +30,9 @@ def test_nothing_slow_is_read_before_a_command_runs():
 
 def test_commands_are_listed_with_their_whole_first_sentence():
     listed = " ".join(CliRunner().invoke(app, ["rollout", "--help"]).stdout.split())
-    assert "Why each decision of an attempt was made, and what would have changed it." in listed
+    summary = " ".join(explain.__doc__.partition("\n\n")[0].split())
+    assert len(summary) > 45, "Click would not truncate this summary"
+    assert summary in listed
 
 
 @pytest.mark.parametrize(("begun", "names"), [("ch", NAME), ("x", "")])

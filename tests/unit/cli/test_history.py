@@ -19,6 +19,8 @@ from sluice_kube.resources import ROLLOUT_RUN
 from sluice_operator.controller.journal import compress, decompress
 from sluice_operator.simulation.behaviour import Behaviour
 from support.cli import command_line
+from support.cli.printed import assert_error, find_numbers
+from support.messages import assert_message
 from support.operator.world import OperatorWorld
 
 
@@ -51,12 +53,15 @@ def sluice(folder: Path, runs: list[dict], *words: str) -> "subprocess.Completed
 def test_a_record_of_a_cluster_replays_from_a_file(tmp_path, bad):
     done = sluice(tmp_path, bad, "replay")
     assert done.returncode == 0, done.stderr
-    assert done.stdout.endswith("decisions of attempt 2: all equal\n")
+    assert find_numbers(done.stdout)[-1] == 2
+    assert_message(done.stdout)
 
 
 def test_a_list_as_kubectl_prints_it_is_a_record_too(tmp_path, bad):
     listed = [{"apiVersion": "v1", "kind": "List", "items": bad}]
-    assert "all equal" in sluice(tmp_path, listed, "replay", "churn").stdout
+    done = sluice(tmp_path, listed, "replay", "churn")
+    assert done.returncode == 0, done.stderr
+    assert_message(done.stdout)
 
 
 def test_the_first_decision_that_differs_is_named(tmp_path, bad):
@@ -67,7 +72,7 @@ def test_the_first_decision_that_differs_is_named(tmp_path, bad):
     forged = {**run, "status": {**run["status"], "journal": compress(lines)}}
     done = sluice(tmp_path, [forged], "replay")
     assert done.returncode == 1
-    assert f"decision {number + 1} at" in done.stdout
+    assert find_numbers(done.stdout)[0] == number + 1
 
 
 def test_a_decision_that_is_shown_otherwise_than_it_was_made_is_named(tmp_path, bad):
@@ -76,7 +81,8 @@ def test_a_decision_that_is_shown_otherwise_than_it_was_made_is_named(tmp_path, 
     honest, decision["weight"] = decision["weight"], 77
     done = sluice(tmp_path, [run], "replay")
     assert done.returncode == 1
-    assert f"weight: the record shows 77, and {honest} follows from its journal" in done.stdout
+    assert find_numbers(done.stdout)[-2:] == [77, honest]
+    assert_message(done.stdout, "weight")
 
 
 def test_a_decision_at_a_time_when_none_was_made_is_named(tmp_path, bad):
@@ -84,14 +90,16 @@ def test_a_decision_at_a_time_when_none_was_made_is_named(tmp_path, bad):
     decisions = run["status"]["decisions"]
     decisions[1]["at"] = decisions[1]["at"].replace(".000000Z", ".000001Z")
     done = sluice(tmp_path, [run], "replay")
-    assert (done.returncode, "when none was made" in done.stdout) == (1, True)
+    assert done.returncode == 1
+    assert_message(done.stdout)
 
 
 def test_a_decision_without_a_time_is_named(tmp_path, bad):
     (run,) = copy.deepcopy(bad)
     run["status"]["decisions"][3]["at"] = "soon"
     done = sluice(tmp_path, [run], "replay")
-    assert (done.returncode, "status.decisions[3].at: is not a time" in done.stderr) == (1, True)
+    assert done.returncode == 1
+    assert_error(done.stderr, "InvalidTimestamp", "status.decisions[3].at")
 
 
 def test_what_an_older_operator_did_not_show_is_no_difference(tmp_path, bad):
@@ -120,7 +128,7 @@ def test_a_record_without_a_journal_says_so(tmp_path, bad):
     status = {key: value for key, value in run["status"].items() if key != "journal"}
     done = sluice(tmp_path, [{**run, "status": status}], "replay")
     assert done.returncode == 1
-    assert "its journal is empty" in done.stderr
+    assert_error(done.stderr, "EmptyJournal")
 
 
 def test_the_retreat_is_explained_with_what_would_have_prevented_it(tmp_path, bad):
@@ -135,7 +143,7 @@ def test_the_retreat_is_explained_with_what_would_have_prevented_it(tmp_path, ba
     errors = next(gate for gate in back["gates"] if gate["name"] == "errors")
     assert errors["eHarm"] >= errors["eHarmNeeded"] == 100
     assert errors["lower"] > 1
-    assert any("fewer bad answer" in change for change in back["otherwise"])
+    assert_message("\n".join(back["otherwise"]), "errors")
 
 
 def test_one_count_less_than_told_changes_nothing(tmp_path, bad):
@@ -151,7 +159,7 @@ def test_one_count_less_than_told_changes_nothing(tmp_path, bad):
     count = smallest_change(replayed, fewer)
     assert decide_with_window(replayed, fewer.apply(count)) is not None
     assert count == 1 or decide_with_window(replayed, fewer.apply(count - 1)) is None
-    assert any(change.startswith(f"{count:,} fewer") for change in find_counterfactuals(replayed))
+    assert any(fewer.describe(count) in change for change in find_counterfactuals(replayed))
 
 
 def where(folder: Path, runs: list[dict]) -> Path:
@@ -167,7 +175,8 @@ def test_a_number_or_a_time_names_one_decision(tmp_path, good):
     by_time = sluice(tmp_path, good, "explain", "--at", decision["at"], "-o", "json")
     assert json.loads(by_time.stdout)["decisions"][0]["at"] == decision["at"]
     lost = sluice(tmp_path, good, "explain", "--at", "soon")
-    assert (lost.returncode, "neither a number nor a time" in lost.stderr) == (1, True)
+    assert lost.returncode == 1
+    assert_error(lost.stderr, "InvalidTimestamp", "--at", "soon")
 
 
 def test_the_page_shows_weight_and_evidence_over_time(tmp_path, good):
@@ -175,10 +184,11 @@ def test_the_page_shows_weight_and_evidence_over_time(tmp_path, good):
     assert done.returncode == 0, done.stderr
     page = (tmp_path / "page.html").read_text()
     assert "<svg" in page
-    assert "all equal" in page
+    assert_message(re.search(r"(?s)</h1>(.*?)</p>", page)[1])
     assert "Promoting" in page
 
 
 def test_without_a_name_or_a_file_nothing_is_guessed(tmp_path):
     done = command_line.sluice(tmp_path, "rollout", "explain")
-    assert (done.returncode, "name the ModelDeployment" in done.stderr) == (1, True)
+    assert done.returncode == 1
+    assert_error(done.stderr, "MissingArgument", "ModelDeployment")

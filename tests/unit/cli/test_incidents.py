@@ -11,6 +11,7 @@ from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.kube.folder import FolderApiServer
 from sluice_operator.laptop.home import Home
 from support.cli.command_line import sluice
+from support.cli.printed import ANY_CODE, assert_error, assert_line
 from support.monitor.objects import hours_ago, write_incident
 
 
@@ -43,7 +44,7 @@ def test_open_incidents_are_listed_first_and_damaged_ones_are_named(home):
         ("churn-2", "Closed"),
     ]
     assert "churn-3.json" in done.stderr
-    assert "nothing is up" in done.stderr
+    assert_line(done.stderr, "sluice up")
     listed = json.loads(run(home, "--open", "--deployment", "churn", "-o", "json").stdout)
     assert [one["name"] for one in listed] == ["churn-1"]
 
@@ -51,10 +52,10 @@ def test_open_incidents_are_listed_first_and_damaged_ones_are_named(home):
 def test_an_action_is_signed_and_shown_before_the_monitor_has_seen_it(home):
     run(home, "ack", "churn-1", "-m", "[red]mine\nnow")
     said = re.sub(" +", " ", run(home, "get", "churn-1").stdout)
-    assert "plan alarm 20.0 %" in said
+    assert_line(said, "plan alarm", "20.0")
     assert "monitor InputDrift plan has drifted" in said
-    assert r"pending ann Acknowledge [red]mine\nnow" in said
-    assert "next: sluice incidents close churn-1" in said
+    assert_line(said, r"ann Acknowledge [red]mine\nnow")
+    assert_line(said, "sluice incidents close churn-1")
 
 
 def test_a_repeated_ack_counts_once_unless_the_incident_was_opened_again(home):
@@ -67,29 +68,32 @@ def test_a_repeated_ack_counts_once_unless_the_incident_was_opened_again(home):
 
 
 @pytest.mark.parametrize(
-    ("words", "why"),
+    ("words", "code", "names"),
     [
-        (["ack", "churn"], "did you mean churn-"),
-        (["ack", "churn-2"], "closed already"),
-        (["note", "churn-1"], "needs a text"),
-        (["note", "churn-1", "-m", "x" * 1025], "shorten it to 1,024"),
-        (["--home", "other", "close", "churn-1"], "write options after `close`"),
-        (["--deployment", "chrun"], "no such deployment"),
+        (["ack", "churn"], "IncidentNotFound", ["churn-"]),
+        (["ack", "churn-2"], "IncidentClosed", ["churn-2"]),
+        (["note", "churn-1"], "MissingOption", ["-m"]),
+        (["note", "churn-1", "-m", "x" * 1025], "MessageTooLong", ["1,024"]),
+        (["--home", "other", "close", "churn-1"], None, ["`close`"]),
+        (["--deployment", "chrun"], ANY_CODE, ["chrun"]),
     ],
 )
-def test_what_cannot_be_done_is_refused(home, words, why):
+def test_what_cannot_be_done_is_refused(home, words, code, names):
     done = run(home, *words)
     assert done.returncode
-    assert why in done.stderr
+    if code:
+        assert_error(done.stderr, code, *names)
+    else:
+        assert_line(done.stderr, *names)
     assert not read_actions(home)
 
 
 def test_an_incident_full_of_notes_can_still_be_closed(home):
     for number in range(MAX_ACTIONS - 1):
         append_action(home.rollouts, "churn-1", note(str(number)))
-    assert "kept for `close`" in run(home, "note", "churn-1", "-m", "more").stderr
+    assert_error(run(home, "note", "churn-1", "-m", "more").stderr, "TooManyActions", "`close`")
     assert run(home, "close", "churn-1").returncode == 0
-    assert "is full" in run(home, "note", "churn-1", "-m", "more").stderr
+    assert_error(run(home, "note", "churn-1", "-m", "more").stderr, "TooManyActions", MAX_ACTIONS)
 
 
 def test_a_write_that_is_overtaken_is_made_again(home):

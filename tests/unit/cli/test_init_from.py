@@ -2,12 +2,13 @@
 
 import sqlite3
 
-import pytest
 from sluice_cli.draft import write_draft
 from sluice_components.errors import ProjectError
 from sluice_components.project.load import load_project
 from support.cli.command_line import sluice
+from support.cli.printed import assert_error, assert_line
 from support.data.workbooks import workbook
+from support.messages import raises
 
 
 def test_a_table_becomes_a_project_that_loads(tmp_path):
@@ -17,7 +18,7 @@ def test_a_table_becomes_a_project_that_loads(tmp_path):
     written = sluice(tmp_path, "init", "ward", "--from", "ward.xlsx", "--target", "ill")
 
     assert written.returncode == 0, written.stderr
-    assert "60 rows, 2 columns; all rows can be used" in written.stdout
+    assert_line(written.stdout, "60 ", " 2 ")
     assert load_project(tmp_path / "sluice.yaml").target.column == "ill"
 
 
@@ -27,7 +28,7 @@ def test_a_table_that_cannot_be_read_leaves_nothing_behind(tmp_path):
     refused = sluice(tmp_path, "init", "ward", "--from", "ward.csv")
 
     assert refused.returncode == 1
-    assert "ward.csv:3: this line has 3 fields" in refused.stderr.replace("\n", "")
+    assert_error(refused.stderr, "FieldCountMismatch", "ward.csv:3", " 3 ")
     assert [file.name for file in tmp_path.iterdir()] == ["ward.csv"]
 
 
@@ -42,6 +43,6 @@ def test_a_database_becomes_a_project_and_a_password_is_refused(tmp_path):
 
     source = load_project(tmp_path / "sluice.yaml").source
     assert (source.path, source.query, source.missing) == ("ward.db", "stays", ("?",))
-    with pytest.raises(ProjectError, match=r"source\.path: holds a login.*\$SHOP_PASSWORD") as no:
+    with raises(ProjectError, "InlineCredentials", "source.path", "$SHOP_PASSWORD") as no:
         write_draft("ward", tmp_path / "b.yaml", {"path": "postgres://me:sesame@h/x"}, None)
     assert "sesame" not in str(no.value)

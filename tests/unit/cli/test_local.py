@@ -6,26 +6,26 @@ from sluice_cli import local
 from sluice_kube.errors import ExternalError
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import AlreadyRunningError
+from support.messages import assert_message
 
 
 def test_an_installation_that_still_starts_is_not_said_to_have_failed(tmp_path, monkeypatch):
     monkeypatch.setattr(local, "START_SECONDS", 0.0)
-    assert _refusal(tmp_path, logged="", ended=False) == (
-        "sluice was still starting after 0 s and was stopped; where the machine is busy, run"
-        " `sluice up --foreground`, which waits:\n(nothing was logged)\n"
-        f"(all of it: {tmp_path / 'controller.log'})"
-    )
+    said = _refusal(tmp_path, "StartTimeout", logged="", ended=False)
+    assert_message(said, " 0 ", "sluice up --foreground", tmp_path / "controller.log")
 
 
 def test_an_installation_that_has_ended_is_explained_by_its_refusal(tmp_path):
-    said = _refusal(tmp_path, logged="starting\nsluice: port 9000 is taken\n", ended=True)
-    assert said.startswith("sluice did not come up:\nsluice: port 9000 is taken\n")
+    said = _refusal(
+        tmp_path, "StartFailed", logged="starting\nsluice: port 9000 is taken\n", ended=True
+    )
+    assert_message(said, "\nsluice: port 9000 is taken\n")
 
 
 def test_a_full_disk_is_named_although_nothing_could_be_logged(tmp_path, monkeypatch):
     monkeypatch.setattr(local, "FULL_BYTES", float("inf"))
-    said = _refusal(tmp_path, logged="", ended=True)
-    assert f"{tmp_path}: the disk is full; free space, and try again\n(nothing was" in said
+    said = _refusal(tmp_path, "StartFailed", logged="", ended=True)
+    assert_message(said, f"{tmp_path}: ")
 
 
 def test_an_earlier_home_that_another_command_takes_over_meanwhile_is_opened(tmp_path, monkeypatch):
@@ -39,9 +39,10 @@ def test_an_earlier_home_that_another_command_takes_over_meanwhile_is_opened(tmp
     assert opened.open_home(tmp_path) == Home(root=tmp_path)
 
 
-def _refusal(folder, *, logged, ended):
+def _refusal(folder, code, *, logged, ended):
     log = folder / "controller.log"
     log.write_text(logged)
     with pytest.raises(ExternalError) as refused:
         local.wait_until_listening(Home(root=folder), 1, lambda: ended, local.ServerLog(log, 0))
+    assert refused.value.code == code
     return str(refused.value)

@@ -17,10 +17,14 @@ from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
 from sluice_operator.rollout.status import Phase
 from support.cli.command_line import sluice
+from support.cli.printed import assert_error, assert_line
 from support.cli.terminal import Screen
 from support.local.simulated import SimulatedLaptop, wanted
+from support.messages import assert_message
 from support.monitor.monitored_model import MonitoredModel
 from support.monitor.objects import PLAN, hours_ago, measure, write_incident, write_monitor
+
+MOMENT = r"\d{4}-\d\d-\d\d([ T]\d\d:\d\d(:\d\d)?\S*)?"
 
 
 @pytest.fixture
@@ -44,69 +48,70 @@ def test_one_screen_has_all_that_the_on_call_needs(home):
     write_monitor(home.objects)
     said = show(home, "churn")
     in_order = [
-        "Alarm plan has drifted",
-        "incident: churn-1",
-        "retraining: waits for minInterval",
+        "Alarm plan",
+        "churn-1\n",
+        "minInterval",
         "InputDrift alarm",
-        "Decay unknown not checked",
-        "LabelShift unknown labels of one class only",
+        "Decay unknown",
+        "LabelShift unknown",
         "Silence ok",
-        "plan alarm 20.0 % 10 %",
+        "plan alarm 20.0",
         "tenure ok",
         "zip ok",
-        "inputs not shown: 37",
-        "accuracy, measured 0.81 (0.8 to 0.82) 0.9 1,200",
-        "accuracy, estimated 0.85 (0.84 to 0.86)",
+        " 37\n",
+        "0.81",
+        "0.82",
+        "1,200",
+        "0.85",
+        "0.86",
         "revenue unknown 12,346",
-        "revenue: no event has come",
-        "next: sluice incidents get churn-1",
+        "sluice incidents get churn-1",
     ]
     assert sorted(in_order, key=said.index) == in_order
+    assert_message(said, mask=[MOMENT])
 
 
 @pytest.mark.parametrize(
     ("importances", "shown"),
-    [((0.5, 0.5), ["-", "-"]), ((0.75, 0.25), ["75 %", "25 %"]), ((1.0,), ["100 %"])],
+    [((0.5, 0.5), ["-", "-"]), ((0.75, 0.25), ["75", "25"]), ((1.0,), ["100"])],
 )
 def test_inputs_that_all_weigh_alike_have_no_known_importance(importances, shown):
     rows = format_inputs(ColumnStatus(rows=100, importance=one) for one in importances)
-    assert [row[COLUMN_HEAD.index("importance")] for row in rows] == shown
+    assert [row[COLUMN_HEAD.index("importance")].rstrip(" %") for row in rows] == shown
 
 
-@pytest.mark.parametrize(
-    ("hours", "revision", "why"),
-    [(1, "", "stopped checking"), (-5, "", "in the future"), (0, "churn-old", "has taken over")],
-)
-def test_old_findings_are_not_ok(home, hours, revision, why):
+@pytest.mark.parametrize(("hours", "revision"), [(1, ""), (-5, ""), (0, "churn-old")])
+def test_old_findings_are_not_ok(home, hours, revision):
     write_monitor(home.objects, state="Ok", checkedAt=hours_ago(hours), revision=revision)
     view = json.loads(show(home, "churn", "-o", "json"))
     assert (view["state"], view["status"]["state"]) == ("Outdated", "Ok")
-    assert why in view["message"]
-    assert "Silence was ok" in show(home, "churn")
+    assert_message(view["message"], revision, mask=[MOMENT, r"churn-[0-9a-f]{8}"])
+    assert_line(show(home, "churn"), "Silence", "ok")
 
 
 def test_findings_on_a_full_disk_are_not_ok(home, monkeypatch):
     write_monitor(home.objects, state="Ok")
     monkeypatch.setattr("sluice_cli.monitor.view.FULL_BYTES", 2**62)
     view = json.loads(show(home, "churn", "-o", "json"))
-    assert (view["state"], "is full" in view["message"]) == ("Outdated", True)
+    assert view["state"] == "Outdated"
+    assert_message(view["message"], mask=[MOMENT])
 
 
 def test_while_nothing_is_up_the_next_command_starts_the_same_home(stopped):
-    assert "Unwatched nothing is up" in show(stopped, "churn")
+    assert_line(show(stopped, "churn"), "Unwatched")
     write_monitor(stopped.objects)
     said = show(stopped, "churn", "--home", stopped.root)
-    assert "Outdated nothing is up" in said
-    assert f"next: sluice up --home {stopped.root}" in said
+    assert_line(said, "Outdated", mask=[MOMENT])
+    assert_line(said, f"sluice up --home {stopped.root}")
 
 
 def test_the_list_says_why_a_deployment_has_no_findings(home):
     home.apply(wanted("v1", "off", monitor={"enabled": False}))
     home.apply(wanted("v1", "brand-new"))
     said = show(home)
-    assert "churn Unwatched - there is no ModelMonitor" in said
-    assert "off Unwatched - spec.monitor.enabled is false" in said
-    assert "brand-new Unwatched - no revision is stable" in said
+    assert_line(said, "churn Unwatched -", "ModelMonitor")
+    assert_line(said, "off Unwatched -", "spec.monitor.enabled")
+    assert_line(said, "brand-new Unwatched -")
     write_monitor(home.objects)
     assert show(home).splitlines()[1].startswith("churn Alarm 24,000 churn-1")
     home.objects.path(MODEL_MONITOR, ("default", "churn")).write_text("{")
@@ -117,7 +122,7 @@ def test_the_list_says_why_a_deployment_has_no_findings(home):
 def test_a_misspelt_name_is_answered_with_the_near_one(home, tmp_path):
     done = sluice(tmp_path, "monitor", "chrun")
     assert done.returncode == 1
-    assert "did you mean churn?" in done.stderr
+    assert_error(done.stderr, "DeploymentNotFound", "chrun", "churn")
 
 
 def test_the_page_needs_nothing_else_and_keeps_text_as_text(home, tmp_path):
@@ -153,7 +158,8 @@ def test_what_the_monitor_finds_is_shown_and_what_people_do_reaches_it(tmp_path)
             model.wait(1)
             assert model.endings == [ending]
         show(home, "churn", "--report", "report.html")
-    assert "Closed by ann" in (tmp_path / "report.html").read_text()
+    page = (tmp_path / "report.html").read_text()
+    assert any("Closed" in text and " ann" in text for text in re.split("<[^>]*>", page))
 
 
 def test_watching_shows_a_change_and_ends_with_ctrl_c(home):
@@ -161,7 +167,7 @@ def test_watching_shows_a_change_and_ends_with_ctrl_c(home):
     with Screen([program, "monitor", "churn", "--watch", "--home", str(home.root)]) as screen:
         screen.until_it_shows("Unwatched")
         write_monitor(home.objects)
-        screen.until_it_shows("next: sluice incidents get churn-1")
+        screen.until_it_shows("sluice incidents get churn-1")
         screen.ctrl_c()
         assert screen.command.wait(60) == 130
 

@@ -8,6 +8,8 @@ from sluice_cli.error_messages import format_error
 from sluice_cli.ledger import submit_labels
 from sluice_ledger.errors import StoreError
 from sluice_ledger.url import open_ledger
+from support.cli.printed import assert_line
+from support.messages import assert_message
 
 
 class SmallLedger:
@@ -27,7 +29,8 @@ class SmallLedger:
 
 def test_a_full_disk_is_told_with_the_way_out():
     said = format_error(OSError(errno.ENOSPC, "No space left on device"))
-    assert said.startswith("No space left on device; free some space")
+    assert said.startswith("No space left on device")
+    assert_message(said, "df -h")
 
 
 def test_a_file_that_was_taken_in_part_says_how_far(tmp_path, monkeypatch, capsys):
@@ -36,7 +39,7 @@ def test_a_file_that_was_taken_in_part_says_how_far(tmp_path, monkeypatch, capsy
     (tmp_path / "labels.csv").write_text("request_id,label\nr1,1\nr2,0\nr3,1\n")
     with pytest.raises(StoreError):
         submit_labels(tmp_path / "labels.csv", tmp_path, None, None, correct=False)
-    assert "csv:4: stopped here after 2 new labels" in capsys.readouterr().err
+    assert_line(capsys.readouterr().err, "csv:4", " 2 ")
 
 
 def test_a_folder_that_finds_no_space_is_told_as_one_file_is(tmp_path):
@@ -47,4 +50,4 @@ def test_a_folder_that_finds_no_space_is_told_as_one_file_is(tmp_path):
     with pytest.raises(shutil.Error) as failed:
         shutil.copytree(tmp_path / "model", tmp_path / "copy", dirs_exist_ok=True)
     assert format_error(failed.value).startswith("No space left on device")
-    assert "free some space" in format_error(failed.value)
+    assert_message(format_error(failed.value), "df -h")

@@ -13,6 +13,7 @@ from sluice_cli.error_messages import format_error
 from sluice_cli.output import PlainConsole, TitledPanel
 from support.admission.objects import ERRORS, deployment
 from support.local.simulated import NAME, SimulatedLaptop, wanted
+from support.messages import assert_message
 from support.models.packages import loan_package
 
 SLUICE = Path(sys.executable).with_name("sluice")
@@ -67,7 +68,8 @@ def test_a_package_is_named_in_one_line(tmp_path):
     folder = tmp_path / ("a-folder-with-a-long-name" * 5) / "[bold]"
     loan_package(folder)
     (line,) = _lines(piped(tmp_path, "package", "verify", str(folder)))
-    assert line.startswith(f"{folder}: intact")
+    assert line.startswith(f"{folder}: ")
+    assert_message(line, mask=[r"sha256:\w+"])
 
 
 def test_a_terminal_gets_its_frame():

@@ -15,7 +15,17 @@ from sluice_operator.laptop.home import Home
 from sluice_pipelines.pod.handler import StepConfigs
 from sluice_pipelines.pod.spec import RunConfig, StepAttempt, build_pod
 from support.cli.command_line import sluice
+from support.cli.printed import (
+    ANY_CODE,
+    NUMBER,
+    assert_code,
+    assert_error,
+    assert_line,
+    find_line,
+    find_numbers,
+)
 from support.kubeflow.double import kubeflow_double
+from support.messages import assert_message
 from support.models.batches import HEADER, TWO_LOANS, run_batch, seal_project
 from support.models.packages import loans
 
@@ -35,7 +45,9 @@ def run(tmp_path):
 
 
 def test_drift_is_told_to_people_and_to_scripts(run, tmp_path):
-    assert "500 answered, 0 refused" in run("predict model in.csv -o out.csv --exit-code")
+    line = find_line(run("predict model in.csv -o out.csv --exit-code"), "out.csv")
+    assert find_numbers(line) == [500, 500, 0]
+    assert_message(line)
     assert "InputDrift alarm" in run("predict model old.csv -o out.csv --report drift.html")
     assert "<svg" in (tmp_path / "drift.html").read_text()
     result = run("predict model old.csv -o out.csv --json --exit-code", status=2)
@@ -45,7 +57,7 @@ def test_drift_is_told_to_people_and_to_scripts(run, tmp_path):
 def test_a_batch_without_any_answer_fails(run, tmp_path):
     (tmp_path / "in.csv").write_text(f"{HEADER}1,5,[/old],north,1\n")
     said = run("predict model in.csv -o out.csv", status=1)
-    assert "no row was answered (age: is not an integer)" in said
+    assert_error(said, "AllRowsRejected", "age")
     assert "InputDrift unknown" in said
 
 
@@ -57,8 +69,10 @@ def test_an_alias_is_written_as_its_version_and_its_digest_is_checked(run, tmp_p
     client.set_registered_model_alias("loans", "champion", "1")
     run("predict models:/loans@champion in.csv -o out.csv")
     assert set(pd.read_csv(tmp_path / "out.csv")["model_version"]) == {"models:/loans/1"}
-    assert "sha256:00 was asked for" in run("predict models:/loans/2 in.csv -o out.csv", status=1)
-    assert "no such version" in run("predict models:/loans/3 in.csv -o out.csv", status=1)
+    assert_code(
+        run("predict models:/loans/2 in.csv -o out.csv", status=1), "DigestMismatch", "sha256:00"
+    )
+    assert_error(run("predict models:/loans/3 in.csv -o out.csv", status=1), "ModelVersionNotFound")
 
 
 def test_the_batch_of_a_deployment_opens_an_incident_and_its_labels_count(run, tmp_path):
@@ -67,7 +81,7 @@ def test_the_batch_of_a_deployment_opens_an_incident_and_its_labels_count(run, t
     kind = {"apiVersion": MODEL_DEPLOYMENT.api_version, "kind": MODEL_DEPLOYMENT.kind}
     body = kind | {"metadata": {"name": "loans", "namespace": "default"}, "spec": {"model": model}}
     made = home.objects.create(MODEL_DEPLOYMENT, body)
-    assert "no stable revision yet" in run("predict loans old.csv -o out.csv", status=1)
+    assert_error(run("predict loans old.csv -o out.csv", status=1), "NoStableRevision")
     status = {"phase": "Healthy", "stable": {"name": "loans-1", **model}}
     home.objects.replace_status(MODEL_DEPLOYMENT, {**made, "status": status})
     assert not run("predict loans in.csv -o out.csv --json --no-record")["recorded"]
@@ -79,7 +93,7 @@ def test_the_batch_of_a_deployment_opens_an_incident_and_its_labels_count(run, t
         MonitorController(home.objects, ledger, ControllerSettings()).run_once()
     (incident,) = home.objects.list(INCIDENT)
     (monitor,) = home.objects.list(MODEL_MONITOR)
-    assert incident["status"]["summary"].startswith("age has drifted")
+    assert_message(incident["status"]["summary"], "age", mask=[NUMBER])
     (measured,) = monitor["status"]["performance"]["measured"]
     assert (monitor["status"]["rows"], measured["rows"]) == (500, 500)
     assert measured["value"] == pytest.approx((labels["label"] == labels["prediction"]).mean())
@@ -92,12 +106,12 @@ def test_the_output_with_some_labels_filled_in_is_a_file_of_labels(run, tmp_path
     run_batch(tmp_path, "in.csv", "out.csv", ledger=home.ledger_url, model=stable)
     written = pd.read_csv(tmp_path / "out.csv")
     written.assign(label="").to_csv(tmp_path / "labels.csv")
-    assert "label is empty" in run("ledger label labels.csv", status=1)
+    assert_error(run("ledger label labels.csv", status=1), "EmptyValue", " label")
     written.assign(label=["1", "", "0"]).to_csv(tmp_path / "labels.csv", sep=";")
     said = run("ledger label labels.csv")
-    assert said.startswith("1 new labels\n")
-    assert "labels.csv:3: no label" in said
-    assert "labels.csv:4: no request_id" in said
+    assert find_numbers(said.splitlines()[0]) == [1]
+    assert_line(said, "labels.csv:3", " label")
+    assert_line(said, "labels.csv:4", "request_id")
 
 
 def test_the_pipeline_writes_what_the_command_writes(run, tmp_path):
@@ -141,23 +155,27 @@ def test_kubeflow_runs_a_batch_and_keeps_one_schedule_for_each_target(run, tmp_p
         run("predict loans in.csv -o b.csv --schedule '0 6 * * *'")
         (line,) = run(f"pipeline schedules --name {name}").splitlines()
         assert "0 5 * * *" in line
-        assert "1 taken away" in run(f"pipeline unschedule --name {name}")
+        assert find_numbers(run(f"pipeline unschedule --name {name}")) == [1]
+        assert len(double.recurring) == 1
 
 
 @pytest.mark.parametrize(
-    ("words", "status", "message"),
+    ("words", "status", "code", "names"),
     [
-        ("model in.csv -o json", 1, "--json prints the result"),
-        ("model in.csv -o postgresql://ann:sesame@db/shop --table a", 1, "holds a login"),
-        ("model absent.csv -o out.csv", 1, "absent.csv: no such file"),
-        ("laons in.csv -o out.csv", 1, "no such deployment"),
-        ("models:/loans in.csv -o out.csv", 1, "names no version"),
-        ("models:/loans/1 in.csv -o out.csv", 1, "nothing was trained there"),
-        ("loans s3://raw/in.csv -o /tmp/out.csv --compile p.yaml", 1, "where no Pod sees it"),
-        ("model in.csv -o out.csv --pods --cluster", 2, "take one of"),
+        ("model in.csv -o json", 1, "UnsupportedOutput", ["--json"]),
+        ("model in.csv -o postgresql://ann:sesame@db/shop --table a", 1, "InlineCredentials", []),
+        ("model absent.csv -o out.csv", 1, "FileNotFound", ["absent.csv"]),
+        ("laons in.csv -o out.csv", 1, ANY_CODE, ["laons"]),
+        ("models:/loans in.csv -o out.csv", 1, "InvalidModelUri", []),
+        ("models:/loans/1 in.csv -o out.csv", 1, "EmptyWorkspace", []),
+        ("loans s3://raw/in.csv -o /tmp/out.csv --compile p.yaml", 1, "LocalPathInCluster", []),
+        ("model in.csv -o out.csv --pods --cluster", 2, None, ["--pods", "--cluster"]),
     ],
 )
-def test_a_mistake_is_named(run, words, status, message):
+def test_a_mistake_is_named(run, words, status, code, names):
     said = run(f"predict {words}", status)
-    assert message in said
+    if code:
+        assert_error(said, code, *names)
+    else:
+        assert_line(said, *names)
     assert "sesame" not in said

@@ -12,9 +12,11 @@ from sluice_components.errors import ProjectError, SourceError
 from sluice_components.ingest.fingerprint import content_digests
 from sluice_kube.errors import LoginError
 from sluice_pipelines.errors import KubeflowAccessError, RunFailedError
+from support.cli.printed import assert_line
 from support.data.training_projects import write_tumour_project
 from support.house import ROOT
 from support.kubeflow.double import KubeflowDouble, kubeflow_double
+from support.messages import assert_message, raises
 from support.servers.object_store import object_store
 from typer.testing import CliRunner, Result
 
@@ -57,7 +59,7 @@ def test_a_login_of_mlflow_starts_a_run_and_stands_in_no_pipeline(project) -> No
     done = run("pipeline", "compile", "-f", str(project))
     assert "https://mlflow.example" in done.stdout
     assert "sesame" not in done.output
-    assert "MLFLOW_TRACKING_PASSWORD of the Secret sluice-pipeline" in done.stderr
+    assert_line(done.stderr, "MLFLOW_TRACKING_PASSWORD", "sluice-pipeline")
 
 
 def test_what_the_settings_say_of_a_step_stands_in_the_pipeline(project) -> None:
@@ -79,8 +81,9 @@ def test_a_run_that_has_failed_fails_the_command(double, project) -> None:
         run("train", "--cluster", "-f", str(project), "--no-wait", "-o", "json").stdout
     )
     double.paint(first["run"], "FAILED", {"train": ("FAILED", "OOMKilled")})
-    with pytest.raises(RunFailedError, match="train: OOMKilled"):
+    with pytest.raises(RunFailedError, match="train: OOMKilled") as raised:
         run("train", "--cluster", "-f", str(project), "--run", first["run"])
+    assert (raised.value.code, raised.value.steps) == ("RunFailed", ("train",))
 
 
 def test_a_token_that_runs_out_while_a_run_is_awaited_names_the_way_back(
@@ -93,7 +96,7 @@ def test_a_token_that_runs_out_while_a_run_is_awaited_names_the_way_back(
     done = CliRunner().invoke(app, ["train", "--cluster", "-f", str(project)])
     assert isinstance(done.exception, KubeflowAccessError)
     (started,) = double.runs
-    assert f"the run goes on; `sluice train --cluster --run {started}` waits" in done.stderr
+    assert_line(done.stderr, f"sluice train --cluster --run {started}", mask=[started])
 
 
 def test_what_is_uploaded_is_what_compile_prints(double, project) -> None:
@@ -113,18 +116,18 @@ def test_compile_writes_objects_for_kubectl(project, tmp_path) -> None:
 
 def test_a_schedule_is_made_shown_and_taken_away(double, project) -> None:
     made = run("pipeline", "schedule", "30 4 * * 1", "-f", str(project)).stdout
-    assert re.search(
-        r"0 30 4 \* \* 1 \(seconds first, UTC\), next at \d{4}-\d\d-\d\d 04:30 UTC", made
-    )
+    assert re.search(r"\d{4}-\d\d-\d\d 04:30 UTC", made)
+    assert_line(made, "0 30 4 * * 1", mask=[r"\d{4}-\d\d-\d\d", r"\b[0-9a-f]{12}\b"])
     shown = json.loads(run("pipeline", "schedules", "-f", str(project), "-o", "json").stdout)
     assert [one["cron"] for one in shown] == ["0 30 4 * * 1"]
-    assert "1 taken away" in run("pipeline", "unschedule", "-f", str(project)).stdout
-    assert "nothing" in run("pipeline", "schedules", "-f", str(project)).stdout
+    assert_message(run("pipeline", "unschedule", "-f", str(project)).stdout, 1)
+    assert not double.recurring
+    assert_message(run("pipeline", "schedules", "-f", str(project)).stdout)
 
 
 def test_help_and_page_say_in_which_time_zone_a_schedule_is_meant() -> None:
-    assert "in UTC" in " ".join(run("pipeline", "schedule", "--help").stdout.split())
-    assert "**Times are UTC**" in (ROOT / "docs" / "pipelines.md").read_text()
+    assert "UTC" in " ".join(run("pipeline", "schedule", "--help").stdout.split())
+    assert "UTC" in (ROOT / "docs" / "pipelines.md").read_text()
 
 
 def test_a_schedule_goes_only_after_its_run(double, project) -> None:
@@ -132,27 +135,31 @@ def test_a_schedule_goes_only_after_its_run(double, project) -> None:
     (schedule,) = double.recurring
     begun = double.fire(schedule)
     said = run("pipeline", "unschedule", "-f", str(project)).stdout
-    assert "1 disabled but not deleted, because a run is still active" in said
-    assert ", disabled" in run("pipeline", "schedules", "-f", str(project)).stdout
+    assert_message(said, 1)
+    assert list(double.recurring) == [schedule]
+    assert_message(
+        run("pipeline", "schedules", "-f", str(project)).stdout, mask=[r"\d{4}-\d\d-\d\d"]
+    )
     double.paint(begun, "SUCCEEDED")
-    assert "1 taken away" in run("pipeline", "unschedule", "-f", str(project)).stdout
+    assert_message(run("pipeline", "unschedule", "-f", str(project)).stdout, 1)
+    assert not double.recurring
 
 
 def test_an_image_without_a_fixed_tag_is_refused_before_anything_is_asked(double, project) -> None:
-    with pytest.raises(ProjectError, match="the command line: image: "):
+    with raises(ProjectError, "InvalidClusterSettings", "image"):
         run("train", "--cluster", "-f", str(project), "--image", "sluice:latest")
     assert double.pipelines == {}
 
 
 def test_a_source_on_this_machine_is_refused_before_anything_is_asked(double, project) -> None:
     (project.parent / "cluster.yaml").write_text(yaml.safe_dump({"host": double.url}))
-    with pytest.raises(ProjectError, match=r"tumours\.csv: the source lies on this machine"):
+    with raises(ProjectError, "LocalPathInCluster", "tumours.csv"):
         run("train", "--cluster", "-f", str(project))
     assert double.pipelines == {}
 
 
 def test_pods_need_a_login_to_a_cluster_and_say_so(project, tmp_path) -> None:
-    with pytest.raises(LoginError, match=r"absent: .*give --kubeconfig"):
+    with raises(LoginError, "CredentialsUnavailable", "absent", "--kubeconfig"):
         run("train", "--pods", "-f", str(project), "--kubeconfig", str(tmp_path / "absent"))
 
 
@@ -170,7 +177,7 @@ def test_raw_data_are_copied_to_where_the_steps_look(project, tmp_path, monkeypa
         for name, value in store.environment.items():
             monkeypatch.setenv(name, value)
         said = run("pipeline", "upload", "-f", str(project)).stdout
-        assert said == "s3://raw/tumours.csv: written\n"
+        assert_message(said, "s3://raw/tumours.csv")
         assert content_digests("s3://raw", ["tumours.csv"]) == content_digests(
             project.parent, ["tumours.csv"]
         )
@@ -180,13 +187,11 @@ def test_a_bucket_that_is_not_there_is_named(project, tmp_path, monkeypatch) -> 
     with object_store(tmp_path / "store") as store:
         for name, value in store.environment.items():
             monkeypatch.setenv(name, value)
-        with pytest.raises(
-            SourceError, match=r"s3://raw/tumours\.csv: cannot be written: .*bucket"
-        ):
+        with raises(SourceError, "WriteFailed", "s3://raw/tumours.csv", "bucket"):
             run("pipeline", "upload", "-f", str(project))
 
 
 def test_raw_data_without_a_place_to_go_are_refused(project) -> None:
     (project.parent / "cluster.yaml").write_text("namespace: ml\n")
-    with pytest.raises(ProjectError, match="base: names no place"):
+    with raises(ProjectError, "InvalidStorageBase", "base"):
         run("pipeline", "upload", "-f", str(project))

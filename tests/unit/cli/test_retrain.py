@@ -10,7 +10,9 @@ from sluice_monitor.retraining.retrainer import Retrainer
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
 from support.cli.command_line import sluice
+from support.cli.printed import ANY_CODE, assert_error, assert_line, find_line
 from support.eventually import eventually
+from support.messages import assert_message
 from support.monitor.retraining_world import Deployed, ScriptedLauncher
 
 
@@ -29,9 +31,11 @@ def deployed(home) -> Deployed:
 def test_a_run_is_kept_until_sluice_is_up_and_listed_as_typed(deployed, tmp_path) -> None:
     done = sluice(tmp_path, "retrain", "churn", "-m", "[/new] tariff", "--wait", USER="ann")
     assert done.returncode == 3
-    assert "nothing is up" in done.stderr
-    assert "Manual by ann: [/new] tariff" in sluice(tmp_path, "retrain", "churn", "--list").stdout
-    assert "nothing trains" in sluice(tmp_path, "retrain", "churn", "--list").stderr
+    assert_line(done.stderr, "sluice up")
+    find_line(
+        sluice(tmp_path, "retrain", "churn", "--list").stdout, "Manual", "ann", "[/new] tariff"
+    )
+    assert_message(sluice(tmp_path, "retrain", "churn", "--list").stderr)
     (run,) = json.loads(sluice(tmp_path, "retrain", "churn", "--list", "-o", "json").stdout)
     assert (run["name"], run["status"]["state"]) == (deployed.runs[0].name, "Pending")
 
@@ -59,18 +63,22 @@ def test_waiting_ends_with_the_verdict(home, deployed, tmp_path, outcome, code) 
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("words", "error"),
     [
-        (["chrun"], "no such deployment; there is churn"),
-        (["plain"], "add `retraining: {project: sluice.yaml}`"),
-        (["churn", "--wait", "--timeout", "soon"], "'soon' is not a duration"),
-        (["churn", "-m", "x" * 2000], "at most 1024 characters"),
-        (["churn", "--list", "--force"], "starts no run"),
+        (["chrun"], (ANY_CODE, "chrun", "churn")),
+        (["plain"], ("RetrainingNotConfigured", "`retraining: {project: sluice.yaml}`")),
+        (["churn", "--wait", "--timeout", "soon"], (None, "--timeout", "'soon'")),
+        (["churn", "-m", "x" * 2000], (None, "--reason", 1024)),
+        (["churn", "--list", "--force"], (None, "--list", "--force")),
     ],
 )
-def test_a_wrong_request_creates_no_run(home, deployed, tmp_path, words, said) -> None:
+def test_a_wrong_request_creates_no_run(home, deployed, tmp_path, words, error) -> None:
     Deployed(home.objects, "plain").set_spec(retraining=None)
     done = sluice(tmp_path, "retrain", *words)
     assert done.returncode == (2 if words[1:] else 1)
-    assert said in done.stderr
+    code, *names = error
+    if code:
+        assert_error(done.stderr, code, *names)
+    else:
+        assert_line(done.stderr, *names)
     assert not deployed.runs

@@ -2,6 +2,7 @@
 
 import csv
 import json
+import re
 import threading
 from contextlib import closing
 from functools import partial
@@ -18,10 +19,12 @@ from sluice_ledger.records import Label, Target
 from sluice_ledger.url import open_ledger, sqlite_url
 from sluice_package.reference import Reference
 from support.cli.command_line import sluice
+from support.cli.printed import assert_error, assert_line, find_numbers
 from support.file_size_limit import limit_file_size
 from support.ledger.review_rows import enqueue, review_row
 from support.ledger.service import service, token_of
 from support.ledger.world import shared_postgres
+from support.messages import assert_message
 from support.models.packages import LOAN_CONTRACT
 
 IDS = ("=1+1", "00123456789012345678", "[bold]<i>ä")
@@ -73,18 +76,20 @@ def test_the_list_has_the_newest_rows_and_counts_all(ledger, review):
     assert listed["reasons"] == {"unsure": 3}
     assert [(one["request_id"], one["inputs"]) for one in listed["rows"]] == [(IDS[0], INPUTS)]
     assert "monitor: {review: {}}" in review("list", "other").stdout
-    assert "there is no ledger in" in review("list", "loans", "--home", "elsewhere").stderr
+    assert_error(review("list", "loans", "--home", "elsewhere").stderr, "LedgerNotFound")
 
 
 def test_labels_come_back_from_a_spreadsheet_and_count_for_gates(ledger, review, tmp_path):
     review("export", "loans", "q.csv")
     lines = edit(tmp_path / "q.csv", {"label": "WAHR"}, {"label": "0", "by": "bo"}, {})
     assert not [cell for line in lines for cell in line.values() if cell.startswith("=")]
-    assert "may hold labels" in review("export", "loans", "q.csv").stderr
+    assert_error(review("export", "loans", "q.csv").stderr, "FileExists", "q.csv")
     done = review("import", "q.csv", "--by", "ann")
-    assert (done.stdout, done.returncode) == ("2 new labels\n", 0)
-    assert "no label in 1 of 3 rows" in done.stderr
-    assert review("import", "q.csv").stdout == "0 new labels\n"
+    assert (find_numbers(done.stdout), done.returncode) == ([2], 0)
+    assert_message(done.stdout)
+    assert find_numbers(done.stderr) == [1, 3]
+    assert_message(done.stderr)
+    assert_message(review("import", "q.csv").stdout, 0)
     assert read_labels(ledger) == {IDS[0]: ("1", "ann"), IDS[1]: ("0", "bo")}
     counted = ledger.arm_outcomes("loans", "loans-1", 0)
     assert (counted.total, counted.wrong) == (2, 1)
@@ -92,17 +97,17 @@ def test_labels_come_back_from_a_spreadsheet_and_count_for_gates(ledger, review,
 
 
 @pytest.mark.parametrize(
-    ("change", "said", "taken"),
+    ("change", "error", "taken"),
     [
-        ({"label": "maybe"}, "q.csv:2: label 'maybe' is no class", 1),
-        ({"label": "1", "sluice_row": "eJwr"}, "q.csv:2: sluice_row is not what", 0),
+        ({"label": "maybe"}, ("RecordsRejected", "q.csv:2", "'maybe'"), 1),
+        ({"label": "1", "sluice_row": "eJwr"}, ("InvalidRowReference", "q.csv:2", "sluice_row"), 0),
     ],
 )
-def test_a_wrong_line_is_named(ledger, tmp_path, change, said, taken):
+def test_a_wrong_line_is_named(ledger, tmp_path, change, error, taken):
     sluice(tmp_path, "review", "export", "loans", "q.csv")
     edit(tmp_path / "q.csv", change, {"label": "1"})
     done = sluice(tmp_path, "review", "import", "q.csv")
-    assert said in done.stderr
+    assert_error(done.stderr, *error)
     assert (done.returncode, len(read_labels(ledger))) == (1, taken)
 
 
@@ -136,7 +141,7 @@ def annotate(label, who=7, **more):
 def test_label_studio_gives_only_what_people_have_agreed_on(ledger, review, tmp_path):
     review("export", "loans", "q.json")
     assert (tmp_path / "q.xml").read_text() == build_config(("0", "1"))
-    assert "none of its 3 rows has a label" in review("import", "q.json").stderr
+    assert_error(review("import", "q.json").stderr, "NoLabels", 3)
     tasks = json.loads((tmp_path / "q.json").read_text())
     assert tasks[0]["predictions"][0]["result"][0]["value"] == {"choices": ["1"]}
     tasks[0]["annotations"] = [annotate("1", was_cancelled=True), annotate("0", {"email": "a@b.c"})]
@@ -144,7 +149,7 @@ def test_label_studio_gives_only_what_people_have_agreed_on(ledger, review, tmp_
     tasks[2]["annotations"] = [annotate("1", 8), annotate("0")]
     (tmp_path / "done.json").write_text(json.dumps(tasks))
     done = review("import", "done.json", "--exit-code")
-    assert "task 3: not taken, its labels differ" in done.stderr
+    assert_line(done.stderr, "done.json", " 3")
     assert done.returncode == 2
     assert read_labels(ledger) == {IDS[0]: ("0", "a@b.c"), IDS[1]: ("0", "label-studio-user-7")}
 
@@ -164,7 +169,8 @@ def test_numbers_come_back_from_json_min(ledger, review, tmp_path):
 @pytest.mark.parametrize("text", ["", "[1]", '[{"data": {}}]', '[{"sluice_row": 3}]', "[{"])
 def test_other_json_is_refused(review, tmp_path, text):
     (tmp_path / "q.json").write_text(text)
-    assert "export them as JSON or JSON-MIN" in review("import", "q.json").stderr
+    said = review("import", "q.json").stderr
+    assert_error(said, "InvalidLabelStudioExport", "JSON-MIN", mask=[r"\(.*\)(?=;)"])
 
 
 def test_classes_stay_text_in_the_labelling_configuration():
@@ -182,14 +188,20 @@ def page(ledger):
         server.shutdown()
 
 
+def assert_page(response, *names):
+    """Compare the visible text of a page with its snapshot."""
+    text = re.sub(r"(?s)<(style|script)\b.*?</\1>|<[^>]*>", " ", response.text)
+    assert_message(" ".join(text.split()), *names)
+
+
 def test_the_page_takes_labels_and_corrects_only_its_own(ledger, page):
-    assert "is no class" in page.post("0", data={"label": "maybe"}).text
-    assert "Row 2 of 3" in page.post("0", data={"label": "1"}).text
+    assert_page(page.post("0", data={"label": "maybe"}), "maybe")
+    assert_page(page.post("0", data={"label": "1"}), 2, 3)
     page.post("0", data={"label": "0"})
     ledger.take_labels([Label(request_id=IDS[1], row=2, label="0", at=1.0, by="bo")])
-    assert "meanwhile" in page.post("1", data={"label": "1"}).text
+    assert_page(page.post("1", data={"label": "1"}))
     assert read_labels(ledger) == {IDS[0]: ("0", "ann"), IDS[1]: ("0", "bo")}
-    assert "No more rows" in page.get("3").text
+    assert_page(page.get("3"))
     enqueue(ledger, [review_row("later", INPUTS, revision="loans-1.batch")])
     assert 'value="0" data-key="0"' in page.get("3").text
 
@@ -214,4 +226,4 @@ def test_an_export_that_fills_the_disk_leaves_no_part_behind(ledger, review, tmp
         done = review("export", "loans", name)
     assert f"{name}: File too large" in done.stderr
     assert not list(tmp_path.glob(f"*{name}*"))
-    assert "53 rows" in review("export", "loans", name).stdout
+    assert 53 in find_numbers(review("export", "loans", name).stdout)

@@ -7,6 +7,7 @@ from sluice_cli.rollout_view import build_view
 from sluice_operator.rollout.status import Phase
 from sluice_operator.simulation.behaviour import Behaviour
 from support.local.simulated import NAME, SimulatedLaptop, revision_name, uri
+from support.messages import assert_message
 
 KEYS = (
     *("name", "at", "phase", "message", "attempt", "stable", "candidate", "previous", "models"),
@@ -57,7 +58,8 @@ def test_a_model_that_does_not_answer_is_not_and_the_reason_comes_first(laptop):
     seen = shown(laptop)
     assert seen["phase"] == "Degraded"
     assert seen["failed"] == {V1: "no such folder"}
-    assert seen["message"].startswith(f"{V1} does not answer: no such folder")
+    assert seen["message"].startswith(V1)
+    assert_message(seen["message"], "no such folder", mask=[V1])
 
 
 def test_a_router_that_cannot_be_read_is_named(laptop):
@@ -66,4 +68,4 @@ def test_a_router_that_cannot_be_read_is_named(laptop):
     laptop.run(6)
     seen = shown(laptop)
     assert seen["observed"] is None
-    assert "router does not answer" in seen["error"]
+    assert_message(seen["error"])

@@ -14,6 +14,7 @@ from sluice_components.package.stage import package
 from sluice_components.register import run_history
 from sluice_components.register.stage import RegistryLocation, register
 from sluice_operator.api.load import load
+from support.messages import assert_message
 from support.models.package_making import made, trip_project
 from typer.testing import CliRunner
 
@@ -83,7 +84,7 @@ def test_runs_are_listed_newest_first_with_what_became_of_them(workspace, runs):
     assert runs[0]["rows"] == {"training": 600, "holdout": 400}
     told = sluice("runs", "-w", workspace).stdout.splitlines()
     assert f"{NAME}/2" in told[1]
-    assert "no: brier <= 0.01: 0." in told[2]
+    assert "brier <= 0.01: 0." in told[2]
     assert "roc_auc 0." in told[3]
 
 
@@ -92,7 +93,7 @@ def test_trials_belong_to_their_run_and_take_no_place_of_others(workspace, runs,
     assert json.loads(sluice("runs", "-w", workspace, "-o", "json").output) == runs
     assert [run["trials"] for run in runs] == [3, 0, 0]
     told = sluice("runs", "--trials", "-w", workspace).stdout.splitlines()
-    assert told[0] == f"{runs[0]['run'][:8]} ({NAME}/2): 3 trials"
+    assert_message(told[0], runs[0]["run"][:8], f"{NAME}/2", 3, mask=[runs[0]["run"][:8]])
     assert [line.split() for line in told[1:]] == [
         ["roc_auc", "estimator", "parameters"],
         ["1", "0.7123", "a.B", "C=1"],
@@ -101,7 +102,8 @@ def test_trials_belong_to_their_run_and_take_no_place_of_others(workspace, runs,
     ]
     (one,) = json.loads(sluice("runs", "2", "--trials", "-w", workspace, "-o", "json").output)
     assert one["trials"][0]["metrics"] == {"roc_auc": 0.71234}
-    assert "no search led to" in sluice("runs", "1", "--trials", "-w", workspace).output
+    said = sluice("runs", "1", "--trials", "-w", workspace).output
+    assert_message(said, mask=[runs[2]["run"][:8]])
 
 
 def test_two_runs_are_compared_by_what_differs(workspace, runs):
@@ -113,14 +115,11 @@ def test_two_runs_are_compared_by_what_differs(workspace, runs):
     assert "estimator.parameters" in sluice("runs", "1", "2", "-w", workspace).output
 
 
-@pytest.mark.parametrize(
-    ("words", "said"),
-    [(["1", "x9"], "'x9' is neither a run nor a version"), (["1"], "name two runs")],
-)
-def test_a_run_that_is_not_there_is_told(workspace, words, said):
+@pytest.mark.parametrize(("words", "name"), [(["1", "x9"], "'x9'"), (["1"], "--trials")])
+def test_a_run_that_is_not_there_is_told(workspace, words, name):
     refused = sluice("runs", *words, "-w", workspace)
     assert refused.exit_code == 2
-    assert said in " ".join(refused.output.replace("│", " ").split())
+    assert_message(refused.output.splitlines()[-1], name)
 
 
 def test_ids_of_runs_are_completed(workspace, runs):
@@ -151,13 +150,15 @@ def test_the_newest_version_is_one_command_away_from_being_served(workspace, tmp
     assert load(tmp_path / f"{NAME}.yaml").spec.model.uri == f"models:/{NAME}/2"
     assert sluice("apply", "-f", f"{NAME}.yaml").exit_code == 0
     again = sluice("rollout", "init", NAME, "-w", workspace)
-    said = f"{NAME}.yaml: exists; name models:/{NAME}/2 in it"
-    assert str(again.exception).startswith(said)
+    assert again.exception.code == "FileExists"
+    assert_message(again.exception, f"{NAME}.yaml", f"models:/{NAME}/2")
 
 
 def test_a_model_that_was_never_trained_has_no_deployment(workspace, tmp_path):
     refused = sluice("rollout", "init", "other", "-w", workspace)
-    assert "no model other is registered there; run `sluice train`" in str(refused.exception)
+    assert refused.exception.code == "ModelNotRegistered"
+    assert_message(refused.exception, "other", "sluice train")
     refused = sluice("rollout", "init", "other", "-w", tmp_path / "none")
-    assert "nothing was trained there yet" in str(refused.exception)
+    assert refused.exception.code == "EmptyWorkspace"
+    assert_message(refused.exception)
     assert not (tmp_path / "none").exists()

@@ -13,7 +13,11 @@ from sluice_cli.tokens import complete_clients, create_token, revoke_tokens
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
 from support.cli.command_line import sluice
+from support.cli.printed import assert_error, assert_line
 from support.local.simulated import wanted
+from support.messages import assert_message
+
+TOKEN_ID = r"\b[0-9a-f]{8,}\b"
 
 
 @pytest.fixture
@@ -50,9 +54,9 @@ def test_a_token_is_printed_alone_and_its_digest_kept_where_the_spec_says(run, h
 
 
 def test_a_token_that_protects_nothing_yet_comes_with_a_warning(run, apply):
-    assert "not a deployment yet" in run("token", "create", "churn", "shop").stderr
+    assert_message(run("token", "create", "churn", "shop").stderr, "churn", mask=[TOKEN_ID])
     apply()
-    assert "asks for no API token" in run("token", "create", "churn", "shop").stderr
+    assert_message(run("token", "create", "churn", "shop").stderr, "churn", mask=[TOKEN_ID])
 
 
 def test_one_token_of_a_client_is_revoked_or_all_and_other_lines_stay(run, home):
@@ -67,8 +71,8 @@ def test_one_token_of_a_client_is_revoked_or_all_and_other_lines_stay(run, home)
     run("token", "revoke", "churn", "shop")
     assert list_tokens(run) == rest[-1:]
     assert file.read_text().endswith("# für Jo\noops\n")
-    assert "line 4 is not" in run("token", "list", "churn").stderr
-    assert "has no token" in run("token", "revoke", "churn", "shop").stderr
+    assert_line(run("token", "list", "churn").stderr, " 4")
+    assert_error(run("token", "revoke", "churn", "shop").stderr, "TokenNotFound")
 
 
 def test_tokens_that_are_made_at_once_are_all_kept(run, home):
@@ -82,31 +86,31 @@ def test_tokens_that_are_made_at_once_are_all_kept(run, home):
 def test_a_bad_name_makes_no_token(run, names):
     told = run("token", "create", *names)
     assert (told.returncode, told.stdout) == (1, "")
-    assert "is not a name" in told.stderr
+    assert_error(told.stderr, "InvalidName")
 
 
 def test_beyond_loopback_a_deployment_without_access_is_not_applied(home, apply):
     with hold_lock(home):
         home.endpoint.write_text(json.dumps({"port": 9000, "host": "::"}))
         assert find_router(home.root) == "http://[::1]:9000"
-        assert "anonymous: true" in apply().stderr
+        assert_error(apply().stderr, "AccessUndeclared", "anonymous: true")
         assert not home.deployments()
         assert apply(access={"anonymous": True}).returncode == 0
 
 
 def test_keys_that_cannot_be_used_are_not_applied(home, apply):
     told = apply(access={"oidc": {"issuer": "a", "audiences": ["b"], "jwks": "{}"}})
-    assert "churn: spec.access.oidc.jwks has no signing key" in told.stderr
+    assert_error(told.stderr, "MissingSigningKey", "churn: spec.access.oidc.jwks")
     assert not home.deployments()
 
 
 def test_a_host_must_be_an_address(run):
-    assert "is not an IP address" in run("up", "--host", "my laptop").stderr
+    assert_line(run("up", "--host", "my laptop").stderr, "'my laptop'")
 
 
 def test_what_is_not_one_token_is_neither_sent_nor_shown(run):
     told = run("ask", "churn", SLUICE_TOKEN="Bearer hush")
-    assert "SLUICE_TOKEN does not hold one token" in told.stderr
+    assert_error(told.stderr, "InvalidToken", "SLUICE_TOKEN")
     assert "hush" not in told.stderr
 
 

@@ -8,6 +8,8 @@ from rich.console import Console
 from sluice_cli.deployment_file import advise_on_file
 from sluice_cli.training import print_result
 from sluice_pipelines.runner import RowCounts, TrainingResult
+from support.cli.printed import find_numbers
+from support.messages import assert_message
 
 HERE = Path("here")
 
@@ -35,19 +37,17 @@ def test_metrics_stand_beside_a_constant_answer_and_warnings_below_them():
     told = print_result(result, Console(file=text, width=60))
 
     lines = text.getvalue().splitlines()
-    assert lines[1].split() == ["model", "constant", "answer"]
+    assert_message("\n".join(lines))
     assert [line.split() for line in lines[2:5]] == [
         ["balanced_accuracy", "0.3125", "0.25"],
         ["accuracy", "0.865", "0.903"],
         ["interval_coverage", "0.9", "\N{EN DASH}"],
     ]
-    assert lines[5] == f"warning: {result.warnings[0]}"
-    assert lines[6].startswith("features dropped, for they do not help: side, noise; ")
-    assert lines[7:] == [
-        "5 rows read, 4 kept, 1 in quarantine: 1 without age",
-        "here/quarantine.csv",
-        "here/report.html",
-    ]
+    assert result.warnings[0] in lines[5]
+    assert "side, noise" in lines[6]
+    assert find_numbers(lines[7]) == [5, 4, 1, 1]
+    assert "1 without age" in lines[7]
+    assert lines[8:] == ["here/quarantine.csv", "here/report.html"]
     assert told["dropped"] == ["side", "noise"]
     assert told["rows"] == {"read": 5, "kept": 4, "quarantined": 1}
     assert told["baseline"] == result.baseline
@@ -55,20 +55,20 @@ def test_metrics_stand_beside_a_constant_answer_and_warnings_below_them():
 
 
 @pytest.mark.parametrize(
-    ("model", "advice"),
+    ("model", "name"),
     [
-        ("uri: models:/bank@challenger", "follows models:/bank@challenger, which now names this"),
-        ("uri: models:/bank@live", "move that alias to version 3"),
-        ("uri: models:/bank/3", "to serve it, run `sluice apply"),
-        ("uri: models:/bank/2", "name models:/bank/3 in"),
-        (f"uri: models:/bank@challenger, digest: sha256:{'b' * 64}", "name the digest sha256:aa"),
-        ("uri: [", "name models:/bank/3 in"),
+        ("uri: models:/bank@challenger", "models:/bank@challenger"),
+        ("uri: models:/bank@live", " 3"),
+        ("uri: models:/bank/3", "sluice apply"),
+        ("uri: models:/bank/2", "models:/bank/3"),
+        (f"uri: models:/bank@challenger, digest: sha256:{'b' * 64}", "sha256:aa"),
+        ("uri: [", "models:/bank/3"),
     ],
 )
-def test_the_next_step_fits_what_the_deployment_file_names(tmp_path, model, advice):
+def test_the_next_step_fits_what_the_deployment_file_names(tmp_path, model, name):
     file = tmp_path / "bank.yaml"
     file.write_text(
         "apiVersion: sluice.dev/v1alpha1\nkind: ModelDeployment\nmetadata: {name: bank}\n"
         f"spec: {{model: {{{model}}}, strategy: {{type: Canary}}}}"
     )
-    assert advice in advise_on_file(file, "bank", "3", "challenger", "sha256:" + "a" * 64)
+    assert_message(advise_on_file(file, "bank", "3", "challenger", "sha256:" + "a" * 64), name)

@@ -12,7 +12,9 @@ from sluice_operator.errors import DamagedError, SpecError
 from sluice_operator.rollout.status import Phase
 from sluice_operator.types import ActionVerb
 from support.cli.command_line import sluice
+from support.cli.printed import assert_line
 from support.local.simulated import NAME, SimulatedLaptop, revision_name
+from support.messages import assert_message
 
 
 @pytest.fixture
@@ -30,8 +32,7 @@ def ask(laptop, verb, version):
 def test_a_verb_that_is_not_possible_now_says_why(laptop, capsys):
     assert ask(laptop, ActionVerb.PROMOTE, "1") == IGNORED
     said = capsys.readouterr().err
-    assert "is not possible in phase Healthy" in said
-    assert "`skip` ends any other step" in said
+    assert_message(said, "Healthy", "`skip`", mask=[revision_name("1")])
 
 
 def test_a_verb_that_was_carried_out_needs_no_more_words(laptop, capsys):
@@ -44,7 +45,7 @@ def test_a_verb_is_kept_while_nothing_is_up(laptop):
     home = laptop.home.root
     kept = sluice(home.parent, "rollout", "pause", NAME, "--home", home, "--exit-code")
     assert kept.returncode == 3
-    assert "`sluice up` carries it out" in kept.stderr
+    assert_message(kept.stderr, "`sluice up`")
 
 
 def test_a_damaged_object_hides_no_others_from_a_list(laptop):
@@ -55,7 +56,7 @@ def test_a_damaged_object_hides_no_others_from_a_list(laptop):
     words = [Path(sys.executable).with_name("sluice"), "rollout", "list", "--home", home]
     listed = subprocess.run(words, capture_output=True, text=True, check=False)
     assert (listed.returncode, NAME in listed.stdout) == (0, True)
-    assert "broken.json: is damaged (line 1, column 2" in listed.stderr
+    assert_line(listed.stderr, "broken.json", " 1", " 2")
 
 
 def test_damaged_objects_of_others_stop_no_completion_verb_or_replay(laptop, caplog):
@@ -67,8 +68,9 @@ def test_damaged_objects_of_others_stop_no_completion_verb_or_replay(laptop, cap
     caplog.clear()
     assert NAME in complete_names(Target(home=home.root), "")
     assert not caplog.records
-    with pytest.raises(SpecError, match=f"there is {NAME}"):
+    with pytest.raises(SpecError) as raised:
         home.rollouts.find("misspelt")
+    assert_message(raised.value, "misspelt", NAME)
     assert ask(laptop, ActionVerb.ABORT, "2") == CARRIED_OUT
     assert list(home.replay(NAME, 1))
 

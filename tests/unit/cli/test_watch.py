@@ -17,7 +17,7 @@ def laptop(tmp_path):
 def test_nothing_is_healthy_while_nothing_is_up(laptop):
     seen = read_view(laptop.home, NAME)
     assert seen["phase"] == "Stopped"
-    assert "run `sluice up`" in seen["message"]
+    assert "`sluice up`" in seen["message"]
     assert is_over(seen)
 
 

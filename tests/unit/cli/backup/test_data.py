@@ -34,11 +34,20 @@ from support.cli.backup_site import (
     write_answers,
 )
 from support.cli.command_line import sluice
+from support.cli.printed import assert_code, assert_error, assert_line, find_numbers
 from support.eventually import eventually
+from support.messages import assert_message
 
 NO_CLUSTER = ("--skip", "kubernetes")
 ONLY_BUCKETS = (*NO_CLUSTER, "--skip", "ledger", "--skip", "mlflow")
 PACKAGE = "artifacts/1/model/model.pkl"
+BACKUP_NAME = r"\d{8}-\d{6}-\d{3}"
+VOLATILE = (
+    BACKUP_NAME,
+    r"(?<=@)[\w.:<>/]+|127\.0\.0\.1[\w:<>/]*",
+    r"\b(?!99\b)\d+(\.\d+)*\b",
+)
+"""Masks for backup names, database addresses, sizes and versions."""
 ODD_KEY = f"raw/März 100% +{'x' * 150}.csv"
 
 
@@ -169,7 +178,7 @@ def test_services_that_run_during_the_restore_go_on_with_all_data(source, made, 
     assert (head["ContentType"], *head["Metadata"].values()) == ("text/csv", "jo")
     names = [file["name"] for file in json.loads(done.stdout)["files"]]
     assert names == ["bucket-mlflow.tar", "ledger.dump", "mlflow.dump"]
-    assert "Cannot restore over live data" in refused(target, made)
+    assert_code(refused(target, made), "LiveData")
 
 
 def test_a_backup_under_load_is_of_one_moment(server, target, tmp_path):
@@ -199,50 +208,53 @@ def test_a_backup_under_load_is_of_one_moment(server, target, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("damage", "cause"),
+    ("damage", "code", "names"),
     [
-        (lambda at: (at / "manifest.json").unlink(), "is incomplete: it has no manifest.json"),
-        (lambda at: (at / "manifest.json").write_text("[]"), "manifest.json cannot be read"),
-        (lambda at: (at / "mlflow.dump").unlink(), "is damaged: mlflow.dump is missing"),
-        (lambda at: os.truncate(at / "ledger.dump", 99), "ledger.dump has 99 bytes, not"),
-        (lambda at: flip_a_bit(at / "bucket-mlflow.tar"), "tar does not match its checksum"),
-        (lambda at: rewrite_manifest(at, version="99.0"), "newer version: Sluice 99.0"),
-        (lambda at: rewrite_manifest(at, format=2), "wrote it in format 2"),
+        (lambda at: (at / "manifest.json").unlink(), "BackupIncomplete", ["manifest.json"]),
+        (lambda at: (at / "manifest.json").write_text("[]"), "InvalidManifest", ["manifest.json"]),
+        (lambda at: (at / "mlflow.dump").unlink(), "BackupFileMissing", ["mlflow.dump"]),
+        (lambda at: os.truncate(at / "ledger.dump", 99), "SizeMismatch", ["ledger.dump", " 99 "]),
+        (lambda at: flip_a_bit(at / "bucket-mlflow.tar"), "ChecksumMismatch", ["mlflow.tar"]),
+        (lambda at: rewrite_manifest(at, version="99.0"), "BackupTooNew", ["99.0"]),
+        (lambda at: rewrite_manifest(at, format=2), "BackupTooNew", ["format 2"]),
     ],
 )
-def test_a_bad_backup_is_neither_verified_nor_restored(saved, untouched, damage, cause):
+def test_a_bad_backup_is_neither_verified_nor_restored(saved, untouched, damage, code, names):
     damage(saved)
-    assert cause in refused(untouched, saved.parent, name=saved.name)
+    assert_error(refused(untouched, saved.parent, name=saved.name), code, *names, mask=VOLATILE)
     verified = backup(untouched, "verify", saved.parent, saved.name)
-    assert (verified.returncode, cause in verified.stderr) == (1, True)
+    assert verified.returncode == 1
+    assert_code(verified.stderr, code, *names)
 
 
 def test_a_manifest_that_has_lost_a_file_is_damaged(saved, untouched):
     fields = json.loads((saved / "manifest.json").read_text())
     (saved / "manifest.json").write_text(json.dumps(fields | {"files": fields["files"][1:]}))
-    assert "manifest.json does not match its checksum" in refused(untouched, saved.parent)
+    assert_code(refused(untouched, saved.parent), "ChecksumMismatch", "manifest.json")
 
 
 @pytest.mark.parametrize(
     ("file", "change", "cause"),
     [
-        ("ledger.dump", {"postgresql": 99}, "newer version: PostgreSQL 99"),
-        ("ledger.dump", {"schema_version": "99"}, "newer version: it has schema 99"),
-        ("ledger.dump", {"relations": 10_500}, "set max_locks_per_transaction to 200 or more"),
-        ("mlflow.dump", {"schema_version": "abc"}, "has abc. Install the release that made"),
+        ("ledger.dump", {"postgresql": 99}, ("PostgresServerTooOld", "PostgreSQL 99")),
+        ("ledger.dump", {"schema_version": "99"}, ("SchemaTooNew", " 99")),
+        ("ledger.dump", {"relations": 10_500}, ("TooFewLocks", "max_locks_per_transaction", 200)),
+        ("mlflow.dump", {"schema_version": "abc"}, ("SchemaMismatch", " abc")),
     ],
 )
 def test_a_dump_that_the_installation_cannot_use_is_refused(saved, untouched, file, change, cause):
     rewrite_manifest(saved, file, **change)
-    assert cause in refused(untouched, saved.parent)
+    assert_code(refused(untouched, saved.parent), *cause)
 
 
 def test_live_data_of_any_part_stop_the_whole_restore_unless_it_is_skipped(source, made, target):
     target.store.put(BUCKET, PACKAGE, b"a modem")
-    assert f"{PACKAGE} exists with other content" in refused(target, made)
+    assert_code(refused(target, made), "LiveData", PACKAGE)
     with target.open_ledger() as ledger:
         write_answers(ledger, range(1))
-    assert "has rows in prediction" in refused(target, made, "--skip", "buckets")
+    assert_code(
+        refused(target, made, "--skip", "buckets"), "LiveData", "prediction", "--skip ledger"
+    )
     assert restore(target, made, "--skip", "buckets", "--skip", "ledger").returncode == 0
     assert target.read_rows(target.mlflow) == source.read_rows(source.mlflow)
     assert len(target.read_rows(target.ledger)["prediction"]) == 1
@@ -255,7 +267,7 @@ def test_rows_that_arrive_after_the_check_are_not_dropped(made, target):
             lambda: eventually(lambda: is_waiting_for_a_lock(target)) and writer.execute("COMMIT")
         )
         done = restore(target, made, "--skip", "mlflow")
-    assert "rows have just arrived in erased" in done.stderr
+    assert_code(done.stderr, "ProgramFailed", " erased")
     assert target.read_rows(target.ledger).keys() == {"arrival", "erased", "ledger_version"}
 
 
@@ -274,13 +286,15 @@ def test_a_restore_that_was_killed_is_completed_by_the_next(source, made, target
             os.killpg(first.pid, signal.SIGKILL)
             first.wait()
     assert "registered_models" not in target.read_rows(target.mlflow)
-    assert "finish the restore first" in create(target, tmp_path / "of-half").stderr
+    assert_code(create(target, tmp_path / "of-half").stderr, "RestoreInProgress")
     swapped = ("--mlflow", target.url(target.ledger), "--skip", "ledger")
-    assert "so it is not that of mlflow" in refused(target, made, *swapped)
+    assert_code(refused(target, made, *swapped), "WrongDatabase", "mlflow")
     (target.store.root / BUCKET / PACKAGE).unlink()
     done = restore(target, made)
-    assert "ledger.dump: restored by an earlier run" in done.stdout
-    assert "1 objects restored, 2 were there" in done.stdout
+    assert_message(
+        done.stdout, "ledger.dump", mask=[r"(?m)^(?!ledger\.dump|bucket).*\n?", r"[\d.]+ \w*B\b"]
+    )
+    assert [1, 2] in [find_numbers(line) for line in done.stdout.splitlines()]
     assert target.read_all() == source.read_all()
 
 
@@ -289,19 +303,35 @@ def test_a_load_that_breaks_off_leaves_the_database_as_it_was(saved, untouched):
     os.truncate(dump, dump.stat().st_size - 2000)
     digest = hashlib.sha256(dump.read_bytes()).hexdigest()
     rewrite_manifest(saved, "ledger.dump", size=dump.stat().st_size, sha256=digest)
-    assert " failed: " in refused(untouched, saved.parent, "--skip", "buckets")
+    assert_code(refused(untouched, saved.parent, "--skip", "buckets"), "ProgramFailed")
 
 
 @pytest.mark.parametrize(
     ("words", "variables", "cause"),
     [
-        ((), {"SLUICE_BACKUP_LEDGER_PASSWORD": "wrong"}, "password authentication failed"),
-        ((), {"SLUICE_STORE_SECRET_ACCESS_KEY": "wrong"}, "check SLUICE_STORE_ACCESS_KEY_ID"),
-        ((), {"PATH": ""}, "pg_dump is not in PATH"),
-        (("--bucket", "absent"), {}, "/absent does not exist"),
-        (("--ledger", ""), {}, "Name the database with --ledger URL, or say --skip ledger"),
-        (("--ledger", f"mysql://jo:{PASSWORD}@db/x"), {}, "--ledger: write postgresql://"),
-        (("--ledger", f"postgresql://jo:{PASSWORD}@127.0.0.1/x"), {}, "or percent-encode it"),
+        (
+            (),
+            {"SLUICE_BACKUP_LEDGER_PASSWORD": "wrong"},
+            ("DatabaseFailure", "password authentication failed"),
+        ),
+        (
+            (),
+            {"SLUICE_STORE_SECRET_ACCESS_KEY": "wrong"},
+            ("ObjectStoreRefused", "SLUICE_STORE_ACCESS_KEY_ID"),
+        ),
+        ((), {"PATH": ""}, ("ProgramNotFound", "pg_dump", "PATH")),
+        (("--bucket", "absent"), {}, ("BucketNotFound", "/absent")),
+        (("--ledger", ""), {}, ("MissingOption", "--ledger URL", "--skip ledger")),
+        (
+            ("--ledger", f"mysql://jo:{PASSWORD}@db/x"),
+            {},
+            ("InvalidDatabaseUrl", "--ledger", "postgresql://"),
+        ),
+        (
+            ("--ledger", f"postgresql://jo:{PASSWORD}@127.0.0.1/x"),
+            {},
+            ("InvalidDatabaseUrl", "SLUICE_BACKUP_LEDGER_PASSWORD"),
+        ),
     ],
 )
 def test_a_backup_that_fails_leaves_nothing_and_deletes_nothing(
@@ -309,24 +339,25 @@ def test_a_backup_that_fails_leaves_nothing_and_deletes_nothing(
 ):
     done = create(source, saved.parent, "--keep", "1", "--skip", "mlflow", *words, **variables)
     assert done.returncode == 1
-    assert cause in done.stderr
+    assert_code(done.stderr, *cause)
     assert PASSWORD not in done.stderr
     assert list(saved.parent.iterdir()) == [saved]
 
 
 def test_the_tables_of_another_service_are_not_dropped(made, untouched):
     other = untouched.url(untouched.mlflow)
-    assert "name one database" in refused(untouched, made, "--ledger", other)
+    assert_code(refused(untouched, made, "--ledger", other), "SharedDatabase")
     told = refused(untouched, made, "--ledger", other, "--skip", "mlflow")
-    assert "so it is not that of ledger" in told
+    assert_code(told, "WrongDatabase", "--ledger")
 
 
 def test_another_database_or_another_pg_dump_is_refused(server, source, tmp_path):
     other = source.url(create_database(server))
-    assert "so it is not that of mlflow" in create(source, tmp_path, "--mlflow", other).stderr
+    assert_code(create(source, tmp_path, "--mlflow", other).stderr, "WrongDatabase", "--mlflow")
     (tmp_path / "pg_dump").write_text("#!/bin/sh\necho 'pg_dump (PostgreSQL) 14.9'\n")
     (tmp_path / "pg_dump").chmod(0o755)
-    assert "but pg_dump is of 14" in create(source, tmp_path, PATH=str(tmp_path)).stderr
+    done = create(source, tmp_path, PATH=str(tmp_path))
+    assert_code(done.stderr, "PostgresClientMismatch", "pg_dump", " 14")
 
 
 @pytest.mark.parametrize("is_bucket", [False, True])
@@ -338,7 +369,7 @@ def test_old_and_abandoned_backups_expire_and_nothing_else(source, target, is_bu
     for name in ("20200101-000000-000", running, "notes"):
         target.store.put("safe", f"prod/{name}/ledger.dump", b"half")
     stale = backup(source, "list", location, "--max-age", "1", **variables)
-    assert "No complete backup is younger than 1 hours" in stale.stderr
+    assert_error(stale.stderr, "NoRecentBackup", 1)
     options = (*ONLY_BUCKETS, "--keep", "2", "-o", "json")
     told = [json.loads(create(source, location, *options, **variables).stdout) for _ in range(3)]
     assert [one["deleted"] for one in told] == [["20200101-000000-000"], [], [told[0]["name"]]]
@@ -349,15 +380,17 @@ def test_old_and_abandoned_backups_expire_and_nothing_else(source, target, is_bu
         *((one["name"], "complete") for one in told[1:]),
     ]
     assert (folder / "notes" / "ledger.dump").exists()
-    assert f"{told[2]['name']} is intact" in backup(source, "verify", location, **variables).stdout
+    verified = backup(source, "verify", location, **variables)
+    assert verified.returncode == 0
+    assert_line(verified.stdout, told[2]["name"], mask=VOLATILE)
 
 
 def test_a_backup_of_less_replaces_no_backup_and_is_not_restored_as_whole(target, saved):
     done = create(target, saved.parent, *ONLY_BUCKETS, "--keep", "1")
-    lacks = "mlflow.dump, ledger.dump, objects in bucket-mlflow.tar"
-    assert f"{saved.name} is kept, for the new one has no {lacks}" in done.stderr
+    lacks = ("mlflow.dump", "ledger.dump", "bucket-mlflow.tar")
+    assert_line(done.stderr, saved.name, *lacks, mask=[BACKUP_NAME])
     assert saved.exists()
-    assert "say --skip mlflow --skip ledger" in refused(target, saved.parent)
+    assert_code(refused(target, saved.parent), "PartNotInBackup", "--skip mlflow --skip ledger")
 
 
 def test_half_a_copy_is_no_complete_backup_but_its_other_parts_are_restored(target, saved):
@@ -366,16 +399,19 @@ def test_half_a_copy_is_no_complete_backup_but_its_other_parts_are_restored(targ
     assert (listed.returncode, "damaged" in listed.stdout) == (1, True)
     (saved.parent / "29990101-000000-000").mkdir()
     done = restore(target, saved.parent, "--skip", "mlflow")
-    assert (done.returncode, "is newer, but incomplete" in done.stderr) == (0, True)
+    assert done.returncode == 0
+    assert_line(done.stderr, "29990101-000000-000", saved.name, mask=[BACKUP_NAME])
 
 
 def test_a_bucket_with_one_slash_is_no_folder(source):
-    assert "name a folder or s3://BUCKET/PATH" in create(source, "s3:/safe/prod").stderr
+    assert_error(
+        create(source, "s3:/safe/prod").stderr, "InvalidBackupLocation", "s3://BUCKET/PATH"
+    )
 
 
 def test_backups_are_not_kept_in_a_bucket_that_is_copied(source):
     done = create(source, f"s3://{BUCKET}/b", **store_variables("SLUICE_BACKUP", source.store))
-    assert "which is itself backed up" in done.stderr
+    assert_error(done.stderr, "InvalidBackupLocation", BUCKET)
 
 
 def test_an_object_of_several_parts_passes_through_little_memory(target, monkeypatch):

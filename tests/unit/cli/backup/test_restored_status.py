@@ -5,6 +5,7 @@ from sluice_cli.backup.restored_status import build_deployment_status, build_tra
 from sluice_operator.api.status import ModelDeploymentStatus
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.rollout.status import Outcome, Phase, Status
+from support.messages import assert_message
 
 NOW = "2026-03-01T12:00:00.000000Z"
 OLD, NEW = ({"name": name, "uri": f"s3://models/{name}"} for name in ("old", "new"))
@@ -38,6 +39,7 @@ def test_a_candidate_is_taken_back(stands):
     status = restored(TRIAL | stands)
     assert (status.phase, status.retreat.outcome) == (Phase.ROLLING_BACK, Outcome.ROLLED_BACK)
     assert (status.routing.routes.weights, status.mirror) == ({"old": 100}, 0)
+    assert_message(status.retreat.cause)
 
 
 def test_a_promotion_in_its_bake_is_undone():
@@ -45,6 +47,7 @@ def test_a_promotion_in_its_bake_is_undone():
     status = restored({"phase": "Baking", "stable": NEW, "previous": OLD, "history": [promoted]})
     assert (status.routing.routes.weights, status.history) == ({"old": 100}, ())
     assert (status.candidate.name, status.retreat.outcome) == ("new", Outcome.UNDONE)
+    assert_message(status.retreat.cause)
 
 
 def test_an_undo_goes_on():

@@ -1,5 +1,6 @@
 """The report of a demo: one page that needs nothing but itself."""
 
+import html
 import re
 from dataclasses import replace
 
@@ -9,6 +10,7 @@ from sluice_cli.demo.report import write_report
 from sluice_cli.demo.summary import build_summary
 from support.cli.demo_played import CANDIDATE, answer, promoted, taken_back
 from support.local.simulated import wanted
+from support.messages import assert_message
 
 
 @pytest.fixture(scope="module")
@@ -26,16 +28,19 @@ def test_it_needs_nothing_from_elsewhere(page):
     assert not re.search(r"""(src|href|url\()=?["']?https?:""", page)
 
 
-def test_every_act_has_its_picture_its_story_and_its_end(page):
+def test_every_act_has_its_picture_its_story_and_its_end(page, tmp_path):
     assert page.count("<svg") == 2
     assert page.count("as if it were true") == 2
-    for words in ("Promoted", "RolledBack", "Gate errors", CANDIDATE):
+    for words in ("Promoted", "RolledBack", CANDIDATE):
         assert words in page
+    cause = taken_back(tmp_path).attempt.cause
+    assert "errors" in cause
+    assert cause in html.unescape(page)
 
 
 def test_pictures_show_weight_rates_and_evidence(page):
-    for label in ("candidate, %", "failed, %", "evidence", "proof at 100"):
-        assert label in page
+    labels = set(re.findall(r"<!-- (.*[a-z]{3}.*) -->", page))
+    assert_message("\n".join(sorted(labels)), "errors", "%", 100)
 
 
 def test_what_a_story_says_is_text_and_no_markup(tmp_path):

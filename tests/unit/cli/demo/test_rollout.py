@@ -5,6 +5,7 @@ from sluice_cli.demo import rollout
 from sluice_kube.errors import ExternalError
 from sluice_operator.rollout.status import Phase
 from support.local.simulated import FAILING, NAME, SimulatedLaptop
+from support.messages import raises
 
 
 @pytest.fixture
@@ -22,5 +23,5 @@ def test_the_last_decision_is_waited_for(laptop, monkeypatch):
 
 def test_a_record_that_gets_no_end_is_told(laptop, monkeypatch):
     monkeypatch.setattr(rollout, "RECORD_SECONDS", 0)
-    with pytest.raises(ExternalError, match="attempt 2 is over, but its record has no end"):
+    with raises(ExternalError, "IncompleteRecord", NAME, " 2"):
         rollout.await_record(laptop.home, NAME, 2)

@@ -4,14 +4,16 @@ import pytest
 from sluice_cli.demo.scenario import DemoScenario
 from sluice_operator.errors import SpecError
 from support.house import ROOT
+from support.messages import assert_message, raises
 
 SOUND = (ROOT / "examples" / "flights" / "demo.yaml").read_text()
 
 
-def complaint(folder, text):
+def complaint(folder, text, code="InvalidScenario"):
     (folder / "demo.yaml").write_text(text)
     with pytest.raises(SpecError) as told:
         DemoScenario.load(folder / "demo.yaml")
+    assert told.value.code == code
     assert str(told.value).startswith(f"{folder / 'demo.yaml'}: ")
     return str(told.value)
 
@@ -23,12 +25,12 @@ def test_the_script_of_the_flights_is_sound():
 
 
 def test_a_file_that_is_not_there_is_named(tmp_path):
-    with pytest.raises(SpecError, match=r"demo\.yaml: cannot be read: No such file"):
+    with raises(SpecError, "UnreadableFile", "demo.yaml", "No such file"):
         DemoScenario.load(tmp_path / "demo.yaml")
 
 
 def test_what_is_no_yaml_is_told(tmp_path):
-    assert "is not YAML" in complaint(tmp_path, "deployment: [")
+    assert_message(complaint(tmp_path, "deployment: [", "InvalidYaml").splitlines()[0])
 
 
 @pytest.mark.parametrize(

@@ -17,6 +17,7 @@ from sluice_cli.doctor.result import CheckStatus, Group
 from sluice_cli.doctor.suggested_commands import SuggestedCommands
 from support.house import ROOT
 from support.kube.canned_api import refused, site_of
+from support.messages import assert_message
 
 REMEDY = SuggestedCommands(namespace="sluice", release="sluice")
 HOST = "https://there:6443"
@@ -48,7 +49,7 @@ def test_the_oldest_version_is_that_of_the_charts():
 def test_what_is_no_kubernetes_is_called_so():
     found = check_server_version(Answer(code=200, body=b"<html>hello</html>"), HOST, REMEDY)
     assert found.status is CheckStatus.FAILURE
-    assert "not a Kubernetes API server" in found.message
+    assert_message(found.message)
     assert found.next_command == "kubectl config get-contexts"
 
 
@@ -62,7 +63,7 @@ def test_without_an_answer_no_other_check_is_made():
         pass
     findings = run_checks(site)
     assert findings[0].status is CheckStatus.FAILURE
-    assert "cannot be reached" in findings[0].message
+    assert_message(findings[0].message, mask=[r"(?<=: ).*"])
     assert [one.group for one in findings] == list(Group)
     assert {one.status for one in findings[1:]} == {CheckStatus.NOT_ASKED}
 
@@ -101,7 +102,7 @@ def test_each_right_that_is_missing_is_named():
     }
     found = check_permissions(may, REMEDY)
     assert found.status is CheckStatus.FAILURE
-    assert "list pods, get services/proxy" in found.message
+    assert_message(found.message, "list pods", "get services/proxy")
     assert found.next_command == "kubectl auth can-i --list --namespace sluice"
 
 

@@ -15,6 +15,7 @@ from sluice_cli.doctor.reader import Unknown
 from sluice_cli.doctor.result import CheckStatus
 from sluice_operator.api.crd import MODEL_DEPLOYMENT, build_definition
 from support.kube.canned_api import operator_deployment, site_at
+from support.messages import assert_message
 
 SITE = site_at("http://127.0.0.1:9")
 WANTED = build_definition(MODEL_DEPLOYMENT)
@@ -44,7 +45,8 @@ def test_the_definition_of_this_version_is_well():
 
 def test_a_definition_that_is_missing_is_installed_with_the_release():
     verdict, said, step = judged(None)
-    assert (verdict, said) == (CheckStatus.FAILURE, "not installed")
+    assert verdict is CheckStatus.FAILURE
+    assert_message(said)
     assert step.startswith("helm upgrade --install sluice helm/sluice")
 
 
@@ -59,14 +61,14 @@ def test_the_first_difference_of_a_schema_is_named():
     del schema(seen)["properties"]["spec"]["properties"]["suspend"]
     verdict, said, step = judged(seen)
     assert verdict is CheckStatus.FAILURE
-    assert said.endswith("properties.spec.properties.suspend: missing in the cluster")
+    assert_message(said, "properties.spec.properties.suspend")
     assert step.startswith("kubectl apply --server-side --force-conflicts -f manifests/crd")
 
 
 def test_a_field_that_only_the_cluster_has_is_a_difference_too():
     seen = installed()
     schema(seen)["properties"]["spec"]["properties"]["later"] = {"type": "string"}
-    assert judged(seen)[1].endswith("later: only in the cluster")
+    assert_message(judged(seen)[1], "properties.later")
 
 
 def test_other_words_alone_are_no_failure():
@@ -74,7 +76,8 @@ def test_other_words_alone_are_no_failure():
     schema(seen)["description"] = "As it was before."
     verdict, said, _ = judged(seen)
     assert verdict is CheckStatus.WARNING
-    assert "'As it was before.' in the cluster" in said
+    assert_message(said.partition("'As it was before.'")[0])
+    assert "'As it was before.'" in said
 
 
 def test_a_field_called_description_is_no_words():
@@ -97,7 +100,8 @@ def test_a_definition_whose_name_is_taken_is_a_failure():
     seen = installed()
     seen["status"]["conditions"][0] |= {"status": "False", "message": "mdep is in use"}
     verdict, said, step = judged(seen)
-    assert (verdict, said) == (CheckStatus.FAILURE, "NamesAccepted is False: mdep is in use")
+    assert verdict is CheckStatus.FAILURE
+    assert_message(said, "NamesAccepted", "False", "mdep is in use")
     assert step == "kubectl describe customresourcedefinition modeldeployments.sluice.dev"
 
 
@@ -116,11 +120,9 @@ def test_what_could_not_be_read_is_neither_pass_nor_fail():
 
 def test_differences_come_in_the_order_of_what_is_wanted():
     wanted, seen = {"a": 1, "b": [{"c": 2}], "d": 4}, {"a": 1, "b": [{"c": 3}], "e": 5}
-    assert list(find_differences(wanted, seen, "v")) == [
-        "v.b[0].c: 3 in the cluster, 2 here",
-        "v.d: missing in the cluster",
-        "v.e: only in the cluster",
-    ]
+    found = list(find_differences(wanted, seen, "v"))
+    assert [one.partition(":")[0] for one in found] == ["v.b[0].c", "v.d", "v.e"]
+    assert_message("\n".join(found), 3, 2)
 
 
 def seldon(*there: str) -> dict[str, CheckStatus]:

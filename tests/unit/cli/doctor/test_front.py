@@ -10,6 +10,7 @@ from sluice_cli.doctor.result import CheckResult, CheckStatus
 from support.gateway.front_site import build_certificate, resolving
 from support.gateway.identity_provider import IdentityProvider
 from support.kube.canned_api import APPS, refused, site_of
+from support.messages import assert_message
 from support.serving.process import free_ports
 
 CERTIFICATE = "/apis/cert-manager.io/v1/namespaces/sluice/certificates/sluice-front"
@@ -37,18 +38,18 @@ def test_a_release_without_hosts_has_nothing_to_examine() -> None:
 
 
 @pytest.mark.parametrize(
-    ("served", "status", "words"),
+    ("served", "status", "names"),
     [
-        ((HOST, 60, 90), CheckStatus.OK, "valid until"),
-        (("*.example.com", 3, 6), CheckStatus.OK, "valid until"),
-        ((HOST, 13, 90), CheckStatus.WARNING, "expires on"),
-        ((HOST, -1, 90), CheckStatus.FAILURE, "expired on"),
-        ((HOST, 91, 90), CheckStatus.FAILURE, "not valid before"),
-        (("*.com", 60, 90), CheckStatus.FAILURE, "is for *.com"),
+        ((HOST, 60, 90), CheckStatus.OK, []),
+        (("*.example.com", 3, 6), CheckStatus.OK, []),
+        ((HOST, 13, 90), CheckStatus.WARNING, []),
+        ((HOST, -1, 90), CheckStatus.FAILURE, []),
+        ((HOST, 91, 90), CheckStatus.FAILURE, []),
+        (("*.com", 60, 90), CheckStatus.FAILURE, ["*.com"]),
     ],
 )
 def test_the_certificate_that_a_host_serves_is_judged(
-    served: tuple[str, int, int], status: CheckStatus, words: str, tmp_path: Path
+    served: tuple[str, int, int], status: CheckStatus, names: list[str], tmp_path: Path
 ) -> None:
     files = build_certificate(*served).write(tmp_path, "tls")
     with IdentityProvider().serve(*files) as url:
@@ -56,7 +57,7 @@ def test_the_certificate_that_a_host_serves_is_judged(
         with resolving({443: port}):
             found = examine(HOST)
     assert (found.object, found.status) == (f"host {HOST}", status)
-    assert words in found.message
+    assert_message(found.message, *names, mask=[r"\d{4}-\d\d-\d\d([ T]\d\d:\d\d\S*)?"])
 
 
 def test_a_host_that_this_machine_cannot_reach_is_no_failure() -> None:
@@ -65,24 +66,24 @@ def test_a_host_that_this_machine_cannot_reach_is_no_failure() -> None:
 
 
 @pytest.mark.parametrize(
-    ("conditions", "status", "words"),
+    ("conditions", "status", "names"),
     [
-        ([READY], CheckStatus.OK, "issued"),
-        ([], CheckStatus.FAILURE, "cert-manager has written no status"),
-        ([READY | {"status": "False", "message": "expired"}], CheckStatus.FAILURE, "expired"),
+        ([READY], CheckStatus.OK, []),
+        ([], CheckStatus.FAILURE, ["cert-manager"]),
+        ([READY | {"status": "False", "message": "expired"}], CheckStatus.FAILURE, ["expired"]),
         (
             [READY, {"type": "Issuing", "status": "False", "message": "order failed"}],
             CheckStatus.WARNING,
-            "not renewed yet: order failed",
+            ["order failed"],
         ),
     ],
 )
 def test_cert_manager_is_quoted(
-    conditions: list[dict[str, str]], status: CheckStatus, words: str
+    conditions: list[dict[str, str]], status: CheckStatus, names: list[str]
 ) -> None:
     found = examine(others={CERTIFICATE: build_object(conditions=conditions)})
     assert found.status is status
-    assert words in found.message
+    assert_message(found.message, *names)
 
 
 @pytest.mark.parametrize("path", [CERTIFICATE, ROUTE])

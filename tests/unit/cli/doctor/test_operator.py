@@ -8,6 +8,7 @@ from sluice_cli.doctor.installation import read_operator_settings
 from sluice_cli.doctor.operator import check, check_deployments, check_lease, format_problems
 from sluice_cli.doctor.result import CheckResult, CheckStatus
 from support.kube.canned_api import operator_deployment, site_of
+from support.messages import assert_message
 
 LOGS = "kubectl logs deployment/sluice-operator --tail 50 --namespace sluice"
 
@@ -25,22 +26,23 @@ def lease(holder: str, **ago: float) -> dict[str, Any]:
 def test_a_lease_that_is_renewed_has_a_leader():
     found = judged(lease("operator-1", seconds=5))
     assert (found.status, found.object) == (CheckStatus.OK, "lease sluice-operator")
-    assert found.message == "held by operator-1"
+    assert_message(found.message, "operator-1")
 
 
 def test_a_lease_that_is_not_renewed_has_none():
     found = judged(lease("operator-1", minutes=10))
     assert (found.status, found.next_command) == (CheckStatus.FAILURE, LOGS)
-    assert "operator-1 has not renewed it" in found.message
+    assert_message(found.message, "operator-1", mask=[r"(?<!-)\b\d[\d:.TZ+-]*"])
 
 
 def test_a_lease_that_was_let_go_of_has_none():
-    assert judged(lease("", seconds=5)).message.startswith("no operator leads")
+    assert_message(judged(lease("", seconds=5)).message)
 
 
 def test_a_lease_that_is_not_there_was_never_held():
     found = judged(None)
-    assert (found.status, found.message) == (CheckStatus.FAILURE, "no operator has ever led")
+    assert found.status is CheckStatus.FAILURE
+    assert_message(found.message)
 
 
 def deployment(**conditions: str) -> dict[str, Any]:
@@ -56,10 +58,9 @@ def deployment(**conditions: str) -> dict[str, Any]:
 
 def test_conditions_that_need_somebody_are_told():
     found = format_problems(deployment(Stalled="True", MetricsAvailable="False", Ready="False"))
-    assert found == (
-        "Stalled is True: Because it is so",
-        "MetricsAvailable is False: Because it is so",
-    )
+    stalled, unavailable = found
+    assert_message(stalled, "Stalled", "True", "Because", "it is so")
+    assert_message(unavailable, "MetricsAvailable", "False", "Because", "it is so")
 
 
 def test_conditions_that_are_well_or_unknown_need_nobody():

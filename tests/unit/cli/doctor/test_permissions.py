@@ -11,7 +11,9 @@ from sluice_cli.doctor.reader import Unknown
 from sluice_cli.doctor.result import CheckStatus
 from sluice_components.rbac import PERMISSIONS as RUNNER_PERMISSIONS
 from sluice_operator.kube.rbac import PERMISSIONS
+from support.cli.printed import find_numbers
 from support.kube.canned_api import operator_deployment, site_at, site_of
+from support.messages import assert_message
 
 SITE = site_at("http://127.0.0.1:9")
 SITE.__dict__["workloads"] = [operator_deployment()]
@@ -51,7 +53,7 @@ def test_a_missing_right_is_named_and_comes_back_with_the_release():
     lost = next(r for r in given if (r.resource, r.verb) == ("experiments", "patch"))
     found = check_account("sluice-operator", asked | {lost: False}, SITE)
     assert (found.status, found.object) == (CheckStatus.FAILURE, "serviceaccount sluice-operator")
-    assert found.message == "may not patch experiments.mlops.seldon.io"
+    assert_message(found.message, "patch experiments.mlops.seldon.io")
     assert found.next_command.startswith("helm upgrade --install sluice helm/operator")
 
 
@@ -59,8 +61,8 @@ def test_many_missing_rights_are_told_by_resource_and_counted():
     asked: dict = dict.fromkeys(rights(), False)
     resources = {(r.resource, r.subresource) for r in asked}
     said = check_account("sluice-operator", asked, SITE).message
-    assert said.startswith("may not get, list, watch, patch modeldeployments.sluice.dev; ")
-    assert said.endswith(f"and more on {len(resources) - 4} other resources")
+    assert find_numbers(said) == [len(resources) - 4]
+    assert_message(said, "get, list, watch, patch modeldeployments.sluice.dev")
 
 
 def test_who_may_not_ask_learns_nothing():

@@ -6,6 +6,7 @@ from sluice_cli.doctor.prometheus import check
 from sluice_cli.doctor.result import CheckResult, CheckStatus
 from sluice_operator.evidence.prometheus.metric_names import AGENT_REQUESTS
 from support.kube.canned_api import APPS, NAMESPACED, operator_deployment, site_of
+from support.messages import assert_message
 
 PROXY = f"{NAMESPACED}/services/sluice-prometheus:9090/proxy"
 URL = "http://sluice-prometheus:9090"
@@ -31,7 +32,7 @@ def examined(targets: list[dict[str, Any]], *metrics: str) -> dict[str, CheckRes
 def test_targets_that_are_up_and_counters_that_are_there_are_well():
     found = examined([target(), target(job="seldon-agents")], AGENT_REQUESTS.metric)
     assert {one.status for one in found.values()} == {CheckStatus.OK}
-    assert found["targets sluice"].message == "1 up"
+    assert_message(found["targets sluice"].message, 1)
 
 
 def test_a_target_that_is_down_is_told_with_prometheus_words():
@@ -83,7 +84,7 @@ def refused_by_prometheus(**settings: str) -> CheckResult:
 def test_a_login_that_the_operator_lacks_is_a_failure():
     found = refused_by_prometheus()
     assert found.status is CheckStatus.FAILURE
-    assert "the operator has none: set `prometheusLogin`" in found.message
+    assert_message(found.message, "prometheusLogin")
 
 
 def test_a_login_that_the_operator_has_is_not_tried_through_the_proxy():
@@ -96,7 +97,7 @@ def test_a_url_that_is_in_a_secret_is_no_missing_one():
     with site_of({f"{APPS}/deployments": {"items": [seen]}}) as site:
         (found,) = check(site)
     assert found.status is CheckStatus.NOT_ASKED
-    assert "in a Secret" in found.message
+    assert_message(found.message, "Secret")
 
 
 def test_a_password_in_a_url_is_not_shown():

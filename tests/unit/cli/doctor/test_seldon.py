@@ -14,6 +14,7 @@ from sluice_cli.doctor.seldon import (
 )
 from sluice_kube.resources import SELDON_MODEL, SELDON_SERVER
 from support.kube.canned_api import APPS, NAMESPACED, operator_deployment, site_at, site_of
+from support.messages import assert_message
 from support.seldon.states import condition
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
@@ -97,7 +98,8 @@ def test_a_stuck_model_is_named_with_its_namespace():
 def test_models_that_do_not_hang_are_counted():
     with site_of({"/version": {"gitVersion": "v1.34.0"}}) as site:
         (found,) = check_managed_objects(SELDON_MODEL, [model("ModelAvailable")], site)
-    assert (found.status, found.message) == (CheckStatus.OK, "1 of ours, none of them stuck")
+    assert found.status is CheckStatus.OK
+    assert_message(found.message, 1)
 
 
 def envoy(body: Any) -> CheckResult:

@@ -14,6 +14,7 @@ from sluice_cli.doctor.storage import (
 )
 from sluice_cli.doctor.suggested_commands import SuggestedCommands
 from support.kube.canned_api import site_of
+from support.messages import assert_message
 
 REMEDY = SuggestedCommands(namespace="sluice", release="sluice")
 DEFAULT = {"storageclass.kubernetes.io/is-default-class": "true"}
@@ -47,22 +48,23 @@ def test_without_a_default_claims_that_have_their_volume_are_well():
 
 def test_a_claim_that_is_bound_is_well():
     (found,) = check_claims([claim("Bound")], [], REMEDY)
-    assert (found.status, found.message) == (CheckStatus.OK, "bound, 8Gi")
+    assert found.status is CheckStatus.OK
+    assert_message(found.message, "8Gi")
 
 
 @pytest.mark.parametrize(
-    ("one", "words"),
+    ("one", "name"),
     [
-        (claim("Pending"), "there is no StorageClass fast"),
-        (claim("Pending", "slow"), "StorageClass slow has made no volume"),
-        (claim("Pending", None), "it names no StorageClass"),
-        (claim("Lost", volumeName="pv-7"), "its volume pv-7 is gone"),
+        (claim("Pending"), "fast"),
+        (claim("Pending", "slow"), "slow"),
+        (claim("Pending", None), "StorageClass"),
+        (claim("Lost", volumeName="pv-7"), "pv-7"),
     ],
 )
-def test_a_claim_without_volume_says_why(one, words):
+def test_a_claim_without_volume_says_why(one, name):
     (found,) = check_claims([one], [storage_class("slow")], REMEDY)
     assert (found.status, found.object) == (CheckStatus.FAILURE, "persistentvolumeclaim data")
-    assert words in found.message
+    assert_message(found.message, name)
     assert found.next_command == "kubectl describe persistentvolumeclaim data --namespace sluice"
 
 

@@ -13,7 +13,9 @@ from sluice_cli.doctor.workloads import (
     count_ready_pods,
     find_pod_problem,
 )
+from support.cli.printed import find_numbers
 from support.kube.canned_api import NAMESPACED, site_at, site_of
+from support.messages import assert_message
 
 LABELS = {"app.kubernetes.io/name": "ledger", "app.kubernetes.io/instance": "sluice"}
 SITE = site_at("http://127.0.0.1:9")
@@ -56,11 +58,9 @@ def judged(workload: dict[str, Any], *pods: dict[str, Any]) -> CheckResult:
 
 def test_a_workload_with_all_of_its_pods_is_well():
     found = judged(deployment(ready=1))
-    assert (found.status, found.object, found.message) == (
-        CheckStatus.OK,
-        "deployment sluice-ledger",
-        "1 of 1 ready",
-    )
+    assert (found.status, found.object) == (CheckStatus.OK, "deployment sluice-ledger")
+    assert find_numbers(found.message) == [1, 1]
+    assert_message(found.message)
 
 
 def test_a_workload_whose_last_change_nobody_has_seen_is_not_ready():
@@ -72,7 +72,8 @@ def test_a_change_that_does_not_come_to_an_end_hides_behind_no_old_pod():
         deployment(ready=1, updatedReplicas=0), pod(container(state=waiting("ErrImagePull")))
     )
     assert found.object == "pod sluice-ledger-1"
-    assert "1 of 1 ready, 0 of them as it was changed last" in found.message
+    assert find_numbers(found.message) == [1, 1, 0]
+    assert_message(found.message)
 
 
 def test_a_workload_that_is_scaled_to_nothing_is_well():
@@ -91,7 +92,7 @@ def test_an_image_that_cannot_be_had_is_named():
     message = 'Back-off pulling image "sluice-ledger:0.1.0"'
     found = judged(deployment(), pod(container(state=waiting("ImagePullBackOff", message))))
     assert (found.status, found.object) == (CheckStatus.FAILURE, "pod sluice-ledger-1")
-    assert "image sluice-ledger:0.1.0 cannot be had" in found.message
+    assert_message(found.message, "sluice-ledger:0.1.0")
     assert found.next_command == "kubectl describe pod sluice-ledger-1 --namespace sluice"
 
 
@@ -99,7 +100,7 @@ def test_a_crash_is_told_with_the_last_line_of_its_log():
     log = f"{NAMESPACED}/pods/sluice-ledger-1/log"
     with site_of({log: (200, "starting\nSLUICE_LEDGER_DATABASE: no such setting\n\n")}) as site:
         (found,) = check_workload(deployment(), [pod(CRASHED)], site)
-    assert "ended with Error (exit code 1), restarted 4 times" in found.message
+    assert_message(found.message, "Error", 1, 4)
     assert "SLUICE_LEDGER_DATABASE: no such setting" in found.message
     assert found.next_command == (
         "kubectl logs sluice-ledger-1 --container ledger --previous --tail 50 --namespace sluice"
@@ -107,7 +108,7 @@ def test_a_crash_is_told_with_the_last_line_of_its_log():
 
 
 def test_a_crash_whose_log_is_gone_is_told_all_the_same():
-    assert "exit code 1" in judged(deployment(), pod(CRASHED)).message
+    assert_message(judged(deployment(), pod(CRASHED)).message, 1)
 
 
 def test_a_pod_that_no_node_takes_is_told_with_the_scheduler_s_words():
@@ -126,12 +127,12 @@ def test_a_secret_without_the_key_is_told_in_the_kubelet_s_words():
 def test_what_prepares_a_pod_may_be_what_fails():
     failing = container(state=waiting("ErrImagePull", "not found")) | {"name": "prepare"}
     found = judged(deployment(), pod(container(), initContainerStatuses=[failing]))
-    assert "prepare: image" in found.message
+    assert_message(found.message, "prepare", "sluice-ledger:0.1.0")
 
 
 def test_a_container_that_runs_and_is_not_ready_has_a_log_to_read():
     found = judged(deployment(), pod(container(state={"running": {}}, ready=False)))
-    assert "runs and is not ready" in found.message
+    assert_message(found.message)
     assert found.next_command.startswith("kubectl logs sluice-ledger-1 --container ledger --tail")
 
 
@@ -206,7 +207,8 @@ def test_old_pods_that_still_answer_do_not_hide_a_new_one_without_its_image():
     unpulled = pod(container(state=waiting("ImagePullBackOff", "not found")))
     found = judged(deployment(ready=1, replicas=2, updatedReplicas=1), unpulled)
     assert (found.status, found.object) == (CheckStatus.FAILURE, "pod sluice-ledger-1")
-    assert "1 of 1 ready, and 1 of before its last change" in found.message
+    assert find_numbers(found.message) == [1, 1, 1]
+    assert_message(found.message)
 
 
 @pytest.mark.parametrize(

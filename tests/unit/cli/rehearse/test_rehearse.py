@@ -18,7 +18,9 @@ from sluice_cli.rehearse.statistics import Proportion, TrialStatistics
 from sluice_operator.errors import SpecError
 from sluice_operator.simulation.behaviour import Behaviour
 from sluice_operator.simulation.trial import RolloutResult, TrialOutcome
+from support.cli.printed import assert_error, assert_line
 from support.eventually import eventually
+from support.messages import assert_message
 
 SLUICE = Path(sys.executable).with_name("sluice")
 POLICY = """
@@ -37,6 +39,7 @@ spec:
   - {name: slo, metric: ErrorRate, comparison: Absolute, margin: "0.02"}
   rollback: {bake: 2m}
 """
+(EQUAL,) = parse_candidates(["equal"], Behaviour())
 WORDS = ("rehearse", "-f", "churn.yaml", "--rate", "30", "--runs", "6", "-j", "2")
 
 
@@ -66,16 +69,14 @@ def test_chances_times_and_people_come_as_json_and_as_a_page(folder):
     assert told["proofs"][0]["gate"] == "slo"
     page = (folder / "page.html").read_text()
     assert page.count("<svg") == 3
-    assert "20x errors" in page
+    assert parse_candidates(["errors=20"], Behaviour())[0].title in page
     assert not re.search(r"(src|href)=[\"']http", page)
 
 
 def test_the_table_says_what_cannot_work(folder):
     done = sluice(folder, *WORDS, "--rate", "0.2", "--candidate", "equal", "--runs", "2")
-    assert "as good as stable" in done.stdout
-    assert re.search(
-        r"Step 2 \(analysis at weight 10\) cannot work: at 0.2 requests/s", done.stdout
-    )
+    assert EQUAL.title in done.stdout
+    assert_line(done.stdout, " 2 ", " 10", " 0.2 ", mask=[r"[\d.]+ (h|min)\b"])
 
 
 def test_processes_do_not_change_what_comes_out(folder):
@@ -111,8 +112,8 @@ def test_a_rehearsal_that_is_interrupted_tells_what_there_is_and_goes_on_later(f
         running.send_signal(signal.SIGINT)
         out, err = running.communicate(timeout=120)
     assert running.returncode == 130, err
-    assert "as good as stable" in out
-    assert "interrupted" in err
+    assert EQUAL.title in out
+    assert_message(next(line for line in err.splitlines() if "/2000" not in line))
 
     before = kept.read_text().count("\n")
     again = json.loads(sluice(folder, *words, "-o", "json").stdout)
@@ -136,9 +137,10 @@ def test_a_rehearsal_that_is_killed_leaves_no_process(folder):
 
 def test_an_unknown_candidate_and_an_impossible_share_are_refused(folder):
     odd = sluice(folder, *WORDS, "--candidate", "uglier")
-    assert (odd.returncode, "--candidate uglier: say one of equal" in odd.stderr) == (1, True)
+    assert odd.returncode == 1
+    assert_error(odd.stderr, "InvalidCandidate", "--candidate uglier", "equal")
     share = sluice(folder, *WORDS, "--error-rate", "1.5")
-    assert "--error-rate 1.5: give a share between 0 and 1" in share.stderr.replace("\n", " ")
+    assert_error(share.stderr, "OutOfRange", "--error-rate 1.5")
 
 
 def test_candidates_are_worse_in_one_way_each():
@@ -151,7 +153,8 @@ def test_candidates_are_worse_in_one_way_each():
     assert slow.behaviour.slow == 5 * stable.slow
     assert wrong.behaviour.worse - wrong.behaviour.better == pytest.approx(0.02)
     assert wrong.behaviour.wrong == pytest.approx(stable.wrong + 0.02)
-    assert (far.behaviour.mean_error, far.title) == (1.5, "1.5x mean error")
+    assert far.behaviour.mean_error == 1.5
+    assert_message(far.title, 1.5)
     with pytest.raises(SpecError):
         parse_candidates(("errors=many",), stable)
 
