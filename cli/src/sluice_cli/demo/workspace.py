@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from rich.text import Text
 from sluice_kube.errors import ExternalError
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import exclusive_lock, lock_owner_pid
@@ -37,7 +38,8 @@ def reserve_folder_and_port(out: Path, port: int) -> Iterator[None]:
 def _already_running(out: Path, pid: str) -> ExternalError:
     return ExternalError(
         f"{out}: a demo is being played there (pid {pid or 'unknown'}); wait for its end, or "
-        "choose another folder with --out and another port with --port"
+        "choose another folder with --out and another port with --port",
+        code="DemoRunning",
     )
 
 
@@ -47,7 +49,8 @@ def _check_not_running(home: Home) -> None:
     if pid is not None:
         raise ExternalError(
             f"{home.root}: sluice is up there (pid {pid}), and a demo begins anew; run "
-            f"`sluice down --home {home.root}` first, or choose another folder with --out"
+            f"`sluice down --home {home.root}` first, or choose another folder with --out",
+            code="AlreadyRunning",
         )
 
 
@@ -68,7 +71,10 @@ def prepare_data(scenario: DemoScenario, folder: Path) -> None:
         ExternalError: One of them failed; the message has its last words.
     """
     for program in scenario.prepare:
-        with console.status(f"preparing data: {program}"):
+        activity = Text(f"preparing data: {program}")
+        if not console.is_terminal:
+            console.print(activity, soft_wrap=True)
+        with console.status(activity):
             ran = subprocess.run(
                 [sys.executable, program],
                 cwd=folder,
@@ -78,7 +84,9 @@ def prepare_data(scenario: DemoScenario, folder: Path) -> None:
                 errors="replace",
             )
         if ran.returncode:
-            raise ExternalError(_format_failure(folder / program, ran))
+            raise ExternalError(
+                _format_failure(folder / program, ran), code="DataPreparationFailed"
+            )
 
 
 def _format_failure(program: Path, ran: "subprocess.CompletedProcess[str]") -> str:

@@ -1,17 +1,19 @@
 """Whether each section of a project file has the right shape, whatever the others are like."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from copy import deepcopy
 from dataclasses import dataclass
 from difflib import get_close_matches
-from functools import cache
+from functools import cache, partial
 from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 from pydantic_core import ErrorDetails
+from sluice_package.errors import ContractError
 
 from sluice_components.credentials import shows_secret
+from sluice_components.errors import InvalidValueError
 from sluice_components.project.config import Project
 from sluice_components.project.example_values import format_example
 from sluice_components.project.problem import KeyPath, Problem
@@ -124,7 +126,30 @@ def _to_problems(details: list[ErrorDetails]) -> tuple[Problem, ...]:
 
 def _to_problem(detail: ErrorDetails) -> Problem:
     tag = ("method",) if detail["type"].startswith("union_tag") else ()
-    return Problem(path=(*detail["loc"], *tag), message=_format_message(detail))
+    problem = partial(Problem, path=(*detail["loc"], *tag), message=_format_message(detail))
+    kind, cause = detail["type"], detail.get("ctx", {}).get("error")
+    if kind in {"missing", "union_tag_not_found"}:
+        return problem(code="MissingField")
+    if kind in {"extra_forbidden", "invalid_key"}:
+        return problem(code="UnknownField")
+    if detail["input"] is None or kind.endswith("too_short"):
+        return problem(code="EmptyValue")
+    if isinstance(cause, InvalidValueError | ContractError):
+        return problem(code=cause.code)
+    return _classify_value(kind, problem)
+
+
+def _classify_value(kind: str, problem: Callable[..., Problem]) -> Problem:
+    """Return the problem with the code for a value that pydantic itself rejects."""
+    if kind.startswith("datetime_"):
+        return problem(code="InvalidDate")
+    if kind in {"enum", "literal_error", "union_tag_invalid"}:
+        return problem(code="InvalidChoice")
+    if kind.startswith(("greater_than", "less_than")):
+        return problem(code="OutOfRange")
+    if kind.endswith(("_type", "_parsing", "_from_float")):
+        return problem(code="InvalidType")
+    return problem(code="InvalidValue")
 
 
 def _format_message(detail: ErrorDetails) -> str:

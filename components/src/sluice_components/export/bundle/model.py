@@ -34,7 +34,8 @@ class Model:
         if digest is not None and digest != self.digest:
             raise DamagedBundleError(
                 f"{folder}: the bundle is {self.digest}, but {digest!r} was asked for; give the "
-                "digest that its export printed, or copy the bundle of that digest"
+                "digest that its export printed, or copy the bundle of that digest",
+                code="DigestMismatch",
             )
         description = json.loads(files[DESCRIPTION])
         self.package: str = description["package"]
@@ -85,7 +86,7 @@ def _load_model() -> Model:
 def _list_values(name: str, given: Any) -> list[Any]:
     if not isinstance(given, list | tuple) and getattr(given, "ndim", 0) != 1:
         text = f"data is {format_value(given)}, not a list of values"
-        raise InvalidInputError([RequestProblem(field=name, text=text)])
+        raise InvalidInputError([RequestProblem(field=name, text=text, code="InvalidType")])
     return [_to_plain(value) for value in given]
 
 
