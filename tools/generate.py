@@ -18,6 +18,7 @@ from tools.chart import target  # noqa: E402 - after the two lines above
 from tools.page import (  # noqa: E402
     command,
     deployment,
+    error_code,
     manifest,
     permission,
     pipeline,
@@ -33,6 +34,7 @@ TARGETS: Mapping[str, Callable[[], str]] = MappingProxyType(
         "docs/reference/modeldeployment.schema.json": deployment.schema,
         "docs/reference/modeldeployment.md": deployment.page,
         "docs/reference/rules.md": rule.page,
+        "docs/reference/error-codes.md": error_code.page,
         "docs/reference/cli.md": command.page,
         "docs/reference/operator-settings.md": setting.page,
         "docs/reference/status.md": deployment.records_page,

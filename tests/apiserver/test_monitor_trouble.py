@@ -8,6 +8,8 @@ from support.ledger.postgres_server import postgres
 from support.ledger.service import ServiceProcess
 from support.monitor.monitored_model import MonitoredModel
 
+pytestmark = pytest.mark.stress
+
 
 @pytest.fixture
 def service(tmp_path):

@@ -41,6 +41,7 @@ def stands(phase: str, uri: str):
     return lambda status: status.get("phase") == phase and status["stable"]["uri"] == uri
 
 
+@pytest.mark.smoke
 def test_a_good_candidate_is_promoted(stage):
     stage.serving("good")
     stage.apply("good", BETTER)
@@ -49,6 +50,7 @@ def test_a_good_candidate_is_promoted(stage):
     assert eventually(lambda: run_that_ended(stage, "good", 2))["outcome"] == "Promoted"
 
 
+@pytest.mark.smoke
 def test_a_bad_candidate_is_taken_back_with_the_reason(stage):
     stage.serving("bad")
     stage.apply("bad", BAD)

@@ -15,6 +15,8 @@ from support.eventually import eventually
 from support.kube.shared_plane import borrow_control_plane
 from support.operator.stage import BETTER, GOOD, NAMESPACE, Stage, stage_on
 
+pytestmark = pytest.mark.stress
+
 RBAC = "rbac.authorization.k8s.io"
 CLUSTER_ROLE = Kind(
     group=RBAC, version="v1", kind="ClusterRole", plural="clusterroles", namespaced=False

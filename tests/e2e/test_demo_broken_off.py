@@ -6,6 +6,8 @@ import pytest
 from support.cli.small_demo import Performance, write_small_demo
 from support.eventually import eventually
 
+pytestmark = pytest.mark.stress
+
 ENDED = "interrupted; everything that was started has ended"
 MOMENTS: dict[str, Callable[[Performance], object]] = {
     "copy": lambda demo: (demo.out / "project").exists(),

@@ -19,7 +19,7 @@ for number in itertools.count(1):
     time.sleep(1)
 """
 VICTIMS = ("etcd", "kube-apiserver", "containerd", "kubelet")
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.stress, pytest.mark.timeout(300)]
 
 
 def status() -> tuple[int, str]:

@@ -51,6 +51,7 @@ def environment(request, tmp_path_factory) -> dict[str, str]:
     return installed(folder, url if request.param == "url" else build_wheel(folder))
 
 
+@pytest.mark.smoke
 def test_the_tutorial_works_outside_of_the_checkout(environment, tmp_path) -> None:
     for name, content in FILES.findall((ROOT / "docs" / "tutorial.md").read_text()):
         if name != "sluice.yaml":

@@ -19,7 +19,7 @@ from sluice_components.registry import DIGEST_TAG, connect
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_monitor.retraining.fingerprints import take_fingerprints
 from sluice_operator.laptop.home import Home
-from sluice_pipelines.module_runner import ModuleRunner, start_module_runner
+from sluice_pipelines.module_runner import ModuleRunner
 from sluice_pipelines.progress import StepState
 from sluice_pipelines.runner import run_local
 from sluice_pipelines.settings import parse_settings
@@ -29,7 +29,7 @@ from support.local.simulated import wanted
 from support.messages import assert_message
 from support.models.mlflow_server import mlflow_server
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 PROJECT = """
 name: churn
 source: {path: days/*.csv}
@@ -105,7 +105,7 @@ def deployments(impact):
 
 
 @pytest.fixture(scope="module")
-def shop(tmp_path_factory):
+def shop(tmp_path_factory, runner):
     folder, random = tmp_path_factory.mktemp("shop"), np.random.default_rng(1)
     rows = pd.DataFrame({"tenure": random.normal(size=400), "shop": random.integers(4, size=400)})
     idle = rows["tenure"] + rows["shop"] - 1.5 + random.normal(size=400)
@@ -122,10 +122,9 @@ def shop(tmp_path_factory):
     home.objects.replace_status(
         MODEL_DEPLOYMENT, {**home.rollouts.find("pinned"), "status": status}
     )
-    with start_module_runner() as runner:
-        made = Shop(folder, runner)
-        made.train()
-        yield made
+    made = Shop(folder, runner)
+    made.train()
+    return made
 
 
 def test_an_edited_function_runs_the_steps_that_were_named(shop):

@@ -6,8 +6,6 @@ import json
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 
 import pandas as pd
@@ -15,11 +13,10 @@ import pytest
 from kfp import local
 from sluice_components.evaluation_report import Evaluation
 from sluice_components.notify.stage import WEBHOOK
-from sluice_components.registry import connect, set_champion, version_by_alias
+from sluice_components.registry import set_champion, version_by_alias
 from sluice_package.package import ModelPackage
 from sluice_pipelines.errors import PipelineFailedError
 from sluice_pipelines.kfp_output import KfpOutputParser, redirect_kfp_output
-from sluice_pipelines.module_runner import ModuleRunner, start_module_runner
 from sluice_pipelines.progress import Step, StepState
 from sluice_pipelines.runner import TrainingResult, Workspace, run_local
 from sluice_pipelines.settings import STEPS, ClusterSettings
@@ -29,50 +26,9 @@ from support.eventually import eventually
 from support.messages import assert_message, raises
 from support.servers.webhook import listener
 
+pytestmark = pytest.mark.integration
+
 NAME = "tumours"
-
-
-@dataclass(frozen=True)
-class Laptop:
-    """A project that was trained once, and where."""
-
-    base: Path
-    workspace: Path
-    first: TrainingResult
-    seen: list[tuple[Step, ...]]
-    runner: ModuleRunner
-
-    def train(self, **changes) -> tuple[TrainingResult, dict[str, StepState]]:
-        """Train the project with sections changed; the result, and how each step ended."""
-        seen: list[tuple[Step, ...]] = []
-        project = tumour_project(self.base, **changes)
-        result = run_local(
-            project,
-            base=self.base,
-            workspace=self.workspace,
-            on_progress=seen.append,
-            runner=self.runner,
-        )
-        return result, {step.name: step.state for step in seen[-1]}
-
-    @property
-    def registry(self):
-        return connect(Workspace(root=self.workspace).tracking_uri)
-
-
-@pytest.fixture(scope="module")
-def laptop(tmp_path_factory) -> Iterator[Laptop]:
-    base, workspace = tmp_path_factory.mktemp("project"), tmp_path_factory.mktemp("workspace")
-    seen: list[tuple[Step, ...]] = []
-    with start_module_runner() as runner:
-        first = run_local(
-            tumour_project(base),
-            base=base,
-            workspace=workspace,
-            on_progress=seen.append,
-            runner=runner,
-        )
-        yield Laptop(base=base, workspace=workspace, first=first, seen=seen, runner=runner)
 
 
 def test_a_version_is_registered_under_its_alias(laptop):

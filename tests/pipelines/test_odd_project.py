@@ -12,7 +12,7 @@ from sluice_components.registry import connect, folder_at
 from sluice_package.package import ModelPackage
 from sluice_pipelines.runner import TrainingResult, Workspace, run_local
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
 PLANS = ["basic", "{{$.pipeline_job_name}}", "{{workflow.name}} | 50 %"]
 COLUMNS = 1600
@@ -61,11 +61,13 @@ def odd_project(folder: Path) -> Project:
 
 
 @pytest.fixture(scope="module")
-def trained(tmp_path_factory) -> tuple[TrainingResult, Path]:
+def trained(tmp_path_factory, runner) -> tuple[TrainingResult, Path]:
     """What came of it on a laptop, and where."""
     folder = tmp_path_factory.mktemp("odd")
     write_tables(folder)
-    return run_local(odd_project(folder), base=folder, workspace=folder / "work"), folder
+    return run_local(
+        odd_project(folder), base=folder, workspace=folder / "work", runner=runner
+    ), folder
 
 
 def test_no_row_is_lost_on_the_way(trained) -> None:

@@ -4,10 +4,13 @@ import random
 from pathlib import Path
 
 import pandas as pd
+import pytest
 import yaml
 from sluice_components.personal import hide_groups, mark_personal
 from sluice_components.project.load import load_project
 from sluice_pipelines.runner import run_local
+
+pytestmark = pytest.mark.integration
 
 EMAIL, PHONE, TOWN = "planted.person@example.org", 4917612345678, "Plantedville"
 TABLES = {"raw", "clean", "train", "holdout"}
@@ -60,9 +63,11 @@ def read_all(file: Path) -> str:
     return content.decode("latin-1") + table
 
 
-def test_no_file_of_a_training_run_shows_a_personal_value(tmp_path) -> None:
+def test_no_file_of_a_training_run_shows_a_personal_value(tmp_path, runner) -> None:
     work = tmp_path / "work"
-    result = run_local(load_project(write_project(tmp_path)), base=tmp_path, workspace=work)
+    result = run_local(
+        load_project(write_project(tmp_path)), base=tmp_path, workspace=work, runner=runner
+    )
 
     texts = {file: read_all(file) for file in work.rglob("*") if file.is_file()}
     assert result.log in texts

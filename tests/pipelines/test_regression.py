@@ -15,7 +15,7 @@ from sluice_package.package import ModelPackage
 from sluice_pipelines.runner import run_local
 from support.messages import assert_message
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.smoke, pytest.mark.timeout(900)]
 SERVING = Path(__file__).parents[2] / "serving" / "src"
 
 

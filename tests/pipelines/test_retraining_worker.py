@@ -24,6 +24,8 @@ from support.kubeflow.double import kubeflow_double
 from support.messages import assert_message
 from support.monitor.retraining_world import Deployed
 
+pytestmark = pytest.mark.integration
+
 REQUEST = Request(
     name="one",
     deployment="shop/tumours",

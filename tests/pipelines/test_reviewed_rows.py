@@ -11,17 +11,16 @@ from sluice_ledger.records import Label
 from sluice_ledger.url import open_ledger, sqlite_url
 from sluice_package.package import ModelPackage
 from sluice_pipelines.manifest import compile_pipeline
-from sluice_pipelines.module_runner import start_module_runner
 from sluice_pipelines.runner import run_local
 from sluice_pipelines.verification import make_again
 from support.data.training_projects import tumour_project, tumour_rows
 from support.ledger.review_rows import enqueue, review_row
 from support.messages import assert_message
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
 
-def test_reviewed_rows_are_learned_from_and_accounted_for(tmp_path):
+def test_reviewed_rows_are_learned_from_and_accounted_for(tmp_path, runner):
     project = tumour_project(tmp_path, reviewed={})
     asked = tumour_rows().head(5).assign(radius=99.0).to_dict("records")
     (tmp_path / ".sluice").mkdir()
@@ -34,7 +33,7 @@ def test_reviewed_rows_are_learned_from_and_accounted_for(tmp_path):
         return run_local(project, base=tmp_path, workspace=tmp_path / "work", runner=runner)
 
     url = sqlite_url(tmp_path / ".sluice" / "ledger.db")
-    with closing(open_ledger(url)) as ledger, start_module_runner() as runner:
+    with closing(open_ledger(url)) as ledger:
         rows = [review_row(f"r{n}", row, deployment="tumours") for n, row in enumerate(asked)]
         enqueue(ledger, rows)
         for number, by in enumerate(("ann", "ann", "bo", "")):

@@ -3,6 +3,7 @@
 import io
 import os
 
+import pytest
 import yaml
 from rich.console import Console
 from sluice_cli.training import train_with_progress
@@ -11,11 +12,12 @@ from sluice_monitor.retraining.launcher import Request
 from sluice_monitor.retraining.training import TrainingOptions, carry_out
 from sluice_pipelines.child_processes import find_descendants
 from sluice_pipelines.manifest import compile_pipeline
-from sluice_pipelines.module_runner import start_module_runner
 from sluice_pipelines.settings import ClusterSettings
 from sluice_pipelines.train import ClusterTarget, build_arguments
 from support.data.training_projects import tumour_project, write_tumour_project
 from support.messages import assert_message
+
+pytestmark = pytest.mark.integration
 
 
 def demand(milliseconds):
@@ -41,16 +43,17 @@ def test_demands_on_serving_change_no_argument_of_the_steps_before_package(tmp_p
     assert tested._replace(project={}) == plain._replace(project={})
 
 
-def test_a_model_is_registered_if_it_keeps_the_demands_and_a_retraining_is_refused_if_not(tmp_path):
+def test_a_model_is_registered_if_it_keeps_the_demands_and_a_retraining_is_refused_if_not(
+    tmp_path, runner
+):
     shown, workspace = io.StringIO(), tmp_path / "work"
-    with start_module_runner() as runner:
-        before = find_descendants(os.getpid())
-        file = write_tumour_project(tmp_path, **demand(100_000))
-        told = train_with_progress(file, workspace, Console(file=shown), runner)
-        write_tumour_project(tmp_path, **demand(0.001))
-        options = TrainingOptions(file=file, workspace=workspace, runner=runner)
-        report = carry_out(Request(uri="models:/tumours@challenger"), options)
-        assert find_descendants(os.getpid()) <= before
+    before = find_descendants(os.getpid())
+    file = write_tumour_project(tmp_path, **demand(100_000))
+    told = train_with_progress(file, workspace, Console(file=shown), runner)
+    write_tumour_project(tmp_path, **demand(0.001))
+    options = TrainingOptions(file=file, workspace=workspace, runner=runner)
+    report = carry_out(Request(uri="models:/tumours@challenger"), options)
+    assert find_descendants(os.getpid()) <= before
 
     assert told["compilation"] in shown.getvalue()
     assert_message(told["compilation"], "ONNX", 171, mask=[r"\b(?!171\b)\d[\d,.e-]*"])

@@ -4,7 +4,6 @@ import pytest
 from sluice_components.registry import connect, folder_at
 from sluice_package.package import ModelPackage
 from sluice_pipelines.forked_steps import run_steps_in_forks
-from sluice_pipelines.module_runner import start_module_runner
 from sluice_pipelines.pod.parallel_tasks import run_alike_tasks_together
 from sluice_pipelines.progress import StepState
 from sluice_pipelines.runner import (
@@ -20,11 +19,11 @@ from support.data.training_rows import trips
 from support.messages import assert_message
 from support.models.package_making import trip_project
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 RANGES = {"C": {"low": 0.01, "high": 10.0, "log": True}, "max_iter": 321}
 
 
-def test_a_search_is_told_of_while_it_runs_in_the_report_and_in_mlflow(tmp_path):
+def test_a_search_is_told_of_while_it_runs_in_the_report_and_in_mlflow(tmp_path, runner):
     trips(600).assign(country="US").to_csv(tmp_path / "trips.csv", index=False)
     logistic = {"class": "sklearn.linear_model.LogisticRegression", "parameters": RANGES}
     poor = {"class": "sklearn.dummy.DummyClassifier"}
@@ -38,7 +37,9 @@ def test_a_search_is_told_of_while_it_runs_in_the_report_and_in_mlflow(tmp_path)
     )
     seen = []
 
-    result = run_local(project, base=tmp_path, workspace=tmp_path / "work", on_progress=seen.append)
+    result = run_local(
+        project, base=tmp_path, workspace=tmp_path / "work", on_progress=seen.append, runner=runner
+    )
 
     notes = [step.note for steps in seen for step in steps if step.note]
     assert_message(notes[-1], 3, mask=[r"\d+\.\d+"])
@@ -53,7 +54,7 @@ def test_a_search_is_told_of_while_it_runs_in_the_report_and_in_mlflow(tmp_path)
     assert len(client.search_runs([experiment], below)) == 3
 
 
-def test_the_parallel_steps_of_a_cluster_find_one_model_together(tmp_path, monkeypatch):
+def test_the_parallel_steps_of_a_cluster_find_one_model_together(tmp_path, runner, monkeypatch):
     monkeypatch.setenv("HOME", "/tmp")  # as steps in a cluster have it, so that forks will do
     monkeypatch.setenv("LOKY_MAX_CPU_COUNT", "1")
     trips(600).to_csv(tmp_path / "trips.csv", index=False)
@@ -65,16 +66,15 @@ def test_the_parallel_steps_of_a_cluster_find_one_model_together(tmp_path, monke
     )
     place, seen = Workspace(root=tmp_path / "work"), []
 
-    with start_module_runner() as runner:
-        with (
-            capture_kfp_output(pipeline, place.logs, seen.append) as parser,
-            use_local_kubeflow(place),
-            run_steps_in_forks(runner),
-            run_alike_tasks_together(pipeline, lambda: None),
-        ):
-            places = {"tracking_uri": place.tracking_uri, "artifacts": str(place.artifacts)}
-            finished = pipeline(base=str(tmp_path), **places)
-        result = build_result(finished.outputs, parser, place.reports, runner)
+    with (
+        capture_kfp_output(pipeline, place.logs, seen.append) as parser,
+        use_local_kubeflow(place),
+        run_steps_in_forks(runner),
+        run_alike_tasks_together(pipeline, lambda: None),
+    ):
+        places = {"tracking_uri": place.tracking_uri, "artifacts": str(place.artifacts)}
+        finished = pipeline(base=str(tmp_path), **places)
+    result = build_result(finished.outputs, parser, place.reports, runner)
 
     states = {step.name: step.state for step in seen[-1]}
     assert {"run-trials", "run-trials-2", "tune"} <= states.keys()

@@ -10,24 +10,24 @@ from sluice_components.registry import connect
 from sluice_package.package import ModelPackage
 from sluice_package.seal import seal
 from sluice_pipelines.errors import RecordError
-from sluice_pipelines.runner import TrainingResult, Workspace, run_local
+from sluice_pipelines.runner import TrainingResult, Workspace
 from sluice_pipelines.verification import STEPS, make_again
-from support.data.training_projects import tumour_project, tumour_rows
+from support.data.training_projects import tumour_rows
 from support.messages import assert_message, raises
 from typer.testing import CliRunner
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 MODEL = "models:/tumours/1"
 
 
 @pytest.fixture(scope="module")
-def project(tmp_path_factory):
-    return tmp_path_factory.mktemp("project")
+def project(laptop):
+    return laptop.base
 
 
 @pytest.fixture(scope="module")
-def trained(project) -> TrainingResult:
-    return run_local(tumour_project(project), base=project, workspace=project / "work")
+def trained(laptop) -> TrainingResult:
+    return laptop.first
 
 
 @pytest.fixture
@@ -59,7 +59,8 @@ def without(package: ModelPackage, folder, **fields) -> ModelPackage:
 def test_a_model_is_made_again_and_nothing_is_left(trained, project, tmp_path, monkeypatch):
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.chdir(tmp_path)
-    before = sorted(project.rglob("*"))
+    registry = connect(Workspace(root=project / "work").tracking_uri)
+    versions, before = len(registry.search_model_versions()), sorted(project.rglob("*"))
     done = verify(project)
     found = json.loads(done.stdout)
     assert (done.exit_code, found["same"], found["step"]) == (0, True, None)
@@ -67,8 +68,7 @@ def test_a_model_is_made_again_and_nothing_is_left(trained, project, tmp_path, m
     assert [line.split()[:2] for line in done.stderr.splitlines()] == [[s, "done"] for s in STEPS]
     assert sorted(project.rglob("*")) == before
     assert list(tmp_path.iterdir()) == []
-    registry = connect(Workspace(root=project / "work").tracking_uri)
-    assert len(registry.search_model_versions()) == 1
+    assert len(registry.search_model_versions()) == versions
 
 
 def test_a_changed_source_is_the_first_step_that_differs(trained, project, changed_source):

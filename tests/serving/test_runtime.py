@@ -66,6 +66,7 @@ def ask(model, body):
     return asyncio.run(model.predict(InferenceRequest.model_validate(body)))
 
 
+@pytest.mark.smoke
 def test_a_good_package_answers(tmp_path):
     model = loaded(tmp_path, loan_package(tmp_path))
     prediction, confidence = ask(model, request_of(FRAME)).outputs

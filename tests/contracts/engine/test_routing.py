@@ -16,6 +16,7 @@ def test_all_requests_go_to_stable_when_the_candidate_has_no_weight(world: Engin
     assert world.count(50) == {"loans-one": 50}
 
 
+@pytest.mark.load
 def test_requests_are_divided_by_weight(world):
     world.settle(world.both(weight=10))
     counted = world.count(600)
@@ -127,6 +128,7 @@ def test_a_revision_gets_no_traffic_before_it_is_ready_and_then_gets_it_unasked(
     assert load.failed == 0
 
 
+@pytest.mark.load
 def test_a_removed_revision_leaves_without_failing_a_request(world):
     leaver = world.another("loans-leaver")
     world.settle(DesiredTraffic(stable=world.one, candidate=leaver, previous=world.two, weight=50))
@@ -137,6 +139,7 @@ def test_a_removed_revision_leaves_without_failing_a_request(world):
     assert load.answers[-1][3] == "loans-one"
 
 
+@pytest.mark.load
 def test_the_candidate_becomes_stable_without_failing_a_request(world):
     world.settle(world.both(weight=50))
     promoted = DesiredTraffic(stable=world.two, previous=world.one)

@@ -12,6 +12,8 @@ from sluice_operator.errors import SpecError
 from support.messages import raises
 from support.prometheus.server import PrometheusServer, prometheus
 
+pytestmark = pytest.mark.load
+
 STABLE, OLD, OTHER = "churn-0000000a", "churn-0000000b", "fraud-0000000c"
 MINUTES = 26 * 60
 

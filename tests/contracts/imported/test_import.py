@@ -30,7 +30,7 @@ from support.models.foreign_models import (
 )
 from support.serving.process import Server, running
 
-pytestmark = pytest.mark.filterwarnings("ignore")  # of the libraries that save the models
+pytestmark = [pytest.mark.integration, pytest.mark.filterwarnings("ignore")]
 NO_SERVER = {"SLUICE_SERVING_PYTHON": "absent"}
 """Spares the trial in another process."""
 

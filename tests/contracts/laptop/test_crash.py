@@ -5,10 +5,13 @@ import signal
 import time
 from contextlib import suppress
 
+import pytest
 from support.cli.printed import find_line, find_numbers
 from support.eventually import eventually
 from support.local.world import WATCHED_HALF, canary, is_alive
 from support.messages import assert_message
+
+pytestmark = pytest.mark.stress
 
 STEADY = {
     "strategy": canary({"setWeight": 50}, {"pause": {}}, {"setWeight": 100}, ungated=True),

@@ -7,6 +7,8 @@ import pytest
 from support.eventually import eventually
 from support.local.world import START_SECONDS, WATCHED_HALF, laptop_in
 
+pytestmark = pytest.mark.stress
+
 
 @pytest.fixture
 def laptop(tmp_path):

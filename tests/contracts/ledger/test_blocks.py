@@ -6,11 +6,12 @@ from sluice_ledger.errors import RefusedError
 from sluice_ledger.records import Score, ScoreBins
 from support.ledger.rows import truth
 from support.ledger.world import service_world, sqlite_world
+from support.tiers import integration
 
 ODD = 'a "b", \\ 注\n😀'
 
 
-@pytest.fixture(params=[sqlite_world, service_world], ids=["sqlite", "service"])
+@pytest.fixture(params=[sqlite_world, integration(service_world)], ids=["sqlite", "service"])
 def world(request, tmp_path):
     with request.param(tmp_path) as made:
         yield made

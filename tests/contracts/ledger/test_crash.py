@@ -17,6 +17,8 @@ from support.ledger.service import ServiceProcess
 from support.ledger.world import postgres_size
 from support.messages import raises
 
+pytestmark = [pytest.mark.integration, pytest.mark.stress]
+
 STABLE, CANDIDATE = "churn-a", "churn-b"
 BATCHES = 60
 ROWS = 20

@@ -11,6 +11,7 @@ from sluice_ledger.sql_monitoring import DAY_SECONDS, EXPIRED_AT_ONCE
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.ledger.rows import answered, document_key, queued, reviewed, summarized, truth
 from support.ledger.world import Hands, new_database
+from support.tiers import integration
 
 STABLE = "churn-a"
 
@@ -34,7 +35,7 @@ def sqlite(clock: Hands, tmp_path: Path) -> Iterator[SqliteLedger]:
         yield ledger
 
 
-@pytest.fixture(params=["sqlite", "postgres"])
+@pytest.fixture(params=["sqlite", integration("postgres")])
 def store(request):
     return request.getfixturevalue(request.param)
 
@@ -80,6 +81,7 @@ def test_documents_go_after_400_days_without_a_write_or_a_summary(store, clock):
     assert list(filter(store.get_document, kept + gone)) == kept
 
 
+@pytest.mark.integration
 def test_only_labelled_review_rows_outlive_their_day_and_can_still_be_corrected(postgres, clock):
     postgres.append_predictions([answered("r")])
     postgres.append_labels([reviewed("r")])
@@ -96,6 +98,7 @@ def test_only_labelled_review_rows_outlive_their_day_and_can_still_be_corrected(
     )
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(("days", "answers"), [(0, 1), (32, 0)])
 def test_review_rows_of_an_erased_subject_go_and_never_return(postgres, clock, days, answers):
     requests = ["früh", "late", "other"]
@@ -113,6 +116,7 @@ def test_review_rows_of_an_erased_subject_go_and_never_return(postgres, clock, d
     assert postgres.read_reviews("churn", 0, labelled=True).rows == (queued("other", label="1"),)
 
 
+@pytest.mark.integration
 def test_a_review_row_that_arrives_after_the_erasure_is_not_kept(postgres):
     name_subject(postgres, "eve", "r")
     postgres.erase("eve")

@@ -13,6 +13,8 @@ from support.ledger.service import TOKENS, Address, service
 from support.ledger.world import new_database
 from support.messages import raises
 
+pytestmark = pytest.mark.integration
+
 BODY_BYTES = 200_000
 REFERENCE, STATE, POLICY = map(document_key, ("reference", "state", "review-policy"))
 CALLS: dict[str, Callable[[HttpLedger], object]] = {

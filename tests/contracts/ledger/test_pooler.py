@@ -11,6 +11,8 @@ from sluice_ledger.postgres.store import PostgresLedger
 from support.ledger.rows import answered, truth
 from support.ledger.world import new_database
 
+pytestmark = pytest.mark.integration
+
 ENCRYPTION = {80877103, 80877104}
 """Questions for TLS and for GSSAPI, which come before the start."""
 ALLOWED = {

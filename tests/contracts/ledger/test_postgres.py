@@ -16,6 +16,8 @@ from support.ledger.rows import answered, happened, truth
 from support.ledger.world import new_database, postgres_size, shared_postgres
 from support.messages import assert_message, raises
 
+pytestmark = pytest.mark.integration
+
 STABLE, CANDIDATE = "churn-a", "churn-b"
 FIRST_DAY = date(2026, 3, 1)
 

@@ -21,6 +21,8 @@ from support.ledger.service import Address, service, token_of
 from support.ledger.world import new_database
 from support.messages import assert_message, raises
 
+pytestmark = pytest.mark.integration
+
 BODY_BYTES = 200_000
 WAITING_BYTES = 1 << 20
 

@@ -18,6 +18,8 @@ from sluice_ledger.records import (
 from support.ledger.rows import answered, happened, queued, summarized, truth
 from support.ledger.world import Hands, shared_postgres
 
+pytestmark = pytest.mark.integration
+
 STABLE, CANDIDATE = "churn-a", "churn-b"
 HOUR = 3600.0
 _V1 = files("sluice_ledger.postgres") / "migrations" / "0001.sql"

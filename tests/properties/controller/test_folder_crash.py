@@ -6,6 +6,8 @@
 import pytest
 from support.local.killed import Strike, play
 
+pytestmark = pytest.mark.stress
+
 
 @pytest.mark.parametrize("good", [True, False], ids=["good", "bad"])
 @pytest.mark.parametrize("strike", Strike)

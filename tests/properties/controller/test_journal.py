@@ -17,6 +17,8 @@ from support.operator.storm import Storm, Weather
 from support.operator.story import STORIES
 from support.operator.world import CANARY, OperatorWorld
 
+pytestmark = pytest.mark.stress
+
 ROUGH = Weather(
     plan=FaultPlan(kill_at=30, kill=Strike.LATE, before=0.1, after=0.1, late=0.1),
     watch=WatchFaults(lag=3, drop=0.1, duplicate=0.2, relist=0.1, stale=10),

@@ -4,6 +4,7 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from sluice_ledger.postgres.store import PostgresLedger
@@ -82,6 +83,7 @@ def test_windows_add_up_to_one_look_at_the_end(history):
         replayed(history, lambda: SqliteLedger(path))
 
 
+@pytest.mark.integration
 @settings(max_examples=15, deadline=None)
 @given(histories())
 def test_windows_add_up_on_postgresql_as_well(history):

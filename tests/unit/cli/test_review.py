@@ -120,6 +120,7 @@ def test_an_earlier_label_is_replaced_only_on_request(ledger, review, tmp_path):
     assert read_labels(ledger) == {IDS[0]: ("1", "ann")}
 
 
+@pytest.mark.integration
 def test_a_reviewer_of_the_service_labels_a_row_that_has_left_the_queue(review, tmp_path):
     with service(shared_postgres().database(), tmp_path) as address, address.ledger() as ledger:
         fill(ledger)

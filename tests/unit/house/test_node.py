@@ -176,6 +176,7 @@ def copy(tmp_path):
     return Path(shutil.copytree(NODE, tmp_path / "node"))
 
 
+@pytest.mark.integration
 def test_a_program_is_built_anew_only_when_its_source_changes(tmp_path, copy):
     home = tmp_path / "home"
     assert "building pause" in node("build", "pause", home=home, source=copy).stderr
@@ -185,6 +186,7 @@ def test_a_program_is_built_anew_only_when_its_source_changes(tmp_path, copy):
     assert "building pause" in node("build", "pause", home=home, source=copy).stderr
 
 
+@pytest.mark.integration
 def test_a_build_that_fails_leaves_the_program_that_was_there(tmp_path, copy):
     home = tmp_path / "home"
     node("build", "pause", home=home, source=copy)

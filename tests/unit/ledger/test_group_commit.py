@@ -14,6 +14,8 @@ from support.ledger.rows import answered
 from support.ledger.world import new_database
 from support.messages import raises
 
+pytestmark = pytest.mark.integration
+
 
 class World:
     """A committer, and the lock of another writer that it waits for."""

@@ -178,6 +178,7 @@ def test_waits_double_up_to_five_seconds():
     assert waits == [0.2, 0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 5.0, 5.0]
 
 
+@pytest.mark.integration
 def test_a_record_that_no_ledger_can_keep_is_set_aside_and_the_others_arrive(tmp_path):
     url = new_database()
     spool = Spool(tmp_path)

@@ -120,6 +120,7 @@ def test_there_are_the_samples_that_the_docs_promise() -> None:
     assert sorted(FAILS) == SAMPLES
 
 
+@pytest.mark.smoke
 @pytest.mark.parametrize("sample", [name for name in SAMPLES if name != "manual-approval"])
 def test_a_good_candidate_is_promoted(sample: str) -> None:
     assert Play.of(sample, GOOD).promoted()

@@ -50,7 +50,7 @@ class Rollouts:
         if body is None:
             known = ", ".join(self.names()) or "none"
             raise SpecError(
-                f"{name}: no such deployment; there is {known}", code="UnknownDeployment"
+                f"{name}: no such deployment; there is {known}", code="DeploymentNotFound"
             )
         return body
 

@@ -38,6 +38,8 @@ from support.cli.printed import assert_code, assert_error, assert_line, find_num
 from support.eventually import eventually
 from support.messages import assert_message
 
+pytestmark = pytest.mark.integration
+
 NO_CLUSTER = ("--skip", "kubernetes")
 ONLY_BUCKETS = (*NO_CLUSTER, "--skip", "ledger", "--skip", "mlflow")
 PACKAGE = "artifacts/1/model/model.pkl"
@@ -181,6 +183,7 @@ def test_services_that_run_during_the_restore_go_on_with_all_data(source, made, 
     assert_code(refused(target, made), "LiveData")
 
 
+@pytest.mark.load
 def test_a_backup_under_load_is_of_one_moment(server, target, tmp_path):
     stop = threading.Event()
 
@@ -414,6 +417,7 @@ def test_backups_are_not_kept_in_a_bucket_that_is_copied(source):
     assert_error(done.stderr, "InvalidBackupLocation", BUCKET)
 
 
+@pytest.mark.load
 def test_an_object_of_several_parts_passes_through_little_memory(target, monkeypatch):
     variables = target.environment | store_variables("SLUICE_BACKUP", target.store)
     for name, value in variables.items():

@@ -13,6 +13,8 @@ from sluice_operator.local.free_ports import PortPool
 from support.eventually import eventually
 from support.servers.answering_server import answering
 
+pytestmark = pytest.mark.load
+
 FAST = 1000.0
 
 

@@ -55,6 +55,7 @@ def rows(source, *columns):
     return read_source("", source, columns).table.to_pydict()
 
 
+@pytest.mark.integration
 def test_a_table_keeps_the_types_of_the_database(shop, monkeypatch):
     monkeypatch.setattr(database, "ROWS", 1)  # the second row, all missing, is a piece of its own
     source = Source(path=shop, query="orders")
@@ -76,11 +77,13 @@ def test_a_table_keeps_the_types_of_the_database(shop, monkeypatch):
     assert "word" not in found.names[0]
 
 
+@pytest.mark.integration
 def test_a_select_may_hold_any_sign(shop):
     query = "select id, to_char(at, 'HH24:MI') as hour from orders where note like 'a%';"
     assert len(rows(Source(path=shop, query=query), "id")["id"]) == 1
 
 
+@pytest.mark.integration
 def test_a_changed_table_has_another_digest(shop):
     source = Source(path=shop, query="select id from orders where id > 9007199254740993")
     more = source.model_copy(update={"query": "select id from orders"})
@@ -89,6 +92,7 @@ def test_a_changed_table_has_another_digest(shop):
     assert set(content_digests("", [more]).values()) != set(first.values())
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("query", "code", "names"),
     [
@@ -104,6 +108,7 @@ def test_a_query_without_a_table_says_what_to_do(shop, query, code, names):
     refused.match(r"^postgresql://127\.0\.0\.1:\d+/ledger_\d+: ")
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("query", "names"),
     [
@@ -129,6 +134,7 @@ def test_a_text_that_sqlite_cannot_read_is_told_without_it(tmp_path):
     assert "Ann" not in refused.value.without_data
 
 
+@pytest.mark.integration
 def test_a_wrong_or_missing_password_names_the_variable(shop, monkeypatch):
     source = Source(path=shop, query="orders")
     monkeypatch.delenv("SHOP_PASSWORD_FILE")
@@ -148,6 +154,7 @@ def test_a_database_that_is_away_is_named():
         )
 
 
+@pytest.mark.integration
 def test_rows_are_limited(shop):
     query = "select * from generate_series(1, 100000) id"
     source = Source(path=shop, query=query, max_unpacked=10**5)

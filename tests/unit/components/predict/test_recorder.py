@@ -19,11 +19,12 @@ from support.ledger.service import service, token_of
 from support.messages import assert_message, raises
 from support.models.batches import HEADER, TWO_LOANS, answer, run_batch, seal_project
 from support.models.packages import LOAN_CONTRACT
+from support.tiers import integration
 
 STABLE = {"deployment": "loans", "revision": "loans-1"}
 
 
-@pytest.fixture(params=["file", "service"])
+@pytest.fixture(params=["file", integration("service")])
 def opened(request, tmp_path, monkeypatch):
     if request.param == "file":
         with closing(open_ledger(url := sqlite_url(tmp_path / "ledger.db"))) as ledger:

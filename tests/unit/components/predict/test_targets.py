@@ -17,6 +17,7 @@ from support.messages import assert_message, raises
 from support.models.batches import HEADER, TWO_LOANS, answer, build_job, run_batch
 from support.models.packages import loans
 from support.servers.object_store import object_store
+from support.tiers import integration
 
 
 @pytest.fixture(autouse=True)
@@ -30,7 +31,7 @@ def server():
         yield running
 
 
-@pytest.fixture(params=["sqlite", "postgres"])
+@pytest.fixture(params=["sqlite", integration("postgres")])
 def database(request, tmp_path):
     if request.param == "sqlite":
         return str(tmp_path / "shop.db")
@@ -83,6 +84,7 @@ def test_what_a_killed_batch_left_is_taken_over_and_a_private_target_stays_so(tm
     assert (len(pd.read_csv(written)), written.stat().st_mode & 0o777) == (2, 0o600)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("table", ["", "answers"])
 def test_of_two_batches_at_once_the_second_is_refused(tmp_path, server, table):
     job = build_job(tmp_path, write=server.database() if table else "out.csv", table=table)

@@ -21,6 +21,8 @@ from support.eventually import eventually
 from support.messages import assert_message, raises
 from support.models.package_making import trip_package, trip_project
 
+pytestmark = pytest.mark.integration
+
 RAISES, DIFFERS, IS_SLOW, HANGS = 1, 2, 3, 4
 """Hours that no training row has."""
 SOURCE = f"""

@@ -9,6 +9,8 @@ from support.kube.faults import FaultPlan, Strike
 from support.operator.storm import Replica, Storm, Weather
 from support.operator.story import DEEDS, STORIES
 
+pytestmark = pytest.mark.stress
+
 LANDINGS = range(1, 16)
 
 
@@ -65,5 +67,5 @@ def test_without_the_fence_it_would(monkeypatch):
         return body
 
     monkeypatch.setattr(Reconciler, "_fence_old_writes", unfenced)
-    found = [wrong for kill_at in traffic_writes() for wrong in wrong_weights(kill_at)]
+    found = (wrong for kill_at in traffic_writes() for wrong in wrong_weights(kill_at))
     assert any("but the record allows" in wrong for wrong in found)

@@ -20,13 +20,14 @@ from sluice_operator.types import (
 from support.ledger.rows import answered, happened, truth
 from support.ledger.world import FullLedger, LedgerWorld, postgres_world, sqlite_world
 from support.messages import assert_message
+from support.tiers import integration
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
 HOUR = timedelta(hours=1)
 MAKERS = {"sqlite": sqlite_world, "postgres": postgres_world}
 
 
-@pytest.fixture(params=MAKERS, ids=MAKERS.keys())
+@pytest.fixture(params=["sqlite", integration("postgres")])
 def world(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[LedgerWorld]:
     with MAKERS[request.param](tmp_path) as made:
         yield made

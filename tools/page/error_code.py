@@ -1,0 +1,37 @@
+"""The error codes, collected from the `code="..."` arguments in the source of each unit."""
+
+import re
+from pathlib import Path
+
+from tools.page.mark import marked_page
+
+ROOT = Path(__file__).resolve().parents[2]
+CODE = re.compile(r'\bcode(?:: str = |=)"([A-Z]\w+)"')
+PAGE = """\
+# Error codes
+
+An error's code identifies its cause and does not change between releases. The message can change,
+so match on the code in scripts. The `sluice` command prints the code in brackets after the message,
+and Python exceptions have it as the attribute `code`.
+
+An exception class that has only one cause is not listed here. Its code is the name of the class
+without `Error`: `ConflictError` has the code `Conflict`.
+
+| unit | codes |
+| --- | --- |
+{rows}
+"""
+
+
+def page() -> str:
+    """Return the page, with one row per unit."""
+    rows = (
+        f"| {source.parent.name} | {', '.join(f'`{code}`' for code in _find_codes(source))} |"
+        for source in sorted(ROOT.glob("*/src"))
+    )
+    return marked_page(PAGE.format(rows="\n".join(rows)), source="*/src/")
+
+
+def _find_codes(source: Path) -> list[str]:
+    texts = (path.read_text(encoding="utf-8") for path in source.rglob("*.py"))
+    return sorted({code for text in texts for code in CODE.findall(text)})
