@@ -8,11 +8,13 @@ CORES := $(shell getconf _NPROCESSORS_ONLN)
 PYTEST := $(RUN) pytest --slowest 15 --no-loadscope-reorder $(PYTEST_OPTIONS)
 SUBMAKE := $(MAKE) --no-print-directory
 TIMED := bash tools/timed.sh
+# builds get only the time that tests leave
+NICE := nice -n 19
 
 .DEFAULT_GOAL := help
 .PHONY: help init fmt lint type test generate verify demo bench e2e clean control-plane helm kind-up kind-down \
 	e2e-laptop node-up node-down images oracles parts production stack wheel test-serving test-fast \
-	test-integration test-servers integration-programs type-others snapshots
+	test-integration test-beside e2e-beside test-servers integration-programs type-others snapshots
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -40,7 +42,7 @@ fmt: init ## Format the code
 	$(RUN) ruff format .
 	$(RUN) ruff check --fix-only .
 
-lint: init type ## Style, types, imports
+lint: init ## Check style, imports and types
 	$(RUN) ruff format --check .
 	$(RUN) ruff check .
 	$(RUN) lint-imports
@@ -48,6 +50,7 @@ lint: init type ## Style, types, imports
 	  tools/images/build tools/images/lock tests/images/stand-ins/build helm/kind/up.sh \
 		helm/postgresql/files/prepare.sh helm/object-store/files/users.sh helm/kfp/files/databases.sh \
 		helm/sluice/files/postgresql-clients.sh
+	$(SUBMAKE) type
 
 type: init ## Check the types of the workspace, in one run of mypy
 	$(RUN) mypy $(SOURCES) tools bench/*.py
@@ -59,7 +62,11 @@ type-others: init ## Check the types of the serving runtimes and the benchmarks
 	@for bench in bench/*/; do MYPYPATH=$$bench $(RUN) mypy $$bench || exit 1; done
 
 test: ## Tier 1, needs only Python: unit, property, scenario and serving tests, lint and types
-	@$(TIMED) 'make test' $(SUBMAKE) --jobs 3 --output-sync=line test-fast test-serving lint verify
+	@$(TIMED) 'make test' $(SUBMAKE) --jobs 2 test-fast test-beside
+
+test-beside: init
+	@$(TIMED) --buffered 'lint, types and generated files' $(SUBMAKE) lint verify
+	@$(TIMED) --buffered 'serving runtimes' $(SUBMAKE) test-serving
 
 test-fast: init
 	$(PYTEST) --tier fast -n $(CORES) --maxprocesses 4
@@ -69,14 +76,14 @@ test-serving: init ## The tests of the serving runtimes, which have their own en
 	serving-v1/.venv/bin/pytest --slowest 5 $(PYTEST_OPTIONS) tests/serving_v1
 
 test-integration: ## Tier 2: the API server, Helm, PostgreSQL, Prometheus, MLflow and Envoy; needs Debian and Go
-	@$(TIMED) 'make test-integration' $(SUBMAKE) --jobs 2 --output-sync=line test-servers type-others
+	@$(TIMED) 'make test-integration' $(SUBMAKE) --jobs 2 test-servers type-others
 
 test-servers: init integration-programs
 	@# these tests wait for servers about half of the time, so there are more workers than cores
 	$(PYTEST) --tier integration -n $$((2 * $(CORES))) --maxprocesses 6
 
 integration-programs: control-plane helm ## Install the programs that the integration tests start
-	nice tools/node/node build promtool
+	$(NICE) tools/node/node build promtool
 	sh tools/postgres.sh
 	sh tools/prometheus.sh
 	sh tools/prometheus.sh alertmanager
@@ -104,35 +111,35 @@ oracles: $(UV) ## The judge beside confseq, savvi, scipy, statsmodels; needs a C
 	cd tests/oracles && ../../$(UV) sync --frozen --quiet --no-install-package confseq && ../../$(UV) sync --frozen --quiet
 	cd tests/oracles && PYTHONPATH=../../operator/src:../../kube/src .venv/bin/pytest -q -c pyproject.toml --rootdir .
 
-e2e: init node-up ## All end-to-end tests: wheel and demo as a user has them, then the stack on the node
-	@# images are built on one core, which leaves the other to the tests that need none
-	$(MAKE) --jobs 2 --output-sync --no-print-directory parts e2e-laptop
-	$(MAKE) --no-print-directory --assume-old parts --assume-old node-up stack
+e2e: ## Tier 3: wheel, demo, images and the whole stack on the node; needs Debian, Go and root
+	@$(TIMED) 'make e2e' $(SUBMAKE) --jobs 2 stack e2e-beside
+
+e2e-beside: init
+	@$(TIMED) --buffered 'wheel, closed loop and demo' $(SUBMAKE) e2e-laptop
 
 e2e-laptop: init ## The end-to-end tests that need no node
-	@# these mostly wait, for what they started and for what ends
-	$(RUN) pytest -n 3 --maxschedchunk 1 tests/e2e/test_closed_loop.py tests/e2e/test_wheel.py \
-		tests/e2e/test_demo_broken_off.py --timeout 900
-	$(RUN) pytest tests/e2e/test_demo.py --timeout 900
+	$(PYTEST) tests/e2e/test_wheel.py tests/e2e/test_demo_broken_off.py tests/e2e/test_closed_loop.py \
+		tests/e2e/test_demo.py --timeout 900
 
-stack: init node-up parts ## The images and the whole stack on the node of this machine (needs root and Debian)
-	$(RUN) pytest tests/images --timeout 900
-	$(RUN) pytest tests/e2e/test_node.py tests/e2e/test_stack.py tests/e2e/test_stack_retraining.py --timeout 900
+stack: init parts ## The images and the whole stack on the node of this machine (needs root and Debian)
+	$(PYTEST) tests/images --timeout 900
+	$(PYTEST) tests/e2e/test_node.py tests/e2e/test_stack.py tests/e2e/test_stack_retraining.py --timeout 900
 
-production: init node-up parts ## The examples of docs/production.md on the node; needs traefik and redis-server, too
-	nice tools/node/node build add-ons
+production: init parts ## The examples of docs/production.md on the node; needs traefik and redis-server, too
+	$(NICE) tools/node/node build add-ons
 	$(RUN) pytest tests/e2e/production
 
-parts: ## Programs of the node and images of the stack, which `make stack` runs
-	nice tools/node/node build all
-	nice tools/images/build
-	nice tests/images/stand-ins/build
+parts: ## Start the node, and load the images that `make stack` runs
+	$(NICE) tools/node/node build all
+	tools/node/node up
+	$(NICE) tools/images/build
+	$(NICE) tests/images/stand-ins/build
 
-control-plane: ## Build the API server that tests start, unless KUBEBUILDER_ASSETS names one
-	$(if $(KUBEBUILDER_ASSETS),,nice tools/node/node build control-plane)
+control-plane: ## Install the API server that tests start, unless KUBEBUILDER_ASSETS names one
+	$(if $(KUBEBUILDER_ASSETS),,$(NICE) tools/node/node build control-plane)
 
-helm: ## Build helm, with which tests render and install the charts
-	nice tools/node/node build helm
+helm: ## Install helm, with which tests render and install the charts
+	$(NICE) tools/node/node build helm
 
 kind-up: ## A kind cluster with Seldon Core 2 and the whole stack; needs Docker, kind, kubectl, helm
 	sh helm/kind/up.sh

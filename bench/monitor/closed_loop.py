@@ -4,6 +4,7 @@ Callers and the warehouse begin to state delays in seconds: drift, an alert at a
 retraining, shadow, canary, promotion. Then they return to minutes, while the warehouse records
 arrivals 45 minutes late: that model is worse, and must be taken back without a storm of runs. It is
 the story of tests/e2e/test_stack_retraining.py, with the same project and deployment.
+`--quick` stops after the promotion.
 """
 
 import itertools
@@ -114,13 +115,16 @@ def main() -> int:
         laptop = Laptop(stack, given.seed)
         laptop.await_status("serving", MODEL_DEPLOYMENT, "phase", "Healthy")
         laptop.await_status("watched", MODEL_MONITOR, "state", "Ok")
-        claims = play_better_model(laptop) | play_worse_model(laptop)
+        claims = play_better_model(laptop)
+        if not given.quick:
+            claims |= play_worse_model(laptop)
         laptop.run("incidents", "get", "flights-1")
         laptop.run("monitor", flights.MODEL)
         told = sorted(
             one["labels"]["incident"] for one in laptop.alerts.list_alerts(status="firing")
         )
-    claims[f"{len(told)} alerts for 2 incidents"] = told == ["flights-1", "flights-2"]
+    incidents = ["flights-1"] if given.quick else ["flights-1", "flights-2"]
+    claims[f"{len(told)} alerts for {len(incidents)} incidents"] = told == incidents
     claims[f"{laptop.failed_requests} requests failed"] = not laptop.failed_requests
     return publish("monitor-closed-loop", given, laptop.stages, claims)
 

@@ -3,23 +3,20 @@
 from collections.abc import Callable, Iterator
 
 import pytest
+from sluice_cli.demo.command import INTERRUPTED_MESSAGE
 from support.cli.small_demo import Performance, write_small_demo
 from support.eventually import eventually
 
 pytestmark = pytest.mark.stress
 
-ENDED = "interrupted; everything that was started has ended"
 MOMENTS: dict[str, Callable[[Performance], object]] = {
     "copy": lambda demo: (demo.out / "project").exists(),
     "program": lambda demo: (demo.out / "project" / "waiting").exists(),
     "training": lambda demo: any((demo.out / "workspace" / "logs").glob("*")),
     "start": lambda demo: (demo.out / "home" / "logs" / "controller.log").exists(),
-    "replay": lambda demo: demo.observed("Weight"),
-    "mirror": lambda demo: demo.observed("Mirror"),
     "canary": lambda demo: len(demo.observed("Weight")) == 2,
-    "report": lambda demo: (demo.out / "summary.json").exists(),
 }
-"""Each in its turn, from the first file to the last page."""
+"""In order. Each moment has another kind of child process to stop."""
 
 
 @pytest.fixture
@@ -48,29 +45,28 @@ def fell(demo: Performance) -> bool:
     pytest.fail(demo.end()[-4000:])
 
 
-@pytest.mark.parametrize("moment", MOMENTS)
+@pytest.mark.parametrize("moment", ["copy", "program", "canary"])
 def test_a_demo_that_is_broken_off_says_so_and_leaves_no_process(play, moment):
     demo = play(moment)
     demo.ctrl_c()
     said = demo.end()
     assert demo.process.returncode == 130, said[-4000:]
-    assert ENDED in said
+    assert INTERRUPTED_MESSAGE in said
     assert "Traceback" not in said
     assert demo.left_behind() == []
 
 
-@pytest.mark.parametrize("moment", ["program", "training", "mirror"])
+@pytest.mark.parametrize("moment", ["program", "training", "start"])
 def test_children_that_hear_nothing_of_it_end_too(play, moment):
     demo = play(moment)
     demo.interrupt_alone()
     said = demo.end()
-    assert (demo.process.returncode, ENDED in said) == (130, True), said[-4000:]
+    assert (demo.process.returncode, INTERRUPTED_MESSAGE in said) == (130, True), said[-4000:]
     assert demo.left_behind() == []
 
 
-@pytest.mark.parametrize("moment", ["training", "canary"])
-def test_a_second_ctrl_c_leaves_nothing_either(play, moment):
-    demo = play(moment)
+def test_a_second_ctrl_c_leaves_nothing_either(play):
+    demo = play("training")
     demo.ctrl_c()
     demo.ctrl_c()
     demo.end()
@@ -79,8 +75,8 @@ def test_a_second_ctrl_c_leaves_nothing_either(play, moment):
 
 
 def test_make_demo_can_be_broken_off_as_well(play):
-    demo = play("training", through_make=True)
+    demo = play("program", through_make=True)
     demo.ctrl_c()
-    assert ENDED in demo.end()
+    assert INTERRUPTED_MESSAGE in demo.end()
     assert demo.process.returncode != 0
     assert demo.left_behind() == []

@@ -1,14 +1,15 @@
-"""`pip install` of the wheel and of the repository's URL: the tutorial works in an empty folder."""
+"""`pip install` of the wheel and of the repository's URL, and the tutorial in an empty folder."""
 
 import json
 import os
 import re
 import subprocess
 from pathlib import Path
+from zipfile import ZipFile
 
 import pytest
 from support.eventually import eventually
-from support.house import ROOT
+from support.house import ROOT, version
 from support.serving.process import free_ports
 
 UV = ROOT / ".uv" / "bin" / "uv"
@@ -33,8 +34,10 @@ def installed(folder: Path, what: str) -> dict[str, str]:
     """The variables of a new environment that has nothing but this."""
     run(UV, "venv", "--quiet", folder / "env")
     python = folder / "env" / "bin" / "python"
-    run(UV, "pip", "install", "--quiet", "--compile-bytecode", "--python", python, what)
-    return {**os.environ, "PATH": f"{python.parent}:{os.environ['PATH']}"}
+    run(UV, "pip", "install", "--quiet", "--python", python, what)
+    path = f"{python.parent}:{os.environ['PATH']}"
+    # bytecode is written on first use, which takes less time than compiling every library
+    return {**os.environ, "PATH": path, "PYTHONDONTWRITEBYTECODE": ""}
 
 
 def build_wheel(folder: Path) -> str:
@@ -43,12 +46,21 @@ def build_wheel(folder: Path) -> str:
     return str(wheel)
 
 
-@pytest.fixture(params=["wheel", "url"])
-def environment(request, tmp_path_factory) -> dict[str, str]:
-    """One with what the wheel brings, and one with what the repository's URL does."""
-    folder = tmp_path_factory.mktemp(request.param)
+@pytest.fixture
+def environment(tmp_path_factory) -> dict[str, str]:
+    """One that has only the wheel and its dependencies."""
+    folder = tmp_path_factory.mktemp("wheel")
+    return installed(folder, build_wheel(folder))
+
+
+def test_the_url_of_the_repository_installs_the_same_files_as_the_wheel(tmp_path) -> None:
     url = f"sluice @ git+file://{ROOT}#subdirectory=distribution"
-    return installed(folder, url if request.param == "url" else build_wheel(folder))
+    environment = installed(tmp_path, url)
+    assert version() in run("sluice", "--version", cwd=tmp_path, env=environment)
+    (site,) = tmp_path.glob("env/lib/*/site-packages")
+    names = ZipFile(build_wheel(tmp_path)).namelist()
+    assert len(names) > 500
+    assert [name for name in names if not (site / name).exists()] == []
 
 
 @pytest.mark.smoke

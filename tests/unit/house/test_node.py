@@ -199,6 +199,35 @@ def test_a_build_that_fails_leaves_the_program_that_was_there(tmp_path, copy):
     assert program.stat() == built
 
 
+def install_with(micromamba: str, home: Path) -> subprocess.CompletedProcess[str]:
+    """Install kubectl and helm twice, with a shell function for micromamba and no compiler."""
+    script = f"""
+        micromamba() {{ {micromamba}; }}
+        build_program() {{ echo "compiled $1"; }}
+        build kubectl helm
+        build kubectl helm
+    """
+    return shell(script, home, "settings", "message", "prebuilt", "build")
+
+
+def test_micromamba_is_called_once_and_nothing_is_compiled(tmp_path):
+    install = 'echo called; mkdir -p "$5/bin"; install /bin/true "$5/bin/kubectl"'
+    done = install_with(f'{install}; cp "$5/bin/kubectl" "$5/bin/helm"', tmp_path)
+    assert (done.returncode, done.stdout, done.stderr.count("called")) == (0, "", 1), done.stderr
+    assert {path.name for path in tmp_path.glob("*/bin/[a-z]*")} == {"kubectl", "helm"}
+
+
+def test_programs_are_compiled_when_micromamba_fails(tmp_path):
+    done = install_with("return 1", tmp_path)
+    assert done.stdout.splitlines() == ["compiled kubectl", "compiled helm"] * 2
+
+
+def test_conda_forge_and_the_go_module_have_the_same_minor_version_of_kubernetes(tmp_path):
+    packages = shell('echo "${CONDA_PACKAGES[@]}"', tmp_path, "prebuilt").stdout
+    (minor,) = set(re.findall(r"(?:server|node|client)=(\d+\.\d+)\.", packages))
+    assert kubernetes_version().startswith(f"v{minor}.")
+
+
 def test_a_program_that_does_not_exist_is_refused_with_those_that_do(tmp_path):
     said = node("build", "kubectll", home=tmp_path)
     assert said.returncode == 1

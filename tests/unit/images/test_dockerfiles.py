@@ -178,8 +178,9 @@ def test_a_stand_in_has_the_release_that_other_tests_use(
 
 
 def test_prometheus_is_built_from_the_release_that_the_chart_asks_for() -> None:
-    module = ROOT / "tests" / "images" / "stand-ins" / "prometheus" / "go.mod"
-    (release,) = re.findall(r"^require .* // (v\S+)$", module.read_text(), re.MULTILINE)
+    module = ROOT / "tools" / "node" / "modules" / "services" / "go.mod"
+    (found,) = re.findall(r"/prometheus/prometheus v0\.(\d)0?(\d+)\.(\d+)", module.read_text())
+    release = f"v{'.'.join(found)}"  # the module v0.305.0 is the release 3.5.0
     values = (ROOT / "helm" / "prometheus" / "values.yaml").read_text()
     assert "  repository: prom/prometheus\n" in values
     assert f"  tag: {release}\n" in values

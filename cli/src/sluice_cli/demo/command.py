@@ -25,6 +25,7 @@ from sluice_cli.local import child_server
 from sluice_cli.output import console, err_console, print_heading, print_line
 
 REFRESH_PER_SECOND = 4
+INTERRUPTED_MESSAGE = "interrupted; everything that was started has ended"
 
 
 def run_demo(project: Path, out: Path, port: int) -> None:
@@ -38,7 +39,7 @@ def run_demo(project: Path, out: Path, port: int) -> None:
         with reserve_folder_and_port(out, port):
             summary = _run(scenario, project, out, port)
     except KeyboardInterrupt:
-        err_console.print("interrupted; everything that was started has ended")
+        err_console.print(INTERRUPTED_MESSAGE)
         raise
     if any(rollout["outcome"] != rollout["expected"] for rollout in summary["rollouts"]):
         raise ExternalError(
