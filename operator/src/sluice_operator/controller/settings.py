@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from pydantic import BaseModel, Field, ValidationError, model_validator
 
 from sluice_operator.controller.namesakes import Sharing
-from sluice_operator.errors import SpecError
+from sluice_operator.errors import InvalidValueError, SpecError
 from sluice_operator.evidence.prometheus.settings import PrometheusSettings, StringList, Url
 from sluice_operator.text import HIDDEN, hide_passwords
 
@@ -235,7 +235,7 @@ def _read(field: str, file: Path, given: Mapping[str, str]) -> str:
 def _build_error(message: str, first: Any) -> SpecError:
     """Return the error for all invalid settings, with the code of the first one."""
     cause = first.get("ctx", {}).get("error")
-    if isinstance(cause, InvalidSettingError):
+    if isinstance(cause, InvalidSettingError | InvalidValueError):
         return SpecError(message, code=cause.code)
     if first["type"] == "extra_forbidden":
         return SpecError(message, code="UnknownSetting")

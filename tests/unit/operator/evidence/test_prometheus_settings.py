@@ -10,7 +10,7 @@ from sluice_operator.errors import SpecError
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.metric_names import SELDON_V2
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
-from support.messages import assert_message
+from support.messages import assert_message, raises
 from support.prometheus.asking import ask
 
 TIME = {"status": "success", "data": {"resultType": "scalar", "result": [1.8e9, "1800000000"]}}
@@ -110,12 +110,11 @@ def test_labels_of_the_installation_are_asked_for_in_every_query(tmp_path):
     ],
 )
 def test_a_header_or_label_that_is_none_is_refused(name, value, form):
-    with pytest.raises(SpecError) as told:
+    code = {"HEADERS": "InvalidHeader", "LABELS": "InvalidLabel"}[name]
+    with raises(SpecError, code, f"SLUICE_PROMETHEUS_{name}", form):
         settings_of({f"SLUICE_PROMETHEUS_{name}": value})
-    assert_message(told.value, f"SLUICE_PROMETHEUS_{name}", form)
 
 
 def test_two_logins_are_one_too_many():
-    with pytest.raises(SpecError) as told:
+    with raises(SpecError, "ConflictingCredentials", "Prometheus"):
         settings_of({"SLUICE_PROMETHEUS_TOKEN_FILE": "/t", "SLUICE_PROMETHEUS_PASSWORD_FILE": "/p"})
-    assert_message(told.value, "Prometheus")
