@@ -133,7 +133,7 @@ def test_a_damaged_file_is_named(bundle, tmp_path, name, damage):
 
 @pytest.mark.parametrize(
     ("carrier", "code", "names"),
-    [("BB", "InvalidType", ["'BB'"]), ([], "NoRows", []), (["AA"] * 2, "LengthMismatch", [2])],
+    [("BB", "NotAList", ["'BB'"]), ([], "NoRows", []), (["AA"] * 2, "LengthMismatch", [2])],
 )
 def test_a_column_of_another_shape_is_refused(bundle, carrier, code, names):
     with raises(InvalidInputError, "InvalidInput", "carrier", *names) as refused:

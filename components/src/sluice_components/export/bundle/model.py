@@ -86,7 +86,7 @@ def _load_model() -> Model:
 def _list_values(name: str, given: Any) -> list[Any]:
     if not isinstance(given, list | tuple) and getattr(given, "ndim", 0) != 1:
         text = f"data is {format_value(given)}, not a list of values"
-        raise InvalidInputError([RequestProblem(field=name, text=text, code="InvalidType")])
+        raise InvalidInputError([RequestProblem(field=name, text=text, code="NotAList")])
     return [_to_plain(value) for value in given]
 
 
