@@ -30,7 +30,11 @@ _TYPES: Final[dict[ColumnType, TypeAdapter[Any]]] = {
 
 
 class UnfitRowError(Exception):
-    """The row cannot be learned from; the message is the reason, without any of its values."""
+    """The row cannot be learned from; the message is the reason, without any of its values.
+
+    The messages are stored identifiers: do not reword them. They are the keys of
+    `ReviewReport.left_out`, which `sluice verify` compares with a model's lineage.
+    """
 
 
 class RowParser:

@@ -42,6 +42,7 @@ def add_reviews(
         if plan.owner and set(plan.owner) <= set(known):
             leaks |= _is_held_out(part, train, holdout, plan.owner)
         parts.append(part[~leaks])
+        # Stored identifier: do not reword. `sluice verify` compares it with a model's lineage.
         left_out["in the hold-out"] += int(leaks.sum())
         lacking.update({one.name: len(parts[-1]) for one in plan.features if one.name not in names})
     whole = pd.concat(parts, ignore_index=True)

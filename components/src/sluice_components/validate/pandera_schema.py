@@ -13,6 +13,7 @@ from sluice_package.schema import Column, ColumnType, Schema
 
 from sluice_components.dataset import find_dtype
 
+# Stored identifier: do not reword. `sluice verify` compares it with a model's lineage.
 MISSING = "missing"
 """The rule that a cell breaks by holding nothing."""
 
@@ -32,6 +33,7 @@ class RuleViolation:
     @property
     def name(self) -> str:
         """Column and rule, as reports count them."""
+        # Stored identifier: do not reword. `sluice verify` compares it with a model's lineage.
         return f"{self.column}: {self.rule}"
 
 
@@ -92,6 +94,7 @@ _KINDS: Mapping[ColumnType, Callable[[Any], bool]] = {
 
 
 def _checks(column: Column) -> Iterator[pandera.Check]:
+    # Stored identifiers: do not reword. `sluice verify` compares them with a model's lineage.
     if column.minimum is not None:
         yield pandera.Check.ge(column.minimum, error=f"below {column.minimum:.15g}")
     if column.maximum is not None:

@@ -35,6 +35,7 @@ Plain = dict[str, Any]
 
 ORIGIN: Final = "found_at"
 """Column of the quarantine with the file and the line of a row: `customers.csv:57`."""
+# Stored identifier: do not reword. `sluice verify` compares it with a model's lineage.
 _WRONG_TYPE: Final = "not of type "
 
 
@@ -118,6 +119,7 @@ def parse_contract(items: list[Plain]) -> tuple[Schema, TableRules]:
 
 def reasons_per_row(rows: int, violations: Sequence[RuleViolation]) -> "pd.Series[str]":
     """For each bad row, by position, all rules that it breaks and the cells that break them."""
+    # Stored format: do not change. `sluice verify` compares the digest of the quarantine.
     texts = np.full(rows, "", dtype=object)
     for violation in violations:
         known = texts[violation.rows]

@@ -47,6 +47,7 @@ def find_contradictions(
         if len(rows):
             yield RuleViolation(
                 column=rule.column,
+                # Stored identifier in a model's lineage: do not reword.
                 rule=f"not {rule.sign} {rule.other}",
                 rows=rows,
                 cells=frame[rule.column].iloc[rows].astype("str").to_numpy(dtype=object),
@@ -75,6 +76,7 @@ def find_repeated_keys(
             texts = (_format_cells(repeated[name], hidden=name in personal) for name in names)
             yield RuleViolation(
                 column=", ".join(names),
+                # Stored identifier in a model's lineage: do not reword.
                 rule="not unique",
                 rows=repeated.index.to_numpy(dtype=np.int64),
                 cells=reduce(lambda left, right: left + ", " + right, texts).to_numpy(dtype=object),
