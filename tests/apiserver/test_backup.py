@@ -17,8 +17,10 @@ from pathlib import Path
 import pytest
 import yaml
 from sluice_cli.backup.catalog import open_backup
-from sluice_cli.backup.cluster import ClusterStore
+from sluice_cli.backup.cluster import CANNOT_CREATE, EMPTY_NAMESPACE, ClusterStore
+from sluice_cli.backup.command import CREATED, RESTORED
 from sluice_cli.backup.repository import open_repository
+from sluice_cli.backup.restored_status import DURING_BAKE, DURING_ROLLOUT
 from sluice_cli.backup.saved_objects import PAGE_SIZE
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import UnavailableError
@@ -265,15 +267,16 @@ def test_a_training_that_ran_is_interrupted_and_still_names_who_asked(story):
 @pytest.mark.parametrize(
     ("name", "outcome", "cause"),
     [
-        ("trial", "RolledBack", BACKUP_NAME),
-        ("baking", "Undone", BACKUP_NAME),
+        ("trial", "RolledBack", DURING_ROLLOUT),
+        ("baking", "Undone", DURING_BAKE),
         ("rejected", "RolledBack", "digest differs"),
     ],
+    ids=["trial", "baking", "rejected"],
 )
 def test_the_last_proven_revision_serves(story, name, outcome, cause):
     status = await_rollback(story.stage, name)
     assert [one["outcome"] for one in status["history"]] == ["Promoted", outcome]
-    assert re.search(cause, status["history"][-1]["cause"])
+    assert cause in re.sub(BACKUP_NAME, "{backup}", status["history"][-1]["cause"])
     assert (f"sluice rollout retry {name} -n {NAMESPACE}" in story.log) == (name != "rejected")
 
 
@@ -313,14 +316,15 @@ def test_a_team_is_told_of_templates_of_the_cluster_that_it_may_not_restore(stag
     stage.cluster.post(CLUSTER_GATE_TEMPLATE, template)
     options = (*ONLY_CLUSTER, "--kubeconfig", stage.plane.kubeconfig)
     made = sluice(tmp_path, "backup", "create", tmp_path, "-n", "mistyped", *options)
-    assert "mistyped" in made.stderr
+    assert EMPTY_NAMESPACE.format(name="mistyped") in " ".join(made.stderr.split())
     stage.plane.kubectl("delete", "clustergatetemplate", "shared")
     account = grant(stage, render(RESTORE, **{"operator.policy.roles": False}), "create")
     client = KubernetesClient(login(account))
     eventually(lambda: not client.allowed("create", CLUSTER_GATE_TEMPLATE, ""), every=0.2)
     options = (*ONLY_CLUSTER, "--kubeconfig", account)
     done = sluice(tmp_path, "backup", "restore", tmp_path, "latest", *options)
-    assert (done.returncode, "ClusterGateTemplate shared" in done.stderr) == (0, True)
+    note = CANNOT_CREATE.format(kind="ClusterGateTemplate", name="shared")
+    assert (done.returncode, note in done.stderr) == (0, True)
 
 
 class CutOffClient(KubernetesClient):
@@ -378,9 +382,11 @@ def test_the_containers_of_the_jobs_bring_every_part_back(stage, tmp_path):
         objects = render(**locate(source, safe.endpoint))
         made = run_job(stage, objects, "sluice-backup", tmp_path / "backup")
         (name,) = set(re.findall(BACKUP_NAME, made))
+        assert CREATED.format(name=name) in made
         lose_everything(stage)
         objects = render(RESTORE, **locate(target, safe.endpoint))
-        assert name in run_job(stage, objects, "sluice-restore", tmp_path / "restore")
+        restored = run_job(stage, objects, "sluice-restore", tmp_path / "restore")
+        assert RESTORED.format(name=name) in restored
         assert target.read_all() == source.read_all()
         assert len(target.read_rows(target.ledger)["label"]) == 100
     assert stage.get(MODEL_DEPLOYMENT, "churn")["spec"]["model"]["uri"] == GOOD

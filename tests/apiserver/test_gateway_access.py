@@ -32,6 +32,7 @@ from sluice_operator.kube.rbac import GATEWAY_SECRET
 from sluice_operator.local.free_ports import PortPool
 from sluice_operator.local.process import Process
 from support.charts.helm import alone, rendered
+from support.cli.printed import find_line, find_numbers
 from support.eventually import eventually
 from support.gateway.pod import GatewayProcess, Kubelet, read_archive
 from support.house import ROOT
@@ -187,7 +188,7 @@ def test_a_protected_model_starts_only_once_the_gateway_protects_it(world: World
         world.await_reason("churn", "AccessEnforced", "Pending")
         world.await_code(200, OPEN, url=str(world.seldon))
         assert all(name_of(one).startswith(OPEN) for one in world.api.list(SELDON_MODEL))
-    assert "2 API tokens" in world.await_reason("churn", "AccessEnforced", "Enforced")
+    assert find_numbers(world.await_reason("churn", "AccessEnforced", "Enforced")) == [2]
     eventually(lambda: world.status("churn")["phase"] == "Healthy", **WAIT)
     assert world.ask("churn", SHOP).headers["x-seldon-route"].startswith(":churn")
     assert world.ask(OPEN).status_code == 200
@@ -244,10 +245,11 @@ def test_refusals_and_fallbacks_are_counted_by_deployment(world: World) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "words"), [("keyless", "has no key keyless"), ("private", "`gateway.tokenSecrets`")]
+    ("name", "names"),
+    [("keyless", ["keyless", "`sluice token create`"]), ("private", ["`gateway.tokenSecrets`"])],
 )
-def test_tokens_that_cannot_be_read_close_the_deployment(world: World, name, words) -> None:
-    assert words in world.await_reason(name, "AccessEnforced", "Closed")
+def test_tokens_that_cannot_be_read_close_the_deployment(world: World, name, names) -> None:
+    find_line(world.await_reason(name, "AccessEnforced", "Closed"), *names)
     assert world.ask(name, SHOP).status_code == 401
 
 
@@ -258,7 +260,8 @@ def test_without_a_gateway_nothing_starts_and_the_doctor_says_what_is_open(world
     commands = SuggestedCommands(namespace=HOME, release=HOME, kubeconfig=world.plane.kubeconfig)
     found = {one.object: one for one in run_checks_with_login(commands, [Group.GATEWAY])}
     assert found["access of default/elsewhere"].status == "failure"
-    assert f"answer every caller ({OPEN})" in found["access"].message
+    assert found["access"].status == "warning"
+    find_line(found["access"].message, f"({OPEN})", "spec.access")
     assert found["seldon-mesh in sluice"].status == "warning"
     assert "access of churn" not in found
     objects = rendered(alone("seldon", "networkPolicy.enabled=true"))

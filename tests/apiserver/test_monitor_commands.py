@@ -47,9 +47,13 @@ def test_a_viewer_reads_findings_and_impact(api, namespace, log_in_as, tmp_path)
     (view,) = json.loads(run("monitor", "-o", "json").stdout)
     assert (view["state"], view["next"].split()[1:-1]) == ("Outdated", ["doctor", "--kubeconfig"])
     write_wine_project(tmp_path)
-    said = run("impact", "column", "alcohol").stdout
+    impact = json.loads(run("impact", "column", "alcohol", "-o", "json").stdout)
+    (deployment,) = impact["deployments"]
+    assert (deployment["retrains"], "CronJob train" in deployment["retraining"]) == (True, True)
+    gap = find_line("\n".join(impact["notLookedAt"]), "models", "--registry")
+    said = " ".join(run("impact", "column", "alcohol").stdout.split())
     assert "CronJob train" in said
-    find_line(said, "models", "--registry")
+    assert gap in said
 
 
 def test_only_a_releaser_acts_and_under_the_name_of_the_login(api, namespace, log_in_as):

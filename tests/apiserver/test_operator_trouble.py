@@ -8,6 +8,7 @@ from typing import Any
 import httpx
 import pytest
 import yaml
+from sluice_kube.error_response import USER_REMEDY
 from sluice_kube.resources import MODEL_DEPLOYMENT, Kind
 from sluice_operator.controller.manager import LEADING, NOT_READY
 from sluice_operator.kube.rbac import cluster_role, lease_role
@@ -117,7 +118,7 @@ def test_a_right_that_is_missing_is_named_with_verb_and_resource(stage):
     message = condition(status, "Stalled")["message"]
     assert re.search(r"cannot (create|patch) resource \"experiments\"", message)
     assert "Experiment stage/rightless" in message
-    assert "grant it to that user" in message
+    assert USER_REMEDY in message
 
 
 def test_an_operator_that_cannot_read_a_kind_does_not_lead_and_says_which(stage):

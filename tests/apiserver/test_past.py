@@ -11,6 +11,9 @@ from typing import Any
 
 import pytest
 import yaml
+from sluice_cli.history.command import ALL_EQUAL, DIFFERS
+from sluice_cli.history.explain import DIFFERENCE_LABEL
+from sluice_kube.client import UNKNOWN_OUTCOME
 from sluice_kube.resources import ROLLOUT_ACTION, ROLLOUT_RUN, name_of
 from sluice_operator.controller.journal import compress, decompress
 from support.cli import command_line
@@ -189,6 +192,7 @@ def test_an_earlier_attempt_is_told_of_when_it_is_named(told):
 def test_every_decision_of_an_operator_is_made_again(name, told):
     done = told.sluice("replay", name)
     assert (done.returncode, find_numbers(done.stdout)[-1:]) == (0, [2]), done
+    assert ALL_EQUAL in done.stdout
 
 
 def test_a_record_that_somebody_edited_is_told_by_its_first_decision(told):
@@ -198,12 +202,15 @@ def test_a_record_that_somebody_edited_is_told_by_its_first_decision(told):
     patch(told.stage, "bad-2", place, honest + 1)
     forged = told.sluice("replay", "bad")
     explained = told.sluice("explain", "bad", "--at", decision["at"])
+    as_json = told.sluice("explain", "bad", "--at", decision["at"], "-o", "json")
     patch(told.stage, "bad-2", place, honest)
     which = f"gates[{decision['gates'][gate]['name']}].candidate.bad"
     assert forged.returncode == 1
     assert decision["at"][11:26] in forged.stdout
     assert find_numbers(find_line(forged.stdout, which))[-2:] == [honest + 1, honest]
-    assert which in explained.stdout
+    find_line(explained.stdout, DIFFERENCE_LABEL, which)
+    (replayed,) = json.loads(as_json.stdout)["decisions"]
+    assert (replayed["equal"], which in replayed["difference"]) == (False, True)
     assert told.sluice("replay", "bad").returncode == 0
 
 
@@ -228,7 +235,7 @@ def patch(stage: Stage, run: str, path: str, value: int) -> None:
 def test_a_saved_record_with_one_count_changed_is_told_by_its_first_decision(told):
     run = told.record("bad")
     whole = told.sluice("replay", "bad", where=told.file(run))
-    assert whole.returncode == 0, whole
+    assert (whole.returncode, ALL_EQUAL in whole.stdout) == (0, True), whole
     lines = list(decompress(run["status"]["journal"]))
     number = next(n for n, line in enumerate(lines) if re.search(rb'"bad":[1-9]', line))
     lines[number] = re.sub(rb'"bad":[1-9]\d*', b'"bad":0', lines[number], count=1)
@@ -236,7 +243,7 @@ def test_a_saved_record_with_one_count_changed_is_told_by_its_first_decision(tol
     forged["status"]["journal"] = compress(lines)
     found = told.sluice("replay", "bad", where=told.file(forged))
     assert found.returncode == 1
-    assert find_numbers(found.stdout.splitlines()[-1])[0] == number + 1
+    assert find_numbers(find_line(found.stdout, DIFFERS))[0] == number + 1
 
 
 @pytest.mark.parametrize("verb", ["explain", "replay"])
@@ -275,7 +282,7 @@ def test_a_server_that_is_away_is_named_with_what_to_look_at(verb, told):
     assert (done.returncode, "Traceback" in done.stderr) == (1, False)
     names = (f"https://127.0.0.1:{port}", f"`kubectl get rrun --namespace {NAMESPACE}`")
     assert_code(done.stderr, "ConnectionFailed", *names)
-    assert "carried out" not in done.stderr
+    assert UNKNOWN_OUTCOME not in done.stderr
 
 
 @pytest.mark.parametrize("verb", ["explain", "replay"])

@@ -205,15 +205,15 @@ def test_an_error_of_a_step_is_told_in_its_own_words(world, fates) -> None:
 @pytest.mark.parametrize(
     ("fate", "said"),
     [
-        (image_missing, r"ImagePullBackOff: .*nowhere/none.* correct `image`"),
-        (killed_for_memory, r"killed at its memory limit of 4Gi; raise `memory_limit`"),
+        (image_missing, r"ImagePullBackOff: .*nowhere/none.*`image`"),
+        (killed_for_memory, r"4Gi.*`memory_limit`"),
     ],
 )
 def test_a_pod_that_fails_is_explained_and_taken_away(world, fates, fate, said) -> None:
     fates["train"] = fate
     with pytest.raises(PipelineFailedError, match=said) as failed:
         world.train(seed=int(uuid4()) % 2**31)
-    assert failed.value.step == "train"
+    assert (failed.value.step, failed.value.code) == ("train", "PodFailed")
     assert world.pods() == []
 
 
@@ -302,5 +302,6 @@ def test_a_source_on_this_machine_is_refused_before_any_pod_is_made(world, tmp_p
         api=connect_cluster(world.plane.kubeconfig),
         workspace=tmp_path / "workspace",
     )
-    with pytest.raises(ProjectError, match=r"tumours\.csv: the source lies on this machine"):
+    with pytest.raises(ProjectError, match=r"tumours\.csv") as refused:
         run_pods(tumour_project(tmp_path / "project"), run, folder=tmp_path)
+    assert refused.value.code == "LocalPathInCluster"

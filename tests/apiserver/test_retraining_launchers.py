@@ -15,12 +15,19 @@ import yaml
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import MODEL_DEPLOYMENT, POD, TRAINING_RUN, Kind
-from sluice_monitor.retraining.job import CRON_JOB, JOB, JobLauncher, build_cluster_retrainer
+from sluice_monitor.retraining.job import (
+    CRON_JOB,
+    JOB,
+    OUT_OF_MEMORY,
+    JobLauncher,
+    build_cluster_retrainer,
+)
 from sluice_monitor.retraining.launcher import LaunchError, Report, Request, Task
 from sluice_monitor.retraining.process import ProcessLauncher
 from sluice_operator.api.retraining import Retraining
 from sluice_operator.api.trainingrun import Fingerprints, TrainingState
 from sluice_operator.laptop.home import Home
+from support.cli.printed import find_line
 from support.eventually import eventually
 from support.house import ROOT
 from support.kube.sluice_kinds import install_kinds
@@ -162,7 +169,7 @@ def test_a_task_that_hangs_fails_at_its_timeout(site) -> None:
     if isinstance(site, Cluster):
         site.end('{"state": "Interrupted"}', job_reason="DeadlineExceeded")
     assert site.await_end().state is TrainingState.FAILED
-    assert "stopped after 1s" in site.poll().message
+    find_line(site.poll().message, "1s", "spec.retraining.timeout")
 
 
 @real_sites
@@ -189,16 +196,17 @@ def test_a_process_ends_when_its_owner_is_deleted(laptop, kind, name) -> None:
 
 
 @pytest.mark.parametrize(
-    ("part", "change", "words"),
+    ("part", "change", "code"),
     [
-        ("metadata", {"labels": {"sluice.dev/retrains": "other"}}, "not meant for this deployment"),
-        ("spec", {"suspend": False}, "starts Jobs by itself"),
+        ("metadata", {"labels": {"sluice.dev/retrains": "other"}}, "CronJobLabelMismatch"),
+        ("spec", {"suspend": False}, "CronJobNotSuspended"),
     ],
 )
-def test_a_cronjob_must_be_set_aside_for_the_deployment(cluster, part, change, words) -> None:
+def test_a_cronjob_must_be_set_aside_for_the_deployment(cluster, part, change, code) -> None:
     cluster.api.replace(CRON_JOB, cluster.cron_job | {part: cluster.cron_job[part] | change})
-    with pytest.raises(LaunchError, match=words):
+    with pytest.raises(LaunchError) as refused:
         cluster.launcher.start(cluster.task)
+    assert refused.value.code == code
 
 
 def test_a_missing_right_names_the_value_of_the_chart(cluster, control_plane) -> None:
@@ -215,7 +223,7 @@ def test_a_job_belongs_to_its_run_and_a_reason_stays_text(cluster) -> None:
     assert json.loads(value)["tags"] == [["reason", "costs $(PRICE)"]]
     assert job["metadata"]["ownerReferences"][0]["name"] == "by.hand"
     cluster.end("", reason="OOMKilled")
-    assert "ran out of memory" in cluster.poll().message
+    assert OUT_OF_MEMORY in cluster.poll().message
 
 
 @pytest.mark.parametrize(
@@ -238,7 +246,7 @@ def test_a_worker_that_is_stopped_at_the_deadline_has_failed_before_its_job_has(
     condition = {"type": "FailureTarget", "status": "True", "reason": "DeadlineExceeded"}
     job = cluster.api.get(JOB, cluster.namespace, "task")
     cluster.api.replace_status(JOB, job | {"status": {"conditions": [condition]}})
-    assert "stopped after 5m" in cluster.poll().message
+    find_line(cluster.poll().message, "5m", "spec.retraining.timeout")
 
 
 def test_jobs_and_their_pods_stay_out_of_backups(cluster) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import yaml
 from sluice_components.cluster import connect
-from sluice_components.deploy.stage import ModelVersion, build_deployment, deploy
+from sluice_components.deploy.stage import UNKNOWN_PHASE, ModelVersion, build_deployment, deploy
 from sluice_components.errors import DeployError
 from sluice_components.notify.stage import RunResult, create_event
 from sluice_components.rbac import PERMISSIONS, SERVICE_ACCOUNT, pipeline_runner_objects
@@ -109,14 +109,17 @@ def test_waiting_ends_when_the_model_is_in_charge(plane, runner, namespace) -> N
 def test_a_rollout_that_is_taken_back_fails_the_step_with_its_reason(
     plane, runner, namespace
 ) -> None:
-    with pytest.raises(DeployError, match=r"models:/tumours/2 is not in charge.*slo: harm at 4.1"):
+    with pytest.raises(DeployError, match=r"models:/tumours/2.*slo: harm at 4.1") as failed:
         waited(plane, runner, namespace, "RolledBack", "models:/tumours/1")
+    assert failed.value.code == "ModelNotPromoted"
 
 
 def test_an_operator_that_does_not_run_is_suspected_when_time_is_up(runner, namespace) -> None:
     wanted = build_deployment(MANIFEST, SECOND, namespace)
-    with pytest.raises(DeployError, match="does the operator run"):
+    with pytest.raises(DeployError) as failed:
         deploy(runner, wanted, wait_seconds=0.1)
+    assert failed.value.code == "RolloutTimeout"
+    assert UNKNOWN_PHASE in str(failed.value)
 
 
 def test_a_manifest_that_breaks_a_rule_of_admission_is_told_in_its_words(runner, namespace) -> None:
@@ -127,8 +130,9 @@ def test_a_manifest_that_breaks_a_rule_of_admission_is_told_in_its_words(runner,
 
 def test_an_account_without_the_role_is_told_which_one_to_bind(plane, namespace) -> None:
     nobody = connect(plane.kubeconfig_for_service_account(namespace, "nobody"))
-    with pytest.raises(RefusedError, match=r"bind the Role in manifests/rbac"):
+    with pytest.raises(RefusedError, match=r"manifests/rbac/pipeline-runner\.yaml") as refused:
         deploy(nobody, build_deployment(MANIFEST, SECOND, namespace), wait_seconds=0)
+    assert refused.value.code == "Forbidden"
 
 
 def test_the_end_of_a_run_is_an_event_of_the_namespace(runner, admin, namespace) -> None:

@@ -16,6 +16,7 @@ from textwrap import dedent
 
 import pytest
 import yaml
+from sluice_cli.doctor.crds import BEING_DELETED
 from sluice_cli.doctor.suggested_commands import SuggestedCommands
 from sluice_pipelines.settings import parse_settings
 from support.cli.command_terminal import Done, PlayedControllers, Terminal
@@ -319,7 +320,7 @@ def test_helm_and_the_doctor_tell_of_a_kind_that_is_being_deleted(life: Life) ->
     )
     assert warned == ["modeldeployments.sluice.dev"]
     assert "is being deleted" not in life.marks["installed after all"].said
-    assert "being deleted, and takes no new objects" in life.marks["examined while it hangs"].said
+    assert BEING_DELETED in " ".join(life.marks["examined while it hangs"].said.split())
 
 
 def test_a_release_of_the_charts_before_is_upgraded_and_keeps_its_passwords(life: Life) -> None:

@@ -18,10 +18,12 @@ from sluice_cli.doctor.suggested_commands import SuggestedCommands
 from sluice_ledger.url import sqlite_url
 from sluice_operator.local.process import Process
 from support.charts.helm import alone, named, rendered
+from support.cli.printed import find_line, find_numbers
 from support.eventually import eventually
 from support.kube.control_plane import ControlPlane
 from support.kube.shared_plane import borrow_control_plane
 from support.kube.sluice_kinds import install_kinds
+from support.messages import assert_message
 from support.prometheus.alerting import Alerting, alerting
 from support.serving.process import free_ports
 
@@ -187,7 +189,7 @@ def test_the_doctor_names_a_namespace_where_the_monitor_may_not_retrain(site, al
     site.deploy("fraud", retraining={"cronJob": "fraud"})
     found = site.examine()["retraining in shop"]
     assert found.status is CheckStatus.FAILURE
-    assert "add shop to `monitor.retraining.namespaces`" in found.message
+    find_line(found.message, "shop", "`monitor.retraining.namespaces`")
 
 
 def test_a_monitor_without_its_token_runs_and_says_that_it_is_blind(site, alerts) -> None:
@@ -198,15 +200,15 @@ def test_a_monitor_without_its_token_runs_and_says_that_it_is_blind(site, alerts
     await_number(alerts, 'sluice_monitor_deployments{state="Unknown"}', 2)
     found = site.examine()["modelmonitors"]
     assert found.status is CheckStatus.WARNING
-    assert "2 of 2 deployments not checked" in found.message
-    assert "cannot read the ledger's token" in found.message
+    assert find_numbers(found.message)[:2] == [2, 2]
+    find_line(found.message, site.folder / "token", "SLUICE_LEDGER_TOKEN_FILE")
 
 
 @pytest.mark.parametrize(
-    ("variables", "said"),
-    [({}, "SLUICE_LEDGER is not set"), ({"SLUICE_MAX_RUN": "1"}, "did you mean SLUICE_MAX_RUNS?")],
+    ("variables", "name"),
+    [({}, "SLUICE_LEDGER"), ({"SLUICE_MAX_RUN": "1"}, "SLUICE_MAX_RUNS")],
 )
-def test_a_wrong_setting_ends_the_process_with_one_line(variables, said: str) -> None:
+def test_a_wrong_setting_ends_the_process_with_one_line(variables, name: str) -> None:
     done = subprocess.run(MONITOR, env=variables, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr.count("\n")) == (2, 1)
-    assert said in done.stderr
+    assert_message(done.stderr, name)

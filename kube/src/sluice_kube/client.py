@@ -45,6 +45,7 @@ LOG = logging.getLogger(__name__)
 JSON = "application/json"
 APPLY = "application/apply-patch+yaml"
 MERGE = "application/merge-patch+json"
+UNKNOWN_OUTCOME = "it may or may not have been carried out"
 NO_OBJECT = "1"
 """No object has this resourceVersion: etcd begins with revision 1, so the first write is 2."""
 ACCESS_REVIEW = Kind(
@@ -340,7 +341,7 @@ class KubernetesClient:
             outcome = (
                 "check that it runs and can be reached from here"
                 if method == "GET"
-                else "it may or may not have been carried out"
+                else UNKNOWN_OUTCOME
             )
             raise UnavailableError(f"{request}: {away}; {outcome}", code=away.code) from away
         self._log_warnings(request, response)

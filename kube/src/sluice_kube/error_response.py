@@ -34,6 +34,7 @@ RETRY_AFTER_SECONDS = 1.0
 MAX_RETRY_AFTER_SECONDS = 300.0
 """More than that is no rest but an outage, and worth a question now and then."""
 OPERATOR_ROLE = "add it to the operator's ClusterRole"
+USER_REMEDY = "grant it to that user"
 _SERVICE_ACCOUNT = 'User "system:serviceaccount:'
 """Somebody else is a person, whom the operator's role would not help."""
 
@@ -152,7 +153,7 @@ def _forbidden(response: ErrorResponse) -> ClusterError:
     message = response.message
     if " cannot " not in message:
         return ForbiddenError(f"{response.request}: {message}", code="AdmissionDenied")
-    way_out = response.role if _SERVICE_ACCOUNT in message else "grant it to that user"
+    way_out = response.role if _SERVICE_ACCOUNT in message else USER_REMEDY
     return ForbiddenError(f"{response.request}: {message}; {way_out}", code="Forbidden")
 
 

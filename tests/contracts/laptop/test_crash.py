@@ -6,6 +6,7 @@ import time
 from contextlib import suppress
 
 import pytest
+from sluice_operator.message import get_code
 from support.cli.printed import find_line, find_numbers
 from support.eventually import eventually
 from support.local.world import WATCHED_HALF, canary, is_alive
@@ -98,7 +99,10 @@ def test_a_candidate_that_is_killed_under_traffic_goes_home(laptop):
         seen = laptop.until_phase("RolledBack")
         # whichever comes first: the proof, or the end of the patience with a dead process
         cause = seen["history"][-1]["cause"]
-        assert "errors" in cause or (candidate in cause and 10 in find_numbers(cause))
+        code = get_code(laptop.home.status("loans").history[-1].cause)
+        assert (code == "GateHarm" and "errors" in cause) or (
+            code == "NotReadyWithTraffic" and candidate in cause and 10 in find_numbers(cause)
+        )
         assert seen["observed"]["weights"] == {stable: 100}
         moment = time.monotonic()
         eventually(lambda: len(users.of(stable, sent_after=moment)) > 20)

@@ -4,6 +4,7 @@ import shutil
 
 import httpx
 import pytest
+from sluice_operator.local.supervisor import CRASH_LOOP
 from support.eventually import eventually
 from support.local.world import START_SECONDS, WATCHED_HALF, laptop_in
 
@@ -25,6 +26,7 @@ def test_a_dead_stable_is_named_and_holds_back_no_replacement(laptop):
     seen = laptop.until(lambda seen: seen["failed"])
     assert seen["phase"] == "Degraded"
     assert seen["message"].startswith(seen["stable"])
+    assert CRASH_LOOP in seen["message"]
     assert seen["failed"][seen["stable"]] in seen["message"]
     assert str(laptop.folder / "packages" / str(laptop.packages)) in seen["message"]
     assert "Degraded" in laptop.sluice("rollout", "watch", "loans")

@@ -2,7 +2,7 @@
 
 import pytest
 from sluice_operator.api.load import parse
-from support.cli.printed import ANY_CODE, assert_error
+from support.cli.printed import assert_error
 from support.local.world import ERRORS, Laptop, canary
 from support.messages import assert_message
 
@@ -88,7 +88,7 @@ def test_a_file_that_is_no_deployment_is_named(laptop, content, error):
     ids=" ".join,
 )
 def test_an_unknown_deployment_is_named_beside_those_that_exist(applied, words):
-    assert_error(refused(applied, *words), ANY_CODE, "lones", "loans")
+    assert_error(refused(applied, *words), "DeploymentNotFound", "lones", "loans")
 
 
 def test_an_unknown_attempt_cannot_be_replayed(applied):
@@ -98,7 +98,7 @@ def test_an_unknown_attempt_cannot_be_replayed(applied):
 
 def test_a_deployment_that_nobody_has_looked_at_says_what_to_run(applied):
     assert_error(refused(applied, "rollout", "get", "loans"), "NotReconciled", "`sluice up`")
-    assert_error(refused(applied, "rollout", "pause", "loans"), ANY_CODE, "pause")
+    assert_error(refused(applied, "rollout", "pause", "loans"), "NoRevision", "pause")
 
 
 def test_apply_without_an_installation_is_remembered_and_says_so(laptop):

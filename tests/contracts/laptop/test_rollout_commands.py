@@ -4,8 +4,10 @@ import json
 import time
 
 import httpx
+from sluice_cli.history.command import ALL_EQUAL, DIFFERS
 from sluice_kube.resources import ROLLOUT_RUN
 from sluice_operator.controller.journal import compress, decompress
+from sluice_operator.message import get_code
 from support.cli.printed import find_line, find_numbers
 from support.cli.terminal import Screen
 from support.eventually import eventually
@@ -163,6 +165,7 @@ def test_every_decision_of_an_attempt_can_be_replayed(laptop):
     replay = list(laptop.home.replay("loans", 1))
     said = laptop.sluice("rollout", "replay", "loans", "--attempt", "1")
     assert find_numbers(said) == [len(replay), 1]
+    assert ALL_EQUAL in said
 
     objects = laptop.home.objects
     record = next(run for run in laptop.home.rollouts.runs("loans") if run["spec"]["attempt"] == 1)
@@ -174,7 +177,7 @@ def test_every_decision_of_an_attempt_can_be_replayed(laptop):
     refused = laptop.run("rollout", "replay", "loans", "--attempt", "1")
     assert refused.code == 1
     assert "Traceback" not in refused.err
-    assert 1 <= find_numbers(refused.out)[0] <= len(replay)
+    assert 1 <= find_numbers(find_line(refused.out, DIFFERS))[0] <= len(replay)
 
 
 def journal_of(record):
@@ -189,6 +192,7 @@ def test_a_candidate_that_fails_requests_goes_home_by_itself(laptop):
         users.come_anew()  # those who came while it started stay with stable
         seen = laptop.until(lambda seen: seen["history"][-1]["revision"] == candidate)
         assert seen["phase"] == "RolledBack"
+        assert get_code(laptop.home.status("loans").history[-1].cause) == "GateHarm"
         assert "errors" in seen["history"][-1]["cause"]
         moment = time.monotonic()
         eventually(lambda: len(users.of(stable, sent_after=moment)) > 20)

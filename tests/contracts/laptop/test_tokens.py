@@ -5,6 +5,7 @@ from contextlib import suppress
 from functools import partial
 
 import httpx
+from sluice_operator.gateway.policy import NONE_ACCEPTED
 from support.cli.command_line import sluice
 from support.cli.printed import assert_code, assert_error, assert_line, find_numbers
 from support.eventually import eventually
@@ -34,6 +35,7 @@ def test_a_token_works_until_it_is_revoked_and_no_start_leaves_the_model_open(tm
         assert f"http://{HOST}:" in up.out, up.err
         assert_line(up.err, "loans", "`sluice token create`")
         laptop.until_phase("Healthy")
+        assert NONE_ACCEPTED in laptop.log()
         assert str(laptop.home.locate_tokens("sluice-tokens", "loans")) in laptop.log()
         assert_code(run("ask", "loans").stderr, "RefusedRequest", "SLUICE_TOKEN")
 

@@ -7,8 +7,6 @@ from support.messages import assert_message
 
 NUMBER = r"\b\d[\d,]*(\.\d+)?"
 """A mask for counts and estimates that differ between runs."""
-ANY_CODE = r"\w+"
-"""Accept an error with any code, and leave the code out of the snapshot."""
 
 
 def assert_code(output: str, code: str, *names: object) -> str:
@@ -24,8 +22,7 @@ def assert_code(output: str, code: str, *names: object) -> str:
 def assert_error(output: str, code: str, *names: object, mask: Sequence[str] = ()) -> None:
     """Like `assert_code`, but also compare the error with its snapshot."""
     __tracebackhide__ = True
-    error = assert_code(output, code, *names)
-    assert_message(error.rpartition(" [")[0] if code == ANY_CODE else error, mask=mask)
+    assert_message(assert_code(output, code, *names), mask=mask)
 
 
 def find_line(output: str, *names: object) -> str:

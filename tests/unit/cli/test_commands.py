@@ -9,7 +9,7 @@ from sluice_components.project.load import load_project
 from sluice_ledger.records import Prediction
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.cli.command_line import sluice
-from support.cli.printed import ANY_CODE, assert_code, assert_error, assert_line
+from support.cli.printed import assert_code, assert_error, assert_line
 from support.ledger.rows import answered
 from support.messages import assert_message
 from support.models.packages import loan_package
@@ -155,7 +155,7 @@ def test_apply_remembers_what_is_wanted_and_says_that_nothing_is_up(tmp_path):
 def test_a_deployment_that_does_not_exist_is_told(tmp_path, verb):
     refused = sluice(tmp_path, "rollout", verb, "nobody")
     assert refused.returncode == 1
-    assert_error(refused.stderr, ANY_CODE, "nobody")
+    assert_error(refused.stderr, "DeploymentNotFound", "nobody")
     assert "Traceback" not in refused.stderr
 
 

@@ -11,7 +11,7 @@ from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.kube.folder import FolderApiServer
 from sluice_operator.laptop.home import Home
 from support.cli.command_line import sluice
-from support.cli.printed import ANY_CODE, assert_error, assert_line
+from support.cli.printed import assert_error, assert_line
 from support.monitor.objects import hours_ago, write_incident
 
 
@@ -75,7 +75,7 @@ def test_a_repeated_ack_counts_once_unless_the_incident_was_opened_again(home):
         (["note", "churn-1"], "MissingOption", ["-m"]),
         (["note", "churn-1", "-m", "x" * 1025], "MessageTooLong", ["1,024"]),
         (["--home", "other", "close", "churn-1"], None, ["`close`"]),
-        (["--deployment", "chrun"], ANY_CODE, ["chrun"]),
+        (["--deployment", "chrun"], "DeploymentNotFound", ["chrun"]),
     ],
 )
 def test_what_cannot_be_done_is_refused(home, words, code, names):

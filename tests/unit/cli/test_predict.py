@@ -16,7 +16,6 @@ from sluice_pipelines.pod.handler import StepConfigs
 from sluice_pipelines.pod.spec import RunConfig, StepAttempt, build_pod
 from support.cli.command_line import sluice
 from support.cli.printed import (
-    ANY_CODE,
     NUMBER,
     assert_code,
     assert_error,
@@ -165,7 +164,7 @@ def test_kubeflow_runs_a_batch_and_keeps_one_schedule_for_each_target(run, tmp_p
         ("model in.csv -o json", 1, "UnsupportedOutput", ["--json"]),
         ("model in.csv -o postgresql://ann:sesame@db/shop --table a", 1, "InlineCredentials", []),
         ("model absent.csv -o out.csv", 1, "FileNotFound", ["absent.csv"]),
-        ("laons in.csv -o out.csv", 1, ANY_CODE, ["laons"]),
+        ("laons in.csv -o out.csv", 1, "DeploymentNotFound", ["laons"]),
         ("models:/loans in.csv -o out.csv", 1, "InvalidModelUri", []),
         ("models:/loans/1 in.csv -o out.csv", 1, "EmptyWorkspace", []),
         ("loans s3://raw/in.csv -o /tmp/out.csv --compile p.yaml", 1, "LocalPathInCluster", []),

@@ -10,7 +10,7 @@ from sluice_monitor.retraining.retrainer import Retrainer
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
 from support.cli.command_line import sluice
-from support.cli.printed import ANY_CODE, assert_error, assert_line, find_line
+from support.cli.printed import assert_error, assert_line, find_line
 from support.eventually import eventually
 from support.messages import assert_message
 from support.monitor.retraining_world import Deployed, ScriptedLauncher
@@ -65,7 +65,7 @@ def test_waiting_ends_with_the_verdict(home, deployed, tmp_path, outcome, code) 
 @pytest.mark.parametrize(
     ("words", "error"),
     [
-        (["chrun"], (ANY_CODE, "chrun", "churn")),
+        (["chrun"], ("DeploymentNotFound", "chrun", "churn")),
         (["plain"], ("RetrainingNotConfigured", "`retraining: {project: sluice.yaml}`")),
         (["churn", "--wait", "--timeout", "soon"], (None, "--timeout", "'soon'")),
         (["churn", "-m", "x" * 2000], (None, "--reason", 1024)),

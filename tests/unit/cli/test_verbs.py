@@ -14,7 +14,7 @@ from sluice_operator.types import ActionVerb
 from support.cli.command_line import sluice
 from support.cli.printed import assert_line
 from support.local.simulated import NAME, SimulatedLaptop, revision_name
-from support.messages import assert_message
+from support.messages import assert_message, raises
 
 
 @pytest.fixture
@@ -68,14 +68,14 @@ def test_damaged_objects_of_others_stop_no_completion_verb_or_replay(laptop, cap
     caplog.clear()
     assert NAME in complete_names(Target(home=home.root), "")
     assert not caplog.records
-    with pytest.raises(SpecError) as raised:
+    with raises(SpecError, "DeploymentNotFound", "misspelt", NAME):
         home.rollouts.find("misspelt")
-    assert_message(raised.value, "misspelt", NAME)
     assert ask(laptop, ActionVerb.ABORT, "2") == CARRIED_OUT
     assert list(home.replay(NAME, 1))
 
 
 def test_a_record_with_a_damaged_page_is_not_replayed_in_part(laptop):
     (laptop.home.objects.root / "rolloutruns/default" / f"{NAME}-1-page-1.json").write_text("{")
-    with pytest.raises(DamagedError, match="page-1"):
+    with pytest.raises(DamagedError, match="page-1") as raised:
         laptop.home.replay(NAME, 1)
+    assert raised.value.code == "CorruptFile"

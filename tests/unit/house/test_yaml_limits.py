@@ -7,12 +7,13 @@ from sluice_components.errors import ProjectError
 from sluice_components.project.load import load_project
 from sluice_operator.api.load import load_documents
 from sluice_operator.errors import SpecError
+from sluice_package.yaml_loader import YamlLimitError
 from sluice_pipelines.settings import ClusterSettings, Deployment, load_settings, read_manifest
 
 TEXTS = {
-    "within itself": "metadata: &m {labels: *m}\n",
-    "levels deep": f"steps: {'[' * 3000}\n",
-    "values": "a0: &a0 {x: 1}\n"
+    "RecursiveYamlAlias": "metadata: &m {labels: *m}\n",
+    "YamlTooDeep": f"steps: {'[' * 3000}\n",
+    "TooManyYamlValues": "a0: &a0 {x: 1}\n"
     + "".join(f"a{n}: &a{n} [{f'*a{n - 1}, ' * 30}]\n" for n in range(1, 9)),
 }
 
@@ -21,18 +22,20 @@ def manifest_of(path):
     return read_manifest(ClusterSettings(deploy=Deployment(manifest=path.name)), path.parent)
 
 
-@pytest.mark.parametrize("words", TEXTS)
+@pytest.mark.parametrize("code", TEXTS)
 @pytest.mark.parametrize(
     "reader",
     [load_project, load_settings, manifest_of, load_documents, DemoScenario.load, _read_runs],
 )
-def test_a_file_that_swells_is_refused_with_its_line(reader, words, tmp_path) -> None:
+def test_a_file_that_swells_is_refused_with_its_line(reader, code, tmp_path) -> None:
     file = tmp_path / "given.yaml"
-    file.write_text(TEXTS[words])
-    if reader is _read_runs and words == "values":
-        file.write_text(TEXTS[words] + "z: [*a8, *a8, *a8]\n")
-    with pytest.raises(
-        (ProjectError, SpecError), match=rf"given\.yaml: .*line \d+: .*{words}"
-    ) as no:
+    file.write_text(TEXTS[code])
+    if reader is _read_runs and code == "TooManyYamlValues":
+        file.write_text(TEXTS[code] + "z: [*a8, *a8, *a8]\n")
+    with pytest.raises((ProjectError, SpecError), match=r"given\.yaml: .*line \d+") as no:
         reader(file)
+    cause = no.value
+    while not isinstance(cause, YamlLimitError):
+        cause = cause.__cause__ or cause.__context__
+    assert cause.code == code
     assert "\n" not in str(no.value)

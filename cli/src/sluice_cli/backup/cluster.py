@@ -42,6 +42,11 @@ RESTORED_ANNOTATION: Final = "sluice.dev/restored-from"
 """Names the backup; by it a second run knows the deployments of the first."""
 REQUESTER_ANNOTATION: Final = "sluice.dev/requested-by"
 """Who asked for a TrainingRun; the admission policy lets `spec.by` name its creator only."""
+EMPTY_NAMESPACE: Final = "The namespace {name} has nothing of Sluice, or does not exist"
+CANNOT_CREATE: Final = (
+    "{kind} {name} is missing, and this account may not create it;"
+    " have the platform's team apply it"
+)
 _DRY_RUN: Final = {"dryRun": "All", "fieldValidation": "Strict"}
 
 
@@ -64,7 +69,7 @@ class ClusterStore:
                 counts[body["kind"]] += 1
                 empty.discard(namespace_of(body))
         for name in sorted(empty):
-            self._warn(f"The namespace {name} has nothing of Sluice, or does not exist")
+            self._warn(EMPTY_NAMESPACE.format(name=name))
         return Contents(counts=counts)
 
     def check(self, backup: Backup, file: File) -> None:
@@ -160,10 +165,7 @@ class ClusterStore:
         """A template or a Secret that is there may be newer, and stays."""
         present = self._get(saved)
         if present is None and self._is_platforms(saved):
-            notes.append(
-                f"{saved['kind']} {format_name(saved)} is missing, and this account may not create"
-                " it; have the platform's team apply it"
-            )
+            notes.append(CANNOT_CREATE.format(kind=saved["kind"], name=format_name(saved)))
             return False
         if present is None:
             self._cluster.post(KINDS[saved["kind"]], self._build_object(saved, backup))

@@ -29,6 +29,9 @@ from sluice_cli.backup.streams import format_size
 from sluice_cli.commands.options import Output
 from sluice_cli.output import console, err_console, print_json, print_line, print_warning
 
+CREATED = "Backup {name} is complete"
+RESTORED = "Backup {name} is restored"
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Installation:
@@ -84,7 +87,9 @@ def create(location: str, installation: Installation, keep: int | None, output: 
         print_json(_describe(manifest) | {"deleted": deleted})
         return
     seconds = (manifest.finished_at - manifest.started_at).total_seconds()
-    print_line(f"Backup {manifest.name} is complete: {format_size(manifest.size)}, {seconds:.0f} s")
+    print_line(
+        f"{CREATED.format(name=manifest.name)}: {format_size(manifest.size)}, {seconds:.0f} s"
+    )
     for name in deleted:
         print_line(f"Backup {name} is deleted")
 
@@ -152,7 +157,7 @@ def restore(location: str, name: str, installation: Installation, output: Output
         print_line(f"{file_name}: {result.summary}")
         for note in result.notes:
             print_warning(note)
-    print_line(f"Backup {backup.name} is restored")
+    print_line(RESTORED.format(name=backup.name))
 
 
 def _check_stores(repository: Repository, stores: Sequence[Store]) -> None:

@@ -11,6 +11,8 @@ from sluice_kube.interface import Plain
 from sluice_operator.api.trainingrun import TrainingState
 from sluice_operator.rollout.status import TRIAL_PHASES, Outcome, Phase
 
+DURING_ROLLOUT: Final = "Restored from backup {backup}, which was made during this rollout"
+DURING_BAKE: Final = "Restored from backup {backup}, which was made during the bake"
 _MEMORY: Final = (
     *("phase", "since", "message", "decided", "attempt", "stable", "candidate", "previous"),
     *("standby", "step", "retreat", "goingBack", "rejected", "history", "registry"),
@@ -29,12 +31,12 @@ def build_deployment_status(saved: Mapping[str, Any], backup: str, now: str) -> 
     if phase in TRIAL_PHASES and saved.get("goingBack"):  # an Undo needs no evidence
         return status | {"phase": Phase.PREPARING.value, "since": now}
     if phase in TRIAL_PHASES:
-        cause = f"Restored from backup {backup}, which was made during this rollout"
+        cause = DURING_ROLLOUT.format(backup=backup)
         return _roll_back(status, Outcome.ROLLED_BACK, cause, now)
     if phase == Phase.BAKING:
         status["stable"], status["candidate"] = status.pop("previous"), status["stable"]
         status["history"] = status.get("history", [])[:-1]
-        cause = f"Restored from backup {backup}, which was made during the bake"
+        cause = DURING_BAKE.format(backup=backup)
         return _roll_back(status, Outcome.UNDONE, cause, now)
     return status
 

@@ -27,6 +27,7 @@ DESCRIPTIONS = re.compile(rf"(?<!\.properties)\.description$|^{VERSION}\.additio
 MAX_SHOWN = 60
 """Characters of a value that differs."""
 Found = Plain | Unknown | None
+BEING_DELETED = 'being deleted, and takes no new objects: "If deleting hangs" in docs/install.md'
 
 
 def check(installation: Installation) -> Iterator[CheckResult]:
@@ -86,7 +87,7 @@ def update_command(seen: Plain, installation: Installation) -> str:
 def not_served_reason(seen: Plain) -> str:
     """Why a definition that is there is of no use; empty if it is."""
     if seen["metadata"].get("deletionTimestamp"):
-        return 'being deleted, and takes no new objects: "If deleting hangs" in docs/install.md'
+        return BEING_DELETED
     states = {c["type"]: c for c in seen.get("status", {}).get("conditions") or ()}
     for name in ("NamesAccepted", "Established"):
         state = states.get(name, {})

@@ -11,6 +11,9 @@ from sluice_cli.history.explain import decisions_to_dict, print_decisions, selec
 from sluice_cli.history.source import ReplayedAttempt, load_attempt
 from sluice_cli.output import console, print_json, print_line
 
+ALL_EQUAL = "all equal"
+DIFFERS = "differs"
+
 
 def replay_attempt(target: Target, name: str, attempt: int, file: Path | None) -> None:
     """Decide everything again; ends the command with 1 at the first decision that differs."""
@@ -19,9 +22,9 @@ def replay_attempt(target: Target, name: str, attempt: int, file: Path | None) -
         print_line(f"[yellow]{escape(note)}[/]")
     for number in record.mismatched:
         moment, how = record.replay[number - 1].seen.now, record.difference(number)
-        print_line(f"[red]decision {number} at {moment} differs: {escape(how)}[/]")
+        print_line(f"[red]decision {number} at {moment} {DIFFERS}: {escape(how)}[/]")
         raise typer.Exit(1)
-    print_line(f"{len(record.replay)} decisions of attempt {record.attempt}: all equal")
+    print_line(f"{len(record.replay)} decisions of attempt {record.attempt}: {ALL_EQUAL}")
 
 
 def explain_attempt(  # noqa: PLR0913 - as many as the command has options

@@ -24,6 +24,8 @@ from sluice_operator.types import GateQuery, KpiSums, Pairs, Verdict, Window
 from sluice_cli.history.counterfactual import changed_anything, find_counterfactuals
 from sluice_cli.history.source import ReplayedAttempt
 
+DIFFERENCE_LABEL = "DIFFERS from what was recorded"
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NumberedDecision:
@@ -254,7 +256,7 @@ def _format_decision(record: ReplayedAttempt, decision: NumberedDecision) -> Ite
     for change in changes:
         yield f"  otherwise: {change}"
     if difference := record.difference(decision.number):
-        yield f"  DIFFERS from what was recorded: {difference}"
+        yield f"  {DIFFERENCE_LABEL}: {difference}"
 
 
 def format_evidence(evidence: Evidence, alpha: float, alpha_safe: float) -> str:

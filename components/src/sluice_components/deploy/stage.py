@@ -21,6 +21,7 @@ SETTLED: Final = frozenset({"Healthy", "RolledBack", "Failed"})
 _POLL_SECONDS: Final = 2.0
 _OF_A_COPY: Final = frozenset({"managedFields", "resourceVersion", "uid"})
 """Metadata by which `kubectl get` binds a manifest to the copy that it has read."""
+UNKNOWN_PHASE = "unknown: does the operator run?"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -124,7 +125,7 @@ def _describe_status(seen: Object | None) -> str:
         return "the object was not seen; `kubectl get modeldeployments` shows what is there"
     status = seen.get("status", {})
     return (
-        f"phase {status.get('phase') or 'unknown: does the operator run?'}, "
+        f"phase {status.get('phase') or UNKNOWN_PHASE}, "
         f"{status.get('message') or 'no message'}; `sluice rollout get` and `kubectl describe` "
         "tell more"
     )

@@ -41,6 +41,7 @@ JOB: Final = Kind(group="batch", version="v1", kind="Job", plural="jobs")
 CRON_JOB: Final = Kind(group="batch", version="v1", kind="CronJob", plural="cronjobs")
 RETRAINS_LABEL: Final = "sluice.dev/retrains"
 CHECK_TTL_SECONDS: Final = 600
+OUT_OF_MEMORY: Final = "its Pod ran out of memory; raise the limit in the CronJob"
 _NO_BACKUP: Final = {"velero.io/exclude-from-backup": "true"}
 """A Job that has failed or is running would train again when restored, outside of all bounds."""
 
@@ -183,8 +184,7 @@ def _report_end(job: Object, terminated: Object, *, is_late: bool) -> Report:
     if report:
         return report
     if terminated.get("reason") == "OOMKilled":
-        message = "its Pod ran out of memory; raise the limit in the CronJob"
-        return Report(state=TrainingState.FAILED, message=message)
+        return Report(state=TrainingState.FAILED, message=OUT_OF_MEMORY)
     how = f"exit code {terminated['exitCode']}" if terminated else "its Pod is gone"
     return Report(
         state=TrainingState.INTERRUPTED,

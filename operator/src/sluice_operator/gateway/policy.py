@@ -18,6 +18,7 @@ from sluice_operator.rollout.conditions import Condition
 ACCESS_ENFORCED = "AccessEnforced"
 ReadTokens = Callable[[str, str], bytes]
 """The token file under a Secret's name and key; raises a `SluiceError` that says why not."""
+NONE_ACCEPTED = "No API token is accepted"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -122,7 +123,7 @@ def _load_tokens(read: ReadTokens, secret: str, key: str) -> tuple[tuple[TokenRe
     try:
         tokens, problem = parse_tokens(read(secret, key))
     except SluiceError as unreadable:
-        return (), f"No API token is accepted: {unreadable}"
+        return (), f"{NONE_ACCEPTED}: {unreadable}"
     if not tokens and not problem:
         problem = "it lists no token; add one with `sluice token create`"
     return tokens, problem and f"Token file {secret}/{key}: {problem}"

@@ -30,6 +30,7 @@ MISSES_STARVED = 15
 It is slow and does not hang: another start would cost more time than it has."""
 MAX_CRASHES = 3
 """Endings in a row, none of them after being ready, that make a crash loop."""
+CRASH_LOOP = "crash loop"
 FIRST_BACKOFF_SECONDS = 0.25
 MAX_BACKOFF_SECONDS = 10.0
 GRACE_SECONDS = 10.0
@@ -115,7 +116,7 @@ class ProgramState:
         """
         crashes = self.crashes + 1
         hopeless = crashes >= MAX_CRASHES and not self.was_ready
-        loop = f"crash loop, {crashes} starts failed; the last {why}" if hopeless else ""
+        loop = f"{CRASH_LOOP}, {crashes} starts failed; the last {why}" if hopeless else ""
         return replace(
             self,
             ready=False,

@@ -15,7 +15,7 @@ from sluice_operator.laptop.home import (
 from sluice_operator.rollout.status import Phase, Status
 from sluice_operator.types import ActionVerb
 from support.local.simulated import NAME, SimulatedLaptop, wanted
-from support.messages import assert_message, raises
+from support.messages import raises
 
 
 @pytest.fixture
@@ -45,15 +45,13 @@ def test_an_unknown_deployment_is_named_beside_those_that_exist(home):
     home.apply(wanted("v1"))
     home.apply(wanted("v1", name="fraud"))
     for ask in (home.wanted, home.status, home.delete):
-        with pytest.raises(SpecError) as told:
+        with raises(SpecError, "DeploymentNotFound", "churm", "churn, fraud"):
             ask("churm")
-        assert_message(told.value, "churm", "churn, fraud")
 
 
 def test_without_any_deployment_the_message_says_none(home):
-    with pytest.raises(SpecError) as told:
+    with raises(SpecError, "DeploymentNotFound", NAME):
         home.wanted(NAME)
-    assert_message(told.value, NAME)
 
 
 @pytest.mark.parametrize("damage", [b"", b"{", b"null", b"[]", b'{"spec": {}}', b"\xff\xfe\x00"])
@@ -77,9 +75,8 @@ def test_a_damaged_deployment_can_be_deleted(home):
 def test_a_status_that_nobody_can_read_is_an_error(serving):
     body = json.loads(file_of(serving).read_text())
     file_of(serving).write_text(json.dumps(body | {"status": {"phase": "Nice"}}))
-    with pytest.raises(StatusFormatError) as told:
+    with raises(StatusFormatError, "DamagedStatus", NAME, mask=[r"(?s)\(.*\)"]):
         serving.status(NAME)
-    assert_message(told.value, NAME, mask=[r"(?s)\(.*\)"])
 
 
 def test_a_new_deployment_remembers_nothing(home):
@@ -130,9 +127,8 @@ def test_a_request_says_for_what_of_whom_and_why(home):
 def test_a_request_is_about_what_is_there(serving):
     assert serving.rollouts.revision_for(NAME, ActionVerb.UNDO) == serving.status(NAME).stable.name
     serving.apply(wanted("v1", name="fraud"))
-    with pytest.raises(SpecError) as told:
+    with raises(SpecError, "NoRevision", "fraud", "pause"):
         serving.rollouts.revision_for("fraud", ActionVerb.PAUSE)
-    assert_message(told.value, "fraud", "pause")
 
 
 def test_requests_come_in_the_order_in_which_they_were_made(home):
