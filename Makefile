@@ -1,9 +1,10 @@
 # Everything that people and CI run. `make help` lists it.
 export PYTHONSAFEPATH := 1
+# lets pytest cache its rewritten modules, which every worker would otherwise compile again
+unexport PYTHONDONTWRITEBYTECODE
 UV := .uv/bin/uv
 RUN := $(UV) run --frozen --no-sync
 SOURCES := package/src ledger/src kube/src operator/src components/src pipelines/src monitor/src cli/src
-
 CORES := $(shell getconf _NPROCESSORS_ONLN)
 PYTEST := $(RUN) pytest --slowest 15 --no-loadscope-reorder $(PYTEST_OPTIONS)
 SUBMAKE := $(MAKE) --no-print-directory
@@ -12,12 +13,13 @@ TIMED := bash tools/timed.sh
 NICE := nice -n 19
 
 .DEFAULT_GOAL := help
-.PHONY: help init fmt lint type test generate verify demo bench e2e clean control-plane helm kind-up kind-down \
-	e2e-laptop node-up node-down images oracles parts production stack wheel test-serving test-fast \
-	test-integration test-beside e2e-beside test-servers integration-programs type-others snapshots
+.PHONY: help init fmt lint type type-others generate verify snapshots demo bench wheel oracles clean \
+	test test-fast test-beside test-serving test-integration test-servers test-servers-beside \
+	e2e e2e-laptop e2e-beside stack production integration-programs control-plane helm parts images \
+	kind-up kind-down node-up node-down
 
 help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  %-21s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 init: .venv/.synced serving/.venv/.synced serving-v1/.venv/.synced ## Install everything, from the lock files
 
@@ -66,17 +68,20 @@ test: ## Tier 1, needs only Python: unit, property, scenario and serving tests, 
 
 test-beside: init
 	@$(TIMED) --buffered 'lint, types and generated files' $(SUBMAKE) lint verify
-	@$(TIMED) --buffered 'serving runtimes' $(SUBMAKE) test-serving
+	@$(TIMED) --buffered 'serving runtimes' $(SUBMAKE) test-serving TIER=fast
 
 test-fast: init
 	$(PYTEST) --tier fast -n $(CORES) --maxprocesses 4
 
-test-serving: init ## The tests of the serving runtimes, which have their own environments
-	serving/.venv/bin/pytest --slowest 5 $(PYTEST_OPTIONS) tests/serving
-	serving-v1/.venv/bin/pytest --slowest 5 $(PYTEST_OPTIONS) tests/serving_v1
+test-serving: init ## The tests of the serving runtimes, which have their own environments; TIER=fast selects a tier
+	serving/.venv/bin/pytest --slowest 5 $(TIER:%=--tier %) $(PYTEST_OPTIONS) tests/serving
+	serving-v1/.venv/bin/pytest --slowest 5 $(TIER:%=--tier %) $(PYTEST_OPTIONS) tests/serving_v1
 
 test-integration: ## Tier 2: the API server, Helm, PostgreSQL, Prometheus, MLflow and Envoy; needs Debian and Go
-	@$(TIMED) 'make test-integration' $(SUBMAKE) --jobs 2 test-servers type-others
+	@$(TIMED) 'make test-integration' $(SUBMAKE) --jobs 2 test-servers test-servers-beside
+
+test-servers-beside: init
+	@$(TIMED) --buffered 'other types and serving runtimes' $(SUBMAKE) type-others test-serving TIER=integration
 
 test-servers: init integration-programs
 	@# these tests wait for servers about half of the time, so there are more workers than cores

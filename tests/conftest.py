@@ -17,6 +17,13 @@ if platform.machine() == "x86_64":
     # which tests replay to the bit; set before numpy is imported, here and in programs under test
     os.environ.setdefault("NPY_DISABLE_CPU_FEATURES", "X86_V4 AVX512_ICL AVX512_SPR")
 
+# the CLI reads the width once per process, and snapshots must not depend on the terminal
+os.environ.pop("COLUMNS", None)
+
+# idle threads of OpenMP and OpenBLAS would spin on the cores that other tests need
+os.environ.setdefault("OMP_WAIT_POLICY", "passive")
+os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
+
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # a shell starts what runs in the background so, and programs under test would inherit it
     signal.signal(signal.SIGINT, signal.default_int_handler)

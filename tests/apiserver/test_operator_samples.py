@@ -1,4 +1,4 @@
-"""Every sample on a real API server, with a good and a bad candidate, all at the same time.
+"""Samples on a real API server, with a good and a bad candidate, all at the same time.
 
 The samples are those that users copy; only names, places of models and durations are others.
 """
@@ -22,7 +22,7 @@ from sluice_kube.resources import (
 )
 from support.eventually import eventually
 from support.kube.shared_plane import borrow_control_plane
-from support.operator.stage import BAD, BETTER, GOOD, NAMESPACE, SLOW, WRONG, Stage, stage_on
+from support.operator.stage import BAD, BETTER, GOOD, NAMESPACE, WRONG, Stage, stage_on
 
 pytestmark = pytest.mark.timeout(600)
 """One story for all tests of the module; the first of them waits for it."""
@@ -46,16 +46,13 @@ class Trial:
 TRIALS = {
     "canary": Trial(bad=BAD, gate="errors slo", peak=5),
     "shadow": Trial(bad=WRONG, gate="no-worse", peak=0),
-    "shadow-then-canary": Trial(bad=WRONG, gate="better", peak=0),
-    "ab-test": Trial(bad=SLOW, gate="fast", peak=50),
     "blue-green": Trial(bad=BAD, gate="alive", peak=0),
     "manual-approval": Trial(bad=BAD, gate="errors slo", peak=10),
-    "immediate": Trial(bad=BAD, gate="slo", peak=100),
     "seldon-v1": Trial(bad=BAD, gate="errors slo", peak=10),
     "templates": Trial(bad=BAD, gate="errors slo", peak=10),
 }
-PLAYED_ELSEWHERE = {"defaults"}
-"""Its steps are filled in and take minutes; tests/unit/samples plays it in no time."""
+PLAYED_ELSEWHERE = {"ab-test", "defaults", "immediate", "shadow-then-canary"}
+"""They need no other kind of object than those above. tests/unit/samples simulates every sample."""
 
 
 @dataclass
@@ -163,7 +160,7 @@ def test_a_bad_candidate_of_a_sample_is_sent_home_for_the_right_reason(sample, t
     end = told.ends[name]
     past = end["history"][-1]
     assert (end["phase"], end["stable"]["uri"]) == ("RolledBack", GOOD)
-    assert past["outcome"] in outcomes_of(trial)
+    assert past["outcome"] == "RolledBack"
     assert past["peakWeight"] == trial.peak
     assert past["code"] == "GateHarm"
     assert any(gate in past["cause"] for gate in trial.gate.split())
@@ -218,11 +215,6 @@ def test_core_1_is_judged_by_what_its_executors_have_counted(told):
     ]
     assert asked
     assert all("seldon_api_executor_server_requests_seconds_count" in query for query in asked)
-
-
-def outcomes_of(trial: Trial) -> set[str]:
-    """With all users at once, the proof comes just before the promotion or just after it."""
-    return {"RolledBack", "Undone"} if trial.peak == 100 else {"RolledBack"}
 
 
 def names_of(stage: Stage, kind: Kind) -> set[str]:

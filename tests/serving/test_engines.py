@@ -245,6 +245,7 @@ def test_an_answer_that_is_rewritten_is_the_same_for_a_caller_who_takes_gzip(ser
     assert len(plain.content) > 500, "shorter ones are not compressed"
 
 
+@pytest.mark.integration
 def test_middleware_that_the_settings_add_still_sees_each_request(tmp_path, moody):
     origins = json.dumps({"allow_origins": ["https://shop.example"]})
     with seldon_server(tmp_path, MLSERVER_CORS_SETTINGS=origins) as server:
@@ -359,6 +360,7 @@ def test_a_model_that_hangs_fails_alone_and_at_last_the_liveness_probe(server, m
     assert server.client.get("/v2/health/live").is_success
 
 
+@pytest.mark.integration
 def test_a_server_that_no_probe_watches_ends_when_its_model_is_stuck(moody, tmp_path, monkeypatch):
     monkeypatch.setenv("SLUICE_TIMEOUT_SECONDS", "0.3")
     with running(Server(folder=tmp_path, package=moody, digest="")) as alone:

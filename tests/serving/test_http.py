@@ -270,6 +270,7 @@ class Opened:
         return Path.read_text, (self.pipe,)
 
 
+@pytest.mark.integration
 def test_a_model_that_still_starts_asks_callers_to_come_again(tmp_path):
     """Where nobody stands in between: Seldon's agent wants the 400 of MLServer."""
     pipe = tmp_path / "pipe"

@@ -9,6 +9,8 @@ from support.models.packages import loan_package
 from support.serving.loan_requests import one_loan
 from support.serving.process import Server, running
 
+pytestmark = pytest.mark.integration
+
 
 def test_what_an_unloaded_model_has_left_is_shipped_once_the_ledger_is_back(tmp_path):
     place = tmp_path / "away" / "ledger.db"

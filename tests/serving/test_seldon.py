@@ -141,6 +141,7 @@ def count_loads(server, name):
     return server.log.lower().count(f"loaded model '{name.lower()}' successfully")
 
 
+@pytest.mark.integration
 def test_requests_that_find_their_model_missing_load_it_once_and_are_answered(tmp_path, package):
     def ask_as_the_agent_does(_):
         answer = server.infer("loans-4f2a91c3_1", one_loan())
@@ -203,6 +204,7 @@ def test_two_models_of_one_revision_share_their_metrics(server, package):
     server.unload("loans-aaaaaaaa_1")
 
 
+@pytest.mark.integration
 def test_the_workers_of_a_stock_server_are_left_out(tmp_path, package):
     with seldon_server(tmp_path / "server", MLSERVER_PARALLEL_WORKERS="1") as server:
         server.download(package, MODEL)

@@ -18,6 +18,8 @@ from support.models.packages import loan_package
 from support.serving.loan_requests import one_loan
 from support.serving.process import MLSERVER, free_ports
 
+pytestmark = pytest.mark.integration
+
 START_SECONDS = 240.0
 
 

@@ -12,6 +12,8 @@ from support.ledger.content import recorded
 from support.messages import assert_message
 from support.serving.wrapper_process import Wrapper, running
 
+pytestmark = pytest.mark.integration
+
 TRIP = {"data": {"names": ["distance", "hour", "carrier"], "ndarray": [[900.0, 20, "BB"]]}}
 
 

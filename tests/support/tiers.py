@@ -25,6 +25,7 @@ FOLDERS = {
         "contracts/laptop",
         "contracts/registry",
         "contracts/seldon",
+        "contracts/serving",
     ),
 }
 """The folders of `tests` in which every test belongs to a slower tier."""
@@ -41,11 +42,13 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     return True if tier and config.option.tier not in {None, tier} else None
 
 
-@pytest.hookimpl(tryfirst=True)
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if tier := _find_tier_of_folder(item.path):
+        item.add_marker(tier)
+
+
+@pytest.hookimpl(trylast=True)  # syrupy must see all tests, or it reports their snapshots as unused
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    for item in items:
-        if tier := _find_tier_of_folder(item.path):
-            item.add_marker(tier)
     if wanted := config.option.tier:
         config.hook.pytest_deselected(items=[item for item in items if _find_tier(item) != wanted])
         items[:] = [item for item in items if _find_tier(item) == wanted]

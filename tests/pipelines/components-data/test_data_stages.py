@@ -54,6 +54,7 @@ def outputs(root, task):
     return next(root.glob(f"data-stages-*/{task}"))
 
 
+@pytest.mark.integration
 def test_the_data_stages_run_as_kubeflow_tasks(project_file, tmp_path):
     project = load_project(project_file)
     local.init(local.SubprocessRunner(use_venv=False), pipeline_root=str(tmp_path / "runs"))

@@ -35,6 +35,7 @@ def runs_of(memory):
     return found
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("story", STORIES)
 def test_what_a_storm_has_left_of_the_record_replays_to_the_bit(story, seed):

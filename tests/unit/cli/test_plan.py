@@ -15,7 +15,7 @@ BORROWING = deployment(gates=[], gateTemplates=[{"name": "house"}])
 
 
 def sluice(folder: Path, *words: str) -> "subprocess.CompletedProcess[str]":
-    return command_line.sluice(folder, *words, COLUMNS="160")
+    return command_line.sluice(folder, *words)
 
 
 def written(folder: Path, *documents: dict) -> Path:

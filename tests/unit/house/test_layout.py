@@ -6,7 +6,7 @@ import tomllib
 import pytest
 from support.house import OWN_LOCKS, ROOT, UNITS, files
 
-MACHINE_PATH = re.compile(r"(?<![\w.$}])/(?:work|root|home)/\w|\bshared/")
+MACHINE_PATH = re.compile(r"(?<![\w.$}>])/(?:work|root|home)/\w|\bshared/")
 
 
 def test_no_top_level_folder_is_a_package() -> None:

@@ -79,6 +79,7 @@ def test_the_table_says_what_cannot_work(folder):
     assert_line(done.stdout, " 2 ", " 10", " 0.2 ", mask=[r"[\d.]+ (h|min)\b"])
 
 
+@pytest.mark.integration
 def test_processes_do_not_change_what_comes_out(folder):
     words = (*WORDS[:-2], "--candidate", "errors=3", "-o", "json")
     one, two = (json.loads(sluice(folder, *words, "-j", jobs).stdout) for jobs in ("1", "2"))
@@ -105,6 +106,7 @@ def long_rehearsal(folder: Path) -> "Iterator[subprocess.Popen[str]]":
             running.kill()
 
 
+@pytest.mark.integration
 def test_a_rehearsal_that_is_interrupted_tells_what_there_is_and_goes_on_later(folder):
     words = (*WORDS, "--candidate", "equal", "--keep", "kept.jsonl")
     kept = folder / "kept.jsonl"
@@ -121,6 +123,7 @@ def test_a_rehearsal_that_is_interrupted_tells_what_there_is_and_goes_on_later(f
     assert kept.read_text().count("\n") <= max(before, 6) + 6
 
 
+@pytest.mark.integration
 def test_a_rehearsal_that_is_killed_leaves_no_process(folder):
     def is_gone() -> bool:
         try:

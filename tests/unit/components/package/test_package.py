@@ -33,6 +33,7 @@ def test_a_package_verifies(sealed):
     assert verify(sealed.folder).difference is None
 
 
+@pytest.mark.integration
 def test_a_package_made_elsewhere_from_the_same_content_has_the_same_digest(sealed, tmp_path):
     # another process, with its own order of hashes
     code = (

@@ -25,6 +25,7 @@ ODD = {
 }
 
 
+@pytest.mark.integration
 def test_each_row_gets_the_answer_or_the_refusal_of_a_real_model_server(tmp_path):
     usual = {"amount": 4000.5, "age": 30, "region": "north", "member": True}
     rows = [usual | {name: value} for name, values in ODD.items() for value in values]

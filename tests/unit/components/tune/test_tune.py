@@ -92,6 +92,7 @@ def test_a_grid_that_the_budget_cuts_short_is_warned_of(tmp_path, monkeypatch):
     assert search(tmp_path, tune("grid", grid, trials=3, folds=2))[1].warnings == ()
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("method", "parameters"),
     [("random", C_RANGE), ("grid", {"C": C_RANGE["C"], "tol": [1e-4, 1e-3]})],
