@@ -1,6 +1,7 @@
 """Distribute tests over xdist workers so that expensive fixtures are set up only once."""
 
 from xdist.scheduler import LoadScopeScheduling
+from xdist.workermanage import WorkerController
 
 SHARED_FOLDERS = (
     "tests/contracts/engine/",
@@ -17,3 +18,10 @@ class FileScheduling(LoadScopeScheduling):
     def _split_scope(self, nodeid: str) -> str:
         file = nodeid.partition("::")[0]
         return next((folder for folder in SHARED_FOLDERS if file.startswith(folder)), file)
+
+    def _assign_work_unit(self, node: WorkerController) -> None:
+        # the folders take longest, so they start first and no worker is left alone at the end
+        for folder in SHARED_FOLDERS:
+            if folder in self.workqueue:
+                self.workqueue.move_to_end(folder, last=False)
+        super()._assign_work_unit(node)

@@ -89,9 +89,10 @@ groups:
       - alert: SluiceModelServerUnseen
         # Begins when one Pod has failed for three minutes, so that many short failures of a rolling update do not add up.
         # Goes on while any Pod fails, or has just ended that way.
+        # The extra second keeps the sample of three minutes ago, which Prometheus 3 leaves out of [3m].
         expr: |-
           count by (namespace, job, container) (
-            (max_over_time(up{job=~".*sluice.*|seldon.*"}[3m]) == 0 and up{job=~".*sluice.*|seldon.*"} and up{job=~".*sluice.*|seldon.*"} offset 3m)
+            (max_over_time(up{job=~".*sluice.*|seldon.*"}[3m1s]) == 0 and up{job=~".*sluice.*|seldon.*"} and up{job=~".*sluice.*|seldon.*"} offset 3m)
               or (last_over_time(up{job=~".*sluice.*|seldon.*"}[3m]) == 0
                 and on (namespace, job, container) ALERTS{alertname="SluiceModelServerUnseen"}))
         for: 2m

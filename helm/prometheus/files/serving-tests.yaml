@@ -1,6 +1,8 @@
 # Stories about load, fallbacks and refused clients, which promtool plays.
 rule_files: [recording.yaml, alerting.yaml]
 evaluation_interval: 15s
+# Prometheus 3 extrapolates rates to the start of the range, which can change the last bit.
+fuzzy_compare: true
 tests:
   - name: a canary's load counts, a shadow's does not
     interval: 15s

@@ -20,6 +20,8 @@ from support.tiers import require_integration
 
 _SYSTEM_MANAGERS = ("kube-apiserver", "api-priority-and-fairness")
 _NAMESPACES = "/api/v1/namespaces"
+_HANDLED_ELSEWHERE = ("customresourcedefinitions", "namespaces", "servicecidrs", "ipaddresses")
+"""The first two are deleted last. The API server needs the others to give Services an address."""
 _idle: list[ControlPlane] = []
 
 
@@ -58,7 +60,7 @@ def _reset(plane: ControlPlane) -> None:
         # admission policies go first, since they may forbid deleting other objects
         collections = sorted(_list_collections(client), key=lambda one: "admission" not in one[0])
         for group, plural in collections:
-            if f"{group}/{plural}" not in {DEFINITIONS, _NAMESPACES}:
+            if plural not in _HANDLED_ELSEWHERE:
                 eventually(lambda g=group, p=plural: _delete_objects(client, g, p) == 0)
         _delete_definitions(client, keep_ours=True)
         for namespace in _list_created(client, _NAMESPACES):
