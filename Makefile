@@ -93,8 +93,9 @@ integration-programs: control-plane helm ## Install the programs that the integr
 	sh tools/prometheus.sh
 	sh tools/prometheus.sh alertmanager
 
-snapshots: ## Rewrite the snapshots of messages and the traces of scenarios; review the diff
-	$(SUBMAKE) PYTEST_OPTIONS=--rewrite test-fast test-serving test-servers
+snapshots: init integration-programs ## Rewrite the snapshots of messages and the traces of scenarios; review the diff
+	$(PYTEST) --rewrite --prune -n $$((2 * $(CORES))) --maxprocesses 6 --ignore tests/e2e --ignore tests/images
+	$(SUBMAKE) test-serving PYTEST_OPTIONS='--rewrite --prune'
 
 generate: init ## Write every generated file anew
 	$(RUN) python tools/generate.py

@@ -73,7 +73,10 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="rewrite message snapshots and scenario traces; review the diff before you commit",
     )
+    parser.addoption("--prune", action="store_true", help="with --rewrite: delete unused snapshots")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     config.option.update_snapshots |= config.option.rewrite
+    # syrupy matches snapshots by function, so it takes those of deselected parameters for unused
+    config.option.disable_unused_snapshots = not config.option.prune

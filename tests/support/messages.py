@@ -4,26 +4,16 @@ A test states the code and the names that a message must contain. The text is co
 snapshot in `__snapshots__`, which `make snapshots` rewrites.
 """
 
-import getpass
 import re
-import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import TypeVar
 
 import pytest
 
-from support.house import ROOT
-
 E = TypeVar("E", bound=BaseException)
 
-_TEMP = re.escape(tempfile.gettempdir())
 _VOLATILE = (
-    (
-        rf"{_TEMP}/pytest-of-{re.escape(getpass.getuser())}/pytest-\d+(/popen-gw\d+)?/[\w-]+",
-        "<tmp>",
-    ),
-    (re.escape(str(ROOT)), "<repository>"),
     (r"\b(127\.0\.0\.1|localhost):\d{4,5}\b", r"\1:<port>"),
     (r"\b0x[0-9a-f]{8,}\b", "<address>"),
 )
@@ -52,10 +42,13 @@ def assert_message(message: object, *names: object, mask: Sequence[str] = ()) ->
     text = str(message)
     missing = [name for name in names if str(name) not in text]
     assert not missing, f"{missing} not in the message: {text}"
+    request = _running[-1]
+    base = request.getfixturevalue("tmp_path_factory").getbasetemp()
+    text = re.sub(rf"{re.escape(str(base))}/[\w-]+", "<tmp>", text)
     for pattern, placeholder in (*_VOLATILE, *((pattern, "<...>") for pattern in mask)):
         text = re.sub(pattern, placeholder, text)
     lines = (line.rstrip() for line in text.strip("\n").split("\n"))
-    assert "\n".join(lines) == _running[-1].getfixturevalue("snapshot")
+    assert "\n".join(lines) == request.getfixturevalue("snapshot")
 
 
 @contextmanager

@@ -47,7 +47,6 @@ def pytest_itemcollected(item: pytest.Item) -> None:
         item.add_marker(tier)
 
 
-@pytest.hookimpl(trylast=True)  # syrupy must see all tests, or it reports their snapshots as unused
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if wanted := config.option.tier:
         config.hook.pytest_deselected(items=[item for item in items if _find_tier(item) != wanted])

@@ -17,6 +17,9 @@ and Python exceptions have it as the attribute `code`.
 An exception class that has only one cause is not listed here. Its code is the name of the class
 without `Error`: `ConflictError` has the code `Conflict`.
 
+A pipeline step runs in another process, and only the class of its error reaches the command.
+A failed `sluice train` therefore shows the code of that class, such as `Source` or `Acceptance`.
+
 | unit | codes |
 | --- | --- |
 {rows}

@@ -48,3 +48,10 @@ def test_a_tier_runs_its_own_tests_and_reports_the_slowest(tier, name, tmp_path)
     assert "1 passed, 1 deselected" in done.stdout
     assert f"test_sample.py::{name}" in done.stdout
     assert ("test_sample.py::slow" in done.stdout) == (tier == "fast")
+
+
+def test_the_makefile_names_every_end_to_end_file():
+    makefile = (ROOT / "Makefile").read_text()
+    names = [f"tests/e2e/{path.name}" for path in (ROOT / "tests" / "e2e").glob("test_*.py")]
+    assert names
+    assert [name for name in names if name not in makefile] == []

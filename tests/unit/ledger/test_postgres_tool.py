@@ -4,8 +4,11 @@ import os
 import subprocess
 from pathlib import Path
 
+import pytest
 from support.house import ROOT
 from support.messages import assert_message
+
+pytestmark = pytest.mark.integration
 
 TOOL = ROOT / "tools" / "postgres.sh"
 

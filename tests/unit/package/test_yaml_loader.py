@@ -31,13 +31,13 @@ def test_aliases_are_read_as_what_they_stand_for() -> None:
         (f"{swelling(12)}merged:\n  <<: *l11\n", "TooManyYamlValues", ("500,000",)),
         ("a: &a\n  b:\n  - *a\n", "RecursiveYamlAlias", ("line 3", "*a")),
         ("a: " + "{b: " * MAX_DEPTH + "}" * MAX_DEPTH, "YamlTooDeep", ("line 1", 100)),
-        ("a: " + "9" * 5000, "InvalidYamlValue", ()),
+        ("a: " + "9" * 5000, "InvalidYamlValue", (4300,)),
         ("born: 1999-02-31", "InvalidYamlValue", ("day is out of range",)),
     ],
     ids=["aliases", "merge", "recursive", "deep", "number", "date"],
 )
 def test_what_is_past_a_limit_is_refused_in_one_line(text, code, names) -> None:
-    with raises(YamlLimitError, code, *names) as refused:
+    with raises(YamlLimitError, code, *names, mask=["Exceeds the limit.*"]) as refused:
         load_yaml_documents(text)
     assert "\n" not in str(refused.value)
 

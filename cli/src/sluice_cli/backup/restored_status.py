@@ -13,9 +13,10 @@ from sluice_operator.rollout.status import TRIAL_PHASES, Outcome, Phase
 
 DURING_ROLLOUT: Final = "Restored from backup {backup}, which was made during this rollout"
 DURING_BAKE: Final = "Restored from backup {backup}, which was made during the bake"
+RESTORED_CODE: Final = "RestoredFromBackup"
 _MEMORY: Final = (
     *("phase", "since", "message", "decided", "attempt", "stable", "candidate", "previous"),
-    *("standby", "step", "retreat", "goingBack", "rejected", "history", "registry"),
+    *("standby", "step", "retreat", "goingBack", "rejected", "history", "registry", "code"),
 )
 """All else was observed in the other cluster: gates, conditions, timers, the last action."""
 
@@ -54,6 +55,7 @@ def build_training_status(saved: Mapping[str, Any], backup: str, now: str) -> Pl
 
 def _roll_back(status: Plain, outcome: Outcome, cause: str, now: str) -> Plain:
     status.pop("decided", None)
-    retreat = {"outcome": outcome.value, "cause": cause}
+    status["code"] = RESTORED_CODE
+    retreat = {"outcome": outcome.value, "cause": cause, "code": RESTORED_CODE}
     phase = Phase.ROLLING_BACK.value
     return status | {"phase": phase, "since": now, "message": cause, "retreat": retreat}

@@ -149,9 +149,7 @@ def replay_entries(entries: Iterable[Entry]) -> Iterator[ReplayedDecision]:
     status: Status | None = None
     spec: Spec | None = None
     for entry in entries:
-        resumed = bool(
-            status and entry.before and _strip_wording(entry.before) != _strip_wording(status)
-        )
+        resumed = bool(status and entry.before and not _is_same(entry.before, status))
         status, spec = entry.before or status, entry.spec or spec
         if status is None or spec is None:
             continue
@@ -180,6 +178,11 @@ def _find_recorded_status(entry: Entry, status: Status) -> Status | None:
 
 def _reword(status: Status, wording: Wording) -> Status:
     return map_texts(status, lambda _path, text: wording.render(text))
+
+
+def _is_same(one: Status, other: Status) -> bool:
+    """Compare texts or codes: a stored status may lack codes, and a new one may be reworded."""
+    return one == other or _strip_wording(one) == _strip_wording(other)
 
 
 def _strip_wording(status: Status) -> Status:

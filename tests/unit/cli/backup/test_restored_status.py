@@ -4,6 +4,7 @@ import pytest
 from sluice_cli.backup.restored_status import build_deployment_status, build_training_status
 from sluice_operator.api.status import ModelDeploymentStatus
 from sluice_operator.controller.restore import parse_status
+from sluice_operator.message import get_code
 from sluice_operator.rollout.status import Outcome, Phase, Status
 from support.messages import assert_message
 
@@ -39,6 +40,7 @@ def test_a_candidate_is_taken_back(stands):
     status = restored(TRIAL | stands)
     assert (status.phase, status.retreat.outcome) == (Phase.ROLLING_BACK, Outcome.ROLLED_BACK)
     assert (status.routing.routes.weights, status.mirror) == ({"old": 100}, 0)
+    assert get_code(status.message) == get_code(status.retreat.cause) == "RestoredFromBackup"
     assert_message(status.retreat.cause)
 
 
@@ -59,6 +61,11 @@ def test_a_rejected_model_stays_rejected():
     assert restored({"phase": "RolledBack", "stable": OLD, "rejected": ["new"]}).rejected == (
         "new",
     )
+
+
+def test_the_code_of_the_last_decision_is_restored():
+    saved = {"phase": "RolledBack", "stable": OLD, "message": "any", "code": "GateHarm"}
+    assert get_code(restored(saved).message) == "GateHarm"
 
 
 def test_a_first_model_begins_anew():

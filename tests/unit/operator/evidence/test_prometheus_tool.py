@@ -8,6 +8,8 @@ import pytest
 from support.house import ROOT
 from support.messages import assert_message
 
+pytestmark = pytest.mark.integration
+
 TOOL = ROOT / "tools" / "prometheus.sh"
 
 

@@ -9,7 +9,7 @@ from sluice_operator.local.model_servers import health_timeout
 from sluice_operator.local.process import Process
 from sluice_operator.local.supervisor import MISSES_HUNG
 
-SPIN = "while True: pass"
+SPIN = "import os\nos.sched_setaffinity(0, {min(os.sched_getaffinity(0))})\nwhile True: pass"
 
 
 @pytest.fixture
@@ -39,8 +39,7 @@ def test_a_program_that_sleeps_is_idle(started):
 
 
 def test_programs_that_crowd_on_one_processor_starve(started):
-    spin = ("/usr/bin/taskset", "-c", "0", sys.executable, "-c", SPIN)
-    crowd = [started(*spin) for _ in range(4)]
+    crowd = [started(sys.executable, "-c", SPIN) for _ in range(4)]
     time.sleep(0.5)
     assert strain_of(crowd[0], 1) is CpuActivity.STARVED
 

@@ -33,7 +33,7 @@ from sluice_operator.rollout.replay import (
     status_from_json,
     status_to_json,
 )
-from sluice_operator.rollout.status import Phase, Status, list_texts
+from sluice_operator.rollout.status import Phase, Status, list_texts, map_texts
 from support.rollout.specs import NOW, sight, spec, status, window
 from support.rollout.texts import list_codes
 
@@ -206,6 +206,14 @@ def test_a_record_continues_after_an_upgrade_and_replays_after_rewording(monkeyp
             entries.append(entry)
     reword_everything(monkeypatch)
     assert {(one.version, one.equal) for one in replay_entries(entries)} == {(1, True), (2, True)}
+
+
+def test_a_status_that_was_stored_without_codes_does_not_look_like_a_gap():
+    first, after = record(JournalEncoder(), spec(), status(), sight())
+    assert get_code(after.message)
+    pruned = map_texts(after, lambda _path, text: str(text))
+    second, _ = record(JournalEncoder(), spec(), pruned, sight())
+    assert [one.resumed for one in replay_entries([first, second])] == [False, False]
 
 
 def test_rewording_does_not_look_like_a_gap_in_a_new_record(monkeypatch):
