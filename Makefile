@@ -7,7 +7,8 @@ RUN := $(UV) run --frozen --no-sync
 SOURCES := package/src ledger/src kube/src operator/src components/src pipelines/src monitor/src cli/src
 CORES := $(shell getconf _NPROCESSORS_ONLN)
 PYTEST := $(RUN) pytest --slowest 15 --no-loadscope-reorder $(PYTEST_OPTIONS)
-SUBMAKE := $(MAKE) --no-print-directory
+# without the jobserver, which does not reach through timed.sh
+SUBMAKE := env MAKEFLAGS= $(MAKE) --no-print-directory
 TIMED := bash tools/timed.sh
 # builds get only the time that tests leave
 NICE := nice -n 19

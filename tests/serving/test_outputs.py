@@ -125,11 +125,13 @@ def test_users_get_the_replacement_and_the_ledger_the_answer_of_the_model(server
     own = read_outputs(server.infer(one_loan()))
     assert own.keys() == {"prediction", "confidence"}
     before = np.nan_to_num(server.metric("sluice_output_rows_total", outcome="replaced"))
+    ok_before = np.nan_to_num(server.metric("sluice_output_rows_total", outcome="ok"))
     got = read_outputs(server.infer(one_loan(id="replaced"), x_sluice_outputs=REPLACE_ALL))
     assert got == {"prediction": [-1], "confidence": [0], "flagged": [True], "replaced": [True]}
     recorded = eventually(lambda: read_ledger(server, "replaced"), within=30)
     assert recorded == [str(own["prediction"][0])]
     assert server.metric("sluice_output_rows_total", outcome="replaced") == before + 1
+    assert server.metric("sluice_output_rows_total", outcome="ok") == ok_before
     assert server.metric("sluice_output_max_refused_share") == 0.01
 
 

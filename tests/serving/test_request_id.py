@@ -49,3 +49,8 @@ def test_a_mirrored_copy_is_known_by_the_header_of_the_router():
 )
 def test_whoever_asks_under_any_host_is_a_user(headers):
     assert not identify_request("a", headers).mirrored
+
+
+def test_the_deadline_header_is_in_milliseconds_since_the_epoch():
+    identity = identify_request("one", {"x-sluice-deadline": "1700000000500"})
+    assert identity.deadline == 1_700_000_000.5

@@ -66,6 +66,13 @@ def test_a_metric_equals_scikit_learns(metric):
     assert measure(metric, some) == pytest.approx(REFERENCES[metric](some.truth, some.predicted))
 
 
+@pytest.mark.parametrize("metric", REFERENCES, ids=str)
+def test_a_metric_equals_scikit_learns_for_negative_targets(metric):
+    truth, predicted = np.array([-4.0, -1.0, 2.0]), np.array([-3.0, 1.0, 2.5])
+    found = measure(metric, RegressionPredictions(truth=truth, predicted=predicted))
+    assert found == pytest.approx(REFERENCES[metric](truth, predicted))
+
+
 def test_a_share_of_zero_is_not_measurable():
     answers = RegressionPredictions(truth=np.array([0.0, 2.0]), predicted=np.array([1.0, 2.0]))
     assert set(measure_all(answers)) == {"mean_absolute_error", "root_mean_squared_error",
