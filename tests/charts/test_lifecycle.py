@@ -5,7 +5,6 @@ No controller runs there, so no Pod starts: what is looked at is what helm keeps
 
 import json
 import shutil
-import tarfile
 from base64 import b64decode
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -16,6 +15,7 @@ import pytest
 import yaml
 from sluice_pipelines.settings import ClusterSettings, parse_settings
 from support.charts.helm import CHARTS, Object, run
+from support.data.archives import extract_archive
 from support.kube.control_plane import ControlPlane
 
 RELEASE = "sluice"
@@ -90,8 +90,7 @@ def site(control_plane: ControlPlane, namespace: str, tmp_path_factory) -> Site:
 def earlier(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The umbrella as it once was, with its own profiles."""
     folder = tmp_path_factory.mktemp("earlier")
-    with tarfile.open(EARLIER) as packed:
-        packed.extractall(folder, filter="data")
+    extract_archive(EARLIER, folder)
     return folder / "sluice"
 
 

@@ -1,19 +1,18 @@
 """A workspace that the first release has written opens whole, and in another place."""
 
-import tarfile
 from pathlib import Path
 
 import pandas as pd
 from sluice_components.evaluate.champion import load_champion
 from sluice_components.registry import connect, folder_of, newest_version
+from support.data.archives import extract_archive
 
 WRITTEN = Path(__file__).with_name("earlier") / "workspace-0.1.0-3f53815.tgz"
 """Registry and packages, without the outputs of steps."""
 
 
 def test_its_model_is_found_and_answers_as_it_did(tmp_path):
-    with tarfile.open(WRITTEN) as packed:
-        packed.extractall(tmp_path, filter="data")
+    extract_archive(WRITTEN, tmp_path)
     client = connect(f"sqlite:///{tmp_path}/mlflow.db")
 
     version = newest_version(client, "churn")

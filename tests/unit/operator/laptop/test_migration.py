@@ -1,6 +1,5 @@
 """A home that version 0.1 wrote, in the middle of a canary: nothing is lost, and it goes on."""
 
-import tarfile
 from dataclasses import replace
 from pathlib import Path
 
@@ -14,6 +13,7 @@ from sluice_operator.laptop.migration import migrate, needs_migration
 from sluice_operator.rollout.replay import status_from_json
 from sluice_operator.rollout.status import Outcome, Phase
 from sluice_operator.types import ActionVerb
+from support.data.archives import extract_archive
 from support.local.simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, revision_name, uri
 from support.messages import raises
 
@@ -24,8 +24,7 @@ WRITTEN = Path(__file__).with_name("earlier") / "home-0.1.0-3f53815.tgz"
 
 @pytest.fixture
 def root(tmp_path) -> Path:
-    with tarfile.open(WRITTEN) as packed:
-        packed.extractall(tmp_path / "home", filter="data")
+    extract_archive(WRITTEN, tmp_path / "home")
     return tmp_path / "home"
 
 

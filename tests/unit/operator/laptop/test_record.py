@@ -1,7 +1,6 @@
 """The record of an attempt on a laptop: all that was decided can be decided again."""
 
 import json
-import tarfile
 from pathlib import Path
 
 import pytest
@@ -13,6 +12,7 @@ from sluice_operator.rollout.replay import replay_entries
 from sluice_operator.rollout.status import Phase
 from sluice_operator.simulation.world import ROUTER_DOWN_MESSAGE
 from sluice_operator.types import ActionVerb
+from support.data.archives import extract_archive
 from support.local.simulated import FAILING, NAME, PLAN, SimulatedLaptop, wanted
 from support.messages import raises
 
@@ -70,8 +70,7 @@ def test_an_engine_that_refused_stands_in_the_record(tmp_path):
 @pytest.fixture
 def earlier(tmp_path) -> Path:
     """A record of version 0.1, which a test may damage."""
-    with tarfile.open(EARLIER) as packed:
-        packed.extractall(tmp_path, filter="data")
+    extract_archive(EARLIER, tmp_path)
     return tmp_path / "runs" / NAME / "0002.jsonl"
 
 
