@@ -2,33 +2,26 @@
 #   docker build -f ledger/Dockerfile --tag sluice-ledger:0.1.0 .
 ARG BASE_IMAGE=python:3.11-slim-bookworm
 
-FROM ${BASE_IMAGE} AS build
-ENV UV_PROJECT_ENVIRONMENT=/opt/sluice \
-    UV_CACHE_DIR=/var/cache/uv \
-    UV_COMPILE_BYTECODE=1 \
-    UV_LINK_MODE=copy \
-    UV_PYTHON_DOWNLOADS=never \
-    SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt
-COPY tools/images/uv.txt /tmp/
-RUN pip install --quiet --no-cache-dir --root-user-action ignore --require-hashes --requirement /tmp/uv.txt
+FROM ${BASE_IMAGE} AS uv
+COPY tools/images/sync tools/images/uv.txt /uv/
+RUN pip install --quiet --no-cache-dir --root-user-action ignore --target /uv --require-hashes --requirement /uv/uv.txt
+
+# Sluice's own packages.
+FROM uv AS build
 WORKDIR /src
 COPY pyproject.toml uv.lock ./
-COPY package/pyproject.toml package/
-COPY ledger/pyproject.toml ledger/
-COPY kube/pyproject.toml kube/
-COPY operator/pyproject.toml operator/
-COPY components/pyproject.toml components/
-COPY pipelines/pyproject.toml pipelines/
-COPY monitor/pyproject.toml monitor/
-COPY cli/pyproject.toml cli/
-RUN --mount=type=cache,target=/var/cache/uv \
-    uv sync --quiet --frozen --no-dev --no-install-workspace --package sluice-ledger --extra server
 COPY ledger/ ledger/
 RUN --mount=type=cache,target=/var/cache/uv \
-    uv sync --quiet --frozen --no-dev --no-editable --package sluice-ledger --extra server
+    /uv/sync --only-install-workspace --package sluice-ledger --extra server
 
+# Libraries are installed in place, in layers that images share: see docs/images.md.
 FROM ${BASE_IMAGE}
 RUN useradd --uid 65532 --no-create-home --home-dir /tmp --shell /usr/sbin/nologin sluice
+# Buildah 1.28 can mount a cached stage only if something is also copied from it.
+COPY --from=uv /uv/sync /uv/uv.txt /usr/share/sluice/
+COPY pyproject.toml uv.lock /usr/share/sluice/
+RUN --mount=type=cache,target=/var/cache/uv --mount=type=bind,from=uv,source=/uv,target=/uv \
+    /uv/sync --project /usr/share/sluice --no-install-workspace --package sluice-ledger --extra server
 COPY --from=build /opt/sluice/ /opt/sluice/
 ENV PATH=/opt/sluice/bin:$PATH \
     HOME=/tmp \

@@ -3,29 +3,32 @@
 #   docker build -f serving/Dockerfile --tag sluice-serving:0.1.0 .
 ARG BASE_IMAGE=python:3.11-slim-bookworm
 
-FROM ${BASE_IMAGE} AS build
-ENV UV_PROJECT_ENVIRONMENT=/opt/sluice \
-    UV_CACHE_DIR=/var/cache/uv \
-    UV_COMPILE_BYTECODE=1 \
-    UV_LINK_MODE=copy \
-    UV_PYTHON_DOWNLOADS=never \
-    SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt
-COPY tools/images/uv.txt /tmp/
-RUN pip install --quiet --no-cache-dir --root-user-action ignore --require-hashes --requirement /tmp/uv.txt
+FROM ${BASE_IMAGE} AS uv
+COPY tools/images/sync tools/images/uv.txt /uv/
+RUN pip install --quiet --no-cache-dir --root-user-action ignore --target /uv --require-hashes --requirement /uv/uv.txt
+
+# Sluice's own packages.
+FROM uv AS build
 WORKDIR /src
-COPY package/pyproject.toml package/
-COPY ledger/pyproject.toml ledger/
-COPY serving/pyproject.toml serving/uv.lock serving/
-RUN --mount=type=cache,target=/var/cache/uv \
-    uv sync --quiet --frozen --no-dev --project serving --all-extras --no-install-local
 COPY package/ package/
 COPY ledger/ ledger/
 COPY serving/ serving/
 RUN --mount=type=cache,target=/var/cache/uv \
-    uv sync --quiet --frozen --no-dev --project serving --all-extras --no-editable
+    /uv/sync --only-install-local --project serving
 
+# Libraries are installed in place, in layers that images share: see docs/images.md.
 FROM ${BASE_IMAGE}
-RUN useradd --uid 65532 --no-create-home --home-dir /tmp --shell /usr/sbin/nologin sluice && \
+RUN useradd --uid 65532 --no-create-home --home-dir /tmp --shell /usr/sbin/nologin sluice
+# Buildah 1.28 can mount a cached stage only if something is also copied from it.
+COPY --from=uv /uv/sync /uv/uv.txt /usr/share/sluice/
+COPY serving/pyproject.toml serving/uv.lock /usr/share/sluice/serving/
+RUN --mount=type=cache,target=/var/cache/uv --mount=type=bind,from=uv,source=/uv,target=/uv \
+    /uv/sync --project /usr/share/sluice/serving --all-extras \
+    --only-install-package=numpy --only-install-package=scipy --only-install-package=pandas \
+    --only-install-package=scikit-learn --only-install-package=onnxruntime \
+    --only-install-package=lightgbm --only-install-package=xgboost-cpu
+RUN --mount=type=cache,target=/var/cache/uv --mount=type=bind,from=uv,source=/uv,target=/uv \
+    /uv/sync --project /usr/share/sluice/serving --all-extras --no-install-local && \
     install --directory --owner sluice --group sluice /var/lib/sluice/spool
 COPY --from=build /opt/sluice/ /opt/sluice/
 ENV PATH=/opt/sluice/bin:$PATH \

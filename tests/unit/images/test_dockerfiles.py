@@ -3,6 +3,7 @@
 import re
 import subprocess
 import tomllib
+from itertools import takewhile
 from pathlib import Path
 
 import pytest
@@ -14,11 +15,10 @@ NAMES = {
     *("sluice-serving", "sluice-serving-v1"),
 }
 VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
-INSTALL = re.compile(
-    r"(--mount=type=cache,target=/var/cache/uv )?"
-    r"((UV_PROJECT_ENVIRONMENT=\$[A-Z]+ )?uv sync --quiet --frozen --no-dev\b[^;&|]*|( && )?)+"
+MOUNTS = re.compile(r"(--mount=\S+ )*")
+ALLOWED_COMMAND = re.compile(
+    r"(UV_PROJECT_ENVIRONMENT=\S+ )?/uv/sync [^;&|]*|install --directory [^;&|]*"
 )
-"""What a build may install: what a lock names."""
 each_dockerfile = pytest.mark.parametrize("path", paths(), ids=name_of)
 
 
@@ -39,10 +39,12 @@ def test_there_is_one_for_each_image() -> None:
 def test_the_base_can_be_chosen_and_the_sources_stay_in_the_stage_that_builds(path: Path) -> None:
     first = instructions(path)[0]
     assert (first.word, first.rest) == ("ARG", "BASE_IMAGE=python:3.11-slim-bookworm")
-    assert [one.rest for one in of(path, "FROM")] == ["${BASE_IMAGE} AS build", "${BASE_IMAGE}"]
-    assert {one.rest.split()[0] for one in last_stage(path) if one.word == "COPY"} == {
-        "--from=build"
-    }
+    stages = [one.rest for one in of(path, "FROM") if one.rest != "uv AS build"]
+    assert stages == ["${BASE_IMAGE} AS uv", "${BASE_IMAGE}"]
+    copied = [one.rest.split()[:-1] for one in last_stage(path) if one.word == "COPY"]
+    built = (["--from=build", "/opt/sluice/"], ["--from=uv", "/uv/sync", "/uv/uv.txt"])
+    others = {Path(name).name for names in copied if names not in built for name in names}
+    assert others == {"pyproject.toml", "uv.lock"}
 
 
 @each_dockerfile
@@ -52,12 +54,16 @@ def test_it_runs_as_a_user_with_a_number(path: Path) -> None:
 
 @each_dockerfile
 def test_it_installs_only_what_is_locked(path: Path) -> None:
-    uv, *steps, user = [one.rest for one in of(path, "RUN")]
+    uv, *steps = [one.rest for one in of(path, "RUN")]
     assert uv.startswith("pip install ")
-    assert uv.endswith(" --require-hashes --requirement /tmp/uv.txt")
-    assert steps
-    assert [step for step in steps if not INSTALL.fullmatch(step)] == []
+    assert uv.endswith(" --require-hashes --requirement /uv/uv.txt")
+    user = last_stage(path)[1].rest
     assert user.startswith("useradd --uid 65532 ")
+    steps.remove(user)
+    commands = [one for step in steps for one in MOUNTS.sub("", step).split(" && ")]
+    assert commands
+    assert [one for one in commands if not ALLOWED_COMMAND.fullmatch(one)] == []
+    assert " sync --quiet --frozen --no-dev " in (ROOT / "tools" / "images" / "sync").read_text()
 
 
 @each_dockerfile
@@ -95,18 +101,28 @@ def test_its_page_knows_it(path: Path) -> None:
     assert f"| `{name_of(path)}` | [{where}](../{where}) |" in page
 
 
+def shared_steps(*units: str) -> str:
+    """Return the instructions that the images begin with alike, and whose layers they share."""
+    dockerfiles = [ROOT / unit / "Dockerfile" for unit in units]
+    stages = [[one.rest for one in last_stage(path)] for path in dockerfiles]
+    shared = takewhile(lambda steps: len(set(steps)) == 1, zip(*stages, strict=False))
+    return "\n".join(steps[0] for steps in shared)
+
+
 def test_all_of_them_prepare_their_builder_in_one_way() -> None:
-    names = re.compile(r"(\w+)=")
-    settings = {
-        path: set(names.findall(of(path, "ENV")[0].rest)) - {"UV_PROJECT_ENVIRONMENT"}
-        for path in paths()
-    }
-    assert len({frozenset(one) for one in settings.values()}) == 1
+    stages = {tuple(one for one in instructions(path) if one.stage == 0) for path in paths()}
+    assert len(stages) == 1
+
+
+def test_images_share_the_layers_of_their_common_libraries() -> None:
+    assert "useradd" in shared_steps(*(str(path.parent) for path in paths()))
+    assert "=scikit-learn" in shared_steps("components", "serving", "serving-v1")
+    assert "--no-install-local" in shared_steps("serving", "serving-v1")
 
 
 def test_what_steps_share_with_their_model_server_is_locked_alike_for_both() -> None:
     text = (ROOT / "components" / "Dockerfile").read_text()
-    shared = {*re.findall(r"--no-install-package=([\w-]+)", text), "lightgbm", "xgboost-cpu"}
+    shared = set(re.findall(r"--(?:no|only)-install-package=([\w-]+)", text))
     locks = (tomllib.loads((ROOT / unit / "uv.lock").read_text()) for unit in (".", "serving"))
     steps, server = (
         {(one["name"], one["version"]) for one in lock["package"] if one["name"] in shared}
