@@ -10,8 +10,8 @@ PYTEST := $(RUN) pytest --slowest 15 --no-loadscope-reorder $(PYTEST_OPTIONS)
 # without the jobserver, which does not reach through timed.sh
 SUBMAKE := env MAKEFLAGS= $(MAKE) --no-print-directory
 TIMED := bash tools/timed.sh
-# builds get only the time that tests leave
-NICE := nice -n 19
+# `make e2e PARTS=` skips the check of the node and its images, for a caller that has just run `make parts`
+PARTS ?= parts
 
 .DEFAULT_GOAL := help
 .PHONY: help init fmt lint type type-others generate verify snapshots demo bench wheel oracles clean \
@@ -50,7 +50,7 @@ lint: init ## Check style, imports and types
 	$(RUN) ruff check .
 	$(RUN) lint-imports
 	$(RUN) shellcheck --external-sources --check-sourced tools/node/node tools/bootstrap.sh tools/timed.sh .ci/run \
-	  tools/images/build tools/images/lock tests/images/stand-ins/build helm/kind/up.sh \
+	  tools/images/build tools/images/lock tools/images/sync tests/images/stand-ins/build helm/kind/up.sh \
 		helm/postgresql/files/prepare.sh helm/object-store/files/users.sh helm/kfp/files/databases.sh \
 		helm/sluice/files/postgresql-clients.sh
 	$(SUBMAKE) type
@@ -89,7 +89,7 @@ test-servers: init integration-programs
 	$(PYTEST) --tier integration -n $$((2 * $(CORES))) --maxprocesses 6
 
 integration-programs: control-plane helm ## Install the programs that the integration tests start
-	$(NICE) tools/node/node build promtool
+	tools/node/node build promtool
 	sh tools/postgres.sh
 	sh tools/prometheus.sh
 	sh tools/prometheus.sh alertmanager
@@ -128,25 +128,25 @@ e2e-laptop: init ## The end-to-end tests that need no node
 	$(PYTEST) tests/e2e/test_wheel.py tests/e2e/test_demo_broken_off.py tests/e2e/test_closed_loop.py \
 		tests/e2e/test_demo.py --timeout 900
 
-stack: init parts ## The images and the whole stack on the node of this machine (needs root and Debian)
+stack: init $(PARTS) ## The images and the whole stack on the node of this machine (needs root and Debian)
 	$(PYTEST) tests/images --timeout 900
 	$(PYTEST) tests/e2e/test_node.py tests/e2e/test_stack.py tests/e2e/test_stack_retraining.py --timeout 900
 
 production: init parts ## The examples of docs/production.md on the node; needs traefik and redis-server, too
-	$(NICE) tools/node/node build add-ons
+	tools/node/node build add-ons
 	$(RUN) pytest tests/e2e/production
 
 parts: ## Start the node, and load the images that `make stack` runs
-	$(NICE) tools/node/node build all
+	tools/node/node build all
 	tools/node/node up
-	$(NICE) tools/images/build
-	$(NICE) tests/images/stand-ins/build
+	tools/images/build
+	tests/images/stand-ins/build
 
 control-plane: ## Install the API server that tests start, unless KUBEBUILDER_ASSETS names one
-	$(if $(KUBEBUILDER_ASSETS),,$(NICE) tools/node/node build control-plane)
+	$(if $(KUBEBUILDER_ASSETS),,tools/node/node build control-plane)
 
 helm: ## Install helm, with which tests render and install the charts
-	$(NICE) tools/node/node build helm
+	tools/node/node build helm
 
 kind-up: ## A kind cluster with Seldon Core 2 and the whole stack; needs Docker, kind, kubectl, helm
 	sh helm/kind/up.sh
