@@ -26,6 +26,7 @@ from sluice_pipelines.runner import TrainingResult
 from sluice_pipelines.settings import ClusterSettings
 from sluice_pipelines.train import ClusterTarget
 from support.data.training_projects import tumour_project
+from support.forking.interpreters import step_python
 from support.kube.control_plane import ControlPlane
 from support.kube.control_plane_namespace import empty, make
 from support.kube.pod_node import MERGE, Node, image_missing, killed_for_memory, pod_node
@@ -104,7 +105,7 @@ def world(control_plane: ControlPlane, tmp_path_factory: pytest.TempPathFactory)
     with (
         control_plane.client() as client,
         object_store(folder / "store") as store,
-        mlflow_server(folder / "mlflow") as registry,
+        mlflow_server(folder / "mlflow", step_python()) as registry,
     ):
         make(client, namespace)
         keep_settings(control_plane, namespace, store)

@@ -1,16 +1,14 @@
 """What the pipeline tests share, because starting a runner and training take seconds each."""
 
-from collections.abc import Iterator
-
 import pytest
-from sluice_pipelines.module_runner import ModuleRunner, start_module_runner
+from sluice_pipelines.module_runner import ModuleRunner
 from support.data.trained_project import TrainedProject
+from support.forking.steps import PreloadedRunner
 
 
 @pytest.fixture(scope="session")
-def runner() -> Iterator[ModuleRunner]:
-    with start_module_runner() as started:
-        yield started
+def runner() -> ModuleRunner:
+    return PreloadedRunner()
 
 
 @pytest.fixture(scope="session")

@@ -25,6 +25,7 @@ from sluice_pipelines.runner import run_local
 from sluice_pipelines.settings import parse_settings
 from sluice_pipelines.train import ClusterTarget
 from support.cli.command_line import sluice
+from support.forking.interpreters import step_python
 from support.local.simulated import wanted
 from support.messages import assert_message
 from support.models.mlflow_server import mlflow_server
@@ -274,7 +275,7 @@ def test_the_graph_of_a_cluster_has_the_steps_inside_its_exit_handler(shop):
 
 def test_a_server_is_read_page_by_page(shop, tmp_path):
     trained = next(read_registry(tracking_uri(shop.folder / "build/sluice")))
-    with mlflow_server(tmp_path) as uri:
+    with mlflow_server(tmp_path, step_python()) as uri:
         client = connect(uri)
         run = client.create_run("0").info
         client.log_artifacts(run.run_id, trained.source, "whole")

@@ -55,7 +55,6 @@ def test_a_search_is_told_of_while_it_runs_in_the_report_and_in_mlflow(tmp_path,
 
 
 def test_the_parallel_steps_of_a_cluster_find_one_model_together(tmp_path, runner, monkeypatch):
-    monkeypatch.setenv("HOME", "/tmp")  # as steps in a cluster have it, so that forks will do
     monkeypatch.setenv("LOKY_MAX_CPU_COUNT", "1")
     trips(600).to_csv(tmp_path / "trips.csv", index=False)
     logistic = {"class": "sklearn.linear_model.LogisticRegression", "parameters": RANGES}

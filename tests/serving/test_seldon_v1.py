@@ -11,6 +11,7 @@ import subprocess
 import httpx
 import pytest
 from support.eventually import eventually
+from support.forking.interpreters import serving_python
 from support.ledger.content import answers_to
 from support.messages import assert_message
 from support.models.bomb import Bomb
@@ -53,7 +54,7 @@ class Container:
         }
         with (folder / "log").open("ab") as log:
             self.process = subprocess.Popen(
-                [str(MLSERVER), "start", str(package)],
+                [*serving_python(), str(MLSERVER), "start", str(package)],
                 stdout=log,
                 stderr=subprocess.STDOUT,
                 env=os.environ | variables,

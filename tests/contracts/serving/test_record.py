@@ -111,7 +111,7 @@ class Load:
 
 
 def test_what_was_answered_before_sigterm_is_recorded(tmp_path, package, server_of):
-    server = server_of(package).start().wait_ready()
+    server = server_of(package, is_forked=False).start().wait_ready()
     load = Load(server).wait_for(100)
     assert server.stop(signal.SIGTERM) == 0
     load.thread.join(30)
@@ -121,7 +121,7 @@ def test_what_was_answered_before_sigterm_is_recorded(tmp_path, package, server_
 
 
 def test_sigkill_takes_no_more_than_the_newest_answers(tmp_path, package, server_of):
-    server = server_of(package).start().wait_ready()
+    server = server_of(package, is_forked=False).start().wait_ready()
     load = Load(server).wait_for(100)
     killed_at = time.monotonic()
     assert server.stop(signal.SIGKILL) == -signal.SIGKILL

@@ -11,15 +11,15 @@ import re
 import signal
 import ssl
 import subprocess
-import sys
 import time
 from base64 import b64decode
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from threading import Event, Thread
 from typing import Any
 from urllib.parse import parse_qs, urlparse
@@ -29,6 +29,7 @@ from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import POD, name_of
 
+from support.forking.steps import write_step_python
 from support.kube.control_plane import ControlPlane
 from support.kube.watched_lists import WatchedLists
 
@@ -63,6 +64,8 @@ class Node:
 
     plane: ControlPlane
     namespace: str
+    programs: Path
+    """The folder with the `python3` that commands find."""
     fates: dict[str, Fate] = field(default_factory=dict)
     """By step."""
     bodies: list[dict[str, Any]] = field(default_factory=list)
@@ -119,7 +122,7 @@ class Node:
             if "hostPath" in volume:
                 mounts = {m["name"]: m["mountPath"] for m in container["volumeMounts"]}
                 assert mounts[volume["name"]] == volume["hostPath"]["path"]
-        path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+        path = f"{self.programs}:{os.environ['PATH']}"
         self.logs[name] = []
         self._paint(client, name, {"phase": "Running"})
         self.processes[name] = subprocess.Popen(
@@ -193,9 +196,10 @@ class Node:
 @contextmanager
 def pod_node(plane: ControlPlane, namespace: str) -> Iterator[Node]:
     """A node for one namespace, until the block ends; what still runs is ended with it."""
-    node = Node(plane=plane, namespace=namespace)
-    with _log_server(plane, node) as port:
-        _register(plane, port)
+    with ExitStack() as stack:
+        programs = write_step_python(Path(stack.enter_context(TemporaryDirectory())))
+        node = Node(plane=plane, namespace=namespace, programs=programs)
+        _register(plane, stack.enter_context(_log_server(plane, node)))
         worker = Thread(target=node.work, daemon=True)
         worker.start()
         try:

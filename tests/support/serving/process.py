@@ -15,6 +15,7 @@ from typing import Any, Self
 import httpx
 
 from support.eventually import eventually
+from support.forking.interpreters import serving_python
 
 MLSERVER = Path(__file__).parents[3] / "serving" / ".venv" / "bin" / "mlserver"
 START_SECONDS = 60.0
@@ -50,13 +51,16 @@ class Server:
     settings: dict[str, Any] = field(default_factory=dict)
     limits: list[str] = field(default_factory=list)
     """A command, such as prlimit with its options, under which the server runs."""
+    is_forked: bool = True
+    """False starts a new interpreter, which is slower. So does a server with `limits`."""
 
     def start(self) -> Self:
         """Write the server folder and start the process, without waiting for it."""
         self.http, self.grpc, self.metrics = free_ports(3)
         self._write()
         log = (self.folder / "log").open("ab")
-        command = [*self.limits, str(MLSERVER), "start", str(self.folder)]
+        python = serving_python() if self.is_forked and not self.limits else ()
+        command = [*self.limits, *python, str(MLSERVER), "start", str(self.folder)]
         environment = {k: v for k, v in os.environ.items() if not k.startswith("MLSERVER_")}
         self.process = subprocess.Popen(
             command, stdout=log, stderr=subprocess.STDOUT, env=environment, cwd=self.folder
