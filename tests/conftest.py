@@ -10,7 +10,12 @@ import sys
 import pytest
 from support.resources import PROCESS_RESOURCES
 
-pytest_plugins = ["support.messages", "support.tiers", "support.timing"]
+pytest_plugins = [
+    "support.lazy_certificates",
+    "support.messages",
+    "support.tiers",
+    "support.timing",
+]
 
 if platform.machine() == "x86_64":
     # with AVX-512, numpy's logarithm has another last bit than in the records of the first release,
