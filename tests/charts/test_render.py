@@ -1,8 +1,8 @@
 """Every chart and profile renders, is clean, and is what a real API server would take."""
 
-import json
 import re
 
+import httpx
 import pytest
 import yaml
 from support.charts.helm import (
@@ -11,6 +11,7 @@ from support.charts.helm import (
     EVERYTHING,
     PARTS,
     ChartValues,
+    Object,
     alone,
     containers,
     helm,
@@ -44,18 +45,23 @@ def test_helm_finds_nothing_to_complain_about(values: ChartValues) -> None:
 
 @pytest.mark.parametrize("values", [*EVERYTHING, *MORE], ids=str)
 def test_the_api_server_takes_every_object(
-    values: ChartValues, control_plane: ControlPlane, namespace: str
+    values: ChartValues, control_plane: ControlPlane, restricted: str, accepted: set[str]
 ) -> None:
-    objects = rendered(values, namespace)
-    text = "---\n".join(yaml.safe_dump(one) for one in objects if own(one, namespace))
-    # kinds that a test before has installed are helm's
-    taking = ("--server-side", "--force-conflicts", "--dry-run=server", "--validate=strict")
-    arguments = ("apply", *taking, "-f", "-")
-    done = control_plane.kubectl(*arguments, stdin=text)
-    assert done.returncode == 0, done.stderr
-    assert done.stdout.count("serverside-applied") == text.count("\nkind: ") + text.startswith(
-        "kind: "
-    ), done.stdout
+    objects = (one for one in rendered(values, restricted) if own(one, restricted))
+    documents = [yaml.dump(one, Dumper=yaml.CSafeDumper) for one in objects]
+    if new := [document for document in documents if document not in accepted]:
+        # kinds that a test before has installed are helm's
+        taking = ("--server-side", "--force-conflicts", "--dry-run=server", "--validate=strict")
+        done = control_plane.kubectl("apply", *taking, "-f", "-", stdin="---\n".join(new))
+        assert done.returncode == 0, done.stderr
+        assert done.stdout.count("serverside-applied") == len(new), done.stdout
+        accepted.update(new)
+
+
+@pytest.fixture(scope="module")
+def accepted() -> set[str]:
+    """The documents that the API server has accepted. Most are the same in every profile."""
+    return set()
 
 
 def own(one: dict[str, object], namespace: str) -> bool:
@@ -69,17 +75,18 @@ def own(one: dict[str, object], namespace: str) -> bool:
 def test_every_pod_is_admitted_where_only_restricted_ones_are(
     values: ChartValues, control_plane: ControlPlane, restricted: str
 ) -> None:
-    for name, pod in pods(rendered(values, restricted)):
-        body = {
-            "apiVersion": "v1",
-            "kind": "Pod",
-            "metadata": {"name": "one", "namespace": restricted},
-            "spec": pod | {"volumes": [*pod["volumes"], *claimed(pod)]},
-        }
-        done = control_plane.kubectl(
-            "create", "--dry-run=server", "-f", "-", stdin=json.dumps(body)
-        )
-        assert done.returncode == 0, f"{name}: {done.stderr}"
+    with control_plane.client() as client:
+        for name, pod in pods(rendered(values, restricted)):
+            spec = pod | {"volumes": [*pod["volumes"], *claimed(pod)]}
+            response = submit_pod(client, restricted, spec)
+            assert response.status_code == httpx.codes.CREATED, f"{name}: {response.text}"
+
+
+def submit_pod(client: httpx.Client, namespace: str, spec: Object) -> httpx.Response:
+    """Create the Pod in a dry run that rejects unknown fields."""
+    body = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "one"}, "spec": spec}
+    options = {"dryRun": "All", "fieldValidation": "Strict"}
+    return client.post(f"/api/v1/namespaces/{namespace}/pods", params=options, json=body)
 
 
 @pytest.mark.parametrize("values", [*EVERYTHING, *MORE], ids=str)
@@ -117,15 +124,9 @@ def test_a_pod_that_breaks_the_rules_would_have_been_refused(
     control_plane: ControlPlane, restricted: str
 ) -> None:
     _, pod = next(pods(rendered(alone("operator"), restricted)))
-    loose = pod | {"securityContext": {}}
-    body = {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {"name": "one", "namespace": restricted},
-        "spec": loose | {"hostNetwork": True},
-    }
-    done = control_plane.kubectl("create", "--dry-run=server", "-f", "-", stdin=json.dumps(body))
-    assert "violates PodSecurity" in done.stderr
+    loose = pod | {"securityContext": {}, "hostNetwork": True}
+    with control_plane.client() as client:
+        assert "violates PodSecurity" in submit_pod(client, restricted, loose).text
 
 
 def test_the_umbrella_has_every_part_in_its_own_version() -> None:

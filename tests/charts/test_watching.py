@@ -2,6 +2,7 @@
 
 import ast
 import json
+import os
 import re
 import subprocess
 from functools import cache
@@ -15,7 +16,16 @@ from sluice_monitor.server.metrics import MonitorCollector, build_registry
 from sluice_operator.controller.metrics import Metrics as OperatorMetrics
 from sluice_operator.controller.settings import Settings
 from sluice_operator.seldon.autoscaler import METRIC
-from support.charts.helm import CHARTS, ChartValues, Object, alone, named, profile, rendered
+from support.charts.helm import (
+    CHARTS,
+    LESS_GARBAGE_COLLECTION,
+    ChartValues,
+    Object,
+    alone,
+    named,
+    profile,
+    rendered,
+)
 from support.house import ROOT
 from support.prometheus.server import chart_promtool
 
@@ -42,6 +52,7 @@ def promtool(*arguments: str, folder: Path) -> str:
     done = subprocess.run(
         [str(chart_promtool()), *arguments],
         cwd=folder,
+        env=os.environ | LESS_GARBAGE_COLLECTION,
         capture_output=True,
         text=True,
         check=False,

@@ -33,6 +33,9 @@ WORKLOADS = ("Deployment", "StatefulSet", "Job")
 FAST = ("--qps", "1000", "--burst-limit", "1000")
 """helm asks no more often than this; a loopback API server is not to be spared."""
 
+LESS_GARBAGE_COLLECTION = {"GOGC": "400"}
+"""Saves a third of the CPU time of a short-lived Go program."""
+
 Object = dict[str, Any]
 
 
@@ -105,7 +108,7 @@ def run(*arguments: str, home: Path | None = None) -> str:
     """
     done = subprocess.run(
         [str(helm()), *arguments, *FAST],
-        env=os.environ | ({"HOME": str(home)} if home else {}),
+        env=os.environ | LESS_GARBAGE_COLLECTION | ({"HOME": str(home)} if home else {}),
         capture_output=True,
         text=True,
         check=False,
@@ -116,11 +119,15 @@ def run(*arguments: str, home: Path | None = None) -> str:
     return done.stdout
 
 
-@cache
 def rendered(
     values: ChartValues, namespace: str = "sluice", release: str = "sluice"
 ) -> tuple[Object, ...]:
     """Every object that an installation would make."""
+    return _render(values, namespace, release)
+
+
+@cache
+def _render(values: ChartValues, namespace: str, release: str) -> tuple[Object, ...]:
     text = run(
         "template",
         release,
