@@ -1,65 +1,168 @@
-"""The operator's process against a real API server and a real Prometheus."""
+"""The operator's process against a real API server, a real Prometheus and a ledger.
+
+The rollouts run side by side, one for each source of evidence. Decisions are tested with a
+simulated clock in tests/unit/operator/controller/test_seldon_rollouts.py and tests/unit/samples.
+"""
 
 import json
 import os
 import re
 import signal
+import threading
 import time
 from collections.abc import Iterator
+from typing import Any
 
 import httpx
 import pytest
+import yaml
+from sluice_cli.history.command import ALL_EQUAL
+from sluice_kube.client import KubernetesClient
+from sluice_kube.login import login
 from sluice_kube.resources import (
+    FIELD_MANAGER,
     LEASE,
     MODEL_DEPLOYMENT,
+    MODEL_MONITOR,
     ROLLOUT_ACTION,
     SELDON_EXPERIMENT,
-    SELDON_MODEL,
     name_of,
 )
 from sluice_operator.api.status import ModelDeploymentStatus
 from sluice_operator.controller.manager import STOPPED
+from sluice_operator.controller.monitor_states import MonitorState, MonitorStates, MonitorWatch
+from support.cli.command_line import sluice
+from support.cli.printed import find_line
 from support.eventually import eventually
+from support.kube.control_plane_namespace import MERGE
 from support.kube.shared_plane import borrow_control_plane
-from support.operator.stage import BAD, BETTER, BROKEN, GOOD, NAMESPACE, Stage, stage_on
+from support.kube.sluice_kinds import resource
+from support.operator.samples import build_spec, read_documents
+from support.operator.stage import (
+    BAD,
+    BETTER,
+    BROKEN,
+    CANARY,
+    GOOD,
+    NAMESPACE,
+    WRONG,
+    Stage,
+    stage_on,
+)
+from support.operator.statuses import condition, has_tried_twice, in_phase, on_trial
 from support.serving.process import free_ports
 
+pytestmark = pytest.mark.timeout(600)
 GRACEFUL_SECONDS = 2.0
+EDITS = 7
+EDIT_SECONDS = 1.0
+"""From an edit to the first status that says it was read."""
+HELD = {
+    "strategy": {
+        "type": "Canary",
+        "ungated": True,
+        "steps": [{"setWeight": 10}, {"pause": {"duration": "1h"}}, {"setWeight": 100}],
+    },
+    "gates": [],
+}
+CANDIDATES = {
+    "good": build_spec("templates", BETTER),
+    "bad": CANARY | {"model": {"uri": BAD}},
+    "core-1": build_spec("seldon-v1", BAD),
+    "shadow": build_spec("shadow", WRONG),
+    "steered": HELD | {"model": {"uri": BETTER}},
+}
+FAILED = {"name": "failed", "spec": CANARY | {"model": {"uri": BROKEN}}}
 
 
 @pytest.fixture(scope="module")
 def stage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
+    """A stage on which every deployment has a first model and has been given its candidate."""
     with (
         borrow_control_plane() as plane,
         stage_on(plane, tmp_path_factory.mktemp("stage")) as stage,
     ):
+        plane.kubectl("create", "secret", "generic", "models-bucket", "-n", NAMESPACE)
         stage.start_operator()
+        templates = yaml.safe_dump_all(read_documents("templates", "GateTemplate"))
+        plane.kubectl("apply", "-n", NAMESPACE, "-f", "-", stdin=templates)
+        first = (
+            {"name": name, "spec": spec | {"model": spec["model"] | {"uri": GOOD}}}
+            for name, spec in CANDIDATES.items()
+        )
+        stage.apply_all("first", *first, FAILED, how="--server-side")
+        for name in CANDIDATES:
+            stage.until(name, in_phase("Healthy"))
+        stage.apply_all("second", *map(build_wanted, CANDIDATES), how="--server-side")
         yield stage
 
 
-def stands(phase: str, uri: str):
-    return lambda status: status.get("phase") == phase and status["stable"]["uri"] == uri
+def build_wanted(name: str) -> dict[str, Any]:
+    return {"name": name, "spec": CANDIDATES[name]}
+
+
+def await_run(stage: Stage, name: str) -> dict[str, Any]:
+    """Return the record of the second attempt once it has an outcome."""
+    eventually(lambda: stage.run_of(name, 2).get("outcome"), within=120, every=0.2)
+    return stage.run_of(name, 2)
+
+
+def run_rollout(stage: Stage, *words: str):
+    where = ("--kubeconfig", stage.plane.kubeconfig, "-n", NAMESPACE)
+    return sluice(stage.folder, "rollout", *words, *where)
+
+
+def test_an_experiment_edited_by_hand_is_put_back(stage):
+    status = stage.until("steered", on_trial)
+    before = stage.get(SELDON_EXPERIMENT, "steered")["spec"]
+    stable = status["stable"]["name"]
+    candidates = [{"name": "steered", "weight": 0}, {"name": stable, "weight": 100}]
+    patch = json.dumps({"spec": {"candidates": candidates}})
+    words = ("patch", "experiment", "steered", "-n", NAMESPACE, "--type=merge", "-p", patch)
+    edited = json.loads(stage.plane.kubectl(*words, "-o", "json").stdout)
+    assert edited["spec"] != before
+    eventually(lambda: stage.get(SELDON_EXPERIMENT, "steered")["spec"] == before, every=0.2)
+    eventually(lambda: stage.weights("steered").get(status["candidate"]["name"]) == 10)
+
+
+def test_people_steer_a_rollout_from_the_command_line(stage):
+    """The action names the user whom the API server knows, as its admission policy requires."""
+    stage.until("steered", in_phase("Progressing"))
+    assert run_rollout(stage, "get", "steered", "--exit-code").returncode == 3
+
+    paused = run_rollout(stage, "pause", "steered", "-m", "lunch")
+
+    assert paused.returncode == 0, paused.stderr
+    find_line(paused.stdout, "Pause", "steered-")
+    assert "lunch" in stage.until("steered", in_phase("Paused"))["message"]
+    assert_spec_is_untouched(stage, build_wanted("steered"))
+    run_rollout(stage, "abort", "steered", "-m", "changed my mind")
+    assert run_rollout(stage, "watch", "steered", "--exit-code", "--timeout", "2m").returncode == 2
+    actions = stage.cluster.list(ROLLOUT_ACTION, NAMESPACE)
+    for name in map(name_of, actions):
+        result = eventually(lambda n=name: stage.get(ROLLOUT_ACTION, n).get("status"), every=0.2)
+        assert result["state"] == "Done"
+    assert {one["spec"]["by"] for one in actions} == {stage.cluster.whoami()}
+    decisions = await_run(stage, "steered")["decisions"]
+    assert [one["action"]["verb"] for one in decisions if "action" in one] == ["Pause", "Abort"]
 
 
 @pytest.mark.smoke
 def test_a_good_candidate_is_promoted(stage):
-    stage.serving("good")
-    stage.apply("good", BETTER)
-    status = stage.until("good", stands("Healthy", BETTER))
+    status = stage.until("good", in_phase("Healthy", BETTER))
     assert stage.weights("good") == {status["stable"]["name"]: 100}
-    assert eventually(lambda: run_that_ended(stage, "good", 2))["outcome"] == "Promoted"
+    assert await_run(stage, "good")["outcome"] == "Promoted"
+    assert run_rollout(stage, "get", "good", "--exit-code").returncode == 0
 
 
 @pytest.mark.smoke
 def test_a_bad_candidate_is_taken_back_with_the_reason(stage):
-    stage.serving("bad")
-    stage.apply("bad", BAD)
-    status = stage.until("bad", stands("RolledBack", GOOD))
+    status = stage.until("bad", in_phase("RolledBack", GOOD))
     assert status["history"][-1]["outcome"] == "RolledBack"
     assert status["history"][-1]["code"] == "GateHarm"
+    run = await_run(stage, "bad")
     describe = ("describe", "modeldeployment", "bad", "-n", NAMESPACE)
-    eventually(lambda: "RollingBack" in stage.plane.kubectl(*describe).stdout)
-    run = eventually(lambda: run_that_ended(stage, "bad", 2))
+    eventually(lambda: "RollingBack" in stage.plane.kubectl(*describe).stdout, every=0.5)
     retreat = next(entry for entry in run["decisions"] if entry["reason"] == "RollingBack")
     gate = next(gate for gate in retreat["gates"] if gate["verdict"] == "Harm")
     assert gate["source"].startswith("sum by (model_internal, code) (seldon_model_infer_total{")
@@ -67,155 +170,119 @@ def test_a_bad_candidate_is_taken_back_with_the_reason(stage):
     assert gate["lower"] > 1
     assert 0 < gate["candidate"]["bad"] < gate["candidate"]["total"]
     assert (gate["stable"]["bad"], "omitted" in run) == (0, False)
+    assert gate["source"] in run_rollout(stage, "explain", "bad").stdout
 
 
-def run_that_ended(stage, name: str, attempt: int):
-    run = stage.run_of(name, attempt)
-    return run if run.get("outcome") else None
-
-
-def test_a_model_that_never_loads_gets_no_traffic(stage):
-    stage.serving("unloadable")
-    stage.apply("unloadable", BROKEN)
-    status = stage.until("unloadable", stands("RolledBack", GOOD))
-    assert "digest differs" in status["history"][-1]["cause"]
-    assert status["history"][-1]["peakWeight"] == 0
-
-
-@pytest.mark.parametrize(
-    ("name", "uri", "reason"),
-    [
-        ("absent", "s3://models/nowhere", "ModelFailed: directory not found"),
-        ("unregistered", "models:/churn/99", "SLUICE_MLFLOW_URL"),
-    ],
-)
-def test_a_uri_that_leads_nowhere_is_named_and_gets_no_traffic(stage, name, uri, reason):
-    stage.serving(name)
-    stage.apply(name, uri)
-    status = stage.until(name, stands("RolledBack", GOOD))
-    assert reason in status["history"][-1]["cause"]
-    assert status["history"][-1]["peakWeight"] == 0
-    assert reason in condition(status, "RolledBack")["message"]
-    assert stage.weights(name) == {status["stable"]["name"]: 100}
-
-
-def test_a_first_model_that_leads_nowhere_stalls_with_the_reason(stage):
-    stage.apply("unfounded", "models:/churn/99")
-    status = stage.until("unfounded", lambda status: status.get("phase") == "Failed")
-    stalled = condition(status, "Stalled")
-    assert stalled["status"] == "True"
-    assert "SLUICE_MLFLOW_URL" in stalled["message"]
-    stage.apply("unfounded", GOOD)
-    stage.until("unfounded", stands("Healthy", GOOD))
-
-
-def test_a_secret_that_is_missing_is_named_and_another_name_mends_it(stage):
-    stage.serving("secretive")
-    swift = {"strategy": {"type": "Immediate"}, "gates": []}
-    stage.apply("secretive", BETTER, model={"uri": BETTER, "secretName": "absent"}, **swift)
-    status = stage.until("secretive", stands("RolledBack", GOOD))
+def test_core_1_is_judged_by_what_its_executors_have_counted(stage):
+    status = stage.until("core-1", in_phase("RolledBack", GOOD))
     past = status["history"][-1]
-    assert 'secrets "absent" not found' in past["cause"]
-    stable = stage.get(SELDON_MODEL, status["stable"]["name"])
-    assert "secretName" not in stable["spec"]
-    remote = '{"name": "s3", "type": "s3", "parameters": {}}'
-    stage.plane.kubectl(
-        "create", "secret", "generic", "present", "-n", NAMESPACE, f"--from-literal=s3={remote}"
-    )
-    stage.apply("secretive", BETTER, model={"uri": BETTER, "secretName": "present"}, **swift)
-    gone = lambda: not stage.get(SELDON_MODEL, past["revision"]["name"])  # noqa: E731
-    eventually(gone, within=60)
-    stage.ask("secretive", "Retry", past["revision"]["name"])
-    status = stage.until("secretive", stands("Healthy", BETTER))
-    assert stage.get(SELDON_MODEL, status["stable"]["name"])["spec"]["secretName"] == "present"
+    assert (past["code"], past["peakWeight"]) == ("GateHarm", 10)
+    assert stage.weights("core-1") == {status["stable"]["name"]: 100}
+    decisions = await_run(stage, "core-1")["decisions"]
+    queries = [gate["source"] for entry in decisions for gate in entry.get("gates", ())]
+    assert queries
+    assert all("seldon_api_executor_server_requests_seconds_count" in query for query in queries)
 
 
-def condition(status, kind: str):
-    return next((one for one in status.get("conditions", ()) if one["type"] == kind), {})
+def test_a_shadow_is_judged_by_the_labels_in_the_ledger(stage):
+    past = stage.until("shadow", in_phase("RolledBack", GOOD))["history"][-1]
+    assert (past["code"], past["peakWeight"]) == ("GateHarm", 0)
+    assert "no-worse" in past["cause"]
 
 
-def on_trial(status) -> bool:
-    return status.get("traffic", {}).get("observedWeight") == 10
+@pytest.mark.parametrize("name", ["good", "bad", "core-1", "shadow"])
+def test_every_decision_of_the_operator_can_be_replayed(stage, name):
+    await_run(stage, name)
+    done = run_rollout(stage, "replay", name)
+    assert (done.returncode, ALL_EQUAL in done.stdout) == (0, True), done
 
 
-def test_a_third_revision_waits_until_the_second_has_no_traffic(stage):
-    stage.serving("third")
-    stage.apply("third", BAD, gates=[], strategy=UNGATED)
-    stage.until("third", on_trial)
-    stage.apply("third", BETTER)
-    status = stage.until("third", stands("Healthy", BETTER))
-    assert [past["outcome"] for past in status["history"]] == [
-        "Promoted",
-        "Superseded",
-        "Promoted",
-    ]
+@pytest.mark.parametrize("name", ["good", "bad"])
+def test_the_spec_is_never_written(stage, name):
+    stage.until(name, has_tried_twice)
+    assert stage.get(MODEL_DEPLOYMENT, name)["metadata"]["generation"] == 2
+    assert_spec_is_untouched(stage, build_wanted(name))
 
 
-def test_a_git_revert_in_the_middle_gives_stable_everything(stage):
-    stage.serving("revert")
-    stage.apply("revert", BETTER, strategy=UNGATED, gates=[])
-    stage.until("revert", on_trial)
-    stage.apply("revert", GOOD, strategy=UNGATED, gates=[])
-    status = stage.until("revert", stands("Healthy", GOOD))
-    assert status["history"][-1]["outcome"] == "Reverted"
+def test_the_spec_is_not_written_after_a_failure_or_during_a_deletion(stage):
+    stage.until("failed", in_phase("Failed"))
+    assert_spec_is_untouched(stage, FAILED)
+    stage.painter.away = True  # so that Seldon's finalizers hold up the deletion
+    try:
+        stage.cluster.delete(MODEL_DEPLOYMENT, NAMESPACE, "failed")
+        stage.until("failed", in_phase("Terminating"))
+        assert_spec_is_untouched(stage, FAILED)
+    finally:
+        stage.painter.away = False
+    eventually(lambda: not stage.get(MODEL_DEPLOYMENT, "failed"), within=60, every=0.2)
 
 
-def test_a_deletion_in_the_middle_leaves_nothing(stage):
-    stage.serving("gone")
-    stage.apply("gone", BETTER, strategy=UNGATED, gates=[])
-    stage.until("gone", on_trial)
-    stage.plane.kubectl(
-        "delete", "modeldeployment", "gone", "-n", NAMESPACE, "--timeout=60s", "--wait"
-    )
-    left = [
-        name_of(body)
-        for kind in (SELDON_EXPERIMENT, SELDON_MODEL)
-        for body in stage.cluster.list(kind, NAMESPACE)
-        if name_of(body).startswith("gone")
-    ]
-    assert left == []
-
-
-def test_undo_in_the_bake_brings_the_old_revision_back(stage):
-    stage.serving("undo")
-    stage.apply("undo", BETTER, rollback={"bake": "5m"})
-    status = stage.until("undo", stands("Baking", BETTER))
-    action = stage.ask("undo", "Undo", status["stable"]["name"])
-    status = stage.until("undo", stands("RolledBack", GOOD))
-    assert status["history"][-1]["outcome"] == "Undone"
-    result = eventually(lambda: stage.get(ROLLOUT_ACTION, action).get("status"))
-    assert result["state"] == "Done"
-
-
-def test_an_experiment_edited_by_hand_is_put_back(stage):
-    stage.serving("meddled")
-    stage.apply("meddled", BETTER, strategy=UNGATED, gates=[])
-    status = stage.until("meddled", on_trial)
-    stable = status["stable"]["name"]
-    candidates = [{"name": "meddled", "weight": 0}, {"name": stable, "weight": 100}]
-    patch = {"spec": {"candidates": candidates}}
-    stage.plane.kubectl(
-        "patch", "experiment", "meddled", "-n", NAMESPACE, "--type=merge", "-p", json.dumps(patch)
-    )
-    eventually(lambda: stage.weights("meddled").get(status["candidate"]["name"]) == 10, within=30)
-
-
-def test_the_spec_is_never_written(stage):
-    stage.serving("untouched")
-    stage.apply("untouched", BAD)
-    stage.until("untouched", stands("RolledBack", GOOD))
-    body = stage.get(MODEL_DEPLOYMENT, "untouched")
-    assert body["metadata"]["generation"] == 2
-    diff = stage.plane.kubectl("diff", "-f", str(stage.folder / "untouched.yaml"))
-    assert (diff.returncode, diff.stdout) == (0, "")
+def assert_spec_is_untouched(stage: Stage, wanted: dict[str, Any]) -> None:
+    """Assert that the object equals its file, and that only kubectl owns fields of its spec."""
+    name = wanted["name"]
+    diff = stage.plane.kubectl("diff", "--server-side", "-f", str(stage.written(name, wanted)))
+    assert (diff.returncode, diff.stdout) == (0, ""), diff.stderr
+    with stage.plane.client() as client:
+        body = client.get(resource(NAMESPACE, name=name)).raise_for_status().json()
+    owners = body["metadata"]["managedFields"]
+    assert {one["manager"] for one in owners if "f:spec" in one["fieldsV1"]} == {"kubectl"}
+    assert FIELD_MANAGER in {one["manager"] for one in owners}
 
 
 def test_the_status_on_the_object_is_the_one_that_the_api_describes(stage):
-    stage.serving("described")
-    status = stage.get(MODEL_DEPLOYMENT, "described")["status"]
+    status = stage.until("good", has_tried_twice)
     assert ModelDeploymentStatus.model_validate(status).phase == "Healthy"
-    columns = stage.plane.kubectl("get", "modeldeployment", "described", "-n", NAMESPACE).stdout
+    columns = stage.plane.kubectl("get", "modeldeployment", "good", "-n", NAMESPACE).stdout
     assert "Healthy" in columns
+
+
+def test_an_edit_is_seen_to_be_read_within_a_second(stage):
+    stage.until("good", has_tried_twice)
+    with stage.plane.client() as client:
+        took = (read_after(client, f"{number + 3}s") for number in range(EDITS))
+        assert any(one <= EDIT_SECONDS for one in took)  # others may have waited for the machine
+
+
+def read_after(client: httpx.Client, bake: str) -> float:
+    """Seconds from an edit to the first status that was written for it."""
+    path, edit = resource(NAMESPACE, name="good"), {"spec": {"rollback": {"bake": bake}}}
+    began = time.monotonic()
+    edited = client.patch(path, json=edit, headers=MERGE).raise_for_status().json()
+
+    def is_read() -> bool:
+        body = client.get(path).raise_for_status().json()
+        return body["status"]["observedGeneration"] >= edited["metadata"]["generation"]
+
+    eventually(is_read, within=30, every=0.01)
+    return time.monotonic() - began
+
+
+def test_a_deployment_shows_the_state_of_its_monitor(stage):
+    body = {"metadata": {"name": "good", "namespace": NAMESPACE}, "spec": {"deployment": "good"}}
+    made = stage.cluster.create(MODEL_MONITOR, body)
+    alarm = {"state": "Alarm", "message": "age has drifted"}
+    stage.cluster.replace_status(MODEL_MONITOR, {**made, "status": alarm})
+    status = stage.until("good", lambda s: condition(s, "MonitorOk").get("reason") == "Alarm")
+    assert status["conditions"][-1]["message"].startswith("age has drifted")
+    (row,) = stage.cluster.list_table(MODEL_MONITOR).rows
+    assert (row.key, row.cells["State"]) == ((NAMESPACE, "good"), "Alarm")
+    stage.cluster.delete(MODEL_MONITOR, NAMESPACE, "good")
+    stage.until("good", lambda status: not condition(status, "MonitorOk"))
+
+
+def test_without_the_right_to_watch_monitors_no_old_state_is_shown(stage, caplog):
+    states, stop, key = MonitorStates(), threading.Event(), (NAMESPACE, "fraud")
+    states.put(key, MonitorState("Ok", ""))
+    MonitorWatch(KubernetesClient(login(stage.plane.kubeconfig_for("ann"))), states).start((), stop)
+    eventually(lambda: states.build_conditions(key) == (), within=30)
+    stop.set()
+    assert "list modelmonitors.sluice.dev" in caplog.text
+
+
+def test_the_operator_works_without_the_kind_modelmonitor(stage):
+    assert stage.plane.kubectl("delete", "crd", "modelmonitors.sluice.dev").returncode == 0
+    eventually(lambda: "MonitorOk" in stage.log_of(0), within=60, every=0.1)
+    stage.serving("loans")
 
 
 def test_a_replica_that_is_asked_to_end_does_so_in_two_seconds_and_lets_the_lease_go(stage):
@@ -241,10 +308,3 @@ def end_a_replica(stage) -> float:
     lines = [json.loads(line) for line in stage.log_of(len(stage.operators) - 1).splitlines()]
     assert re.fullmatch(STOPPED % ".+", lines[-1]["message"])
     return seconds
-
-
-UNGATED = {
-    "type": "Canary",
-    "ungated": True,
-    "steps": [{"setWeight": 10}, {"pause": {}}, {"setWeight": 100}],
-}

@@ -41,6 +41,7 @@ from support.kube.control_plane import ControlPlane
 from support.kube.shared_plane import borrow_control_plane
 from support.models.mlflow_app import Mlflow, mlflow_in_process
 from support.operator.stage import BAD, BETTER, CANARY, GOOD, NAMESPACE, Stage, stage_on
+from support.operator.statuses import condition
 
 pytestmark = pytest.mark.timeout(600)
 OTHER = "other"
@@ -108,6 +109,8 @@ def promote_and_roll_back(git: Git) -> None:
 def follow_the_alias(git: Git) -> None:
     """Retraining does the same to a deployment: it moves the alias."""
     spec = QUICK | {"retraining": {"cronJob": "train-churn"}}
+    git.commit("churn", "models:/churn@challenger", spec)
+    git.stage.until("churn", lambda s: condition(s, "Stalled").get("reason") == "AliasUnresolved")
     git.mlflow.move(1)
     git.roll_out("churn", "models:/churn@challenger", spec, "Healthy")
     for version in (2, 3):
@@ -128,7 +131,11 @@ def come_second(git: Git) -> None:
     git.commit("twin", BETTER, AT_ONCE, OTHER)
     git.commit("lonely", "models:/churn@challenger", AT_ONCE, OTHER)
     for name in ("twin", "lonely"):
-        eventually(lambda n=name: judge_like_argo(get(git, n, OTHER))[0] == "Degraded", within=60)
+        eventually(
+            lambda n=name: judge_like_argo(get(git, n, OTHER))[0] == "Degraded",
+            within=60,
+            every=0.2,
+        )
 
 
 def lack_a_pod(git: Git) -> None:
@@ -139,7 +146,7 @@ def lack_a_pod(git: Git) -> None:
     name = build_revision("cramped", Spec.model_validate({"model": {"uri": BETTER}} | spec)).name
     stage.painter.broken.add(name)
     git.roll_out("cramped", BETTER, spec, "Preparing")
-    eventually(lambda: stage.get(SELDON_SERVER, name), within=60)
+    eventually(lambda: stage.get(SELDON_SERVER, name), within=60, every=0.2)
     labels = stage.get(SELDON_SERVER, name)["metadata"]["labels"]
     metadata = {"name": name, "namespace": NAMESPACE, "labels": labels}
     pod = {"containers": [{"name": "mlserver", "image": "sluice-serving"}]}
@@ -151,7 +158,7 @@ def lack_a_pod(git: Git) -> None:
     with stage.plane.client() as client:
         pods = f"/api/v1/namespaces/{NAMESPACE}/pods?dryRun=All"
         body = {"metadata": {"name": f"{name}-0"}, "spec": pod}
-        eventually(lambda: client.post(pods, json=body).is_client_error, within=30)
+        eventually(lambda: client.post(pods, json=body).is_client_error, within=30, every=0.2)
         event = {
             "metadata": {"name": name},
             "involvedObject": {"kind": "StatefulSet", "name": name, "namespace": NAMESPACE}
@@ -160,7 +167,7 @@ def lack_a_pod(git: Git) -> None:
             "message": f"create Pod failed error: {client.post(pods, json=body).json()['message']}",
         }
         client.post(f"/api/v1/namespaces/{NAMESPACE}/events", json=event).raise_for_status()
-    eventually(lambda: list_quota_events(stage, "cramped"), within=60)
+    eventually(lambda: list_quota_events(stage, "cramped"), within=60, every=0.2)
     stage.until("cramped", lambda status: "QuotaExceeded" in json.dumps(status))
 
 
@@ -267,9 +274,16 @@ def test_health_tells_promotion_rollback_and_the_revert_in_git(versions):
 
 
 def test_health_tells_each_move_of_the_alias_though_the_spec_stays(versions):
-    outcomes = ("Healthy", "Healthy", "Degraded")
+    outcomes = ("Degraded", "Healthy", "Healthy", "Degraded")  # at first the alias is unknown
     assert list_healths(versions, "churn") == [h for one in outcomes for h in ("Progressing", one)]
     assert {one["metadata"]["generation"] for one in versions if name_of(one) == "churn"} == {1}
+
+
+def test_each_move_of_the_alias_is_judged_and_written_back(git, versions):
+    mlflow, stable = git.mlflow, get(git, "churn")["status"]["stable"]
+    assert (stable["uri"], mlflow.champion) == ("models:/churn/2", 2)
+    assert all("sluice.rollout.outcome" in mlflow.read_tags(version) for version in (1, 2, 3))
+    assert mlflow.read_tags(3)["sluice.verdict.stage.churn-3"].startswith("RolledBack: Gate")
 
 
 def test_the_rest_between_two_attempts_is_not_taken_for_success(versions):
@@ -310,7 +324,9 @@ def test_the_second_team_with_a_name_in_one_ledger_waits_and_the_first_is_not_to
 
 def test_the_model_of_the_examples_is_degraded_where_its_alias_is_unknown(git, versions):
     sync(git.stage.plane, (EXAMPLES / "models" / "churn.yaml").read_text(), OTHER)
-    eventually(lambda: judge_like_argo(get(git, "churn", OTHER))[0] == "Degraded", within=60)
+    eventually(
+        lambda: judge_like_argo(get(git, "churn", OTHER))[0] == "Degraded", within=60, every=0.2
+    )
 
 
 def test_a_team_does_not_find_the_model_of_the_other_teams_registry(git, versions):
@@ -330,7 +346,7 @@ def test_a_rollout_waits_for_a_full_quota_of_models_and_goes_on_once_there_is_ro
     stage, before = git.stage, git.stage.weights("twin")
     set_quota(stage, {"count/models.mlops.seldon.io": "0"})
     git.commit("twin", BETTER, AT_ONCE)
-    eventually(lambda: list_quota_events(stage, "twin"), within=60)
+    eventually(lambda: list_quota_events(stage, "twin"), within=60, every=0.2)
     assert "exceeded quota: team" in list_quota_events(stage, "twin")[0]
     assert stage.weights("twin") == before
     kubectl(stage.plane, "delete", "resourcequota", "team", "--namespace", NAMESPACE)

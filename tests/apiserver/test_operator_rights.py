@@ -45,7 +45,7 @@ def stage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
     """After all that an operator does in its life."""
     with (
         borrow_control_plane() as plane,
-        stage_on(plane, tmp_path_factory.mktemp("stage")) as stage,
+        stage_on(plane, tmp_path_factory.mktemp("stage"), has_metrics=False) as stage,
     ):
         live(stage)
         yield stage
@@ -67,11 +67,11 @@ def live(stage: Stage) -> None:
         stage.ask(name, "Promote", revision)
     for name in DEPLOYMENTS:
         stage.until(name, is_promoted)
-        eventually(lambda name=name: stage.get(ROLLOUT_RUN, f"{name}-1") == {})
+        eventually(lambda name=name: stage.get(ROLLOUT_RUN, f"{name}-1") == {}, every=0.2)
     eventually(lambda: fuss(stage), within=120)
     stage.apply("with-servers", BROKEN, **WITH_SERVERS)
     sent_home = stage.until("with-servers", is_rolled_back)["history"][-1]["revision"]["name"]
-    eventually(lambda: stage.get(SELDON_SERVER, sent_home) == {}, within=60)
+    eventually(lambda: stage.get(SELDON_SERVER, sent_home) == {}, within=60, every=0.2)
     scale(stage)
     for name in DEPLOYMENTS:
         command = ("delete", "modeldeployment", name, "-n", NAMESPACE, "--timeout=60s", "--wait")
@@ -88,6 +88,7 @@ def scale(stage: Stage) -> None:
                 stage.get(AUTOSCALER, stable).get("spec", {}).get("maxReplicas") == most + 1
             ),
             within=60,
+            every=0.2,
         )
 
 

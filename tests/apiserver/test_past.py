@@ -1,10 +1,12 @@
-"""`sluice rollout explain` and `replay` of what an operator has recorded in a real API server."""
+"""`sluice rollout explain` and `replay` of records in a real API server.
+
+The rollouts are simulated and then copied there. test_operator.py replays those of a real process.
+"""
 
 import copy
 import json
 import re
 import subprocess
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -13,26 +15,19 @@ import pytest
 import yaml
 from sluice_cli.history.command import ALL_EQUAL, DIFFERS
 from sluice_cli.history.explain import DIFFERENCE_LABEL
-from sluice_kube.client import UNKNOWN_OUTCOME
-from sluice_kube.resources import ROLLOUT_ACTION, ROLLOUT_RUN, name_of
+from sluice_kube.client import UNKNOWN_OUTCOME, KubernetesClient
+from sluice_kube.login import login
+from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_RUN, Kind, Object
 from sluice_operator.controller.journal import compress, decompress
 from support.cli import command_line
 from support.cli.printed import assert_code, find_line, find_numbers
-from support.eventually import eventually
-from support.kube.shared_plane import borrow_control_plane
-from support.operator.stage import BAD, BETTER, GOOD, NAMESPACE, Stage, stage_on
+from support.kube.control_plane import ControlPlane
+from support.kube.sluice_kinds import install_kinds
+from support.operator.simulated_stage import SimulatedStage
+from support.operator.stage import BAD, BETTER, NAMESPACE
+from support.operator.statuses import has_tried_twice
 from support.serving.process import free_ports
 
-pytestmark = pytest.mark.timeout(600)
-"""One story for all tests of the module; the first of them waits for it."""
-HELD = {
-    "strategy": {
-        "type": "Canary",
-        "ungated": True,
-        "steps": [{"setWeight": 10}, {"pause": {"duration": "1h"}}, {"setWeight": 100}],
-    },
-    "gates": [],
-}
 SECOND = {"good": BETTER, "bad": BAD}
 """Deployment to its second model."""
 
@@ -41,7 +36,9 @@ SECOND = {"good": BETTER, "bad": BAD}
 class Told:
     """How the stories have ended."""
 
-    stage: Stage
+    plane: ControlPlane
+    cluster: KubernetesClient
+    folder: Path
     ends: dict[str, dict[str, Any]]
     """Deployment to its status at rest."""
 
@@ -49,9 +46,9 @@ class Told:
         self, *words: str, where: tuple[str, ...] = (), user: Path | None = None
     ) -> "subprocess.CompletedProcess[str]":
         """A verb of `sluice rollout` as a person runs it who has this login."""
-        login = ("--kubeconfig", str(user or self.stage.plane.kubeconfig))
+        login = ("--kubeconfig", str(user or self.plane.kubeconfig))
         return command_line.sluice(
-            self.stage.folder, "rollout", *words, *(where or (*login, "-n", NAMESPACE))
+            self.folder, "rollout", *words, *(where or (*login, "-n", NAMESPACE))
         )
 
     def explained(self, *words: str) -> dict[str, Any]:
@@ -62,42 +59,40 @@ class Told:
 
     def record(self, name: str) -> dict[str, Any]:
         """The RolloutRun of the second attempt."""
-        return self.stage.get(ROLLOUT_RUN, f"{name}-2")
+        return dict(self.cluster.get(ROLLOUT_RUN, NAMESPACE, f"{name}-2"))
 
     def file(self, run: dict[str, Any]) -> tuple[str, str]:
         """The words that name a file with a record."""
-        path = self.stage.folder / "saved.yaml"
+        path = self.folder / "saved.yaml"
         path.write_text(yaml.safe_dump(run))
         return ("--file", str(path))
 
 
 @pytest.fixture(scope="module")
-def told(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Told]:
-    with (
-        borrow_control_plane() as plane,
-        stage_on(plane, tmp_path_factory.mktemp("stage")) as stage,
-    ):
-        stage.start_operator()
-        yield story(stage)
-
-
-def story(stage: Stage) -> Told:
-    """A good candidate and a bad one come to their ends, and the operator writes them down."""
-    for name in SECOND:
-        stage.apply(name, GOOD)
-    for name in SECOND:
-        stage.until(name, lambda status: status.get("phase") == "Healthy")
+def told(control_plane: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> Told:
+    """An API server with the records of one promoted and one rejected candidate."""
+    stage = SimulatedStage()
     for name, uri in SECOND.items():
+        stage.serving(name)
         stage.apply(name, uri)
     ends = {name: stage.until(name, has_tried_twice) for name in SECOND}
-    for name in SECOND:
-        eventually(lambda name=name: stage.run_of(name, 2).get("outcome"))
-    return Told(stage, ends)
+    install_kinds(control_plane)
+    control_plane.kubectl("create", "namespace", NAMESPACE)
+    cluster = KubernetesClient(login(control_plane.kubeconfig))
+    for kind in (MODEL_DEPLOYMENT, ROLLOUT_RUN):
+        for body in stage.cluster.list(kind):
+            copy_object(cluster, kind, body)
+    return Told(control_plane, cluster, tmp_path_factory.mktemp("past"), ends)
 
 
-def has_tried_twice(status) -> bool:
-    tried = status.get("attempt") == 2 and "candidate" not in status
-    return tried and status["phase"] in {"Healthy", "RolledBack"} and "previous" not in status
+def copy_object(cluster: KubernetesClient, kind: Kind, body: Object) -> None:
+    kept = {"name", "namespace", "labels"}
+    metadata = {key: value for key, value in body["metadata"].items() if key in kept}
+    made = cluster.create(kind, {"metadata": metadata, "spec": body["spec"]})
+    status = dict(body["status"])
+    if "observedGeneration" in status:
+        status["observedGeneration"] = made["metadata"]["generation"]
+    cluster.replace_status(kind, {**made, "status": status})
 
 
 def test_every_rollout_is_listed_and_a_pipeline_learns_how_each_has_ended(told):
@@ -109,34 +104,6 @@ def test_every_rollout_is_listed_and_a_pipeline_learns_how_each_has_ended(told):
     codes = {name: told.sluice("watch", name, "--exit-code").returncode for name in SECOND}
     assert codes == {"good": 0, "bad": 2}
     assert told.sluice("get", "bad").returncode == 0
-
-
-def test_people_steer_a_rollout_from_the_command_line(told):
-    """Who asks is the user whom the API server knows, or its policy would refuse."""
-    stage = told.stage
-    stage.apply("steered", GOOD)
-    stage.until("steered", lambda status: status.get("phase") == "Healthy")
-    assert told.sluice("get", "steered", "--exit-code").returncode == 0
-    stage.apply("steered", BETTER, **HELD)
-    stage.until("steered", lambda status: status.get("phase") == "Progressing")
-    assert told.sluice("get", "steered", "--exit-code").returncode == 3
-
-    paused = told.sluice("pause", "steered", "-m", "lunch")
-
-    assert paused.returncode == 0, paused.stderr
-    find_line(paused.stdout, "Pause", "steered-")
-    assert "lunch" in stage.until("steered", lambda status: status["phase"] == "Paused")["message"]
-    told.sluice("abort", "steered", "-m", "changed my mind")
-    assert told.sluice("watch", "steered", "--exit-code", "--timeout", "2m").returncode == 2
-    actions = [one for one in stage.cluster.list(ROLLOUT_ACTION, NAMESPACE) if is_for_steered(one)]
-    eventually(
-        lambda: all(stage.get(ROLLOUT_ACTION, name_of(one)).get("status") for one in actions)
-    )
-    assert {one["spec"]["by"] for one in actions} == {stage.cluster.whoami()}
-
-
-def is_for_steered(action) -> bool:
-    return action["spec"]["target"] == "steered"
 
 
 def the_one(decisions: list[dict[str, Any]], reason: str) -> dict[str, Any]:
@@ -199,11 +166,11 @@ def test_a_record_that_somebody_edited_is_told_by_its_first_decision(told):
     number, gate, decision = counted(told.record("bad")["status"]["decisions"])
     place = f"/status/decisions/{number}/gates/{gate}/candidate/bad"
     honest = decision["gates"][gate]["candidate"]["bad"]
-    patch(told.stage, "bad-2", place, honest + 1)
+    patch(told.plane, "bad-2", place, honest + 1)
     forged = told.sluice("replay", "bad")
     explained = told.sluice("explain", "bad", "--at", decision["at"])
     as_json = told.sluice("explain", "bad", "--at", decision["at"], "-o", "json")
-    patch(told.stage, "bad-2", place, honest)
+    patch(told.plane, "bad-2", place, honest)
     which = f"gates[{decision['gates'][gate]['name']}].candidate.bad"
     assert forged.returncode == 1
     assert decision["at"][11:26] in forged.stdout
@@ -224,11 +191,11 @@ def counted(decisions: list[dict[str, Any]]) -> tuple[int, int, dict[str, Any]]:
     )
 
 
-def patch(stage: Stage, run: str, path: str, value: int) -> None:
+def patch(plane: ControlPlane, run: str, path: str, value: int) -> None:
     """`kubectl edit` of the status, without the editor."""
     change = json.dumps([{"op": "replace", "path": path, "value": value}])
     words = ("patch", "rolloutrun", run, "-n", NAMESPACE, "--subresource=status")
-    done = stage.plane.kubectl(*words, "--type=json", "-p", change)
+    done = plane.kubectl(*words, "--type=json", "-p", change)
     assert done.returncode == 0, done.stderr
 
 
@@ -262,12 +229,12 @@ def test_an_attempt_without_a_record_is_told_which_there_are(told):
 
 
 def test_the_namespace_is_that_of_the_context_as_kubectl_takes_it(told):
-    bare = told.stage.plane.kubeconfig
+    bare = told.plane.kubeconfig
     elsewhere = told.sluice("replay", "bad", where=("--kubeconfig", str(bare)))
     assert "good" not in assert_code(elsewhere.stderr, "RolloutRunNotFound", "default")
     login = json.loads(bare.read_text())
     login["contexts"][0]["context"]["namespace"] = NAMESPACE
-    placed = told.stage.folder / "placed.kubeconfig"
+    placed = told.folder / "placed.kubeconfig"
     placed.write_text(json.dumps(login))
     assert told.sluice("replay", "bad", where=("--kubeconfig", str(placed))).returncode == 0
 
@@ -275,8 +242,8 @@ def test_the_namespace_is_that_of_the_context_as_kubectl_takes_it(told):
 @pytest.mark.parametrize("verb", ["explain", "replay"])
 def test_a_server_that_is_away_is_named_with_what_to_look_at(verb, told):
     (port,) = free_ports(1)
-    plane = told.stage.plane
-    away = told.stage.folder / "away.kubeconfig"
+    plane = told.plane
+    away = told.folder / "away.kubeconfig"
     away.write_text(plane.kubeconfig.read_text().replace(plane.url, f"https://127.0.0.1:{port}"))
     done = told.sluice(verb, "bad", user=away)
     assert (done.returncode, "Traceback" in done.stderr) == (1, False)
@@ -287,7 +254,7 @@ def test_a_server_that_is_away_is_named_with_what_to_look_at(verb, told):
 
 @pytest.mark.parametrize("verb", ["explain", "replay"])
 def test_a_person_without_rights_is_told_which_to_ask_for(verb, told):
-    done = told.sluice(verb, "bad", user=told.stage.plane.kubeconfig_for("jo"))
+    done = told.sluice(verb, "bad", user=told.plane.kubeconfig_for("jo"))
     assert (done.returncode, "Traceback" in done.stderr) == (1, False)
     assert 'User "jo" cannot list resource "rolloutruns"' in done.stderr
     assert_code(done.stderr, "Forbidden", "rolloutruns.sluice.dev", NAMESPACE)
@@ -295,6 +262,6 @@ def test_a_person_without_rights_is_told_which_to_ask_for(verb, told):
 
 
 def test_a_context_that_is_not_there_is_named(told):
-    login = str(told.stage.plane.kubeconfig)
+    login = str(told.plane.kubeconfig)
     done = told.sluice("explain", "bad", where=("--kubeconfig", login, "--context", "other"))
     assert (done.returncode, "other" in done.stderr, "Traceback" in done.stderr) == (1, True, False)

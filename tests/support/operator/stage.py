@@ -47,6 +47,7 @@ from support.seldon.states import Manner
 from support.serving.process import free_ports
 
 ROOT = Path(__file__).parents[3]
+SELDON_CRDS = ROOT / "tests" / "support" / "crds"
 NAMESPACE = "stage"
 HOME = "sluice"
 """Where operators have their Lease."""
@@ -54,6 +55,8 @@ PASS_SECONDS = 0.1
 SELDON_KINDS = (*V2_KINDS, *V1_KINDS)
 WORDS = ("good", "better", "bad", "broken", "slow", "wrong")
 GOOD, BETTER, BAD, BROKEN, SLOW, WRONG = (f"s3://models/{word}" for word in WORDS)
+FAILING = {"broken": "digest differs", "nowhere": "directory not found"}
+"""Why a model does not load, by a word in its URI."""
 
 
 class Envoy(ThreadingHTTPServer):
@@ -78,12 +81,24 @@ class _Admin(BaseHTTPRequestHandler):
         """Nobody reads it."""
 
 
+class _StartingPrometheus(PrometheusServer):
+    """Returns from `start` before its first scrape, so that the operator starts meanwhile."""
+
+    def is_scraping(self) -> bool:
+        return True
+
+    def await_scrapes(self) -> None:
+        eventually(super().is_scraping, within=60, every=0.2)
+
+
 @dataclass
 class Stage:
     """Everything but the test itself."""
 
     plane: ControlPlane
     folder: Path
+    has_metrics: bool = True
+    """Whether Prometheus runs and users send requests. Only gates need them."""
     operators: list[Process] = field(default_factory=list)
 
     def __post_init__(self) -> None:
@@ -93,12 +108,13 @@ class Stage:
         self.login = self.plane.kubeconfig_for_service_account(HOME, ROLE_NAME)
         """As whom operators act."""
         self.users = Users(self.folder)
-        self.prometheus = PrometheusServer(
-            folder=self.folder / "prometheus", targets=self.users.targets, interval="500ms"
+        self.prometheus = _StartingPrometheus(
+            folder=self.folder / "prometheus",
+            targets=self.users.targets,
+            interval="500ms",
         )
         self.prometheus.folder.mkdir()
-        failing = {"broken": "digest differs", "nowhere": "directory not found"}
-        manner = Manner(load_seconds=0.5, route_seconds=0.2, failing=failing)
+        manner = Manner(load_seconds=0.5, route_seconds=0.2, failing=FAILING)
         self.painter = SeldonPainter(self.cluster, time.monotonic, manner)
         self.envoy = Envoy(self)
         self._lock = threading.Lock()
@@ -118,14 +134,15 @@ class Stage:
 
     def open(self) -> None:
         """Kinds, namespaces, and everybody but the operator."""
-        places = (ROOT / "manifests" / "crd", ROOT / "tests" / "support" / "crds")
+        if self.has_metrics:
+            backfill(self.prometheus.folder, history())
+            self.prometheus.start()
+        places = (ROOT / "manifests" / "crd", SELDON_CRDS)
         files = [f"--filename={place}" for place in places]
         self.plane.kubectl("apply", "--server-side", "--force-conflicts", *files)
         for namespace in (NAMESPACE, HOME):
             self.plane.kubectl("create", "namespace", namespace)
         self._grant()
-        backfill(self.prometheus.folder, history())
-        self.prometheus.start()
         kinds = (*SELDON_KINDS, MODEL_DEPLOYMENT)
         self._await_caches(kinds)
         self._lists = WatchedLists(self.plane, self.cluster, NAMESPACE, kinds)
@@ -154,6 +171,8 @@ class Stage:
         operator, number = self.operators[-1], self._started - 1
         eventually(lambda: operator.ended() or _is_ok(f"{health}/readyz"), within=120, every=0.1)
         assert not operator.ended(), self.log_of(number)
+        if self.has_metrics:
+            self.prometheus.await_scrapes()
         return operator
 
     def launch_operator(self, **settings: str) -> str:
@@ -162,7 +181,7 @@ class Stage:
         given = {
             "KUBECONFIG": str(self.login),
             "IDENTITY": f"replica-{self._started}",
-            "PROMETHEUS_URL": self.prometheus.url,
+            "PROMETHEUS_URL": self.prometheus.url if self.has_metrics else "",
             "PROMETHEUS_NAMESPACE_LABEL": "-",
             "ENVOY_ADMIN_URLS": self.envoy_url,
             "LEDGER": self.users.ledger_url,
@@ -306,7 +325,8 @@ class Stage:
             except ClusterError:
                 continue  # the API server is away; so is Seldon, then
             finally:
-                self._send()
+                if self.has_metrics:
+                    self._send()
 
     def _show_changes(self) -> None:
         for kind in SELDON_KINDS:
@@ -381,9 +401,9 @@ def _is_ok(url: str) -> bool:
 
 
 @contextmanager
-def stage_on(plane: ControlPlane, folder: Path) -> Iterator[Stage]:
+def stage_on(plane: ControlPlane, folder: Path, *, has_metrics: bool = True) -> Iterator[Stage]:
     """A stage without an operator, until the block ends."""
-    stage = Stage(plane, folder)
+    stage = Stage(plane, folder, has_metrics)
     try:
         stage.open()
         yield stage
