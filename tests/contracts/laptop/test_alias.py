@@ -22,7 +22,7 @@ def test_the_version_that_the_alias_moves_to_answers_and_becomes_champion(tmp_pa
             lambda: version_by_alias(client, NAME, CHAMPION) == moved, START_SECONDS, every=0.2
         )
 
-    with laptop_in(tmp_path) as laptop:
+    with laptop_in(tmp_path, in_process=True) as laptop:
         first, alias = laptop.package(), f"models:/{NAME}@challenger"
         laptop.apply(first, model={"uri": alias}, strategy=IMMEDIATE)
         release(first)

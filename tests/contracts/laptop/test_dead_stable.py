@@ -14,7 +14,7 @@ pytestmark = pytest.mark.stress
 @pytest.fixture
 def laptop(tmp_path):
     """An installation that came up again without the package of what it served."""
-    with laptop_in(tmp_path) as laptop:
+    with laptop_in(tmp_path, in_process=True) as laptop:
         laptop.serve_first()
         laptop.sluice("down")
         shutil.rmtree(laptop.folder / "packages" / str(laptop.packages))
@@ -33,7 +33,7 @@ def test_a_dead_stable_is_named_and_holds_back_no_replacement(laptop):
 
     candidate = laptop.apply(laptop.package(), **WATCHED_HALF)
 
-    eventually(lambda: laptop.ask().status_code == httpx.codes.OK, within=START_SECONDS)
+    eventually(lambda: laptop.ask().status_code == httpx.codes.OK, within=START_SECONDS, every=0.2)
     seen = laptop.until(lambda seen: (seen["observed"] or {}).get("weights") == {candidate: 100})
     assert seen["stable"] != candidate
     assert "promote --full" in seen["message"]

@@ -18,7 +18,7 @@ SEVERAL = {"strategy": canary({"setWeight": 50}, {"setWeight": 10}), "gates": []
 @pytest.fixture
 def laptop(tmp_path) -> Laptop:
     """Nothing is up: what people mistype is refused before anything is asked."""
-    return Laptop(folder=tmp_path)
+    return Laptop(folder=tmp_path, in_process=True)
 
 
 @pytest.fixture

@@ -11,23 +11,17 @@ from sluice_operator.message import get_code
 from support.cli.printed import find_line, find_numbers
 from support.cli.terminal import Screen
 from support.eventually import eventually
-from support.local.world import ERRORS, START_SECONDS, WATCHED_HALF, canary, is_alive
+from support.local.world import ERRORS, WATCHED_HALF, canary, is_alive, is_analysing_half
 from support.messages import assert_message
 
-HALF_THEN_APPROVAL = {
-    "strategy": canary({"setWeight": 50}, {"approval": {}}, {"setWeight": 100}, ungated=True),
-    "rollback": {"bake": "10m"},
-}
-WATCHED_THEN_REST = {
-    "strategy": canary(
-        {"setWeight": 20},
-        {"analysis": {"gates": ["errors"], "minDuration": "10m", "maxDuration": "1h"}},
-        {"setWeight": 60},
-        {"pause": {}},
-    ),
-    "gates": [ERRORS],
-    "rollback": {"bake": "0s"},
-}
+ANALYSIS = {"analysis": {"gates": ["errors"], "minDuration": "10m", "maxDuration": "1h"}}
+STEPS = (
+    *({"setWeight": 50}, ANALYSIS),
+    *({"setWeight": 60}, {"approval": {}}),
+    *({"setWeight": 80}, ANALYSIS),
+)
+PLAN = {"strategy": canary(*STEPS), "gates": [ERRORS], "rollback": {"bake": "10m"}}
+"""No step ends without a command, so that one rollout serves the tests of all commands."""
 
 
 def routes(laptop):
@@ -35,6 +29,7 @@ def routes(laptop):
 
 
 def test_get_tells_in_json_what_the_router_does(laptop):
+    laptop.rest()
     seen = json.loads(laptop.sluice("rollout", "get", "loans", "-o", "json"))
     assert seen["phase"] in {"Healthy", "RolledBack"}
     assert seen["observed"]["weights"] == {seen["stable"]: 100}
@@ -44,10 +39,8 @@ def test_get_tells_in_json_what_the_router_does(laptop):
 
 
 def test_a_paused_rollout_keeps_its_weight_until_it_is_resumed(laptop):
-    stable = laptop.view()["stable"]
-    candidate = laptop.apply(laptop.package(), **WATCHED_HALF)
+    stable, candidate = laptop.try_candidate(PLAN)
     half = {stable: 50, candidate: 50}
-    laptop.until(lambda seen: seen["step"] and seen["step"]["title"] == "analysis")
 
     laptop.sluice("rollout", "pause", "loans", "-m", "lunch")
     paused = laptop.until_phase("Paused")
@@ -59,89 +52,8 @@ def test_a_paused_rollout_keeps_its_weight_until_it_is_resumed(laptop):
     assert routes(laptop) == half
 
 
-def test_an_aborted_candidate_loses_its_pinned_users_until_somebody_says_retry(laptop):
-    stable = laptop.view()["stable"]
-    candidate = laptop.apply(laptop.package(), **WATCHED_HALF)
-    laptop.until(lambda seen: (seen["observed"] or {}).get("weights", {}).get(candidate) == 50)
-    assert laptop.ask(x_sluice_route=candidate).headers["x-sluice-route"] == candidate
-
-    laptop.sluice("rollout", "abort", "loans", "-m", "changed my mind")
-
-    seen = laptop.until_phase("RolledBack")
-    assert seen["observed"]["weights"] == {stable: 100}
-    assert "changed my mind" in seen["history"][-1]["cause"]
-    assert laptop.ask(x_sluice_route=candidate).headers["x-sluice-route"] == stable
-
-    laptop.sluice("rollout", "retry", "loans")
-    again = laptop.until_phase("Progressing")
-    assert (again["candidate"], again["attempt"]) == (candidate, seen["attempt"] + 1)
-
-
-def test_a_candidate_that_was_promoted_by_hand_can_be_undone(laptop):
-    before = laptop.view()["stable"]
-    candidate = laptop.apply(laptop.package(), **HALF_THEN_APPROVAL)
-    laptop.until(lambda seen: "approval" in seen["message"])
-
-    with laptop.users() as users:
-        laptop.sluice("rollout", "promote", "loans")
-        baking = laptop.until_phase("Baking")
-        assert baking["stable"] == candidate
-        eventually(lambda: routes(laptop) == {candidate: 100})
-
-        laptop.sluice("rollout", "undo", "loans", "-m", "users complain")
-        seen = laptop.until_phase("RolledBack")
-    assert seen["stable"] == before
-    assert seen["observed"]["weights"] == {before: 100}
-    assert candidate in seen["rejected"]
-    assert users.of(before)
-    assert not users.failures()
-
-
-def test_a_step_that_was_skipped_is_remembered_with_what_was_not_proven(laptop):
-    stable = laptop.view()["stable"]
-    candidate = laptop.apply(laptop.package(), **WATCHED_THEN_REST)
-    laptop.until(lambda seen: seen["step"] and seen["step"]["title"] == "analysis")
-    eventually(lambda: routes(laptop) == {stable: 80, candidate: 20}, within=START_SECONDS)
-
-    said = laptop.sluice("rollout", "skip", "loans", "-m", "seen enough")
-
-    assert_message(said, "SkipStep", candidate, mask=[candidate])
-    sixty = {stable: 40, candidate: 60}
-    laptop.until(lambda seen: (seen["observed"] or {}).get("weights") == sixty)
-    by_hand = told(laptop, "SteppedByHand")
-    find_line(by_hand.message, "seen enough", "errors")
-
-
-def test_promote_full_leaves_out_all_steps_that_remain(laptop):
-    candidate = laptop.apply(laptop.package(), **WATCHED_THEN_REST)
-    laptop.until(lambda seen: seen["step"] and seen["step"]["title"] == "analysis")
-
-    with laptop.users() as users:
-        laptop.sluice("rollout", "promote", "loans", "--full", "-m", "it is urgent")
-        seen = laptop.until(lambda seen: seen["stable"] == candidate)
-        eventually(lambda: users.of(candidate))
-    assert (seen["phase"], seen["observed"]["weights"]) == ("Healthy", {candidate: 100})
-    assert seen["history"][-1]["outcome"] == "Promoted"
-    find_line(told(laptop, "SteppedByHand").message, "it is urgent", "errors")
-    assert not users.failures()
-
-
-def test_watch_follows_a_rollout_until_it_rests(laptop):
-    candidate = laptop.apply(laptop.package(), **WATCHED_HALF)
-    laptop.until(lambda seen: seen["step"] and seen["step"]["title"] == "analysis")
-    with Screen(laptop.command("rollout", "watch", "loans")) as screen:
-        screen.until_it_shows("Progressing")
-        assert screen.command.poll() is None
-        laptop.sluice("rollout", "abort", "loans", "-m", "seen enough")
-        screen.until_it_shows("RolledBack")
-        assert screen.command.wait(timeout=30) == 0
-    assert "seen enough" in screen.text
-    assert candidate not in routes(laptop)
-
-
 def test_ctrl_c_ends_the_watching_and_not_the_rollout(laptop):
-    candidate = laptop.apply(laptop.package(), **WATCHED_HALF)
-    laptop.until(lambda seen: seen["step"] and seen["step"]["title"] == "analysis")
+    _, candidate = laptop.try_candidate(PLAN)
     with Screen(laptop.command("rollout", "watch", "loans")) as screen:
         screen.until_it_shows(candidate)
         screen.ctrl_c()
@@ -151,14 +63,65 @@ def test_ctrl_c_ends_the_watching_and_not_the_rollout(laptop):
     assert candidate in routes(laptop)
 
 
-def told(laptop, reason):
-    """The last event of a kind in the present attempt; the record is written after the status."""
+def test_an_abort_ends_the_watch_and_moves_pinned_users_until_a_retry(laptop):
+    stable, candidate = laptop.try_candidate(PLAN)
+    assert laptop.ask(x_sluice_route=candidate).headers["x-sluice-route"] == candidate
 
-    def list_events():
-        replay = laptop.home.replay("loans", laptop.view()["attempt"])
-        return [e for replayed in replay for e in replayed.decision.events if e.reason == reason]
+    with Screen(laptop.command("rollout", "watch", "loans")) as screen:
+        screen.until_it_shows("Progressing")
+        assert screen.command.poll() is None
+        laptop.sluice("rollout", "abort", "loans", "-m", "seen enough")
+        screen.until_it_shows("RolledBack")
+        assert screen.command.wait(timeout=30) == 0
+    assert "seen enough" in screen.text
 
-    return eventually(list_events)[-1]
+    seen = laptop.until_phase("RolledBack")
+    assert seen["observed"]["weights"] == {stable: 100}
+    assert "seen enough" in seen["history"][-1]["cause"]
+    assert laptop.ask(x_sluice_route=candidate).headers["x-sluice-route"] == stable
+
+    laptop.sluice("rollout", "retry", "loans")
+    again = laptop.until(is_analysing_half)
+    assert (again["candidate"], again["attempt"]) == (candidate, seen["attempt"] + 1)
+
+
+def test_a_candidate_is_skipped_approved_promoted_and_undone_without_a_failed_request(laptop):
+    stable, candidate = laptop.try_candidate(PLAN)
+
+    def await_step(title, weight):
+        laptop.until(lambda seen: (seen["step"]["title"], seen["weight"]) == (title, weight))
+        split = {stable: 100 - weight, candidate: weight}
+        laptop.until(lambda seen: (seen["observed"] or {}).get("weights") == split)
+
+    with laptop.users() as users:
+        said = laptop.sluice("rollout", "skip", "loans", "-m", "seen enough")
+        assert_message(said, "SkipStep", candidate, mask=[candidate])
+        await_step("approval", 60)
+        eventually(lambda: has_manual_step(laptop, "seen enough"), every=0.5)
+
+        laptop.sluice("rollout", "promote", "loans")
+        await_step("analysis", 80)
+
+        laptop.sluice("rollout", "promote", "loans", "--full", "-m", "it is urgent")
+        baking = laptop.until_phase("Baking")
+        assert (baking["stable"], baking["history"][-1]["outcome"]) == (candidate, "Promoted")
+        eventually(lambda: routes(laptop) == {candidate: 100} and users.of(candidate))
+        eventually(lambda: has_manual_step(laptop, "it is urgent"), every=0.5)
+
+        laptop.sluice("rollout", "undo", "loans", "-m", "users complain")
+        seen = laptop.until_phase("RolledBack")
+    assert (seen["stable"], seen["observed"]["weights"]) == (stable, {stable: 100})
+    assert candidate in seen["rejected"]
+    assert users.of(stable)
+    assert not users.failures()
+
+
+def has_manual_step(laptop, reason):
+    """Return whether the record has a manual step with the reason and the gate left unproven."""
+    replay = laptop.home.replay("loans", laptop.view()["attempt"])
+    events = [event for replayed in replay for event in replayed.decision.events]
+    messages = [event.message for event in events if event.reason == "SteppedByHand"]
+    return any(reason in message and "errors" in message for message in messages)
 
 
 def test_every_decision_of_an_attempt_can_be_replayed(laptop):
@@ -185,6 +148,7 @@ def journal_of(record):
 
 
 def test_a_candidate_that_fails_requests_goes_home_by_itself(laptop):
+    laptop.rest()
     stable, attempt = laptop.view()["stable"], laptop.view()["attempt"]
     with laptop.users(per_second=40, region="rare") as users:
         candidate = laptop.apply(laptop.package(knows_rare=False), **WATCHED_HALF)
@@ -214,6 +178,7 @@ def test_a_deleted_deployment_is_gone_with_its_servers(laptop):
 
 
 def test_what_was_served_is_served_again_after_down_and_up(laptop):
+    laptop.rest()
     before = laptop.view()
     laptop.sluice("down")
     laptop.up()

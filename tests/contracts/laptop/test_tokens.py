@@ -16,7 +16,7 @@ HOST = "127.0.0.2"
 
 
 def test_a_token_works_until_it_is_revoked_and_no_start_leaves_the_model_open(tmp_path):
-    laptop = Laptop(folder=tmp_path)
+    laptop = Laptop(folder=tmp_path, in_process=True)
     run = partial(sluice, tmp_path, SLUICE_HOME=str(laptop.home.root))
     access = {"tokens": {}, "limits": {"perClient": {"requests": 1}}}
     loan_package(tmp_path / "package")
@@ -48,7 +48,7 @@ def test_a_token_works_until_it_is_revoked_and_no_start_leaves_the_model_open(tm
         assert token not in told.stdout + laptop.log() + json.dumps(laptop.view())
 
         laptop.kill("envoy")
-        assert eventually(ask_as_stranger, START_SECONDS) == 401
+        assert eventually(ask_as_stranger, START_SECONDS, every=0.1) == 401
         (tmp_path / "token.txt").write_text(f"{token}\r\n", encoding="utf-16")
         ask = partial(run, "ask", "loans", "--token-file", "token.txt")
         eventually(lambda: ask().returncode == 0)

@@ -16,7 +16,7 @@ from support.serving.process import free_ports
 @pytest.fixture
 def nothing_up(tmp_path):
     """A laptop on which nothing runs, before and after."""
-    laptop = Laptop(folder=tmp_path)
+    laptop = Laptop(folder=tmp_path, in_process=True)
     yield laptop
     if lock_owner_pid(laptop.home) is not None:
         laptop.sluice("down")
@@ -24,11 +24,14 @@ def nothing_up(tmp_path):
 
 def test_up_says_where_it_answers_and_down_leaves_no_process(nothing_up):
     laptop = nothing_up
-    said = laptop.sluice(*laptop.up_words())
+    (metrics,) = free_ports(1)
+    said = laptop.sluice(*laptop.up_words(), "--metrics-port", str(metrics))
     controller = laptop.controller()
     url = f"http://127.0.0.1:{laptop.port}/v2/models/NAME/infer"
     assert_line(said, url, controller, mask=[rf"\b{controller}\b"])
     assert laptop.ask("nobody").status_code == httpx.codes.NOT_FOUND
+    scraped = httpx.get(f"http://127.0.0.1:{metrics}/metrics", trust_env=False)
+    assert "sluice_monitor" in scraped.text
     pids = [controller, *children_of(controller)]
     assert len(pids) == 2
 
@@ -40,18 +43,7 @@ def test_up_says_where_it_answers_and_down_leaves_no_process(nothing_up):
     assert_message(laptop.sluice("down"))
 
 
-def test_the_second_up_is_refused_with_the_process_and_the_way_out(nothing_up):
-    laptop = nothing_up
-    laptop.up()
-    second = laptop.run(*laptop.up_words())
-    assert second.code == 1
-    pid = laptop.controller()
-    assert_error(second.err, "AlreadyRunning", pid, "`sluice down`", mask=[rf"\b{pid}\b"])
-    assert second.err.count("\n") == 1
-    assert laptop.ask("nobody").status_code == httpx.codes.NOT_FOUND
-
-
-def test_of_two_at_once_one_comes_up_and_one_is_refused(nothing_up):
+def test_every_up_but_the_first_is_refused_whether_simultaneous_or_later(nothing_up):
     laptop = nothing_up
     command = laptop.command(*laptop.up_words())
     both = [
@@ -67,6 +59,10 @@ def test_of_two_at_once_one_comes_up_and_one_is_refused(nothing_up):
     assert "Traceback" not in said[1 - winner][1]
     endpoint = json.loads(laptop.home.endpoint.read_text())
     assert endpoint == {"port": laptop.port, "pid": pid}
+
+    later = laptop.run(*laptop.up_words())
+    assert (later.code, later.err.count("\n")) == (1, 1)
+    assert_error(later.err, "AlreadyRunning", pid, "`sluice down`", mask=[rf"\b{pid}\b"])
     assert laptop.ask("nobody").status_code == httpx.codes.NOT_FOUND
 
 
@@ -85,9 +81,3 @@ def test_a_serving_runtime_that_is_not_there_is_named(nothing_up, monkeypatch):
     assert refused.code == 1
     assert_code(refused.err, "ServingRuntimeNotInstalled", "/no/such/python", "`make init`")
     assert lock_owner_pid(nothing_up.home) is None
-
-
-def test_the_monitor_can_be_scraped_on_the_port_that_is_named(nothing_up):
-    (port,) = free_ports(1)
-    nothing_up.sluice(*nothing_up.up_words(), "--metrics-port", str(port))
-    assert "sluice_monitor" in httpx.get(f"http://127.0.0.1:{port}/metrics", trust_env=False).text

@@ -19,6 +19,7 @@ from sluice_operator.laptop.lock import lock_owner_pid
 from sluice_operator.local.free_ports import PortPool
 from sluice_operator.rollout.revision import build_revision
 
+from support.cli import command_line
 from support.eventually import eventually
 from support.local.packages import COMMON, asking, copy_of, region_package
 from support.local.users import Users
@@ -45,6 +46,8 @@ class Laptop:
     folder: Path
     port: int = field(default_factory=lambda: PortPool().acquire())
     packages: int = 0
+    in_process: bool = False
+    """Whether commands other than `up` run in this process, which saves their imports."""
 
     @property
     def home(self) -> Home:
@@ -56,7 +59,11 @@ class Laptop:
 
     def run(self, *words: str) -> Ran:
         """`sluice ...`, whatever comes of it."""
-        ran = subprocess.run(self.command(*words), capture_output=True, text=True, check=False)
+        command = self.command(*words)
+        if self.in_process and words[0] != "up":
+            ran = command_line.sluice(self.folder, *command[1:])
+        else:
+            ran = subprocess.run(command, capture_output=True, text=True, check=False)
         return Ran(ran.returncode, ran.stdout, ran.stderr)
 
     def sluice(self, *words: str) -> str:
@@ -143,6 +150,23 @@ class Laptop:
         assert seen["phase"] == "Healthy", seen["message"]
         return revision
 
+    def try_candidate(self, plan: Mapping[str, Any]) -> tuple[str, str]:
+        """Return stable and a candidate that share the traffic equally during an analysis.
+
+        A model server takes seconds to start, so a rollout that is at this point is reused.
+        """
+        if not is_analysing_half(self.view()):
+            self.rest()
+            self.apply(self.package(), **plan)
+        seen = self.until(is_analysing_half)
+        return seen["stable"], seen["candidate"]
+
+    def rest(self) -> None:
+        """Abort the rollout that is in progress, if there is one."""
+        if self.view()["phase"] not in AT_REST:
+            self.sluice("rollout", "abort", NAME)
+        self.until(lambda seen: seen["phase"] in AT_REST)
+
     def url(self, name: str = NAME) -> str:
         """Where the model answers."""
         return f"http://127.0.0.1:{self.port}/v2/models/{name}/infer"
@@ -178,6 +202,16 @@ class Laptop:
 
 
 IMMEDIATE = {"type": "Immediate"}
+AT_REST = frozenset({"Healthy", "RolledBack"})
+
+
+def is_analysing_half(seen: Mapping[str, Any]) -> bool:
+    """Return whether an analysis is running, and two ready revisions have half the traffic each."""
+    if seen["phase"] != "Progressing" or not seen["step"] or not seen["observed"]:
+        return False
+    half = {seen["stable"]: 50, seen["candidate"]: 50}
+    is_split = seen["observed"]["weights"] == half and half.keys() <= set(seen["ready"])
+    return bool(is_split and seen["step"]["title"] == "analysis")
 
 
 def canary(*steps: dict[str, Any], **more: Any) -> dict[str, Any]:
@@ -229,9 +263,9 @@ def is_alive(pid: int) -> bool:
 
 
 @contextmanager
-def laptop_in(folder: Path) -> Iterator[Laptop]:
+def laptop_in(folder: Path, *, in_process: bool = False) -> Iterator[Laptop]:
     """An installation that is up, and gone afterwards with all that it started."""
-    laptop = Laptop(folder=folder)
+    laptop = Laptop(folder=folder, in_process=in_process)
     laptop.up()
     try:
         yield laptop
