@@ -4,8 +4,8 @@ import pytest
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from support.kube.sluice_kinds import install_kinds
-from support.ledger.postgres_server import postgres
 from support.ledger.service import ServiceProcess
+from support.ledger.world import new_database
 from support.monitor.monitored_model import MonitoredModel
 
 pytestmark = pytest.mark.stress
@@ -13,11 +13,10 @@ pytestmark = pytest.mark.stress
 
 @pytest.fixture
 def service(tmp_path):
-    with postgres() as server:
-        process = ServiceProcess(database=server.database(), folder=tmp_path)
-        process.start()
-        yield process
-        process.stop()
+    process = ServiceProcess(database=new_database(), folder=tmp_path)
+    process.start()
+    yield process
+    process.stop()
 
 
 def test_two_monitors_and_an_hour_without_the_ledger_give_one_incident(

@@ -11,7 +11,6 @@ import threading
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 from textwrap import dedent
 
 import pytest
@@ -57,8 +56,6 @@ ELSEWHERE = (
         why="needs Pods that run: tests/contracts/kubeflow, tests/apiserver/test_pods.py",
     ),
 )
-BEFORE = Path(__file__).with_name("earlier") / "sluice-0.1.0-3f53815.tgz"
-"""The charts from before ModelDeployments had to go first, packed by helm without READMEs."""
 INSTALL = tuple(commands_of_page("docs/install.md"))
 RUNBOOK = tuple(commands_of_page("docs/runbook.md"))
 
@@ -163,8 +160,7 @@ def somebody_forgets(life: Life) -> None:
 
 
 def the_release_is_to_be_replaced(life: Life) -> None:
-    life.end_operator()
-    life.install("installed a second time")
+    life.do("installed a second time", AS_DOCUMENTED)
     life.serve()
     life.end_operator()
 
@@ -203,8 +199,6 @@ GET_NOTES = f"helm get notes sluice -n {SPACE}"
 UNINSTALL = f"helm uninstall sluice --namespace {SPACE}"
 KIND = f"helm upgrade --install sluice helm/sluice -n {SPACE} --values helm/sluice/values-kind.yaml"
 PODS = f"{KIND} --set kfp.enabled=false"
-MANY_SECRETS = 5
-PASSWORDS = f"kubectl get secrets -n {SPACE} -o jsonpath='{{.items[?(@.type==\"Opaque\")].data}}'"
 ALL_NOTES = f"{KIND} --set grafana-dashboards.enabled=true --render-subchart-notes"
 
 
@@ -220,10 +214,7 @@ def live(life: Life) -> None:
     life.do("deleted after all", f"kubectl delete modeldeployments --all -n {SPACE}")
     life.do("uninstalled after all", UNINSTALL)
     life.do("keys of production", f"kubectl delete secret sluice-pipeline -n {SPACE}")
-    life.do("charts of before", f"tar xzf {BEFORE} && {KIND.replace('helm/', '')}")
-    life.do("passwords of before", PASSWORDS)
     life.run(*commands_of_notes(life.do("all parts", ALL_NOTES).said, "notes of all parts"))
-    life.do("passwords", PASSWORDS)
     life.run(*commands_of_notes(life.do("without Kubeflow", PODS).said, "notes without Kubeflow"))
     life.run(*DOCTOR)
 
@@ -321,17 +312,6 @@ def test_helm_and_the_doctor_tell_of_a_kind_that_is_being_deleted(life: Life) ->
     assert warned == ["modeldeployments.sluice.dev"]
     assert "is being deleted" not in life.marks["installed after all"].said
     assert BEING_DELETED in " ".join(life.marks["examined while it hangs"].said.split())
-
-
-def test_a_release_of_the_charts_before_is_upgraded_and_keeps_its_passwords(life: Life) -> None:
-    assert life.marks["charts of before"].code == 0, life.marks["charts of before"].said
-    assert life.marks["all parts"].code == 0, life.marks["all parts"].said
-    before, after = (life.marks[f"passwords{when}"].said.split() for when in (" of before", ""))
-    assert len(before) > MANY_SECRETS
-    kept = [json.loads(one).items() for one in after]
-    for secret in map(json.loads, before):
-        secret.pop("tokens.json", None)  # gains the digests of new tokens
-        assert any(secret.items() <= one for one in kept)
 
 
 def test_without_kubeflow_helm_says_with_which_settings_one_trains_in_pods(life: Life) -> None:

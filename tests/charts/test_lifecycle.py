@@ -6,7 +6,6 @@ No controller runs there, so no Pod starts: what is looked at is what helm keeps
 import json
 import shutil
 from base64 import b64decode
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from textwrap import dedent
@@ -111,7 +110,7 @@ def profile_of(chart: Path) -> tuple[str, str]:
 
 
 @pytest.fixture(scope="module")
-def story(site: Site, earlier: Path, later: Path) -> Iterator[Story]:
+def story(site: Site, earlier: Path, later: Path) -> Story:
     kind = "modeldeployments.sluice.dev"
     today = CHARTS / "sluice"
     site.upgrade(earlier, *profile_of(earlier))
@@ -123,7 +122,7 @@ def story(site: Site, earlier: Path, later: Path) -> Iterator[Story]:
     site.helm("uninstall", RELEASE)
     uninstalled, left = site.objects(), site.definition(kind)
     site.upgrade(today, *profile_of(today))
-    yield Story(
+    return Story(
         installed=installed,
         passwords=passwords,
         said=said,
@@ -135,7 +134,6 @@ def story(site: Site, earlier: Path, later: Path) -> Iterator[Story]:
         kind_uninstalled=left,
         passwords_again=site.secrets(),
     )
-    site.helm("uninstall", RELEASE)
 
 
 def test_the_end_of_an_installation_says_what_comes_next(story: Story) -> None:

@@ -1,6 +1,8 @@
 """A terminal in a checkout, logged in to a cluster whose controllers are played."""
 
 import os
+import re
+import shlex
 import subprocess
 import sys
 import threading
@@ -12,14 +14,17 @@ from typing import Any
 import httpx
 
 from support.charts.helm import helm
+from support.cli.command_line import sluice
 from support.house import ROOT
-from support.kube.control_plane import ControlPlane, programs
+from support.kube.control_plane import GO_VARIABLES, ControlPlane, programs
 from support.kube.control_plane_namespace import MERGE
 
 LONGEST_SECONDS = 120
-WATCHED_SECONDS = 5
+WATCHED_SECONDS = 2
 """After this time whoever watches presses Ctrl-C."""
 ENDED_BY_TIME = 124
+PLAIN_SLUICE = re.compile(r'sluice [\w "-]+')
+"""A `sluice` command in which the shell would only split words."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,7 +38,7 @@ class Done:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Terminal:
-    """Commands are carried out by bash, letter for letter."""
+    """Runs commands in bash, and plain `sluice` commands in this process to save their imports."""
 
     plane: ControlPlane
     folder: Path
@@ -55,14 +60,19 @@ class Terminal:
         watches = text.rsplit(maxsplit=1)[-1] == "-w"
         limit = WATCHED_SECONDS if watches else LONGEST_SECONDS
         began = time.monotonic()
+        variables = {
+            "PATH": f"{self.folder / 'bin'}:{os.environ['PATH']}",
+            "HOME": str(self.folder),
+            "KUBECONFIG": str(self.plane.kubeconfig),
+        }
+        if PLAIN_SLUICE.fullmatch(text):
+            ran = sluice(self.folder, *shlex.split(text)[1:], **variables)
+            said = ran.stdout + ran.stderr
+            return Done(code=ran.returncode, said=said, seconds=time.monotonic() - began)
         done = subprocess.run(
             ["timeout", str(limit), "bash", "-o", "pipefail", "-c", text],
             cwd=self.folder,
-            env={
-                "PATH": f"{self.folder / 'bin'}:{os.environ['PATH']}",
-                "HOME": str(self.folder),
-                "KUBECONFIG": str(self.plane.kubeconfig),
-            },
+            env=variables | GO_VARIABLES,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,

@@ -32,6 +32,7 @@ START_SECONDS = 60.0
 ADMIN = "admin"
 GO_SETTINGS = ("GOGC=400", "GOMAXPROCS=1")
 """More memory for less CPU: fewer collections, and no thread that spins in search of work."""
+GO_VARIABLES = dict(setting.split("=") for setting in GO_SETTINGS)
 AUDIT_POLICY = {
     "apiVersion": "audit.k8s.io/v1",
     "kind": "Policy",
@@ -214,7 +215,7 @@ class ControlPlane:
             text=True,
             check=False,
             timeout=60,
-            env=os.environ | {"HOME": str(self.folder)},
+            env=os.environ | GO_VARIABLES | {"HOME": str(self.folder)},
         )
 
     def requests(self, user: str = "") -> Iterator[Request]:
