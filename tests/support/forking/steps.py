@@ -2,13 +2,18 @@
 
 import os
 import shlex
+import shutil
 import subprocess
 from collections.abc import Mapping, Sequence
+from functools import cache
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
+from sluice_components import registry
 from sluice_pipelines.module_runner import ModuleRunner, Process
 
 from support.forking.interpreters import step_python
+from support.resources import PROCESS_RESOURCES
 
 
 class PreloadedRunner(ModuleRunner):
@@ -21,6 +26,8 @@ class PreloadedRunner(ModuleRunner):
     def start(
         self, command: Sequence[str], output: int, variables: Mapping[str, str] | None = None
     ) -> Process:
+        if command[0] == registry.__name__:
+            shutil.copyfile(_create_empty_registry(), registry.sqlite_file(command[1]))
         return subprocess.Popen(
             [*self._python, "-m", *command],
             env={**os.environ, "_KFP_RUNTIME": "true", **(variables or {})},
@@ -28,6 +35,14 @@ class PreloadedRunner(ModuleRunner):
             stdout=output,
             stderr=output,
         )
+
+
+@cache
+def _create_empty_registry() -> Path:
+    """Return a registry to copy, because MLflow's migrations take two seconds for each new one."""
+    file = Path(PROCESS_RESOURCES.enter_context(TemporaryDirectory())) / "mlflow.db"
+    registry._create_sqlite(file)
+    return file
 
 
 def write_step_python(folder: Path) -> Path:
