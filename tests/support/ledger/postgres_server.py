@@ -92,10 +92,10 @@ class PostgresServer:
         """Start it, and wait until it answers; one that has crashed recovers first."""
         eventually(self._started, within, every=0.2)
 
-    def stop(self) -> None:
-        """End it in order."""
+    def stop(self, how: signal.Signals = signal.SIGINT) -> None:
+        """Shut it down. SIGQUIT skips the checkpoint, which syncs the files of every database."""
         if self.process is not None:
-            self.process.send_signal(signal.SIGINT)
+            self.process.send_signal(how)
             with contextlib.suppress(subprocess.TimeoutExpired):
                 self.process.wait(GRACE_SECONDS)
         self.kill()

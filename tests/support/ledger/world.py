@@ -1,6 +1,7 @@
 """The same ledger in each of its forms, as somebody who writes to it or asks it sees it."""
 
 import functools
+import signal
 import sqlite3
 import time
 from collections.abc import Callable, Iterator
@@ -20,6 +21,15 @@ from support.ledger.postgres_server import PostgresServer, postgres
 from support.ledger.service import service
 from support.resources import PROCESS_RESOURCES
 from support.tiers import require_integration
+
+_SHARED_SETTINGS = {
+    "autovacuum": "off",
+    "checkpoint_timeout": "1d",
+    "full_page_writes": "off",
+    "max_wal_senders": "0",
+    "wal_level": "minimal",
+}
+"""The shared server has hundreds of databases that are used once, and it never recovers."""
 
 
 class FullLedger(Ledger, Protocol):
@@ -61,7 +71,9 @@ def shared_postgres() -> PostgresServer:
 
 @functools.cache
 def _start_shared_postgres() -> PostgresServer:
-    return PROCESS_RESOURCES.enter_context(postgres())
+    server = PROCESS_RESOURCES.enter_context(postgres(**_SHARED_SETTINGS))
+    PROCESS_RESOURCES.callback(server.stop, signal.SIGQUIT)
+    return server
 
 
 @functools.cache
