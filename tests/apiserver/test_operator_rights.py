@@ -1,6 +1,8 @@
 """One operator's life with the roles of the charts: it uses all of their rights, and no others."""
 
 from collections.abc import Iterator
+from itertools import count
+from typing import Any
 
 import httpx
 import pytest
@@ -14,7 +16,9 @@ from sluice_kube.resources import (
 )
 from sluice_operator.kube.rbac import PERMISSIONS
 from support.eventually import eventually
+from support.kube.control_plane_namespace import MERGE
 from support.kube.shared_plane import borrow_control_plane
+from support.kube.sluice_kinds import resource
 from support.operator.stage import BETTER, BROKEN, GOOD, NAMESPACE, Stage, stage_on
 
 Right = tuple[str, str, str]
@@ -36,8 +40,6 @@ ABOUT_ONESELF: Right = ("authorization.k8s.io", "selfsubjectaccessreviews", "cre
 """Whoever is logged in may ask what they may do."""
 ABOUT_OWNERS: Right = ("sluice.dev", "modeldeployments/finalizers", "update")
 """No request of its own: asked for of who makes an object whose owner blocks its deletion."""
-AFTER_A_CONFLICT = (MODEL_DEPLOYMENT, ROLLOUT_ACTION)
-"""Read again when somebody else was faster."""
 
 
 @pytest.fixture(scope="module")
@@ -52,7 +54,7 @@ def stage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
 
 
 def live(stage: Stage) -> None:
-    """Two rollouts, the leader's end in the middle, approvals, fuss, a retreat, and deletions."""
+    """Two rollouts, the leader's end in the middle, approvals, conflicts, a rollback, deletions."""
     first = stage.start_operator()
     for name, spec in DEPLOYMENTS.items():
         stage.apply(name, GOOD, **spec)
@@ -68,7 +70,7 @@ def live(stage: Stage) -> None:
     for name in DEPLOYMENTS:
         stage.until(name, is_promoted)
         eventually(lambda name=name: stage.get(ROLLOUT_RUN, f"{name}-1") == {}, every=0.2)
-    eventually(lambda: fuss(stage), within=120)
+    provoke_conflicts(stage)
     stage.apply("with-servers", BROKEN, **WITH_SERVERS)
     sent_home = stage.until("with-servers", is_rolled_back)["history"][-1]["revision"]["name"]
     eventually(lambda: stage.get(SELDON_SERVER, sent_home) == {}, within=60, every=0.2)
@@ -108,22 +110,32 @@ def is_promoted(status) -> bool:
     return is_healthy(status) and status["stable"]["uri"] == BETTER
 
 
-def fuss(stage: Stage) -> bool:
-    """Ask for something that makes no sense, write all over it; whether that ever came between."""
-    name = next(iter(DEPLOYMENTS))
-    action = stage.ask(name, "Promote", "nobody")
+def provoke_conflicts(stage: Stage) -> None:
+    """Edit a deployment and an action while the operator writes their statuses."""
+    name, numbers = next(iter(DEPLOYMENTS)), count(1)
+
+    def edit_deployment() -> bool:
+        for _ in range(5):  # each edit needs a new status, which the next edit overtakes
+            patch(client, MODEL_DEPLOYMENT, name, spec={"rollback": {"bake": f"{next(numbers)}s"}})
+        return right(MODEL_DEPLOYMENT, "get") in used(stage)
+
+    def annotate(action: str) -> bool:
+        metadata = {"annotations": {"edit": str(next(numbers))}}
+        return "status" in patch(client, ROLLOUT_ACTION, action, metadata=metadata)
+
+    def edit_action() -> bool:
+        action = stage.ask(name, "Promote", "unknown")
+        eventually(lambda: annotate(action), within=60, every=0)
+        return right(ROLLOUT_ACTION, "get") in used(stage)
+
     with stage.plane.client() as client:
-        for number in range(20):
-            annotate(client, MODEL_DEPLOYMENT, name, number)
-            annotate(client, ROLLOUT_ACTION, action, number)
-    return {right(kind, "get") for kind in AFTER_A_CONFLICT} <= used(stage)
+        eventually(edit_deployment, within=120)
+        eventually(edit_action, within=120)
 
 
-def annotate(client: httpx.Client, kind: Kind, name: str, number: int) -> None:
-    path = f"/apis/{kind.api_version}/namespaces/{NAMESPACE}/{kind.plural}/{name}"
-    body = {"metadata": {"annotations": {"fuss": str(number)}}}
-    merge = {"content-type": "application/merge-patch+json"}
-    client.patch(path, json=body, headers=merge).raise_for_status()
+def patch(client: httpx.Client, kind: Kind, name: str, **fields: Any) -> Any:
+    path = resource(NAMESPACE, kind.plural, name)
+    return client.patch(path, json=fields, headers=MERGE).raise_for_status().json()
 
 
 def right(kind: Kind, verb: str) -> Right:
