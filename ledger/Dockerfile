@@ -16,7 +16,8 @@ RUN --mount=type=cache,target=/var/cache/uv \
 
 # Libraries are installed in place, in layers that images share: see docs/images.md.
 FROM ${BASE_IMAGE}
-RUN useradd --uid 65532 --no-create-home --home-dir /tmp --shell /usr/sbin/nologin sluice
+RUN useradd --uid 65532 --no-create-home --home-dir /tmp --shell /usr/sbin/nologin sluice && \
+    python -c "import compileall, sysconfig; compileall.compile_dir(sysconfig.get_path('stdlib'), quiet=2)"
 # Buildah 1.28 can mount a cached stage only if something is also copied from it.
 COPY --from=uv /uv/sync /uv/uv.txt /usr/share/sluice/
 COPY pyproject.toml uv.lock /usr/share/sluice/

@@ -18,15 +18,18 @@ RUN --mount=type=cache,target=/var/cache/uv \
 
 # Libraries are installed in place, in layers that images share: see docs/images.md.
 FROM ${BASE_IMAGE}
-RUN useradd --uid 65532 --no-create-home --home-dir /tmp --shell /usr/sbin/nologin sluice
+RUN useradd --uid 65532 --no-create-home --home-dir /tmp --shell /usr/sbin/nologin sluice && \
+    python -c "import compileall, sysconfig; compileall.compile_dir(sysconfig.get_path('stdlib'), quiet=2)"
 # Buildah 1.28 can mount a cached stage only if something is also copied from it.
 COPY --from=uv /uv/sync /uv/uv.txt /usr/share/sluice/
 COPY serving/pyproject.toml serving/uv.lock /usr/share/sluice/serving/
+# LightGBM needs the system's OpenMP library, which slim base images lack, so it gets scikit-learn's copy.
 RUN --mount=type=cache,target=/var/cache/uv --mount=type=bind,from=uv,source=/uv,target=/uv \
     /uv/sync --project /usr/share/sluice/serving --all-extras \
     --only-install-package=numpy --only-install-package=scipy --only-install-package=pandas \
     --only-install-package=scikit-learn --only-install-package=onnxruntime \
-    --only-install-package=lightgbm --only-install-package=xgboost-cpu
+    --only-install-package=lightgbm --only-install-package=xgboost-cpu && \
+    ln -s /opt/sluice/lib/python3.11/site-packages/scikit_learn.libs/libgomp-*.so.* /usr/lib/libgomp.so.1
 RUN --mount=type=cache,target=/var/cache/uv --mount=type=bind,from=uv,source=/uv,target=/uv \
     /uv/sync --project /usr/share/sluice/serving --all-extras --no-install-local && \
     install --directory --owner sluice --group sluice /var/lib/sluice/spool

@@ -8,7 +8,8 @@ RUN pip install --quiet --no-cache-dir --root-user-action ignore --target /uv --
 
 # Libraries are installed in place, in layers that images share: see docs/images.md.
 FROM ${BASE_IMAGE}
-RUN useradd --uid 65532 --no-create-home --home-dir /tmp --shell /usr/sbin/nologin sluice
+RUN useradd --uid 65532 --no-create-home --home-dir /tmp --shell /usr/sbin/nologin sluice && \
+    python -c "import compileall, sysconfig; compileall.compile_dir(sysconfig.get_path('stdlib'), quiet=2)"
 # Buildah 1.28 can mount a cached stage only if something is also copied from it.
 COPY --from=uv /uv/sync /uv/uv.txt /usr/share/sluice/
 COPY images/mlflow/pyproject.toml images/mlflow/uv.lock /usr/share/sluice/

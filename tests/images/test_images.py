@@ -52,6 +52,13 @@ missing = [file for one in there for file in one.files or [] if not file.locate(
 print(len(there), missing)
 """
 """Whether every file that a distribution says it brought is there."""
+BOOST = """
+import lightgbm, numpy, xgboost
+rows = numpy.arange(100.0).reshape(-1, 1)
+for model in (lightgbm.LGBMRegressor(verbosity=-1), xgboost.XGBRegressor()):
+    low, high = model.fit(rows, rows[:, 0]).predict(rows[[0, -1]])
+    print(low < 25, high > 75)
+"""
 
 
 def image(name: str, version: str) -> str:
@@ -124,6 +131,10 @@ def test_the_server_answers_for_a_package(serving: Pod) -> None:
     answer = serving.post(9000, f"/v2/models/{SERVED}/infer", ASKED)
     assert answer["outputs"][0]["name"] == "prediction"
     assert answer["outputs"][0]["data"][0] in {0, 1}
+
+
+def test_the_boosting_libraries_find_openmp(serving: Pod) -> None:
+    assert serving.run("python", "-c", BOOST).split() == ["True"] * 4
 
 
 @pytest.mark.parametrize("pod", ["operator", "serving"])

@@ -17,7 +17,7 @@ NAMES = {
 VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
 MOUNTS = re.compile(r"(--mount=\S+ )*")
 ALLOWED_COMMAND = re.compile(
-    r"(UV_PROJECT_ENVIRONMENT=\S+ )?/uv/sync [^;&|]*|install --directory [^;&|]*"
+    r"(UV_PROJECT_ENVIRONMENT=\S+ )?/uv/sync [^;&|]*|(install --directory|ln -s) [^;&|]*"
 )
 each_dockerfile = pytest.mark.parametrize("path", paths(), ids=name_of)
 

@@ -66,7 +66,7 @@ make_base_image() {
   root=$(new_folder)/root
   mkdir -p "$LOG"
   say "making $BASE_IMAGE"
-  debootstrap --variant=minbase --include=python3,python3-venv,python3-pip,ca-certificates,libgomp1 \
+  debootstrap --variant=minbase --include=python3,python3-venv,python3-pip,ca-certificates \
     bookworm "$root" >"$LOG/base.log" 2>&1 ||
     fail "debootstrap ended: see $LOG/base.log"
   ln -s python3 "$root/usr/bin/python"
