@@ -2,7 +2,8 @@
 
 A program that is started this way is still a process of its own. Use the real interpreter if a test
 depends on the process ID, resource limits, the interpreter's shutdown, or environment variables
-that a preloaded library reads on import.
+that a preloaded library reads on import. All forks have the same hash seed, and a killed fork may
+hold its ports for a moment after `wait()` has returned.
 """
 
 import os

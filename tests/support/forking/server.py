@@ -74,8 +74,8 @@ def adopt_context(client: socket.socket) -> list[str]:
 
 
 def die_when_closed(pipe: int) -> None:
-    """Have the kernel kill this process as soon as the other end of the pipe is closed."""
-    fcntl.fcntl(pipe, fcntl.F_SETOWN, os.getpid())
+    """Have the kernel kill this process group as soon as the other end of the pipe is closed."""
+    fcntl.fcntl(pipe, fcntl.F_SETOWN, -os.getpid())
     fcntl.fcntl(pipe, fcntl.F_SETSIG, signal.SIGKILL)
     fcntl.fcntl(pipe, fcntl.F_SETFL, os.O_ASYNC)
     if select.select([pipe], [], [], 0)[0]:
