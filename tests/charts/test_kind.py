@@ -56,7 +56,7 @@ def test_seldon_has_one_version_wherever_it_is_told() -> None:
     assert set(re.findall(r"`seldonio/[\w-]+:([^`]+)`", page)) == {seldon}
 
 
-def test_programs_have_the_versions_that_tests_are_run_with() -> None:
+def test_programs_have_the_versions_of_the_go_modules() -> None:
     assert f"v{said('kubectl')}" == kubernetes_version()
     module = (ROOT / "tools" / "node" / "modules" / "helm" / "go.mod").read_text()
     assert f"require helm.sh/helm/v3 v{said('helm')}\n" in module
