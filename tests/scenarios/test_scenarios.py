@@ -1,8 +1,10 @@
 """Every story in this folder, told by the real loop."""
 
+from difflib import unified_diff
 from pathlib import Path
 
 import pytest
+from support.messages import REWRITE_HINT
 from support.rollout.scenario import Story, blocks_of, rewritten
 
 STORIES = sorted(Path(__file__).parent.glob("*.txt"))
@@ -15,8 +17,10 @@ def test_the_story_ends_as_written(path: Path, request: pytest.FixtureRequest) -
     traces = [story.tell(block) for block in blocks]
     if request.config.getoption("--rewrite"):
         path.write_text(rewritten(blocks, traces))
-    else:
-        assert [block.expected for block in blocks] == traces
+    elif [block.expected for block in blocks] != traces:
+        old, new = path.read_text().splitlines(), rewritten(blocks, traces).splitlines()
+        diff = unified_diff(old, new, path.name, "this run", lineterm="")
+        pytest.fail("\n".join([*diff, REWRITE_HINT]), pytrace=False)
 
 
 def test_there_are_stories() -> None:

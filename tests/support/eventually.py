@@ -15,7 +15,8 @@ def eventually(check: Callable[[], T], within: float = 30.0, every: float = 0.02
         if answer:
             return answer
         if time.monotonic() > deadline:
-            raise AssertionError(f"not within {within} s: {why or answer!r}") from why
+            message = f"condition not met within {within} s; last result: {why or answer!r}"
+            raise AssertionError(message) from why
         time.sleep(every)
 
 

@@ -5,14 +5,16 @@ snapshot in `__snapshots__`, which `make snapshots` rewrites.
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import contextmanager
+from types import SimpleNamespace
 from typing import TypeVar
 
 import pytest
 
 E = TypeVar("E", bound=BaseException)
 
+REWRITE_HINT = "If this text is intended, run the test with `--rewrite` and commit the result."
 _VOLATILE = (
     (r"\b(127\.0\.0\.1|localhost):\d{4,5}\b", r"\1:<port>"),
     (r"\b0x[0-9a-f]{8,}\b", "<address>"),
@@ -28,6 +30,22 @@ def _track_test(request: pytest.FixtureRequest) -> Iterator[None]:
     _running.append(request)
     yield
     _running.pop()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> Generator[None]:
+    """Prune only after a passing run: a test that fails early does not reach its snapshots."""
+    if exitstatus != pytest.ExitCode.OK:
+        session.config.option.no_cleanup = True
+    return (yield)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_terminal_summary(config: pytest.Config) -> None:
+    """Remove syrupy's warning about an option that conftest.py sets on purpose."""
+    if report := config._syrupy.report:
+        lines = [line for line in report.lines if "--snapshot-disable-unused" not in line]
+        config._syrupy.report = SimpleNamespace(lines=lines)
 
 
 def assert_message(message: object, *names: object, mask: Sequence[str] = ()) -> None:
@@ -48,7 +66,7 @@ def assert_message(message: object, *names: object, mask: Sequence[str] = ()) ->
     for pattern, placeholder in (*_VOLATILE, *((pattern, "<...>") for pattern in mask)):
         text = re.sub(pattern, placeholder, text)
     lines = (line.rstrip() for line in text.strip("\n").split("\n"))
-    assert "\n".join(lines) == request.getfixturevalue("snapshot")
+    assert "\n".join(lines) == request.getfixturevalue("snapshot"), REWRITE_HINT
 
 
 @contextmanager

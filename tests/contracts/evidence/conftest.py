@@ -16,9 +16,10 @@ NOT_COUNTED = {("simulated", "SampleRatio")}
 """Metrics that nobody counts in a world."""
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Leave out questions that have no answer in their world."""
-    items[:] = [item for item in items if not NOT_COUNTED & {_question_of(item)}]
+    config.hook.pytest_deselected(items=[i for i in items if _question_of(i) in NOT_COUNTED])
+    items[:] = [item for item in items if _question_of(item) not in NOT_COUNTED]
 
 
 def _question_of(item: pytest.Item) -> tuple[object, object]:
