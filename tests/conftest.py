@@ -8,6 +8,7 @@ import signal
 import sys
 
 import pytest
+from support.environment import isolate
 from support.resources import PROCESS_RESOURCES
 
 pytest_plugins = [
@@ -16,6 +17,8 @@ pytest_plugins = [
     "support.tiers",
     "support.timing",
 ]
+
+isolate(os.environ)
 
 if platform.machine() == "x86_64":
     # with AVX-512, numpy's logarithm has another last bit than in the records of the first release,
