@@ -19,6 +19,13 @@ PREFIX = "SLUICE_"
 FILE = "_FILE"
 SET_BY_IMAGE: Final = ("SLUICE_SERVING_PYTHON",)
 """For pipeline steps, in the image from which the monitor runs, too."""
+_TOOL_VARIABLES: Final = (
+    "SLUICE_NODE_HOME",
+    "SLUICE_POSTGRES_BIN",
+    "SLUICE_POSTGRES_HOME",
+    "SLUICE_PROMETHEUS_HOME",
+)
+"""Read by the development tools, so they may be set where tests start the operator."""
 MAY_HOLD_PASSWORDS: Final = ("prometheus_url", "mlflow_url", "ledger")
 """URLs with a login; each may come from a file, named by the variable with `_FILE` behind it."""
 NAMESPACE = "{namespace}"
@@ -178,7 +185,7 @@ def read_settings(model: type[T], environment: Mapping[str, str]) -> T:
     given = {
         name.removeprefix(PREFIX).lower(): value
         for name, value in environment.items()
-        if name.startswith(PREFIX) and value and name not in SET_BY_IMAGE
+        if name.startswith(PREFIX) and value and name not in (*SET_BY_IMAGE, *_TOOL_VARIABLES)
     }
     for field in MAY_HOLD_PASSWORDS:
         if file := given.pop(f"{field}{FILE}".lower(), ""):

@@ -104,3 +104,8 @@ def test_a_url_that_makes_no_sense_is_not_repeated_with_its_password():
     said = refusal(SLUICE_PROMETHEUS_URL="prometheus://reader:LowTide@prometheus")
     assert said.startswith("SLUICE_PROMETHEUS_URL: ")
     assert "LowTide" not in said
+
+
+def test_variables_of_the_development_tools_are_ignored():
+    tools = {"SLUICE_NODE_HOME": "/node", "SLUICE_PROMETHEUS_HOME": "/prometheus"}
+    assert settings_of(tools).workers == settings_of({}).workers
