@@ -68,8 +68,8 @@ test: ## Tier 1, needs only Python: unit, property, scenario and serving tests, 
 	@$(TIMED) 'make test' $(SUBMAKE) --jobs 2 test-fast test-beside
 
 test-beside: init
-	@$(TIMED) --buffered 'lint, types and generated files' $(SUBMAKE) lint verify
-	@$(TIMED) --buffered 'serving runtimes' $(SUBMAKE) test-serving TIER=fast
+	@$(TIMED) --buffered 'lint, types and generated files' $(SUBMAKE) lint verify; status=$$?; \
+	$(TIMED) --buffered 'serving runtimes' $(SUBMAKE) test-serving TIER=fast && exit $$status
 
 test-fast: init
 	$(PYTEST) --tier fast -n $(CORES) --maxprocesses 4

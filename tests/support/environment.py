@@ -5,6 +5,7 @@ from collections.abc import MutableMapping
 _PRODUCT_PREFIXES = ("SLUICE_", "MLFLOW_")
 _TEST_OPTIONS = frozenset(
     {
+        "MLFLOW_DISABLE_TELEMETRY",
         "SLUICE_KFP_HOST",
         "SLUICE_NODE_HOME",
         "SLUICE_POSTGRES_BIN",

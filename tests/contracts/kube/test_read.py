@@ -87,7 +87,7 @@ def test_a_kind_that_is_not_installed_is_named(world: ClusterWorld, call: str) -
 
 def test_who_has_no_rights_is_told_which(world: ClusterWorld) -> None:
     if world.stranger is None:
-        pytest.skip("a folder has the rights that its files have")
+        pytest.skip("the folder backend has no RBAC")
     with pytest.raises(ForbiddenError, match='cannot list resource "things" in API group'):
         world.stranger.list(THING, world.namespace)
     with pytest.raises(ForbiddenError, match='cannot patch resource "things" in API group'):
@@ -97,5 +97,5 @@ def test_who_has_no_rights_is_told_which(world: ClusterWorld) -> None:
 def test_rights_can_be_asked_for(world: ClusterWorld) -> None:
     assert world.cluster.allowed("patch", THING, world.namespace)
     if world.stranger is None:
-        pytest.skip("a folder has the rights that its files have")
+        pytest.skip("the folder backend has no RBAC")
     assert not world.stranger.allowed("patch", THING, world.namespace)

@@ -27,6 +27,7 @@ def answer(ledger: FullLedger, request: str, stable: str = "1", candidate: str =
 
 
 @pytest.mark.parametrize("known", [True, False], ids=["declared", "undeclared"])
+@pytest.mark.smoke
 def test_a_truth_counts_however_it_is_written(ledger, known):
     if known:
         declare(ledger, "0", "1")

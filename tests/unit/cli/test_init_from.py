@@ -2,6 +2,7 @@
 
 import sqlite3
 
+import pytest
 from sluice_cli.draft import write_draft
 from sluice_components.errors import ProjectError
 from sluice_components.project.load import load_project
@@ -11,6 +12,7 @@ from support.data.workbooks import workbook
 from support.messages import raises
 
 
+@pytest.mark.smoke
 def test_a_table_becomes_a_project_that_loads(tmp_path):
     rows = [["age", "ill"], *([20 + n, "yes" if n % 3 else "no"] for n in range(60))]
     (tmp_path / "ward.xlsx").write_bytes(workbook(rows))

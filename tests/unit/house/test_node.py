@@ -30,7 +30,7 @@ def node(*arguments: str, home: Path, source: Path = NODE) -> subprocess.Complet
 
 def shell(script: str, home: Path, *parts: str) -> subprocess.CompletedProcess[str]:
     """A script that has sourced parts of the node, with all of its state below a folder."""
-    lines = [f"NODE_SOURCE={NODE}", *(f". {NODE}/parts/{part}.sh" for part in parts), script]
+    lines = [f"NODE_SOURCE='{NODE}'", *(f". '{NODE}/parts/{part}.sh'" for part in parts), script]
     return subprocess.run(
         ["bash", "-euo", "pipefail", "-c", "\n".join(lines)],
         env=os.environ | {"SLUICE_NODE_HOME": str(home)},

@@ -21,6 +21,7 @@ def model(tmp_path):
         yield MonitoredModel(Home(root=tmp_path).objects, ledger)
 
 
+@pytest.mark.smoke
 def test_a_deployment_is_watched_without_being_set_up(model):
     model.serve(1, rows=50)
     assert (model.status.state, model.condition("InputDrift").status) == ("Waiting", "Unknown")

@@ -6,10 +6,10 @@ CONDA_PACKAGES=(kubernetes-{server,node,client}"=1.34.3" "kubernetes-helm=3.19.0
 CONDA_FAILED=false
 
 install_prebuilt() { # install_prebuilt PROGRAM: fails if the program must be compiled instead
-  [[ $1 == kube* || $1 == helm ]] && command -v micromamba >/dev/null || return 1
+  [[ $1 == kube* || $1 == helm ]] || return 1
   local key="conda-forge ${CONDA_PACKAGES[*]}" prefix=$BIN/../conda
   is_built "$1" "$key" && return
-  ! $CONDA_FAILED || return 1
+  command -v micromamba >/dev/null && ! $CONDA_FAILED || return 1
   if ! (flock 8 && create_environment "$prefix" "$key" "$1") 8>"$BIN/.conda.lock"; then
     CONDA_FAILED=true
     return 1
