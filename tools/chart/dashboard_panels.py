@@ -264,9 +264,12 @@ MONITOR = (
         if_empty="No incident reported",
     ),
     Panel(
-        title="Signals that raise an alarm",
+        title="Signals that raise an alarm or are suspected",
         about="A gap means that the monitor has too few rows, or cannot check the deployment.",
-        queries={_NAME: f"max by ({_BY}) (sluice_monitor_alarms{{{_OF}}})"},
+        queries={
+            _NAME + " alarms": f"max by ({_BY}) (sluice_monitor_alarms{{{_OF}}})",
+            _NAME + " suspected": f"max by ({_BY}) (sluice_monitor_suspected{{{_OF}}})",
+        },
         style=Style.STEPS,
         if_empty="Not checked yet",
     ),
@@ -353,7 +356,7 @@ OPERATOR = (
     ),
     Panel(
         title="Deployments by state in the monitor",
-        about="Waiting has too few rows; Unknown cannot be checked.",
+        about="Suspected is not yet proven. Waiting has too few rows. Unknown cannot be checked.",
         queries={
             "{{namespace}} {{state}}": "max by (namespace, state) "
             f"(sluice_monitor_deployments{{{_HERE}}}) > 0"

@@ -35,6 +35,22 @@ tests:
       - expr: *firing
         eval_time: 1m
         exp_samples: [{labels: '{alertname="SluiceIncident",incident="churn-1"}', value: 1}]
+  - name: decay joins an incident; a second alert fires and the first one continues
+    interval: 1m
+    input_series:
+      - {series: 'sluice_monitor_last_pass_seconds{installation="a"}', values: 0+60x10}
+      - {series: 'sluice_monitor_incident{installation="a",incident="churn-1",owner="risk"}', values: 1x4 stale}
+      - {series: 'sluice_monitor_incident{installation="a",incident="churn-1",owner="risk",decay_joined="t"}', values: _x5 1x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples: [&incident {labels: '{alertname="SluiceIncident",incident="churn-1",owner="risk"}', value: 1}]
+      - expr: *firing
+        eval_time: 6m
+        exp_samples: [*incident, {labels: '{alertname="SluiceDecayJoined",incident="churn-1",owner="risk"}', value: 1}]
+      - expr: count(count_over_time(ALERTS{alertname="SluiceIncident"}[10m]))
+        eval_time: 9m
+        exp_samples: [{labels: "{}", value: 1}]
   - name: the ledger of a thousand deployments is away for an hour
     interval: 1m
     input_series:

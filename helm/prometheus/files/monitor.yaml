@@ -14,7 +14,7 @@ groups:
       - record: sluice:monitor_incident:held
         expr: |-
           topk by (installation, namespace, incident) (1,
-            max by (installation, namespace, deployment, incident, owner, severity, opened, state, signals, summary, runbook, flags) (
+            max by (installation, namespace, deployment, incident, owner, severity, opened, decay_joined, state, signals, summary, runbook, flags) (
               sluice_monitor_incident
                 or (sluice:monitor_incident:held
                   unless on (installation) (max by (installation) (timestamp(sluice_monitor_last_pass_seconds)) >= sluice:monitor_seen:seconds)
@@ -30,7 +30,7 @@ groups:
       - alert: SluiceIncident
         expr: sluice:monitor_incident:held
         # An empty label is removed: what may change during an incident must not make another alert of it.
-        labels: {state: "", signals: "", summary: "", runbook: "", flags: ""}
+        labels: {decay_joined: "", state: "", signals: "", summary: "", runbook: "", flags: ""}
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.deployment }}: {{ $labels.summary }}"
           description: >-
@@ -39,6 +39,16 @@ groups:
             The model now: `sluice monitor {{ $labels.deployment }}{{ with $labels.flags }} {{ . }}{{ end }}`.
           state: "{{ $labels.state }}"
           runbook_url: "{{ $labels.runbook }}"
+      # A separate alert, so that the incident's first alert is not reported as resolved.
+      - alert: SluiceDecayJoined
+        expr: sluice:monitor_incident:held{decay_joined!=""}
+        labels: {decay_joined: "", state: "", signals: "", summary: "", runbook: "", flags: ""}
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.deployment }}: {{ $labels.summary }}"
+          description: >-
+            Labels now prove that the model's predictions are worse, in the open incident {{ $labels.incident }}.
+            Evidence: `sluice incidents get {{ $labels.incident }}{{ with $labels.flags }} {{ . }}{{ end }}`.
+          runbook_url: docs/runbook.md#sluicedecayjoined
       - alert: SluiceRetrainingExhausted
         expr: sluice:monitor_retraining_exhausted:held
         labels: {severity: warning, summary: "", runbook: "", flags: ""}

@@ -37,9 +37,9 @@ class Assessment:
     kpis: tuple[FigureStatus, ...] = ()
 
     @property
-    def verdicts(self) -> dict[Signal, bool | None]:
-        """Whether each signal raises an alarm."""
-        return {one.signal: one.alarm for one in self.findings}
+    def verdicts(self) -> dict[Signal, tuple[bool | None, bool]]:
+        """Whether each signal raises an alarm, and whether it is suspected."""
+        return {one.signal: (one.alarm, one.is_suspected) for one in self.findings}
 
     @property
     def alarms(self) -> tuple[Finding, ...]:

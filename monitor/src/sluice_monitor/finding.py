@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from sluice_operator.api.modelmonitor import Signal
+from sluice_operator.api.modelmonitor import NOT_PROVEN, Signal
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -20,3 +20,8 @@ class Finding:
     """Of an alarm: each column or figure that raises it, with the size of its change."""
     is_minor: bool = False
     """Whether the alarm hardly matters to what the model answers."""
+
+    @property
+    def is_suspected(self) -> bool:
+        """Whether the data shows a large change that is not yet proven."""
+        return self.reason == NOT_PROVEN

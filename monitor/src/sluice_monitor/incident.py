@@ -147,11 +147,25 @@ def _take_alarms(status: IncidentStatus, seen: Observation) -> IncidentStatus:
         changes |= {"severity": severity, "summary": summary, "state": IncidentState.OPEN}
         changes["warned_at"] = None if worst.is_minor else seen.now
         news = [worst, *(one for one in news if one is not worst)]
+    else:
+        changes |= _escalate_on_decay(status, seen)
     entries = [
         TimelineEntry(at=seen.now, reason=one.signal, message=format_message(one.message))
         for one in news
     ]
     return _record(IncidentStatus.model_validate(dict(status) | changes), entries)
+
+
+def _escalate_on_decay(status: IncidentStatus, seen: Observation) -> dict[str, object]:
+    """Return the changes that reopen an incident and alert again when Decay first joins it."""
+    decay = next((one for one in seen.found.alarms if one.signal is Signal.DECAY), None)
+    if decay is None or Signal.DECAY in status.signals:
+        return {}
+    return {
+        "summary": format_message(f"{decay.message} Earlier: {status.summary}"),
+        "state": IncidentState.OPEN,
+        "decay_joined_at": seen.now,
+    }
 
 
 def _take_ends(status: IncidentStatus, seen: Observation) -> IncidentStatus:

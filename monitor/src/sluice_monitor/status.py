@@ -1,5 +1,6 @@
 """Builds the status of a ModelMonitor. Pure."""
 
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Final, Literal
 
@@ -54,12 +55,26 @@ def build_status(
 
 
 def _sum_up(found: Assessment) -> tuple[str, str]:
+    suspicion = next((one.message for one in found.findings if one.is_suspected), "")
     if found.alarms:
-        return "Alarm", found.alarms[0].message
+        worst = found.alarms[0]
+        # a minor alarm must not hide a suspicion that matters more
+        is_hiding = worst.is_minor and suspicion
+        return "Alarm", f"{worst.message.rstrip('.')}. {suspicion}" if is_hiding else worst.message
+    if suspicion:
+        return "Suspected", suspicion
     unknown = {one.signal: one for one in found.findings if one.alarm is None}
     if inputs := unknown.get(Signal.INPUT_DRIFT):
         return "Waiting" if inputs.reason in _WAITING else "Unknown", inputs.message
-    return "Ok", f"No alarm; unknown: {', '.join(unknown)}" if unknown else "No alarm"
+    return "Ok", _describe_ok(unknown)
+
+
+def _describe_ok(unknown: Mapping[Signal, Finding]) -> str:
+    """Name the signals that were not checked, so that Ok claims nothing about them."""
+    names = ", ".join(f"{signal} ({one.reason})" for signal, one in unknown.items())
+    if Signal.DECAY in unknown:
+        return f"No alarm, but prediction quality is not verified. Not checked: {names}"
+    return f"No alarm. Not checked: {names}" if unknown else "No alarm"
 
 
 def _build_condition(finding: Finding, before: MonitorStatus, now: datetime) -> ConditionStatus:

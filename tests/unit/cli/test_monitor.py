@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from sluice_cli.monitor.command import follow_changes
+from sluice_cli.monitor.screen import render_state
 from sluice_cli.monitor.view import MonitorView
 from sluice_cli.monitor.wording import COLUMN_HEAD, format_inputs
 from sluice_kube.errors import UnavailableError
@@ -87,6 +88,17 @@ def test_old_findings_are_not_ok(home, hours, revision):
     assert (view["state"], view["status"]["state"]) == ("Outdated", "Ok")
     assert_message(view["message"], revision, mask=[MOMENT, r"churn-[0-9a-f]{8}"])
     assert_line(show(home, "churn"), "Silence", "ok")
+
+
+def test_a_suspicion_is_shown_everywhere_and_is_never_green(home, tmp_path):
+    decay = {"type": "Decay", "status": "Unknown", "reason": "NotProven", "message": "3 times"}
+    write_monitor(home.objects, state="Suspected", incident="", conditions=[decay])
+    home.apply(wanted("v1", "brand-new"))
+    assert show(home).splitlines()[1].startswith("churn Suspected")
+    assert "Decay suspected 3 times" in show(home, "churn", "--report", "report.html")
+    assert 'class="state Suspected"' in (tmp_path / "report.html").read_text()
+    assert json.loads(show(home, "churn", "-o", "json"))["state"] == "Suspected"
+    assert "yellow" in render_state("Suspected").style
 
 
 def test_findings_on_a_full_disk_are_not_ok(home, monkeypatch):

@@ -1,7 +1,7 @@
 """What Prometheus reads of a snapshot."""
 
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
 import httpx
@@ -56,9 +56,9 @@ def scrape(source: Snapshot) -> dict[str, list]:
     }
 
 
-def test_a_deployment_has_eight_series_at_most() -> None:
+def test_a_deployment_has_nine_series_at_most() -> None:
     found = scrape(Snapshot([build_watched(f"model{number}") for number in range(1000)]))
-    assert sum(map(len, found.values())) == 8 * 1000 + 6
+    assert sum(map(len, found.values())) == 9 * 1000 + 7
 
 
 def test_an_incident_carries_the_text_of_its_alert_on_one_line() -> None:
@@ -78,4 +78,15 @@ def test_nothing_is_reported_before_the_first_pass_has_ended() -> None:
 def test_a_deployment_that_cannot_be_checked_keeps_its_alert_and_shows_no_figures() -> None:
     found = scrape(Snapshot([build_watched(state="Unknown")]))
     assert "incident" in found
-    assert not found.keys() & {"alarms", "drift_impact", "performance"}
+    assert not found.keys() & {"alarms", "suspected", "drift_impact", "performance"}
+
+
+def test_a_suspected_deployment_is_counted_separately_and_keeps_its_figures() -> None:
+    condition = {"type": "Decay", "status": "Unknown", "reason": "NotProven"}
+    status = MonitorStatus.model_validate(
+        STATUS | {"state": "Suspected", "conditions": [condition]}
+    )
+    found = scrape(Snapshot([replace(build_watched(), status=status)]))
+    states = {one.labels["state"] for one in found["deployments"] if one.value}
+    assert (states, found["suspected"][0].value, found["alarms"][0].value) == ({"Suspected"}, 1, 0)
+    assert len(found["performance"]) == 3

@@ -14,7 +14,14 @@ from sluice_cli.output import TitledPanel, console
 
 MAX_COLUMNS = 8
 """So many leave room for all else on one screen."""
-_STYLES = {"alarm": "bold red", "open": "bold red", "ok": "green", "closed": "", "ignored": "dim"}
+_STYLES = {
+    "alarm": "bold red",
+    "suspected": "bold yellow",
+    "open": "bold red",
+    "ok": "green",
+    "closed": "",
+    "ignored": "dim",
+}
 
 
 def render_state(state: str) -> Text:

@@ -21,7 +21,7 @@ from sluice_cli.monitor.wording import format_time
 MAX_AGE = timedelta(minutes=35)
 """Of findings: two renewals, due every 15 minutes, were missed."""
 UNWATCHED, OUTDATED, UNKNOWN = "Unwatched", "Outdated", "Unknown"
-_URGENCY = {"Alarm": 0, "Waiting": 2, "Ok": 3}
+_URGENCY = {"Alarm": 0, "Suspected": 1, "Waiting": 3, "Ok": 4}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,7 +74,7 @@ def list_views(target: Target, place: Rollouts, now: datetime) -> list[MonitorVi
         _build_view(target, name, deployment, monitors.get(name), now)
         for name, deployment in list_objects(place, MODEL_DEPLOYMENT).items()
     )
-    return sorted(views, key=lambda view: (_URGENCY.get(view.state, 1), view.name))
+    return sorted(views, key=lambda view: (_URGENCY.get(view.state, 2), view.name))
 
 
 def _build_view(

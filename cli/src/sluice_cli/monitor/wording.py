@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 
 from sluice_operator.api.incident import Incident
 from sluice_operator.api.modelmonitor import (
+    NOT_PROVEN,
     ColumnStatus,
     FigureStatus,
     Measurement,
@@ -13,12 +14,13 @@ from sluice_operator.api.modelmonitor import (
 )
 
 Row = tuple[str, ...]
-ALARM, OK, UNKNOWN = "alarm", "ok", "unknown"
+ALARM, SUSPECTED, OK, UNKNOWN = "alarm", "suspected", "ok", "unknown"
 SIGNAL_HEAD = ("signal", "state", "finding")
 COLUMN_HEAD = ("column", "state", "moved", "importance", "clearest difference")
 FIGURE_HEAD = ("figure", "value (90 % interval)", "expected", "rows", "up to")
 TIMELINE_HEAD = ("when", "who", "what", "message")
 _STATES = {"True": ALARM, "Unknown": UNKNOWN, "False": OK}
+_URGENCY = (ALARM, SUSPECTED, UNKNOWN, OK)
 _WHOLE_FROM = 1000
 
 
@@ -46,8 +48,9 @@ def format_signals(status: MonitorStatus, *, is_outdated: bool) -> list[Row]:
     if not status.kpis:
         del rows[Signal.KPI_DECLINE]
     for one in status.conditions:
-        rows[one.type] = (one.type, _STATES[one.status], one.message or one.reason)
-    ranked = sorted(rows.values(), key=lambda row: [*_STATES.values()].index(row[1]))
+        state = SUSPECTED if one.reason == NOT_PROVEN else _STATES[one.status]
+        rows[one.type] = (one.type, state, one.message or one.reason)
+    ranked = sorted(rows.values(), key=lambda row: _URGENCY.index(row[1]))
     return [(name, f"was {state}" if is_outdated else state, text) for name, state, text in ranked]
 
 
@@ -103,6 +106,7 @@ def format_facts(incident: Incident) -> str:
         "signals": ", ".join(status.signals),
         "owner": status.owner,
         "opened": status.opened_at and format_time(status.opened_at),
+        "decay joined": status.decay_joined_at and format_time(status.decay_joined_at),
         "quiet since": status.quiet_since and format_time(status.quiet_since),
         "closed": status.closed_at and f"{format_time(status.closed_at)} as {status.resolution}",
     }

@@ -146,8 +146,8 @@ spec:
                 type: string
                 maxLength: 512
               summary:
-                description: What changed, and how much that matters; as it was when the severity was
-                  set.
+                description: What changed, and how much that matters, as of when the severity was set
+                  or Decay joined.
                 type: string
                 maxLength: 512
               signals:
@@ -163,6 +163,11 @@ spec:
                 format: date-time
               warnedAt:
                 description: When it became a warning.
+                type: string
+                format: date-time
+              decayJoinedAt:
+                description: When Decay joined the incident after its alert had been sent. This sends
+                  a second alert.
                 type: string
                 format: date-time
               quietSince:

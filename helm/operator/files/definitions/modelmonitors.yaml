@@ -81,8 +81,8 @@ spec:
             type: object
             properties:
               state:
-                description: Ok, Alarm, Waiting (too few rows so far) or Unknown (the ledger cannot be
-                  read).
+                description: Ok, Suspected (a large change that is not yet proven), Alarm, Waiting (too
+                  few rows so far) or Unknown (the ledger cannot be read).
                 type: string
                 maxLength: 128
               message:
@@ -386,7 +386,8 @@ spec:
                       type: boolean
                 maxItems: 48
               conditions:
-                description: 'One for each signal: True is an alarm, Unknown says which data are missing.'
+                description: One for each signal. True is an alarm. Unknown means that data is missing
+                  or, with the reason NotProven, that a problem is suspected.
                 type: array
                 items:
                   description: 'One statement about the deployment, as `kubectl wait --for condition=...`

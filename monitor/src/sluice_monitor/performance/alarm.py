@@ -25,7 +25,8 @@ MINOR_FACTOR: Final = 2
 LATEST_ROWS: Final = (300, 3000)
 """Stretches that tell how things are now."""
 SUSPECT_ERRORS: Final = 3
-NOT_PROVEN: Final = "NotProven"
+MIN_SUSPECT_ROWS: Final = 20
+"""Fewer rows than `MIN_ROWS` never raise an alarm, but this many can raise a suspicion."""
 TINY: Final = 1e-150
 
 
@@ -102,8 +103,9 @@ class Comparison:
             hourly = np.sqrt(self.correlations[0] * self.expected_variances)
             is_bad_day = (self.excess > sizes)[min(today, count) - 1]
             clarity = clarity * (is_bad_day | (self.excess > SUSPECT_ERRORS * hourly))
+        least_rows = MIN_ROWS if rows[-1] >= MIN_ROWS else MIN_SUSPECT_ROWS
         for stretch in np.minimum(np.searchsorted(rows, LATEST_ROWS), count - 1):
-            if rows[stretch] >= MIN_ROWS and clarity[stretch].max() > 1:
+            if rows[stretch] >= least_rows and clarity[stretch].max() > 1:
                 return Alarm(score=int(clarity[stretch].argmax()), since=starts[stretch])
         return None
 

@@ -15,11 +15,11 @@ from sluice_package.reference import Reference
 from sluice_package.summary import Summary
 
 from sluice_monitor.finding import Finding
-from sluice_monitor.performance.alarm import NOT_PROVEN, AlarmState
+from sluice_monitor.performance.alarm import AlarmState
 from sluice_monitor.performance.estimate import MAX_UNSEEN_SHARE, Answers, explain_no_estimate
 from sluice_monitor.performance.evidence import Evidence
 from sluice_monitor.performance.figure import list_estimated, list_measured
-from sluice_monitor.performance.labels import Gap, Labels, Sample
+from sluice_monitor.performance.labels import TOO_FEW_LABELS, Gap, Labels, Sample
 from sluice_monitor.performance.scores import find_calibration
 
 NO_HOLDOUT: Final = Gap(
@@ -95,7 +95,10 @@ def report_performance(
     if evidence is None:
         findings = _report_gaps(NO_HOLDOUT)
         return PerformanceReport(findings=findings, figure=figure if figure.measured else None)
-    decay, shift = _report_gaps(sample.gap) if sample.gap else _judge(state, evidence, sample.note)
+    if sample.gap:
+        decay, shift = _judge_incomplete(evidence, sample.gap)
+    else:
+        decay, shift = _judge(state, evidence, sample.note)
     return PerformanceReport(
         findings=(decay, shift),
         figure=FigureStatus(
@@ -123,8 +126,17 @@ def _build_evidence(
     )
 
 
+def _judge_incomplete(evidence: Evidence, gap: Gap) -> tuple[Finding, ...]:
+    """Report the gap. A small but fair sample that is mostly wrong already raises a suspicion."""
+    decay, shift = _report_gaps(gap)
+    if gap.reason == TOO_FEW_LABELS and len(evidence.history.rows):
+        early = evidence.describe_decay(AlarmState())
+        decay = early if early.is_suspected else decay
+    return decay, shift
+
+
 def _judge(state: PerformanceState, evidence: Evidence, note: str) -> tuple[Finding, ...]:
-    """Labels that stop end no alarm, and prove no health."""
+    """Labels that stop end neither an alarm nor a suspicion, and prove no health."""
     decay, shift = evidence.describe_decay(state.decay), evidence.describe_shift(state.shift)
     if not evidence.calibration.sums:
         shift = _report_gap(shift.signal, NO_CALIBRATION)
@@ -133,7 +145,7 @@ def _judge(state: PerformanceState, evidence: Evidence, note: str) -> tuple[Find
     pause = state.labels.check_pause(state.answers.latest_at)
     return tuple(
         _report_gap(one.signal, pause)
-        if pause and not one.alarm
+        if pause and not (one.alarm or one.is_suspected)
         else replace(one, message=f"{one.message} {pause.message if pause else note}".strip())
         for one in (decay, shift)
     )
@@ -146,7 +158,7 @@ def _doubt_estimate(state: PerformanceState, evidence: Evidence, shift: Finding)
     if not len(answers.cells):
         return f"No estimate. {NO_CONFIDENCES.message}"
     doubt = ""
-    if shift.alarm is not None or shift.reason == NOT_PROVEN:
+    if shift.alarm is not None or shift.is_suspected:
         doubt = shift.message if shift.alarm else evidence.find_contradiction(since)
     if not doubt and answers.unseen_share > MAX_UNSEEN_SHARE:
         doubt = f"{answers.unseen_share:.0%} of the latest answers are unlike any on the hold-out."

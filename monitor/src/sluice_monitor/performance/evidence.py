@@ -6,7 +6,7 @@ from typing import Final
 
 import numpy as np
 from scipy.special import ndtri
-from sluice_operator.api.modelmonitor import Signal
+from sluice_operator.api.modelmonitor import NOT_PROVEN, Signal
 from sluice_operator.api.monitor import Monitor
 from sluice_package.correlation import MEMORY_EXPONENT, PERIODS
 from sluice_package.holdout import Calibration, HoldoutPerformance, Places
@@ -16,7 +16,6 @@ from sluice_monitor.finding import Finding
 from sluice_monitor.performance.alarm import (
     LATEST_ROWS,
     MINOR_FACTOR,
-    NOT_PROVEN,
     TINY,
     Alarm,
     AlarmState,

@@ -7,7 +7,7 @@ from typing import Final
 import numpy as np
 from pydantic import BaseModel, ConfigDict
 from sluice_ledger.records import WorthOutcomes
-from sluice_operator.api.modelmonitor import FigureStatus, Signal
+from sluice_operator.api.modelmonitor import NOT_PROVEN, FigureStatus, Signal
 from sluice_operator.api.monitor import Direction, Monitor, MonitoredKpi
 from sluice_package.shares import Floats
 from sluice_package.variation import DAY
@@ -15,7 +15,6 @@ from sluice_package.variation import DAY
 from sluice_monitor.finding import Finding
 from sluice_monitor.performance.alarm import (
     MINOR_FACTOR,
-    NOT_PROVEN,
     Alarm,
     AlarmState,
     Comparison,
@@ -100,6 +99,7 @@ def report_kpis(
     findings = [_judge(state, kpi) for state, kpi in known]
     worst = (
         [one for one in findings if one.alarm]
+        or [one for one in findings if one.is_suspected]
         or [one for one in findings if one.alarm is None]
         or findings
     )

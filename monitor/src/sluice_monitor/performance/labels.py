@@ -28,6 +28,7 @@ PAUSE_FACTOR: Final = 3
 MISSED_LABELS: Final = 8
 """A class of which so many labels are expected does not stay away by chance."""
 NEARLY_ALL: Final = 0.9
+TOO_FEW_LABELS: Final = "TooFewLabels"
 HAND_IN: Final = "Hand labels in with `sluice ledger label FILE`."
 
 
@@ -235,4 +236,4 @@ def _describe_few(rows: float, selected: float) -> Gap:
             f"{selected:,.0f} labels are of unsure or unusual rows, which are no fair sample. "
             f"Label {MIN_ROWS} rows chosen by chance, too: see `monitor.review.random`.",
         )
-    return Gap("TooFewLabels", f"Labels so far: {int(rows)} of the {MIN_ROWS} needed. {HAND_IN}")
+    return Gap(TOO_FEW_LABELS, f"Labels so far: {int(rows)} of the {MIN_ROWS} needed. {HAND_IN}")

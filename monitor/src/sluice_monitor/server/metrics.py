@@ -13,6 +13,7 @@ from prometheus_client import CollectorRegistry, Metric
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 from sluice_operator.api.incident import Incident
+from sluice_operator.api.modelmonitor import NOT_PROVEN
 from sluice_operator.controller.health import MetricsServer
 from sluice_operator.controller.metrics import MOST_DEPLOYMENTS
 from sluice_operator.text import format_message, to_one_line
@@ -21,7 +22,7 @@ from typing_extensions import override
 from sluice_monitor.controller import Watched
 from sluice_monitor.server.settings import RUNBOOK
 
-STATES: Final = ("Ok", "Alarm", "Waiting", "Unknown")
+STATES: Final = ("Ok", "Suspected", "Alarm", "Waiting", "Unknown")
 FAMILIES: Final = {
     "leading": "1 while this replica holds the lease.",
     "last_pass_seconds": "When the last pass ended (Unix time); absent before the first.",
@@ -29,6 +30,7 @@ FAMILIES: Final = {
     "incident": "1 for each incident that is not closed; its labels are the text of the alert.",
     "retraining_exhausted": "1 for each deployment whose retraining has given up.",
     "alarms": "Signals of a deployment that raise an alarm; absent while that is not known.",
+    "suspected": "Signals of a deployment that show a large change that is not yet proven.",
     "rows": "Rows that the stable revision has answered.",
     "drift_impact": "Change times importance, summed over the inputs.",
     "performance": "Accuracy or mean absolute error: expected, measured and estimated.",
@@ -131,13 +133,14 @@ def serve_metrics(
 
 
 def _describe(incident: Incident) -> dict[str, str]:
-    status, opened = incident.status, incident.status.opened_at
+    status = incident.status
     return {
         "incident": incident.metadata.name,
         "severity": status.severity or "warning",
         "state": status.state.value,
         # the same for all that open in one pass, so Alertmanager groups by it
-        "opened": f"{opened.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}" if opened else "",
+        "opened": _format_time(status.opened_at),
+        "decay_joined": _format_time(status.decay_joined_at),
         "signals": ", ".join(status.signals),
         "summary": _clean(status.summary),
     }
@@ -147,9 +150,10 @@ def _list_figures(watched: Watched) -> Iterator[Sample]:
     status = watched.status
     labels = {"namespace": watched.namespace, "deployment": watched.name}
     yield "rows", labels, status.rows
-    if status.state not in {"Ok", "Alarm"}:
+    if status.state not in {"Ok", "Suspected", "Alarm"}:
         return
     yield "alarms", labels, sum(one.status == "True" for one in status.conditions)
+    yield "suspected", labels, sum(one.reason == NOT_PROVEN for one in status.conditions)
     if status.history:
         yield "drift_impact", labels, status.history[-1].impact
     if (figure := status.performance) is None:
@@ -162,6 +166,10 @@ def _list_figures(watched: Watched) -> Iterator[Sample]:
     for kind, value in values.items():
         if value is not None:
             yield "performance", labels | {"figure": figure.name, "kind": kind}, value
+
+
+def _format_time(moment: datetime | None) -> str:
+    return f"{moment.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}" if moment else ""
 
 
 def _clean(text: str) -> str:

@@ -94,13 +94,15 @@ class IncidentStatus(StatusModel):
     owner: Line = ""
     """Who is told."""
     summary: Line = ""
-    """What changed, and how much that matters; as it was when the severity was set."""
+    """What changed, and how much that matters, as of when the severity was set or Decay joined."""
     signals: tuple[Word, ...] = Field(default=(), max_length=16)
     """All that have raised an alarm in it."""
     opened_at: Instant | None = None
     """When the first did."""
     warned_at: Instant | None = None
     """When it became a warning."""
+    decay_joined_at: Instant | None = None
+    """When Decay joined the incident after its alert had been sent. This sends a second alert."""
     quiet_since: Instant | None = None
     """Since when no signal raises an alarm."""
     closed_at: Instant | None = None

@@ -11,6 +11,8 @@ from sluice_operator.api.status import ConditionStatus, Count, Instant, Line, Wo
 
 MAX_COLUMNS = 30
 MAX_POINTS = 48
+NOT_PROVEN = "NotProven"
+"""Reason of an Unknown condition whose signal is suspected, but not yet proven."""
 
 
 class Signal(StrEnum):
@@ -114,7 +116,8 @@ class MonitorStatus(StatusModel):
     """Written by the monitor only."""
 
     state: Word = ""
-    """Ok, Alarm, Waiting (too few rows so far) or Unknown (the ledger cannot be read)."""
+    """Ok, Suspected (a large change that is not yet proven), Alarm, Waiting (too few rows so far)
+    or Unknown (the ledger cannot be read)."""
     message: Line = ""
     """The most important finding."""
     revision: Word = ""
@@ -148,7 +151,8 @@ class MonitorStatus(StatusModel):
     conditions: tuple[ConditionStatus, ...] = Field(
         default=(), max_length=16, json_schema_extra={"x-kubernetes-list-map-keys": ["type"]}
     )
-    """One for each signal: True is an alarm, Unknown says which data are missing."""
+    """One for each signal. True is an alarm. Unknown means that data is missing or, with the reason
+    NotProven, that a problem is suspected."""
 
 
 class ModelMonitor(ApiModel):

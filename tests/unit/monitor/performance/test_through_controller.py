@@ -5,6 +5,7 @@ from uuid import uuid4
 
 import pytest
 from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_monitor.server.metrics import MonitorCollector
 from sluice_operator.laptop.home import Home
 from sluice_package.holdout import HoldoutPerformance
 from support.ledger.rows import answered, happened, truth
@@ -26,14 +27,14 @@ def model(tmp_path):
         yield made
 
 
-def serve(model, minutes, wrong=30, sales=150):
-    """300 labelled answers a minute; a sale is worth 20."""
+def serve(model, minutes, wrong=30, sales=150, labels=300, **shifts):
+    """300 answers a minute; a sale is worth 20."""
     for _ in range(minutes):
-        ids, now = [uuid4().hex for _ in range(300)], model.now.timestamp()
+        ids, now = [uuid4().hex for _ in range(labels)], model.now.timestamp()
         model.ledger.append_predictions(answered(one, model.revision, at=now) for one in ids)
         model.ledger.append_labels(truth(one, str(int(k >= wrong))) for k, one in enumerate(ids))
         model.ledger.append_events(happened(one, one, 20) for one in ids[:sales])
-        model.serve(1, rows=300)
+        model.serve(1, rows=300, **shifts)
 
 
 @pytest.mark.parametrize(
@@ -48,3 +49,46 @@ def test_labels_and_events_open_an_incident_and_close_it(model, signal, fault):
     serve(model, 8)
     assert (model.condition(signal).status, model.endings) == ("False", ["Recovered"])
     assert (model.status.performance.measured[-1].value, model.status.kpis[0].expected) == (0.9, 10)
+
+
+@pytest.mark.parametrize(("wrong", "state"), [(8, "Ok"), (40, "Suspected")])
+def test_a_few_labels_that_are_mostly_wrong_are_suspected(model, wrong, state):
+    serve(model, 1, wrong=wrong, labels=60)
+    assert (model.status.state, model.incidents) == (state, [])
+    assert model.condition("Decay").status == "Unknown"
+
+
+def test_an_error_that_a_bad_day_may_explain_is_suspected_until_it_ends(model):
+    stormy = {"correlations": ((0.2,) * 5,) * 2, "periods": (40, 8)}
+    holdout = model.reference.performance.model_copy(update=stormy)
+    model.put_reference(model.reference.model_copy(update={"performance": holdout}))
+    serve(model, 2, wrong=90)
+    assert (model.status.state, model.incidents) == ("Suspected", [])
+    assert model.status.message == model.condition("Decay").message
+    serve(model, 11)
+    assert model.status.state == "Ok"
+
+
+def read_decay_label(model):
+    families = MonitorCollector(get_controller=lambda: model.monitors[0]).collect()
+    (sample,) = next(one for one in families if one.name.endswith("incident")).samples
+    return sample.labels["decay_joined"]
+
+
+def test_decay_reopens_an_acknowledged_incident_and_alerts_once_more(model):
+    serve(model, 2, age=1)
+    model.act("Acknowledge")
+    assert read_decay_label(model) == ""
+    serve(model, 2, wrong=200, age=1)
+    status, label = model.incidents[0].status, read_decay_label(model)
+    assert (model.endings, status.signals) == (["Open"], ("InputDrift", "Decay"))
+    assert label == f"{status.decay_joined_at:%Y-%m-%dT%H:%M:%SZ}"
+    assert status.summary.index("Accuracy") < status.summary.index("age")
+    model.act("Acknowledge")
+    serve(model, 2, wrong=250, age=1)
+    assert (model.endings, read_decay_label(model)) == (["Acknowledged"], label)
+
+
+def test_an_incident_that_opens_with_decay_alerts_only_once(model):
+    serve(model, 3, wrong=200, age=1)
+    assert (model.incidents[0].status.signals[0], read_decay_label(model)) == ("Decay", "")

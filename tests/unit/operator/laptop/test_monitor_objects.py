@@ -39,7 +39,13 @@ def conditions(body):
 
 @pytest.mark.parametrize(
     ("state", "holds"),
-    [("Ok", "True"), ("Alarm", "False"), ("Waiting", "Unknown"), ("Unknown", "Unknown")],
+    [
+        ("Ok", "True"),
+        ("Alarm", "False"),
+        ("Suspected", "Unknown"),
+        ("Waiting", "Unknown"),
+        ("Unknown", "Unknown"),
+    ],
 )
 def test_the_state_of_the_monitor_is_one_condition_and_changes_no_other(laptop, state, holds):
     before = conditions(laptop.home.rollouts.find(NAME))
