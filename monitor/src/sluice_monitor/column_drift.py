@@ -82,15 +82,18 @@ class Change:
     observed: float
     expected: float
     counts: Floats
+    baseline: Floats
+    """The share of each bin in the baseline that is nearer to these rows."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Comparison:
-    """Shapes: tolerated, beyond, surplus: (stretches, shares); weights, sizes: (stretches,)."""
+    """Shapes: expected, tolerated, beyond, surplus: (stretches, shares); others: (stretches,)."""
 
     stretches: Stretches
     weights: Floats
     found: Deviations
+    expected: Floats
     tolerated: Floats
     beyond: Floats
     """Standard errors beyond what is tolerated."""
@@ -109,6 +112,11 @@ class DriftTest:
     min_size: float
     swings: Swings = ()
     """Of the training data."""
+    own_counts: tuple[int, ...] = ()
+    """Counts of the training rows themselves, where they differ from what fresh rows should show.
+
+    Traffic may be any mixture of both, so a share between the two baselines has not moved.
+    """
     row_weight: float = 1
     """What a row is worth at most, beside an independent one."""
     allows_seasons: bool = False
@@ -161,16 +169,19 @@ class DriftTest:
             return None
         seen = self._compare(state, 0)
         stretch = _locate_change(seen) if state.alarm else -1
-        apart = np.abs(seen.found.shares[stretch] - self._expected)
+        apart = np.abs(seen.found.shares[stretch] - seen.expected[stretch])
         clarity = apart * np.maximum(seen.beyond[stretch], 1)
         share = int(clarity[: -1 if self._has_rank else None].argmax())
+        counts = seen.stretches.counts[stretch]
+        baselines = [one / one.sum() for one in self._baselines]
         return Change(
             rows=int(seen.stretches.rows[stretch]),
             size=float(seen.sizes[stretch]),
             share=self._shares.names[share],
             observed=float(seen.found.shares[stretch, share]),
-            expected=float(self._expected[share]),
-            counts=seen.stretches.counts[stretch],
+            expected=float(seen.expected[stretch, share]),
+            counts=counts,
+            baseline=min(baselines, key=lambda one: np.abs(one - counts / counts.sum()).sum()),
         )
 
     def is_seasonal(self, state: ColumnState) -> bool:
@@ -188,29 +199,38 @@ class DriftTest:
     def _compare(self, state: ColumnState, passed: float) -> _Comparison:
         stretches, cycles = state.windows.stretches, state.cycles
         weights = np.minimum(state.dispersion.compute_weights(stretches.rows), self.row_weight)
-        training = self._training / min(max(state.dispersion.factor, 1), MAX_TRAINING_FACTOR)
-        found = self._shares.compare(stretches.counts * weights[:, None], training)
+        factor = min(max(state.dispersion.factor, 1), MAX_TRAINING_FACTOR)
+        found = self._deviate(stretches.counts * weights[:, None], factor)
+        expected = np.clip(found.shares, *self._expected_range)
         tolerated = MARGIN * np.maximum(self._usual, cycles.usual)[find_scales(stretches.seconds)]
         if self.is_seasonal(state):
             tolerated = np.maximum(tolerated, self._bound_seasons(found, stretches.seconds))
         beyond = (np.abs(found.angles) - tolerated) / found.errors
-        apart = np.abs(found.shares - self._expected)
         months = np.clip(stretches.seconds, min(max(passed, 1), MONTH), MONTH) / MONTH
         alpha = np.outer(months * self.false_alarms / CHANCES, self._weights)
         least = np.maximum(np.abs(found.angles) - SIZE_ERRORS * found.errors, 0)
-        angles = to_angle(self._expected) + np.sign(found.angles) * least
-        proven = np.sin(angles / 2) ** 2 - self._expected
+        angles = to_angle(expected) + np.sign(found.angles) * least
+        proven = np.sin(angles / 2) ** 2 - expected
         is_judged = (stretches.rows >= MIN_ROWS) & (self._sum_moved(proven) >= self.min_size)
         surplus = beyond + ndtri(np.minimum(alpha / 2, 0.01))
         return _Comparison(
             stretches=stretches,
             weights=weights,
             found=found,
+            expected=expected,
             tolerated=tolerated,
             beyond=beyond,
-            sizes=apart.max(axis=1) if self._has_rank else apart.sum(axis=1) / 2,
+            sizes=self._sum_moved(found.shares - expected),
             surplus=np.where(is_judged[:, None], surplus, -np.inf),
         )
+
+    def _deviate(self, counts: Floats, factor: float) -> Deviations:
+        """Return the deviations from the nearer baseline, which are zero between the two."""
+        found, *others = (self._shares.compare(counts, one / factor) for one in self._baselines)
+        for other in others:
+            angles = np.clip(0, *np.sort([found.angles, other.angles], axis=0))
+            found = Deviations(found.shares, angles, np.maximum(found.errors, other.errors))
+        return found
 
     def _sum_moved(self, apart: Floats) -> Floats:
         """Share of the rows that these differences of shares take at least, by stretch."""
@@ -229,12 +249,20 @@ class DriftTest:
         return Shares.from_bins(self.bins)
 
     @cached_property
-    def _training(self) -> Floats:
-        return np.array(self.bins.counts, dtype=np.float64)
+    def _baselines(self) -> Floats:
+        """Counts that fresh rows should show, then those of the training rows if they are known."""
+        fresh, own = self.bins.counts, self.own_counts
+        has_own = len(own) == len(fresh) and any(own)
+        return np.array([fresh, own] if has_own else [fresh], dtype=np.float64)
 
     @cached_property
     def _expected(self) -> Floats:
-        return self._shares.compute(self._training)
+        return self._shares.compute(self._baselines[0])
+
+    @cached_property
+    def _expected_range(self) -> tuple[Floats, Floats]:
+        shares = self._shares.compute(self._baselines)
+        return shares.min(axis=0), shares.max(axis=0)
 
     @cached_property
     def _weights(self) -> Floats:

@@ -1,13 +1,13 @@
 """Drift of all inputs and answers of one model, and rows that it refuses. Pure."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final, TypeAlias
 
 import numpy as np
 from pydantic import BaseModel, ConfigDict, Field
-from sluice_operator.api.modelmonitor import ColumnStatus, Signal
+from sluice_operator.api.modelmonitor import INFORMATIONAL, ColumnStatus, Signal, rank_column
 from sluice_operator.api.monitor import Monitor
 from sluice_package.bins import CategoryBins
 from sluice_package.reference import Reference
@@ -15,7 +15,7 @@ from sluice_package.summary import Summary
 from sluice_package.variation import Swings
 
 from sluice_monitor.column_drift import MIN_ROWS, Change, ColumnState, DriftTest
-from sluice_monitor.drift_message import format_change, format_drift, format_refusals
+from sluice_monitor.drift_message import format_change, format_drift, format_names, format_refusals
 from sluice_monitor.finding import Finding
 
 INPUT_SHARE: Final = 0.4
@@ -28,6 +28,10 @@ REFUSED_WEIGHT: Final = 0.1
 MINOR_IMPACT: Final = 0.02
 """Change times importance of the inputs that drifted, below which an alarm is minor."""
 MINOR_ANSWER_CHANGE: Final = 0.05
+NEGLIGIBLE_IMPORTANCE: Final = 0.01
+"""Drift of an input with less importance is information, as long as predictions do not drift."""
+MAX_NEGLIGIBLE_TOTAL: Final = 0.02
+"""Importance from which many such inputs matter together."""
 _NONE_REFUSED: Final = CategoryBins(counts=(0, 0, 10**9))
 """Refused rows are counted as missing answers."""
 
@@ -80,6 +84,7 @@ class DriftChecker:
             (Part.INPUTS, reference.inputs, variation.inputs, INPUT_SHARE),
             (Part.ANSWERS, reference.answers, answer_swings, ANSWER_SHARE),
         )
+        own = {Part.INPUTS: reference.training_inputs, Part.ANSWERS: variation.training_answers}
         self._tests = {
             part: {
                 name: DriftTest(
@@ -87,6 +92,7 @@ class DriftChecker:
                     false_alarms=budget * share / len(columns),
                     min_size=spec.min_drift,
                     swings=swings.get(name, ()),
+                    own_counts=own[part].get(name, ()),
                     allows_seasons=part is Part.INPUTS and not swings,
                 )
                 for name, bins in columns.items()
@@ -145,10 +151,13 @@ class DriftChecker:
     def report(self, state: DriftState) -> DriftReport:
         """What is known now."""
         inputs, answers = self._describe(state, Part.INPUTS), self._describe(state, Part.ANSWERS)
+        of_answers = self._find_obstacle(state, Part.ANSWERS, answers) or _judge_answers(answers)
+        if of_answers.alarm is False:
+            inputs = _mark_informational(inputs, self._reference.importances)
         findings = (
             self._judge_refusals(state),
             self._find_obstacle(state, Part.INPUTS, inputs) or self._judge_inputs(state, inputs),
-            self._find_obstacle(state, Part.ANSWERS, answers) or _judge_answers(answers),
+            of_answers,
         )
         return DriftReport(findings=findings, inputs=inputs, answers=answers)
 
@@ -158,9 +167,7 @@ class DriftChecker:
             for name, test in self._tests[part].items()
             if (change := test.describe(state.columns[part][name]))
         ]
-        return tuple(
-            sorted(columns, key=lambda c: (not c.alarm, -c.change * c.importance, -c.change))
-        )
+        return _rank(columns)
 
     def _build_status(
         self, state: DriftState, part: Part, name: str, change: Change
@@ -181,7 +188,7 @@ class DriftChecker:
                 change, "in training" if is_input else "on the hold-out", examples
             ),
             bins=bins.names,
-            expected=(np.array(bins.counts) / sum(bins.counts)).round(4).tolist(),
+            expected=change.baseline.round(4).tolist(),
             observed=(change.counts / change.rows).round(4).tolist(),
         )
 
@@ -227,7 +234,13 @@ class DriftChecker:
                 " model again, or name them in monitor.ignoreColumns"
             )
             return Finding(signal=signal, alarm=None, reason="NoProfile", message=message)
-        note += self._format_seasonal(state)
+        note += self._format_seasonal(state) + self._format_uncompared()
+        if harmless := [one for one in inputs if one.informational]:
+            message = (
+                f"{format_drift(harmless)}. This is not an alarm, because the model hardly depends"
+                f" on {'them' if harmless[1:] else 'it'} and predictions have not drifted{note}"
+            )
+            return Finding(signal=signal, alarm=False, reason=INFORMATIONAL, message=message)
         message = f"None of {len(names - ignored)} inputs has drifted{note}"
         return Finding(signal=signal, alarm=False, reason="AsInTraining", message=message)
 
@@ -238,6 +251,18 @@ class DriftChecker:
             "; until sluice.yaml names `time`, only missing, unseen and rare values raise an alarm"
             f" in those that swing widely: {names}"
         )
+
+    def _format_uncompared(self) -> str:
+        """Name the inputs whose values the profile does not hold, such as free text."""
+        columns = self._reference.contract.input.columns
+        names = [
+            column.name
+            for column in columns
+            if isinstance(bins := self._reference.inputs.get(column.name), CategoryBins)
+            and not (bins.categories or bins.groups)
+            and column.name not in self._spec.ignore_columns
+        ]
+        return f"; values are not compared in {format_names(names)}" if names else ""
 
     def _judge_refusals(self, state: DriftState) -> Finding:
         signal, column = Signal.REFUSED_ROWS, state.columns[Part.REFUSED][""]
@@ -268,6 +293,24 @@ def judge_drifted_inputs(drifted: Sequence[ColumnStatus]) -> Finding:
         message=format_drift(drifted),
         causes={one.name: one.change for one in drifted},
         is_minor=sum(one.change * one.importance for one in drifted) < MINOR_IMPACT,
+    )
+
+
+def _rank(columns: Iterable[ColumnStatus]) -> tuple[ColumnStatus, ...]:
+    return tuple(sorted(columns, key=rank_column))
+
+
+def _mark_informational(
+    inputs: tuple[ColumnStatus, ...], importances: Mapping[str, float]
+) -> tuple[ColumnStatus, ...]:
+    """Turn alarms into information for inputs whose importance is known and negligible."""
+    drifted = {one.name: importances.get(one.name, 1) for one in inputs if one.alarm}
+    negligible = {name: share for name, share in drifted.items() if share < NEGLIGIBLE_IMPORTANCE}
+    if sum(negligible.values()) >= MAX_NEGLIGIBLE_TOTAL:
+        return inputs
+    changes = {"alarm": False, "informational": True}
+    return _rank(
+        one.model_copy(update=changes) if one.name in negligible else one for one in inputs
     )
 
 

@@ -24,18 +24,19 @@ def format_change(change: Change, where: str, new_categories: Mapping[str, int])
 def format_drift(drifted: Sequence[ColumnStatus]) -> str:
     """The first column in full, the others by name."""
     first, *others = drifted
-    also = f"; also {_format_names([one.name for one in others])}" if others else ""
+    also = f"; also {format_names([one.name for one in others])}" if others else ""
     return f"{first.name} has drifted: {first.message}{also}"
 
 
 def format_refusals(change: Change, columns: Mapping[str, int]) -> str:
     """How many rows were refused, and for which columns."""
     refused = int(change.counts[MISSING])
-    names = _format_names(sorted(columns, key=lambda name: -columns[name]))
+    names = format_names(sorted(columns, key=lambda name: -columns[name]))
     cause = f", lately in {names}" if refused and names else ""
     return f"{refused:,} of {change.rows:,} rows were refused for a breach of the contract{cause}"
 
 
-def _format_names(names: Sequence[str]) -> str:
+def format_names(names: Sequence[str]) -> str:
+    """List the first few names, and count the rest."""
     more = f" and {len(names) - MAX_NAMES} more" if names[MAX_NAMES:] else ""
     return ", ".join(names[:MAX_NAMES]) + more

@@ -10,6 +10,7 @@ from sluice_operator.text import format_message
 
 from sluice_monitor.assessment import Assessment
 from sluice_monitor.deployment import Deployment
+from sluice_monitor.drift_message import format_names
 from sluice_monitor.finding import Finding
 from sluice_monitor.state import MonitorState
 
@@ -66,7 +67,10 @@ def _sum_up(found: Assessment) -> tuple[str, str]:
     unknown = {one.signal: one for one in found.findings if one.alarm is None}
     if inputs := unknown.get(Signal.INPUT_DRIFT):
         return "Waiting" if inputs.reason in _WAITING else "Unknown", inputs.message
-    return "Ok", _describe_ok(unknown)
+    message = _describe_ok(unknown)
+    if drifted := [one.name for one in found.inputs if one.informational]:
+        message += f". Drifted without affecting predictions: {format_names(drifted)}"
+    return "Ok", message
 
 
 def _describe_ok(unknown: Mapping[Signal, Finding]) -> str:

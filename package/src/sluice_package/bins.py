@@ -135,15 +135,19 @@ class CategoryBins(BaseModel):
         rare = frozenset(seen.keys() - names) if sum(seen.values()) == sketch.count else None
         groups = RARE_GROUPS if len(rare or ()) > RARE_GROUPS else 0
         bins = cls(categories=names, counts=(), groups=groups, rare=rare, is_boolean=is_boolean)
-        counts = [
-            sketch.missing,
-            0,
-            sketch.count - sum(seen.values()),
-            *[0] * (len(names) + groups),
-        ]
-        for place, count in zip(bins._place([*seen]), seen.values(), strict=True):
-            counts[NEW if count == 1 and rare else place] += count
-        return bins.model_copy(update={"counts": tuple(counts)})
+        counts = bins.count_sketch(sketch, singletons_are_new=bool(rare))
+        return bins.model_copy(update={"counts": counts})
+
+    def count_sketch(
+        self, sketch: CategorySketch, *, singletons_are_new: bool = False
+    ) -> tuple[int, ...]:
+        """Count the values of a sketch by bin, optionally with those that occur once as new."""
+        seen = sketch.categories
+        counts = [sketch.missing, 0, sketch.count - sum(seen.values())]
+        counts += [0] * (len(self.categories) + self.groups)
+        for place, count in zip(self._place([*seen]), seen.values(), strict=True):
+            counts[NEW if count == 1 and singletons_are_new else place] += count
+        return tuple(counts)
 
     @property
     def names(self) -> tuple[str, ...]:

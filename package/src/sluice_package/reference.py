@@ -7,7 +7,7 @@ from typing import Final, Self
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from sluice_package.bins import Bins, CategoryBins, NumberBins
+from sluice_package.bins import NEW, Bins, CategoryBins, NumberBins
 from sluice_package.category_sketch import CategorySketch
 from sluice_package.contract import Contract
 from sluice_package.holdout import HoldoutPerformance, read_holdout_performance
@@ -34,6 +34,8 @@ class Reference(BaseModel):
     """Of the training data."""
     inputs: dict[str, Bins]
     """Of those columns that the profile has; of times and free texts only what is missing."""
+    training_inputs: dict[str, tuple[int, ...]] = Field(default_factory=dict)
+    """Counts of the training rows themselves, for inputs whose bins expect new categories."""
     answers: dict[str, Bins] = Field(default_factory=dict)
     """`PREDICTION` and `CONFIDENCE` on the hold-out, as far as the package has them."""
     importances: dict[str, float] = Field(default_factory=dict)
@@ -47,13 +49,21 @@ class Reference(BaseModel):
         answers = profile.answers
         said = {PREDICTION: answers.prediction, CONFIDENCE: answers.confidence} if answers else {}
         sketches = ((c, profile.columns.get(c.name)) for c in contract.input.columns)
+        inputs = {
+            column.name: build_bins(sketch, column.type)
+            for column, sketch in sketches
+            if sketch and sketch.count + sketch.missing
+        }
         return cls(
             contract=contract,
             rows=profile.rows,
-            inputs={
-                column.name: build_bins(sketch, column.type)
-                for column, sketch in sketches
-                if sketch and sketch.count + sketch.missing
+            inputs=inputs,
+            training_inputs={
+                name: bins.count_sketch(sketch)
+                for name, bins in inputs.items()
+                if isinstance(bins, CategoryBins)
+                and bins.counts[NEW]
+                and isinstance(sketch := profile.columns[name], CategorySketch)
             },
             answers={name: build_bins(one) for name, one in said.items() if one and one.count},
         )

@@ -31,7 +31,7 @@ Swings: TypeAlias = tuple[tuple[float, ...], ...]
 
 
 class Variation(BaseModel):
-    """`sluice/variation.json`, in packages of projects that name a time column."""
+    """`sluice/variation.json`. Only projects that name a time column have swings."""
 
     model_config = ConfigDict(frozen=True)
 
@@ -39,6 +39,11 @@ class Variation(BaseModel):
     """From the first training row to the last."""
     inputs: dict[str, Swings] = Field(default_factory=dict)
     answers: dict[str, Swings] = Field(default_factory=dict)
+    training_answers: dict[str, tuple[int, ...]] = Field(default_factory=dict)
+    """Predictions and confidences for the training rows, counted in the hold-out's bins.
+
+    A model is more confident about rows that it has learned, and that is not drift.
+    """
 
 
 class Timeline:

@@ -2,6 +2,7 @@
 
 from datetime import timedelta
 
+import numpy as np
 import pytest
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, MODEL_MONITOR
 from sluice_ledger.monitoring import DocumentKind
@@ -9,8 +10,9 @@ from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_monitor.incident_log import KEPT_INCIDENTS
 from sluice_operator.controller.metadata import RESTORING_ANNOTATION
 from sluice_operator.laptop.home import Home
+from sluice_package.summary import summarize
 from support.messages import assert_message
-from support.monitor.monitored_model import NAME, MonitoredModel
+from support.monitor.monitored_model import NAME, MonitoredModel, draw_customers
 
 DECIMAL = r"\d+\.\d+"
 
@@ -308,3 +310,36 @@ def test_of_incidents_that_were_restored_without_status_only_the_latest_is_open(
     model.monitors = [model.start_monitor()]
     model.wait(1)
     assert model.endings == ["Superseded", "Open"]
+
+
+def set_importances(model, **importances):
+    model.put_reference(model.reference.model_copy(update={"importances": importances}))
+
+
+def test_drift_of_a_negligible_input_is_information_until_predictions_drift(model):
+    set_importances(model, age=0.7, spend=0.002, city=0.298)
+    model.serve(12, spend=9)
+    status, column = model.status, model.status.inputs[0]
+    assert (status.state, model.incidents, status.history[-1].alarm) == ("Ok", [], False)
+    assert (column.name, column.alarm, column.informational) == ("spend", False, True)
+    assert model.condition("InputDrift").reason == "Informational"
+    assert_message(status.message, "spend")
+    rows = draw_customers(model.rng, 2000, spend=9)
+    period = (model.now.timestamp(),) * 2
+    model.report(summarize(model.reference, rows, np.ones(2000), period=period).model_dump_json())
+    model.wait(2)
+    assert set(model.incidents[0].status.signals) == {"AnswerDrift", "InputDrift"}
+
+
+def test_negligible_drift_does_not_hide_drift_that_matters(model):
+    set_importances(model, age=0.7, spend=0, city=0.3)
+    model.serve(2, age=1, spend=2)
+    assert [one.name for one in model.incidents[0].status.causes] == ["age"]
+
+
+@pytest.mark.parametrize("unknown", ["importances", "answers"])
+def test_drift_stays_an_alarm_where_its_effect_is_unknown(model, unknown):
+    set_importances(model, age=0.7, spend=0, city=0.3)
+    model.put_reference(model.reference.model_copy(update={unknown: {}}))
+    model.serve(2, spend=2)
+    assert model.status.state == "Alarm"

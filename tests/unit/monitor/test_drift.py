@@ -1,8 +1,10 @@
 """Several columns of a package that does not know how they swing."""
 
 import numpy as np
-from sluice_monitor.drift import DriftChecker
+import pytest
+from sluice_monitor.drift import DriftChecker, check_batch
 from sluice_operator.api.monitor import Monitor
+from sluice_package.schema import Column, Schema
 from sluice_package.summary import summarize
 from sluice_package.variation import HOUR
 from support.messages import assert_message
@@ -29,3 +31,20 @@ def test_swings_to_one_side_are_usual_only_where_another_input_shows_a_cycle():
 
 def test_inputs_that_are_tested_loosely_are_named():
     assert_message(watch_evening(age_swing=1.5).message, "age")
+
+
+@pytest.mark.parametrize(("drifted", "alarm"), [(2, False), (5, True)])
+def test_many_negligible_inputs_matter_together(drifted, alarm):
+    known, rng = build_reference(), np.random.default_rng(1)
+    names = [f"x{number}" for number in range(200)]
+    columns = [Column(name=name, type="float") for name in names]
+    reference = known.model_copy(
+        update={
+            "contract": known.contract.model_copy(update={"input": Schema(columns=columns)}),
+            "inputs": dict.fromkeys(names, known.inputs["age"]),
+            "importances": dict.fromkeys(names, 1 / 200),
+        }
+    )
+    rows = {name: rng.normal(40 + 20 * (name in names[:drifted]), 10, 500) for name in names}
+    report = check_batch(reference, summarize(reference, rows, rng.integers(0, 2, 500)))
+    assert report.findings[1].alarm is alarm

@@ -90,3 +90,10 @@ def test_a_suspected_deployment_is_counted_separately_and_keeps_its_figures() ->
     states = {one.labels["state"] for one in found["deployments"] if one.value}
     assert (states, found["suspected"][0].value, found["alarms"][0].value) == ({"Suspected"}, 1, 0)
     assert len(found["performance"]) == 3
+
+
+def test_an_unreliable_estimate_is_not_exported() -> None:
+    figure = STATUS["performance"] | {"message": "The estimate is unreliable."}
+    status = MonitorStatus.model_validate({"state": "Ok", "performance": figure})
+    found = scrape(Snapshot([replace(build_watched(), status=status)]))
+    assert {one.labels["kind"] for one in found["performance"]} == {"expected", "measured"}

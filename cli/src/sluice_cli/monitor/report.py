@@ -45,7 +45,10 @@ def write_batch_report(path: Path, title: str, report: "DriftReport") -> None:
         path,
         title=hide_passwords(title),
         view=None,
-        signals=[(one.signal, _STATES[one.alarm], one.message) for one in report.findings],
+        signals=[
+            (one.signal, wording.STATES_BY_REASON.get(one.reason, _STATES[one.alarm]), one.message)
+            for one in report.findings
+        ],
         inputs=wording.rank_columns(report.inputs),
         input_count=len(report.inputs),
         answers=report.answers,

@@ -18,6 +18,7 @@ _STYLES = {
     "alarm": "bold red",
     "suspected": "bold yellow",
     "open": "bold red",
+    "info": "cyan",
     "ok": "green",
     "closed": "",
     "ignored": "dim",

@@ -5,22 +5,25 @@ from datetime import UTC, datetime
 
 from sluice_operator.api.incident import Incident
 from sluice_operator.api.modelmonitor import (
+    INFORMATIONAL,
     NOT_PROVEN,
     ColumnStatus,
     FigureStatus,
     Measurement,
     MonitorStatus,
     Signal,
+    rank_column,
 )
 
 Row = tuple[str, ...]
-ALARM, SUSPECTED, OK, UNKNOWN = "alarm", "suspected", "ok", "unknown"
+ALARM, SUSPECTED, INFO, OK, UNKNOWN = "alarm", "suspected", "info", "ok", "unknown"
 SIGNAL_HEAD = ("signal", "state", "finding")
 COLUMN_HEAD = ("column", "state", "moved", "importance", "clearest difference")
 FIGURE_HEAD = ("figure", "value (90 % interval)", "expected", "rows", "up to")
 TIMELINE_HEAD = ("when", "who", "what", "message")
 _STATES = {"True": ALARM, "Unknown": UNKNOWN, "False": OK}
-_URGENCY = (ALARM, SUSPECTED, UNKNOWN, OK)
+STATES_BY_REASON = {NOT_PROVEN: SUSPECTED, INFORMATIONAL: INFO}
+_URGENCY = (ALARM, SUSPECTED, INFO, UNKNOWN, OK)
 _WHOLE_FROM = 1000
 
 
@@ -48,7 +51,7 @@ def format_signals(status: MonitorStatus, *, is_outdated: bool) -> list[Row]:
     if not status.kpis:
         del rows[Signal.KPI_DECLINE]
     for one in status.conditions:
-        state = SUSPECTED if one.reason == NOT_PROVEN else _STATES[one.status]
+        state = STATES_BY_REASON.get(one.reason, _STATES[one.status])
         rows[one.type] = (one.type, state, one.message or one.reason)
     ranked = sorted(rows.values(), key=lambda row: _URGENCY.index(row[1]))
     return [(name, f"was {state}" if is_outdated else state, text) for name, state, text in ranked]
@@ -56,9 +59,7 @@ def format_signals(status: MonitorStatus, *, is_outdated: bool) -> list[Row]:
 
 def rank_columns(columns: Iterable[ColumnStatus]) -> list[ColumnStatus]:
     """Those with an alarm first, then by change times importance."""
-    return sorted(
-        columns, key=lambda c: (not c.alarm or c.ignored, -c.change * c.importance, -c.change)
-    )
+    return sorted(columns, key=rank_column)
 
 
 def format_inputs(columns: Iterable[ColumnStatus]) -> list[Row]:
@@ -80,7 +81,8 @@ def _format_column(column: ColumnStatus, importance: str) -> Row:
     """A column without rows has not moved by 0 %: nothing is known of it."""
     if not column.rows:
         return (column.name, UNKNOWN, "-", importance, column.message or "too few rows")
-    state = "ignored" if column.ignored else ALARM if column.alarm else OK
+    calm = INFO if column.informational else OK
+    state = "ignored" if column.ignored else ALARM if column.alarm else calm
     return (column.name, state, f"{100 * column.change:.1f} %", importance, column.message)
 
 

@@ -1,4 +1,4 @@
-"""Measures how inputs and answers vary over the time of the training rows, for the monitor."""
+"""Measures how inputs and predictions vary within the training rows, for the monitor."""
 
 from typing import Any, Final
 
@@ -11,27 +11,34 @@ from sluice_package.variation import Timeline, Variation
 from sluice_components.model_inputs import select_inputs
 
 MAX_ROWS: Final = 300_000
+MAX_UNTIMED_ROWS: Final = 20_000
 MAX_PREDICTED_ROWS: Final = 60_000
 """Of more rows a sample is taken."""
 
 
 def measure_variation(
-    reference: Reference, model: Any, train: pd.DataFrame, time: str
+    reference: Reference, model: Any, train: pd.DataFrame, time: str | None
 ) -> Variation:
-    """Of the rows that have a time."""
-    timed = np.flatnonzero(train[time].notna())
-    if not timed.size:
-        return Variation()
-    rows = train.iloc[np.random.default_rng(0).permutation(timed)[:MAX_ROWS]]
-    since_epoch = pd.to_datetime(rows[time], utc=True) - pd.Timestamp(0, unit="s", tz="UTC")
-    seconds = np.asarray(since_epoch.dt.total_seconds(), dtype=np.float64)
+    """Count the predictions for the training rows, and measure swings if the rows have a time."""
+    timed = np.flatnonzero(train[time].notna() if time and time in train else ())
+    order = np.random.default_rng(0).permutation(timed if timed.size else np.arange(len(train)))
+    rows = train.iloc[order[: MAX_ROWS if timed.size else MAX_UNTIMED_ROWS]]
     inputs = select_inputs(rows, [column.name for column in reference.contract.input.columns])
     answers = _predict(model, inputs[:MAX_PREDICTED_ROWS], CONFIDENCE in reference.answers)
+    counts = {
+        name: tuple(np.bincount(bins.assign(answers[name]), minlength=len(bins.counts)).tolist())
+        for name, bins in reference.answers.items()
+    }
+    if not (time and timed.size):
+        return Variation(training_answers=counts)
+    since_epoch = pd.to_datetime(rows[time], utc=True) - pd.Timestamp(0, unit="s", tz="UTC")
+    seconds = np.asarray(since_epoch.dt.total_seconds(), dtype=np.float64)
     asked, answered = Timeline(seconds), Timeline(seconds[:MAX_PREDICTED_ROWS])
     return Variation(
         seconds=float(np.ptp(seconds)),
         inputs={n: asked.measure_swings(bins, inputs[n]) for n, bins in reference.inputs.items()},
         answers={n: answered.measure_swings(b, answers[n]) for n, b in reference.answers.items()},
+        training_answers=counts,
     )
 
 

@@ -19,6 +19,7 @@ from sluice_monitor.performance.alarm import AlarmState
 from sluice_monitor.performance.estimate import MAX_UNSEEN_SHARE, Answers, explain_no_estimate
 from sluice_monitor.performance.evidence import Evidence
 from sluice_monitor.performance.figure import list_estimated, list_measured
+from sluice_monitor.performance.input_range import InputRange
 from sluice_monitor.performance.labels import TOO_FEW_LABELS, Gap, Labels, Sample
 from sluice_monitor.performance.scores import find_calibration
 
@@ -43,6 +44,7 @@ class PerformanceState(BaseModel):
     model_config = ConfigDict(frozen=True)
 
     answers: Answers = Answers()
+    input_range: InputRange = InputRange()
     labels: Labels = Labels()
     decay: AlarmState = AlarmState()
     shift: AlarmState = AlarmState()
@@ -64,12 +66,13 @@ def update_performance(
     labelled: Sequence[LabelledAnswer],
 ) -> PerformanceState:
     """With the answers and labels that are new; either may be empty."""
-    answers = state.answers.add(reference, summary) if summary.rows else state.answers
-    labels = state.labels
+    if summary.rows:
+        state = _add_answers(state, reference, spec, summary)
+    answers, labels = state.answers, state.labels
     if labelled:
         labels = labels.add(reference, labelled, answers.arrivals, answers.latest_at)
     labels = labels.admit_selected(answers.arrivals, spec)
-    state = state.model_copy(update={"answers": answers, "labels": labels})
+    state = state.model_copy(update={"labels": labels})
     if not labelled:
         return state
     sample = labels.select_sample(reference, spec, state.answers.history)
@@ -77,7 +80,7 @@ def update_performance(
     if not sample.gap and (evidence := _build_evidence(state, reference, spec, sample)):
         decay = evidence.compare_losses().update(decay)
         shift = evidence.compare_outcomes().update(shift)
-    return PerformanceState(answers=state.answers, labels=labels, decay=decay, shift=shift)
+    return state.model_copy(update={"decay": decay, "shift": shift})
 
 
 def report_performance(
@@ -99,16 +102,29 @@ def report_performance(
         decay, shift = _judge_incomplete(evidence, sample.gap)
     else:
         decay, shift = _judge(state, evidence, sample.note)
+    outside = state.input_range.explain_excess(reference, spec.ignore_columns)
+    withheld = outside and f"No estimate: {outside}"
     return PerformanceReport(
         findings=(decay, shift),
         figure=FigureStatus(
             name=figure.name,
             expected=1 - evidence.holdout.loss if is_classifier else evidence.holdout.loss,
             measured=figure.measured,
-            estimated=list_estimated(state.answers.select_estimates(), evidence),
-            message=figure.message or _doubt_estimate(state, evidence, shift),
+            estimated=()
+            if withheld
+            else list_estimated(state.answers.select_estimates(), evidence),
+            message=figure.message or withheld or _doubt_estimate(state, evidence, shift),
         ),
     )
+
+
+def _add_answers(
+    state: PerformanceState, reference: Reference, spec: Monitor, summary: Summary
+) -> PerformanceState:
+    input_range = state.input_range.add(reference, summary)
+    is_in_range = not input_range.explain_excess(reference, spec.ignore_columns)
+    answers = state.answers.add(reference, summary, is_in_range=is_in_range)
+    return state.model_copy(update={"answers": answers, "input_range": input_range})
 
 
 def _build_evidence(

@@ -43,8 +43,11 @@ class Answers(BaseModel):
     """One over the rows of the hold-out that effectively stand for these."""
     unseen_share: float = 0
 
-    def add(self, reference: Reference, summary: Summary) -> "Answers":
-        """With a summary that has rows; they count at its end, as the labels of a batch do."""
+    def add(self, reference: Reference, summary: Summary, *, is_in_range: bool) -> "Answers":
+        """Add a summary that has rows; they count at its end, as the labels of a batch do.
+
+        Rows whose inputs are not in the training range get no estimate.
+        """
         calibration, sums, found = find_calibration(reference), np.zeros(SECONDS + 1), self
         counts = _count_cells(calibration, reference, summary)
         if rows := counts.sum():
@@ -55,7 +58,9 @@ class Answers(BaseModel):
             sums[UNCERTAINTY:] = rows * found.uncertainty, rows * seconds
         # one summary may just be late; two in a row show that the clock was set back
         history = self.history.discard_future(max(summary.end, self.latest_at))
-        history = history.add(np.array([summary.end]), np.array([[summary.rows, *sums]]))
+        history = history.add(
+            np.array([summary.end]), np.array([[summary.rows, *sums * is_in_range]])
+        )
         arrivals = self.arrivals.add(summary, history.starts[-1])
         return found.model_copy(
             update={"history": history, "arrivals": arrivals, "latest_at": summary.end}

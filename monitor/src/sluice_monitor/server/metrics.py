@@ -158,10 +158,12 @@ def _list_figures(watched: Watched) -> Iterator[Sample]:
         yield "drift_impact", labels, status.history[-1].impact
     if (figure := status.performance) is None:
         return
+    # a graph cannot show the message that marks an estimate as unreliable
+    estimated = () if figure.message else figure.estimated
     values = {
         "expected": figure.expected,
         "measured": figure.measured[-1].value if figure.measured else None,
-        "estimated": figure.estimated[-1].value if figure.estimated else None,
+        "estimated": estimated[-1].value if estimated else None,
     }
     for kind, value in values.items():
         if value is not None:

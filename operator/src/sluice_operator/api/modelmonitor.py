@@ -13,6 +13,8 @@ MAX_COLUMNS = 30
 MAX_POINTS = 48
 NOT_PROVEN = "NotProven"
 """Reason of an Unknown condition whose signal is suspected, but not yet proven."""
+INFORMATIONAL = "Informational"
+"""Reason of a False InputDrift condition when only inputs that hardly matter have drifted."""
 
 
 class Signal(StrEnum):
@@ -43,6 +45,9 @@ class ColumnStatus(StatusModel):
     """The column."""
     alarm: bool = False
     """Whether it has drifted beyond chance, its usual variation and `minDrift`."""
+    informational: bool = False
+    """Whether it has drifted without an alarm, because it has less than 1% of the importance and
+    predictions have not drifted."""
     ignored: bool = False
     """Whether `ignoreColumns` names it."""
     rows: Count = 0
@@ -60,6 +65,17 @@ class ColumnStatus(StatusModel):
     """Share of each bin in the reference."""
     observed: tuple[float, ...] = Field(default=(), max_length=64)
     """Share of each bin in the latest rows."""
+
+
+def rank_column(column: ColumnStatus) -> tuple[bool, bool, float, float]:
+    """Return a sort key: alarms, then informational drift, each by change times importance."""
+    is_alarm = column.alarm and not column.ignored
+    return (
+        not is_alarm,
+        not column.informational,
+        -column.change * column.importance,
+        -column.change,
+    )
 
 
 class Measurement(StatusModel):
