@@ -195,6 +195,10 @@ spec:
                     alarm:
                       description: Whether it has drifted beyond chance, its usual variation and `minDrift`.
                       type: boolean
+                    informational:
+                      description: Whether it has drifted without an alarm, because it has less than 1%
+                        of the importance and predictions have not drifted.
+                      type: boolean
                     ignored:
                       description: Whether `ignoreColumns` names it.
                       type: boolean

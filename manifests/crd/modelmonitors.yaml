@@ -107,6 +107,11 @@ spec:
                 description: When the last row came.
                 type: string
                 format: date-time
+              lastEventTime:
+                description: The latest timestamp in the rows, if the project's time column is an input
+                  of the model.
+                type: string
+                format: date-time
               rows:
                 description: That the revision has answered.
                 type: integer
@@ -132,6 +137,10 @@ spec:
                       maxLength: 512
                     alarm:
                       description: Whether it has drifted beyond chance, its usual variation and `minDrift`.
+                      type: boolean
+                    informational:
+                      description: Whether it has drifted without an alarm, because it has less than 1%
+                        of the importance and predictions have not drifted.
                       type: boolean
                     ignored:
                       description: Whether `ignoreColumns` names it.
@@ -188,6 +197,10 @@ spec:
                       maxLength: 512
                     alarm:
                       description: Whether it has drifted beyond chance, its usual variation and `minDrift`.
+                      type: boolean
+                    informational:
+                      description: Whether it has drifted without an alarm, because it has less than 1%
+                        of the importance and predictions have not drifted.
                       type: boolean
                     ignored:
                       description: Whether `ignoreColumns` names it.
@@ -249,6 +262,11 @@ spec:
                           description: End of the time that it is about.
                           type: string
                           format: date-time
+                        eventTime:
+                          description: When history is replayed, the time that the rows' own timestamps
+                            had reached by then.
+                          type: string
+                          format: date-time
                         rows:
                           description: That it is made from.
                           type: integer
@@ -272,6 +290,11 @@ spec:
                       properties:
                         at:
                           description: End of the time that it is about.
+                          type: string
+                          format: date-time
+                        eventTime:
+                          description: When history is replayed, the time that the rows' own timestamps
+                            had reached by then.
                           type: string
                           format: date-time
                         rows:
@@ -317,6 +340,11 @@ spec:
                             description: End of the time that it is about.
                             type: string
                             format: date-time
+                          eventTime:
+                            description: When history is replayed, the time that the rows' own timestamps
+                              had reached by then.
+                            type: string
+                            format: date-time
                           rows:
                             description: That it is made from.
                             type: integer
@@ -340,6 +368,11 @@ spec:
                         properties:
                           at:
                             description: End of the time that it is about.
+                            type: string
+                            format: date-time
+                          eventTime:
+                            description: When history is replayed, the time that the rows' own timestamps
+                              had reached by then.
                             type: string
                             format: date-time
                           rows:

@@ -16,6 +16,7 @@ from sluice_package.variation import Swings
 
 from sluice_monitor.column_drift import MIN_ROWS, Change, ColumnState, DriftTest
 from sluice_monitor.drift_message import format_change, format_drift, format_names, format_refusals
+from sluice_monitor.event_clock import EventClock
 from sluice_monitor.finding import Finding
 
 INPUT_SHARE: Final = 0.4
@@ -281,7 +282,7 @@ class DriftChecker:
 def check_batch(reference: Reference, summary: Summary, spec: Monitor | None = None) -> DriftReport:
     """The drift of one set of rows by itself, as if there were one such set a day."""
     checker = DriftChecker(reference, spec or Monitor())
-    return checker.report(checker.update(checker.start(), summary))
+    return checker.report(checker.update(checker.start(), EventClock().advance(summary).stretched))
 
 
 def judge_drifted_inputs(drifted: Sequence[ColumnStatus]) -> Finding:

@@ -10,6 +10,7 @@ from pydantic import BaseModel, Field
 from sluice_operator.api.modelmonitor import MAX_POINTS, DriftPoint
 
 from sluice_monitor.drift import DriftState
+from sluice_monitor.event_clock import EventClock
 from sluice_monitor.performance.check import PerformanceState
 from sluice_monitor.performance.kpi import KpiState
 from sluice_monitor.silence import Pauses
@@ -31,6 +32,7 @@ class MonitorState(BaseModel):
     rows: int = 0
     unreadable_at: float = 0
     """When a summary came last that does not fit the reference."""
+    clock: EventClock = EventClock()
     drift: DriftState = DriftState()
     performance: PerformanceState = PerformanceState()
     kpis: dict[str, KpiState] = Field(default_factory=dict)

@@ -12,6 +12,7 @@ from sluice_monitor.assessment import Assessment
 from sluice_monitor.deployment import Deployment
 from sluice_monitor.drift_message import format_names
 from sluice_monitor.finding import Finding
+from sluice_monitor.performance.history import to_datetime
 from sluice_monitor.state import MonitorState
 
 _WAITING: Final = frozenset({"TooFewRows", "WarmingUp", "NoReference", "NoRevision", "CatchingUp"})
@@ -33,6 +34,7 @@ def build_status(
     """Without incident and retraining; `state` is None where it could not be read."""
     word, message = _sum_up(found)
     last_row = state.pauses.last_row_at if state and state.summary_cursor else 0
+    last_event = state.clock.latest if state else None
     shown = (
         f for f in found.findings if deployment.spec.kpis or f.signal is not Signal.KPI_DECLINE
     )
@@ -44,6 +46,7 @@ def build_status(
         since=state.since if state else None,
         checked_at=now,
         last_row_at=datetime.fromtimestamp(last_row, UTC) if last_row else None,
+        last_event_time=None if last_event is None else to_datetime(last_event),
         rows=state.rows if state else 0,
         inputs=found.inputs,
         input_count=found.input_count,

@@ -20,6 +20,7 @@ from sluice_package.variation import HOUR
 from sluice_monitor.assessment import Assessment, assess_data, assess_unknown
 from sluice_monitor.deployment import Deployment, list_ledger_revisions
 from sluice_monitor.drift import DriftChecker, DriftReport
+from sluice_monitor.event_clock import is_later_period
 from sluice_monitor.performance.check import PerformanceState, update_performance
 from sluice_monitor.performance.kpi import KpiState, update_kpi
 from sluice_monitor.state import MonitorState, extend_history
@@ -89,21 +90,28 @@ class Tracker:
 
     def _read_summaries(self, reference: Reference, checker: DriftChecker, now: float) -> bool:
         """Whether there are more."""
-        state, spec = self.state, self._deployment.spec
+        state = self.state
         for _ in range(MAX_PAGES):
             page = self._ledger.read_summaries(self._name, state.revision, state.summary_cursor)
             for window in _merge_windows(self._parse_summaries(page.bodies, checker, now)):
-                state.drift = checker.update(state.drift, window)
-                state.performance = update_performance(
-                    state.performance, reference, spec, window, ()
-                )
-                state.rows += window.rows
+                self._add_window(window, reference, checker)
                 if now - window.end > MAX_WINDOW_SECONDS:
                     _note_history(state, checker.report(state.drift), window.end)
             state.summary_cursor = page.cursor
             if not page.has_more:
                 return False
         return True
+
+    def _add_window(self, window: Summary, reference: Reference, checker: DriftChecker) -> None:
+        state, spec = self.state, self._deployment.spec
+        timing = state.clock.advance(window)
+        state.clock, state.drift = timing.clock, checker.update(state.drift, timing.stretched)
+        if timing.replayed_seconds is not None:
+            state.performance = state.performance.add_replay(window, timing.replayed_seconds)
+        state.performance = update_performance(
+            state.performance, reference, spec, timing.arrived, ()
+        )
+        state.rows += window.rows
 
     def _parse_summaries(
         self, bodies: Iterable[str], checker: DriftChecker, now: float
@@ -217,10 +225,13 @@ def _parse_summary(body: str) -> Summary | None:
 
 
 def _merge_windows(summaries: Iterable[Summary]) -> Iterator[Summary]:
-    """One window as a rule; a backlog keeps its course in time."""
+    """One window as a rule; a backlog or a replay keeps its course in time."""
     window: Summary | None = None
     for summary in summaries:
-        if window and abs(summary.end - window.start) > MAX_WINDOW_SECONDS:
+        if window and (
+            abs(summary.end - window.start) > MAX_WINDOW_SECONDS
+            or is_later_period(window, summary, MAX_WINDOW_SECONDS)
+        ):
             yield window
             window = None
         window = window.merge(summary) if window else summary

@@ -40,6 +40,8 @@ class Reference(BaseModel):
     """`PREDICTION` and `CONFIDENCE` on the hold-out, as far as the package has them."""
     importances: dict[str, float] = Field(default_factory=dict)
     """Share of each input in the permutation importance; empty where that is unknown."""
+    time: str = ""
+    """The input that holds the event time of a row; empty if there is none, or it is personal."""
     variation: Variation = Variation()
     performance: HoldoutPerformance | None = None
 
@@ -75,6 +77,7 @@ class Reference(BaseModel):
         known = {
             "digest": package.digest,
             "importances": _read_importances(package),
+            "time": _read_time_input(package),
             "variation": Variation.model_validate_json(variation),
             "performance": read_holdout_performance(package),
         }
@@ -88,6 +91,15 @@ def build_bins(sketch: NumberSketch | CategorySketch, kind: ColumnType | None = 
     if isinstance(sketch, NumberSketch):
         return NumberBins.from_sketch(sketch)
     return CategoryBins.from_sketch(sketch, is_boolean=kind is ColumnType.BOOLEAN)
+
+
+def _read_time_input(package: ModelPackage) -> str:
+    try:
+        name = package.lineage["parameters"]["values"]["time"]
+    except (KeyError, TypeError):
+        return ""  # only a package that was trained from a project has these parameters
+    times = (one for one in package.contract.input.columns if one.type is ColumnType.TIMESTAMP)
+    return next((one.name for one in times if one.name == name and not one.personal), "")
 
 
 def _read_importances(package: ModelPackage) -> dict[str, float]:

@@ -9,6 +9,7 @@ import pandas as pd
 from pydantic import BaseModel, ConfigDict, Field
 
 from sluice_package.bins import Bins, NumberBins, Values, format_category
+from sluice_package.event_times import EventTimes, measure_event_times, merge_event_times
 from sluice_package.reference import CONFIDENCE, PREDICTION, Reference
 
 CONFIDENCE_BINS: Final = 50
@@ -27,6 +28,8 @@ class Summary(BaseModel):
     end: float = 0
     rows: int = 0
     """That were answered."""
+    event_times: EventTimes = ()
+    """Of the answered rows, if the model takes the project's time column as an input."""
     inputs: BinCounts = Field(default_factory=dict)
     answers: BinCounts = Field(default_factory=dict)
     confidences: BinCounts = Field(default_factory=dict)
@@ -39,7 +42,7 @@ class Summary(BaseModel):
     """The same by the column of the contract that was the cause."""
 
     def merge(self, other: "Summary") -> "Summary":
-        """Both together; all counts but those of examples are exact.
+        """Both together; all counts are exact, except examples and event times.
 
         Raises:
             ValueError: They were counted in different bins.
@@ -49,6 +52,9 @@ class Summary(BaseModel):
             start=min(self.start or other.start, other.start or self.start),
             end=max(self.end, other.end),
             rows=self.rows + other.rows,
+            event_times=merge_event_times(
+                (self.event_times, self.rows), (other.event_times, other.rows)
+            ),
             inputs=_add_counts(self.inputs, other.inputs),
             answers=_add_counts(self.answers, other.answers),
             confidences=_add_counts(self.confidences, other.confidences),
@@ -84,6 +90,7 @@ def summarize(
         start=period[0],
         end=period[1],
         rows=len(predictions),
+        event_times=measure_event_times(inputs[reference.time]) if reference.time else (),
         inputs={name: counts for name, (counts, _) in counted.items()},
         answers={
             name: _count(bins, values)[0]

@@ -158,6 +158,15 @@ def test_a_page_is_made_of_no_findings_and_of_a_single_point(home, tmp_path):
     assert (tmp_path / "one.html").read_text().count("<svg") == 3
 
 
+def test_a_replay_is_dated_by_its_event_time(home, tmp_path):
+    points = [measure(3, 0) | {"eventTime": f"2012-0{month}-01T00:00:00Z"} for month in (1, 6)]
+    figure = {"name": "mae", "measured": points}
+    write_monitor(home.objects, performance=figure, lastEventTime="2012-07-01T00:00:00Z")
+    said = show(home, "churn", "--report", "report.html")
+    assert all(day in said for day in ("2012-06-01", "2012-07-01"))
+    assert ">event time</text>" in (tmp_path / "report.html").read_text()
+
+
 def test_what_the_monitor_finds_is_shown_and_what_people_do_reaches_it(tmp_path):
     home = Home(root=tmp_path / ".sluice")
     with hold_lock(home), SqliteLedger(home.root / "ledger.db") as ledger:

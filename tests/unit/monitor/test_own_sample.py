@@ -26,7 +26,8 @@ TEXTS = {
 def build_reference(frame, kind, answers=None):
     schema = Schema(columns=[Column(name=name, type=kind) for name in frame])
     profile = profile_frame(frame, schema).model_copy(update={"answers": answers})
-    return Reference.from_profile(Contract(input=schema, target="y"), profile)
+    classes = ("0", "1") if answers and answers.confidence else ()
+    return Reference.from_profile(Contract(input=schema, target="y", classes=classes), profile)
 
 
 def check(reference, frame, *answers):
@@ -68,11 +69,13 @@ def test_predictions_for_memorized_rows_do_not_drift(kind):
     table = pd.DataFrame(rng.normal(size=(2 * ROWS, 2)), columns=["a", "b"])
     target = table["a"] + 2 * rng.normal(size=2 * ROWS)
     train, holdout = table[:ROWS], table[ROWS:]
-    model = kind(10, random_state=0).fit(train, (target > 2 if is_classifier else target)[:ROWS])
+    model = kind(10, random_state=0).fit(
+        train, ((target > 2) * 1 if is_classifier else target)[:ROWS]
+    )
 
     def predict(rows):
         confidences = model.predict_proba(rows).max(axis=1) if is_classifier else None
-        return model.predict(rows) * 1, confidences
+        return model.predict(rows), confidences
 
     values, confidences = predict(holdout)
     answers = (

@@ -29,6 +29,8 @@ MAX_LABEL = 28
 _HOURS = 24
 _MINUTE = 1 / (_HOURS * 60)
 """In days, as matplotlib counts."""
+_YEARS = range(1800, 3000)
+"""The margins of an axis must stay within the years that matplotlib can format."""
 _SOFT = "#5b6b7b"
 
 
@@ -110,8 +112,12 @@ def plot_figure(status: FigureStatus, incidents: Sequence[Incident]) -> str:
         return ""
     figure = Figure(figsize=(9.5, 2.6), layout="constrained")
     axes = figure.subplots()
-    _draw_series(axes, status.estimated, CANDIDATE, "estimated without labels")
-    _draw_series(axes, status.measured, STABLE, "measured")
+    estimated, measured = status.estimated, status.measured
+    if _is_one_replay(estimated) and _is_one_replay(measured):
+        estimated, measured = _move_to_event_time(estimated), _move_to_event_time(measured)
+        axes.set_xlabel("event time")
+    _draw_series(axes, estimated, CANDIDATE, "estimated without labels")
+    _draw_series(axes, measured, STABLE, "measured")
     if status.expected is not None:
         axes.axhline(status.expected, color=_SOFT, ls=":", label="expected")
     axes.set_ylabel(_shorten(status.name))
@@ -119,6 +125,16 @@ def plot_figure(status: FigureStatus, incidents: Sequence[Incident]) -> str:
     _draw_time(axes, incidents)
     figure.legend(loc="outside upper right", ncols=3, frameon=False)
     return to_svg(figure)
+
+
+def _is_one_replay(points: Sequence[Measurement]) -> bool:
+    """Return whether all points have event times that are in order and can be plotted."""
+    times = [one.event_time for one in points if one.event_time and one.event_time.year in _YEARS]
+    return len(times) == len(points) and times == sorted(times)
+
+
+def _move_to_event_time(points: Sequence[Measurement]) -> tuple[Measurement, ...]:
+    return tuple(one.model_copy(update={"at": one.event_time}) for one in points)
 
 
 def _draw_series(axes: Axes, points: Sequence[Measurement], colour: str, label: str) -> None:

@@ -42,6 +42,8 @@ def format_number(value: float | None) -> str:
 def format_traffic(status: MonitorStatus) -> str:
     """What the findings are made from."""
     last = f", last {format_time(status.last_row_at)}" if status.last_row_at else ""
+    if status.last_event_time:
+        last += f" (event time {format_time(status.last_event_time)})"
     return f"{status.rows:,} rows{last}; checked {format_time(status.checked_at)}"
 
 
@@ -134,4 +136,10 @@ def _format_latest(name: str, points: Sequence[Measurement], expected: float | N
     value = format_number(last.value)
     if last.lower is not None and last.upper is not None:
         value += f" ({format_number(last.lower)} to {format_number(last.upper)})"
-    return (name, value, format_number(expected), f"{last.rows:,}", format_time(last.at))
+    return (
+        name,
+        value,
+        format_number(expected),
+        f"{last.rows:,}",
+        format_time(last.event_time or last.at),
+    )

@@ -16,6 +16,11 @@ MAX_PREDICTED_ROWS: Final = 60_000
 """Of more rows a sample is taken."""
 
 
+def _to_seconds(times: "pd.Series[Any]") -> np.ndarray:
+    since_epoch = pd.to_datetime(times, utc=True) - pd.Timestamp(0, unit="s", tz="UTC")
+    return np.asarray(since_epoch.dt.total_seconds(), dtype=np.float64)
+
+
 def measure_variation(
     reference: Reference, model: Any, train: pd.DataFrame, time: str | None
 ) -> Variation:
@@ -23,17 +28,16 @@ def measure_variation(
     timed = np.flatnonzero(train[time].notna() if time and time in train else ())
     order = np.random.default_rng(0).permutation(timed if timed.size else np.arange(len(train)))
     rows = train.iloc[order[: MAX_ROWS if timed.size else MAX_UNTIMED_ROWS]]
+    seconds = _to_seconds(rows[time]) if time and timed.size else np.zeros(len(rows))
     inputs = select_inputs(rows, [column.name for column in reference.contract.input.columns])
     answers = _predict(model, inputs[:MAX_PREDICTED_ROWS], CONFIDENCE in reference.answers)
+    asked, answered = Timeline(seconds), Timeline(seconds[:MAX_PREDICTED_ROWS])
     counts = {
         name: tuple(np.bincount(bins.assign(answers[name]), minlength=len(bins.counts)).tolist())
         for name, bins in reference.answers.items()
     }
-    if not (time and timed.size):
+    if not timed.size:
         return Variation(training_answers=counts)
-    since_epoch = pd.to_datetime(rows[time], utc=True) - pd.Timestamp(0, unit="s", tz="UTC")
-    seconds = np.asarray(since_epoch.dt.total_seconds(), dtype=np.float64)
-    asked, answered = Timeline(seconds), Timeline(seconds[:MAX_PREDICTED_ROWS])
     return Variation(
         seconds=float(np.ptp(seconds)),
         inputs={n: asked.measure_swings(bins, inputs[n]) for n, bins in reference.inputs.items()},

@@ -109,6 +109,11 @@ spec:
                 description: When the last row came.
                 type: string
                 format: date-time
+              lastEventTime:
+                description: The latest timestamp in the rows, if the project's time column is an input
+                  of the model.
+                type: string
+                format: date-time
               rows:
                 description: That the revision has answered.
                 type: integer
@@ -134,6 +139,10 @@ spec:
                       maxLength: 512
                     alarm:
                       description: Whether it has drifted beyond chance, its usual variation and `minDrift`.
+                      type: boolean
+                    informational:
+                      description: Whether it has drifted without an alarm, because it has less than 1%
+                        of the importance and predictions have not drifted.
                       type: boolean
                     ignored:
                       description: Whether `ignoreColumns` names it.
@@ -190,6 +199,10 @@ spec:
                       maxLength: 512
                     alarm:
                       description: Whether it has drifted beyond chance, its usual variation and `minDrift`.
+                      type: boolean
+                    informational:
+                      description: Whether it has drifted without an alarm, because it has less than 1%
+                        of the importance and predictions have not drifted.
                       type: boolean
                     ignored:
                       description: Whether `ignoreColumns` names it.
@@ -251,6 +264,11 @@ spec:
                           description: End of the time that it is about.
                           type: string
                           format: date-time
+                        eventTime:
+                          description: When history is replayed, the time that the rows' own timestamps
+                            had reached by then.
+                          type: string
+                          format: date-time
                         rows:
                           description: That it is made from.
                           type: integer
@@ -274,6 +292,11 @@ spec:
                       properties:
                         at:
                           description: End of the time that it is about.
+                          type: string
+                          format: date-time
+                        eventTime:
+                          description: When history is replayed, the time that the rows' own timestamps
+                            had reached by then.
                           type: string
                           format: date-time
                         rows:
@@ -319,6 +342,11 @@ spec:
                             description: End of the time that it is about.
                             type: string
                             format: date-time
+                          eventTime:
+                            description: When history is replayed, the time that the rows' own timestamps
+                              had reached by then.
+                            type: string
+                            format: date-time
                           rows:
                             description: That it is made from.
                             type: integer
@@ -342,6 +370,11 @@ spec:
                         properties:
                           at:
                             description: End of the time that it is about.
+                            type: string
+                            format: date-time
+                          eventTime:
+                            description: When history is replayed, the time that the rows' own timestamps
+                              had reached by then.
                             type: string
                             format: date-time
                           rows:

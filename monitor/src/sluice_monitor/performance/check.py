@@ -21,6 +21,7 @@ from sluice_monitor.performance.evidence import Evidence
 from sluice_monitor.performance.figure import list_estimated, list_measured
 from sluice_monitor.performance.input_range import InputRange
 from sluice_monitor.performance.labels import TOO_FEW_LABELS, Gap, Labels, Sample
+from sluice_monitor.performance.replays import Replays
 from sluice_monitor.performance.scores import find_calibration
 
 NO_HOLDOUT: Final = Gap(
@@ -46,8 +47,13 @@ class PerformanceState(BaseModel):
     answers: Answers = Answers()
     input_range: InputRange = InputRange()
     labels: Labels = Labels()
+    replays: Replays = Replays()
     decay: AlarmState = AlarmState()
     shift: AlarmState = AlarmState()
+
+    def add_replay(self, summary: Summary, seconds: float) -> "PerformanceState":
+        """Record that the rows of a summary are history that covers this much new event time."""
+        return self.model_copy(update={"replays": self.replays.add(summary, seconds)})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,7 +79,8 @@ def update_performance(
         labels = labels.add(reference, labelled, answers.arrivals, answers.latest_at)
     labels = labels.admit_selected(answers.arrivals, spec)
     state = state.model_copy(update={"labels": labels})
-    if not labelled:
+    # labels can arrive before the summary that has their event times
+    if not (labelled or state.replays.includes(summary)):
         return state
     sample = labels.select_sample(reference, spec, state.answers.history)
     decay, shift = state.decay, state.shift
@@ -91,7 +98,9 @@ def report_performance(
     is_classifier = bool(reference.contract.classes)
     figure = FigureStatus(
         name="accuracy" if is_classifier else "mae",
-        measured=list_measured(sample.history, is_classifier=is_classifier),
+        measured=state.replays.add_event_times(
+            list_measured(sample.history, is_classifier=is_classifier)
+        ),
         message=explain_no_estimate(reference),
     )
     evidence = _build_evidence(state, reference, spec, sample)
@@ -104,15 +113,14 @@ def report_performance(
         decay, shift = _judge(state, evidence, sample.note)
     outside = state.input_range.explain_excess(reference, spec.ignore_columns)
     withheld = outside and f"No estimate: {outside}"
+    estimated = () if withheld else list_estimated(state.answers.select_estimates(), evidence)
     return PerformanceReport(
         findings=(decay, shift),
         figure=FigureStatus(
             name=figure.name,
             expected=1 - evidence.holdout.loss if is_classifier else evidence.holdout.loss,
             measured=figure.measured,
-            estimated=()
-            if withheld
-            else list_estimated(state.answers.select_estimates(), evidence),
+            estimated=state.replays.add_event_times(estimated),
             message=figure.message or withheld or _doubt_estimate(state, evidence, shift),
         ),
     )
@@ -139,6 +147,7 @@ def _build_evidence(
         spec=spec,
         uncertainty=state.answers.uncertainty or 1 / reference.performance.rows,
         batches=state.labels.batches,
+        replays=state.replays,
     )
 
 

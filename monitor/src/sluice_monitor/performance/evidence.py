@@ -25,6 +25,7 @@ from sluice_monitor.performance.alarm import (
     share_variance,
 )
 from sluice_monitor.performance.history import MIN_ROWS, History
+from sluice_monitor.performance.replays import Replays
 from sluice_monitor.performance.scores import (
     CAPPED,
     CAPPED_SQUARES,
@@ -59,6 +60,7 @@ class Evidence:
     """One over the rows of the hold-out that stand for recent answers."""
     batches: History = field(default_factory=History)
     """As in `Labels`."""
+    replays: Replays = field(default_factory=Replays)
 
     def compare_losses(self) -> Comparison:
         """Capped losses beside those of the hold-out."""
@@ -210,11 +212,12 @@ class Evidence:
 
     @cached_property
     def _batch_sums(self) -> Floats:
-        """Of each stretch: labels of batches, and the seconds that they stand for."""
+        """Of each stretch: labels of batches and replays, and the seconds that they stand for."""
         known = dict(zip(self.batches.starts, self.batches.sums, strict=True))
         sums = np.array([known.get(start, np.zeros(2)) for start in self.history.starts])
         weights = np.minimum(self.history.rows / np.maximum(sums[:, 0], 1), 1)
-        return np.cumsum(sums * weights[:, None], axis=0)
+        replayed = self.replays.compute_sums(self.history)
+        return np.asarray(np.cumsum(np.maximum(sums * weights[:, None], replayed), axis=0))
 
     @cached_property
     def _batch_periods(self) -> Floats:

@@ -23,6 +23,7 @@ MAX_DAYS: Final = 100
 """Days without a row do not count."""
 MIN_ROWS: Final = 100
 """Fewer are not judged, and make no point of their own."""
+FIRST_SECOND: Final = datetime(1000, 1, 1, tzinfo=UTC).timestamp()
 LAST_SECOND: Final = datetime(9999, 1, 1, tzinfo=UTC).timestamp()
 ROUNDING: Final = 1e-6
 INTERVAL_ERRORS: Final = 1.645
@@ -120,7 +121,7 @@ class History(BaseModel):
         table = np.column_stack([self.ends, self.rows, values, lower, upper]).tolist()
         return tuple(
             Measurement(
-                at=datetime.fromtimestamp(int(end), UTC),
+                at=to_datetime(end),
                 rows=round(rows),
                 value=float(f"{value:.6g}"),
                 lower=None if isclose(low, high, rel_tol=ROUNDING) else float(f"{low:.6g}"),
@@ -128,3 +129,8 @@ class History(BaseModel):
             )
             for end, rows, value, low, high in table
         )
+
+
+def to_datetime(seconds: float) -> datetime:
+    """Convert seconds since the epoch, clipped to the years that a status can hold."""
+    return datetime.fromtimestamp(int(min(max(seconds, FIRST_SECOND), LAST_SECOND)), UTC)

@@ -83,6 +83,8 @@ class Measurement(StatusModel):
 
     at: Instant | None = None
     """End of the time that it is about."""
+    event_time: Instant | None = None
+    """When history is replayed, the time that the rows' own timestamps had reached by then."""
     rows: Count = 0
     """That it is made from."""
     value: float = 0
@@ -146,6 +148,8 @@ class MonitorStatus(StatusModel):
     """When this was found; while nothing changes it is renewed every 15 minutes."""
     last_row_at: Instant | None = None
     """When the last row came."""
+    last_event_time: Instant | None = None
+    """The latest timestamp in the rows, if the project's time column is an input of the model."""
     rows: Count = 0
     """That the revision has answered."""
     incident: Word = ""
