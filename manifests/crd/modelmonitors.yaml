@@ -139,8 +139,8 @@ spec:
                       description: Whether it has drifted beyond chance, its usual variation and `minDrift`.
                       type: boolean
                     informational:
-                      description: Whether it has drifted without an alarm, because it has less than 1%
-                        of the importance and predictions have not drifted.
+                      description: Whether it has drifted without an alarm, because only inputs with less
+                        than 1% of the importance are affected and predictions have hardly changed.
                       type: boolean
                     ignored:
                       description: Whether `ignoreColumns` names it.
@@ -199,8 +199,8 @@ spec:
                       description: Whether it has drifted beyond chance, its usual variation and `minDrift`.
                       type: boolean
                     informational:
-                      description: Whether it has drifted without an alarm, because it has less than 1%
-                        of the importance and predictions have not drifted.
+                      description: Whether it has drifted without an alarm, because only inputs with less
+                        than 1% of the importance are affected and predictions have hardly changed.
                       type: boolean
                     ignored:
                       description: Whether `ignoreColumns` names it.

@@ -82,6 +82,8 @@ class Change:
     observed: float
     expected: float
     counts: Floats
+    differences: Floats
+    """The absolute difference of each tested share from what is expected."""
     baseline: Floats
     """The share of each bin in the baseline that is nearer to these rows."""
 
@@ -181,6 +183,7 @@ class DriftTest:
             observed=float(seen.found.shares[stretch, share]),
             expected=float(seen.expected[stretch, share]),
             counts=counts,
+            differences=apart,
             baseline=min(baselines, key=lambda one: np.abs(one - counts / counts.sum()).sum()),
         )
 

@@ -1,6 +1,6 @@
 """Drift of all inputs and answers of one model, and rows that it refuses. Pure."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final, TypeAlias
@@ -18,6 +18,7 @@ from sluice_monitor.column_drift import MIN_ROWS, Change, ColumnState, DriftTest
 from sluice_monitor.drift_message import format_change, format_drift, format_names, format_refusals
 from sluice_monitor.event_clock import EventClock
 from sluice_monitor.finding import Finding
+from sluice_monitor.harmless_drift import find_negligible, is_slight, mark_informational
 
 INPUT_SHARE: Final = 0.4
 ANSWER_SHARE: Final = 0.1
@@ -29,10 +30,6 @@ REFUSED_WEIGHT: Final = 0.1
 MINOR_IMPACT: Final = 0.02
 """Change times importance of the inputs that drifted, below which an alarm is minor."""
 MINOR_ANSWER_CHANGE: Final = 0.05
-NEGLIGIBLE_IMPORTANCE: Final = 0.01
-"""Drift of an input with less importance is information, as long as predictions do not drift."""
-MAX_NEGLIGIBLE_TOTAL: Final = 0.02
-"""Importance from which many such inputs matter together."""
 _NONE_REFUSED: Final = CategoryBins(counts=(0, 0, 10**9))
 """Refused rows are counted as missing answers."""
 
@@ -152,15 +149,30 @@ class DriftChecker:
     def report(self, state: DriftState) -> DriftReport:
         """What is known now."""
         inputs, answers = self._describe(state, Part.INPUTS), self._describe(state, Part.ANSWERS)
-        of_answers = self._find_obstacle(state, Part.ANSWERS, answers) or _judge_answers(answers)
-        if of_answers.alarm is False:
-            inputs = _mark_informational(inputs, self._reference.importances)
+        unchecked = self._find_obstacle(state, Part.ANSWERS, answers)
+        if not unchecked and (harmless := self._find_harmless(state, inputs, answers)):
+            inputs = mark_informational(inputs, harmless)
+            answers = mark_informational(answers, [one.name for one in answers if one.alarm])
         findings = (
             self._judge_refusals(state),
             self._find_obstacle(state, Part.INPUTS, inputs) or self._judge_inputs(state, inputs),
-            of_answers,
+            unchecked or _judge_answers(answers),
         )
         return DriftReport(findings=findings, inputs=inputs, answers=answers)
+
+    def _find_harmless(
+        self, state: DriftState, inputs: Sequence[ColumnStatus], answers: Sequence[ColumnStatus]
+    ) -> set[str]:
+        """Return the negligible inputs that drifted, unless the answers show that drift matters."""
+        negligible = find_negligible(inputs, self._reference.importances)
+        is_only_cause = negligible == {one.name for one in inputs if one.alarm}
+        for name in (one.name for one in answers if one.alarm and negligible):
+            change = self._tests[Part.ANSWERS][name].describe(state.columns[Part.ANSWERS][name])
+            if not (
+                is_only_cause and change and is_slight(self._reference, name, change, self._spec)
+            ):
+                return set()
+        return negligible
 
     def _describe(self, state: DriftState, part: Part) -> tuple[ColumnStatus, ...]:
         columns = [
@@ -168,7 +180,7 @@ class DriftChecker:
             for name, test in self._tests[part].items()
             if (change := test.describe(state.columns[part][name]))
         ]
-        return _rank(columns)
+        return tuple(sorted(columns, key=rank_column))
 
     def _build_status(
         self, state: DriftState, part: Part, name: str, change: Change
@@ -239,7 +251,7 @@ class DriftChecker:
         if harmless := [one for one in inputs if one.informational]:
             message = (
                 f"{format_drift(harmless)}. This is not an alarm, because the model hardly depends"
-                f" on {'them' if harmless[1:] else 'it'} and predictions have not drifted{note}"
+                f" on {'them' if harmless[1:] else 'it'} and predictions have hardly changed{note}"
             )
             return Finding(signal=signal, alarm=False, reason=INFORMATIONAL, message=message)
         message = f"None of {len(names - ignored)} inputs has drifted{note}"
@@ -297,24 +309,6 @@ def judge_drifted_inputs(drifted: Sequence[ColumnStatus]) -> Finding:
     )
 
 
-def _rank(columns: Iterable[ColumnStatus]) -> tuple[ColumnStatus, ...]:
-    return tuple(sorted(columns, key=rank_column))
-
-
-def _mark_informational(
-    inputs: tuple[ColumnStatus, ...], importances: Mapping[str, float]
-) -> tuple[ColumnStatus, ...]:
-    """Turn alarms into information for inputs whose importance is known and negligible."""
-    drifted = {one.name: importances.get(one.name, 1) for one in inputs if one.alarm}
-    negligible = {name: share for name, share in drifted.items() if share < NEGLIGIBLE_IMPORTANCE}
-    if sum(negligible.values()) >= MAX_NEGLIGIBLE_TOTAL:
-        return inputs
-    changes = {"alarm": False, "informational": True}
-    return _rank(
-        one.model_copy(update=changes) if one.name in negligible else one for one in inputs
-    )
-
-
 def _get_counts(summary: Summary) -> Mapping[Part, Mapping[str, Sequence[int]]]:
     refused = {"": (summary.refused, 0, summary.rows)}
     return {Part.INPUTS: summary.inputs, Part.ANSWERS: summary.answers, Part.REFUSED: refused}
@@ -342,6 +336,13 @@ def _wait_for_rows(signal: Signal) -> Finding:
 
 
 def _judge_answers(answers: Sequence[ColumnStatus]) -> Finding:
+    if slight := [one for one in answers if one.informational]:
+        message = (
+            f"{format_drift(slight)}. This is not an alarm, because the values moved too little"
+        )
+        return Finding(
+            signal=Signal.ANSWER_DRIFT, alarm=False, reason=INFORMATIONAL, message=message
+        )
     drifted = [one for one in answers if one.alarm]
     return Finding(
         signal=Signal.ANSWER_DRIFT,

@@ -72,7 +72,7 @@ def _sum_up(found: Assessment) -> tuple[str, str]:
         return "Waiting" if inputs.reason in _WAITING else "Unknown", inputs.message
     message = _describe_ok(unknown)
     if drifted := [one.name for one in found.inputs if one.informational]:
-        message += f". Drifted without affecting predictions: {format_names(drifted)}"
+        message += f". Drifted with little or no effect on predictions: {format_names(drifted)}"
     return "Ok", message
 
 

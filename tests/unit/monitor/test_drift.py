@@ -8,6 +8,8 @@ from sluice_package.schema import Column, Schema
 from sluice_package.summary import summarize
 from sluice_package.variation import HOUR
 from support.messages import assert_message
+from support.monitor import labelled_traffic
+from support.monitor.labelled_traffic import draw_classes, draw_numbers
 from support.monitor.monitored_model import build_reference, draw_customers
 
 
@@ -48,3 +50,33 @@ def test_many_negligible_inputs_matter_together(drifted, alarm):
     rows = {name: rng.normal(40 + 20 * (name in names[:drifted]), 10, 500) for name in names}
     report = check_batch(reference, summarize(reference, rows, rng.integers(0, 2, 500)))
     assert report.findings[1].alarm is alarm
+
+
+def move_confidence(said, change):
+    return said.predicted, change(said.probability.max(axis=1))
+
+
+@pytest.mark.parametrize(
+    ("draw", "move", "alarm"),
+    [
+        (draw_classes, lambda said: move_confidence(said, lambda c: np.minimum(c, 0.95)), False),
+        (draw_classes, lambda said: move_confidence(said, lambda c: np.minimum(c, 0.7)), True),
+        (draw_classes, lambda said: move_confidence(said, np.ones_like), True),
+        (draw_numbers, lambda said: [np.maximum(said.predicted, 0.55)], False),
+        (draw_numbers, lambda said: [said.predicted * 1.3], True),
+        (draw_numbers, lambda said: [np.where(said.predicted > 2.5, 1e9, said.predicted)], True),
+    ],
+)
+def test_a_negligible_input_may_move_the_answers_only_slightly(draw, move, alarm):
+    rng = np.random.default_rng(1)
+    known = {"inputs": build_reference().inputs, "importances": {"age": 1, "spend": 0}}
+    reference = labelled_traffic.build_reference(draw(rng, 20_000)).model_copy(update=known)
+    answers = move(draw(rng, 10_000))
+
+    def check(**shifts):
+        rows = draw_customers(rng, 10_000, **shifts)
+        return check_batch(reference, summarize(reference, rows, *answers)).findings
+
+    assert [check()[2].alarm, check(age=1, spend=2)[2].alarm] == [True, True]
+    _, of_inputs, of_answers = check(spend=2)
+    assert (bool(of_inputs.alarm), of_answers.alarm) == (alarm, alarm)

@@ -14,7 +14,7 @@ MAX_POINTS = 48
 NOT_PROVEN = "NotProven"
 """Reason of an Unknown condition whose signal is suspected, but not yet proven."""
 INFORMATIONAL = "Informational"
-"""Reason of a False InputDrift condition when only inputs that hardly matter have drifted."""
+"""Reason of a False drift condition whose drift cannot matter to the predictions."""
 
 
 class Signal(StrEnum):
@@ -46,8 +46,8 @@ class ColumnStatus(StatusModel):
     alarm: bool = False
     """Whether it has drifted beyond chance, its usual variation and `minDrift`."""
     informational: bool = False
-    """Whether it has drifted without an alarm, because it has less than 1% of the importance and
-    predictions have not drifted."""
+    """Whether it has drifted without an alarm, because only inputs with less than 1% of the
+    importance are affected and predictions have hardly changed."""
     ignored: bool = False
     """Whether `ignoreColumns` names it."""
     rows: Count = 0
