@@ -211,6 +211,19 @@ CASES = {
         minutes=0,
         labels=DEPLOYMENT | {"incident": "churn-1", "installation": "NAMESPACE"},
     ),
+    "SluiceDecayJoined": Case(
+        series=(
+            PASSES,
+            of_leader(
+                f'sluice_monitor_incident{{{OF_MONITOR},{OF_DEPLOYMENT},incident="churn-1",'
+                'decay_joined="2026-03-01T09:17:00Z"}',
+                None,
+                1,
+            ),
+        ),
+        minutes=0,
+        labels=DEPLOYMENT | {"incident": "churn-1", "installation": "NAMESPACE"},
+    ),
     "SluiceRetrainingExhausted": Case(
         series=(
             PASSES,
