@@ -7,7 +7,7 @@ from typing import Final, TypeAlias
 
 import numpy as np
 from pydantic import BaseModel, ConfigDict, Field
-from sluice_operator.api.modelmonitor import ColumnStatus, Signal
+from sluice_operator.api.modelmonitor import INFORMATIONAL, ColumnStatus, Signal, rank_column
 from sluice_operator.api.monitor import Monitor
 from sluice_package.bins import CategoryBins
 from sluice_package.reference import Reference
@@ -15,8 +15,10 @@ from sluice_package.summary import Summary
 from sluice_package.variation import Swings
 
 from sluice_monitor.column_drift import MIN_ROWS, Change, ColumnState, DriftTest
-from sluice_monitor.drift_message import format_change, format_drift, format_refusals
+from sluice_monitor.drift_message import format_change, format_drift, format_names, format_refusals
+from sluice_monitor.event_clock import EventClock
 from sluice_monitor.finding import Finding
+from sluice_monitor.harmless_drift import find_negligible, is_slight, mark_informational
 
 INPUT_SHARE: Final = 0.4
 ANSWER_SHARE: Final = 0.1
@@ -80,6 +82,7 @@ class DriftChecker:
             (Part.INPUTS, reference.inputs, variation.inputs, INPUT_SHARE),
             (Part.ANSWERS, reference.answers, answer_swings, ANSWER_SHARE),
         )
+        own = {Part.INPUTS: reference.training_inputs, Part.ANSWERS: variation.training_answers}
         self._tests = {
             part: {
                 name: DriftTest(
@@ -87,6 +90,7 @@ class DriftChecker:
                     false_alarms=budget * share / len(columns),
                     min_size=spec.min_drift,
                     swings=swings.get(name, ()),
+                    own_counts=own[part].get(name, ()),
                     allows_seasons=part is Part.INPUTS and not swings,
                 )
                 for name, bins in columns.items()
@@ -145,12 +149,30 @@ class DriftChecker:
     def report(self, state: DriftState) -> DriftReport:
         """What is known now."""
         inputs, answers = self._describe(state, Part.INPUTS), self._describe(state, Part.ANSWERS)
+        unchecked = self._find_obstacle(state, Part.ANSWERS, answers)
+        if not unchecked and (harmless := self._find_harmless(state, inputs, answers)):
+            inputs = mark_informational(inputs, harmless)
+            answers = mark_informational(answers, [one.name for one in answers if one.alarm])
         findings = (
             self._judge_refusals(state),
             self._find_obstacle(state, Part.INPUTS, inputs) or self._judge_inputs(state, inputs),
-            self._find_obstacle(state, Part.ANSWERS, answers) or _judge_answers(answers),
+            unchecked or _judge_answers(answers),
         )
         return DriftReport(findings=findings, inputs=inputs, answers=answers)
+
+    def _find_harmless(
+        self, state: DriftState, inputs: Sequence[ColumnStatus], answers: Sequence[ColumnStatus]
+    ) -> set[str]:
+        """Return the negligible inputs that drifted, unless the answers show that drift matters."""
+        negligible = find_negligible(inputs, self._reference.importances)
+        is_only_cause = negligible == {one.name for one in inputs if one.alarm}
+        for name in (one.name for one in answers if one.alarm and negligible):
+            change = self._tests[Part.ANSWERS][name].describe(state.columns[Part.ANSWERS][name])
+            if not (
+                is_only_cause and change and is_slight(self._reference, name, change, self._spec)
+            ):
+                return set()
+        return negligible
 
     def _describe(self, state: DriftState, part: Part) -> tuple[ColumnStatus, ...]:
         columns = [
@@ -158,9 +180,7 @@ class DriftChecker:
             for name, test in self._tests[part].items()
             if (change := test.describe(state.columns[part][name]))
         ]
-        return tuple(
-            sorted(columns, key=lambda c: (not c.alarm, -c.change * c.importance, -c.change))
-        )
+        return tuple(sorted(columns, key=rank_column))
 
     def _build_status(
         self, state: DriftState, part: Part, name: str, change: Change
@@ -181,7 +201,7 @@ class DriftChecker:
                 change, "in training" if is_input else "on the hold-out", examples
             ),
             bins=bins.names,
-            expected=(np.array(bins.counts) / sum(bins.counts)).round(4).tolist(),
+            expected=change.baseline.round(4).tolist(),
             observed=(change.counts / change.rows).round(4).tolist(),
         )
 
@@ -227,7 +247,13 @@ class DriftChecker:
                 " model again, or name them in monitor.ignoreColumns"
             )
             return Finding(signal=signal, alarm=None, reason="NoProfile", message=message)
-        note += self._format_seasonal(state)
+        note += self._format_seasonal(state) + self._format_uncompared()
+        if harmless := [one for one in inputs if one.informational]:
+            message = (
+                f"{format_drift(harmless)}. This is not an alarm, because the model hardly depends"
+                f" on {'them' if harmless[1:] else 'it'} and predictions have hardly changed{note}"
+            )
+            return Finding(signal=signal, alarm=False, reason=INFORMATIONAL, message=message)
         message = f"None of {len(names - ignored)} inputs has drifted{note}"
         return Finding(signal=signal, alarm=False, reason="AsInTraining", message=message)
 
@@ -238,6 +264,18 @@ class DriftChecker:
             "; until sluice.yaml names `time`, only missing, unseen and rare values raise an alarm"
             f" in those that swing widely: {names}"
         )
+
+    def _format_uncompared(self) -> str:
+        """Name the inputs whose values the profile does not hold, such as free text."""
+        columns = self._reference.contract.input.columns
+        names = [
+            column.name
+            for column in columns
+            if isinstance(bins := self._reference.inputs.get(column.name), CategoryBins)
+            and not (bins.categories or bins.groups)
+            and column.name not in self._spec.ignore_columns
+        ]
+        return f"; values are not compared in {format_names(names)}" if names else ""
 
     def _judge_refusals(self, state: DriftState) -> Finding:
         signal, column = Signal.REFUSED_ROWS, state.columns[Part.REFUSED][""]
@@ -256,7 +294,7 @@ class DriftChecker:
 def check_batch(reference: Reference, summary: Summary, spec: Monitor | None = None) -> DriftReport:
     """The drift of one set of rows by itself, as if there were one such set a day."""
     checker = DriftChecker(reference, spec or Monitor())
-    return checker.report(checker.update(checker.start(), summary))
+    return checker.report(checker.update(checker.start(), EventClock().advance(summary).stretched))
 
 
 def judge_drifted_inputs(drifted: Sequence[ColumnStatus]) -> Finding:
@@ -298,6 +336,13 @@ def _wait_for_rows(signal: Signal) -> Finding:
 
 
 def _judge_answers(answers: Sequence[ColumnStatus]) -> Finding:
+    if slight := [one for one in answers if one.informational]:
+        message = (
+            f"{format_drift(slight)}. This is not an alarm, because the values moved too little"
+        )
+        return Finding(
+            signal=Signal.ANSWER_DRIFT, alarm=False, reason=INFORMATIONAL, message=message
+        )
     drifted = [one for one in answers if one.alarm]
     return Finding(
         signal=Signal.ANSWER_DRIFT,

@@ -1,5 +1,6 @@
 """Builds the status of a ModelMonitor. Pure."""
 
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Final, Literal
 
@@ -9,7 +10,9 @@ from sluice_operator.text import format_message
 
 from sluice_monitor.assessment import Assessment
 from sluice_monitor.deployment import Deployment
+from sluice_monitor.drift_message import format_names
 from sluice_monitor.finding import Finding
+from sluice_monitor.performance.history import to_datetime
 from sluice_monitor.state import MonitorState
 
 _WAITING: Final = frozenset({"TooFewRows", "WarmingUp", "NoReference", "NoRevision", "CatchingUp"})
@@ -31,6 +34,7 @@ def build_status(
     """Without incident and retraining; `state` is None where it could not be read."""
     word, message = _sum_up(found)
     last_row = state.pauses.last_row_at if state and state.summary_cursor else 0
+    last_event = state.clock.latest if state else None
     shown = (
         f for f in found.findings if deployment.spec.kpis or f.signal is not Signal.KPI_DECLINE
     )
@@ -42,6 +46,7 @@ def build_status(
         since=state.since if state else None,
         checked_at=now,
         last_row_at=datetime.fromtimestamp(last_row, UTC) if last_row else None,
+        last_event_time=None if last_event is None else to_datetime(last_event),
         rows=state.rows if state else 0,
         inputs=found.inputs,
         input_count=found.input_count,
@@ -54,12 +59,29 @@ def build_status(
 
 
 def _sum_up(found: Assessment) -> tuple[str, str]:
+    suspicion = next((one.message for one in found.findings if one.is_suspected), "")
     if found.alarms:
-        return "Alarm", found.alarms[0].message
+        worst = found.alarms[0]
+        # a minor alarm must not hide a suspicion that matters more
+        is_hiding = worst.is_minor and suspicion
+        return "Alarm", f"{worst.message.rstrip('.')}. {suspicion}" if is_hiding else worst.message
+    if suspicion:
+        return "Suspected", suspicion
     unknown = {one.signal: one for one in found.findings if one.alarm is None}
     if inputs := unknown.get(Signal.INPUT_DRIFT):
         return "Waiting" if inputs.reason in _WAITING else "Unknown", inputs.message
-    return "Ok", f"No alarm; unknown: {', '.join(unknown)}" if unknown else "No alarm"
+    message = _describe_ok(unknown)
+    if drifted := [one.name for one in found.inputs if one.informational]:
+        message += f". Drifted with little or no effect on predictions: {format_names(drifted)}"
+    return "Ok", message
+
+
+def _describe_ok(unknown: Mapping[Signal, Finding]) -> str:
+    """Name the signals that were not checked, so that Ok claims nothing about them."""
+    names = ", ".join(f"{signal} ({one.reason})" for signal, one in unknown.items())
+    if Signal.DECAY in unknown:
+        return f"No alarm, but prediction quality is not verified. Not checked: {names}"
+    return f"No alarm. Not checked: {names}" if unknown else "No alarm"
 
 
 def _build_condition(finding: Finding, before: MonitorStatus, now: datetime) -> ConditionStatus:

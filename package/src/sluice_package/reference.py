@@ -7,7 +7,7 @@ from typing import Final, Self
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from sluice_package.bins import Bins, CategoryBins, NumberBins
+from sluice_package.bins import NEW, Bins, CategoryBins, NumberBins
 from sluice_package.category_sketch import CategorySketch
 from sluice_package.contract import Contract
 from sluice_package.holdout import HoldoutPerformance, read_holdout_performance
@@ -34,10 +34,14 @@ class Reference(BaseModel):
     """Of the training data."""
     inputs: dict[str, Bins]
     """Of those columns that the profile has; of times and free texts only what is missing."""
+    training_inputs: dict[str, tuple[int, ...]] = Field(default_factory=dict)
+    """Counts of the training rows themselves, for inputs whose bins expect new categories."""
     answers: dict[str, Bins] = Field(default_factory=dict)
     """`PREDICTION` and `CONFIDENCE` on the hold-out, as far as the package has them."""
     importances: dict[str, float] = Field(default_factory=dict)
     """Share of each input in the permutation importance; empty where that is unknown."""
+    time: str = ""
+    """The input that holds the event time of a row; empty if there is none, or it is personal."""
     variation: Variation = Variation()
     performance: HoldoutPerformance | None = None
 
@@ -47,13 +51,21 @@ class Reference(BaseModel):
         answers = profile.answers
         said = {PREDICTION: answers.prediction, CONFIDENCE: answers.confidence} if answers else {}
         sketches = ((c, profile.columns.get(c.name)) for c in contract.input.columns)
+        inputs = {
+            column.name: build_bins(sketch, column.type)
+            for column, sketch in sketches
+            if sketch and sketch.count + sketch.missing
+        }
         return cls(
             contract=contract,
             rows=profile.rows,
-            inputs={
-                column.name: build_bins(sketch, column.type)
-                for column, sketch in sketches
-                if sketch and sketch.count + sketch.missing
+            inputs=inputs,
+            training_inputs={
+                name: bins.count_sketch(sketch)
+                for name, bins in inputs.items()
+                if isinstance(bins, CategoryBins)
+                and bins.counts[NEW]
+                and isinstance(sketch := profile.columns[name], CategorySketch)
             },
             answers={name: build_bins(one) for name, one in said.items() if one and one.count},
         )
@@ -65,6 +77,7 @@ class Reference(BaseModel):
         known = {
             "digest": package.digest,
             "importances": _read_importances(package),
+            "time": _read_time_input(package),
             "variation": Variation.model_validate_json(variation),
             "performance": read_holdout_performance(package),
         }
@@ -78,6 +91,15 @@ def build_bins(sketch: NumberSketch | CategorySketch, kind: ColumnType | None = 
     if isinstance(sketch, NumberSketch):
         return NumberBins.from_sketch(sketch)
     return CategoryBins.from_sketch(sketch, is_boolean=kind is ColumnType.BOOLEAN)
+
+
+def _read_time_input(package: ModelPackage) -> str:
+    try:
+        name = package.lineage["parameters"]["values"]["time"]
+    except (KeyError, TypeError):
+        return ""  # only a package that was trained from a project has these parameters
+    times = (one for one in package.contract.input.columns if one.type is ColumnType.TIMESTAMP)
+    return next((one.name for one in times if one.name == name and not one.personal), "")
 
 
 def _read_importances(package: ModelPackage) -> dict[str, float]:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from sluice_cli.monitor.command import follow_changes
+from sluice_cli.monitor.screen import render_state
 from sluice_cli.monitor.view import MonitorView
 from sluice_cli.monitor.wording import COLUMN_HEAD, format_inputs
 from sluice_kube.errors import UnavailableError
@@ -89,6 +90,17 @@ def test_old_findings_are_not_ok(home, hours, revision):
     assert_line(show(home, "churn"), "Silence", "ok")
 
 
+def test_a_suspicion_is_shown_everywhere_and_is_never_green(home, tmp_path):
+    decay = {"type": "Decay", "status": "Unknown", "reason": "NotProven", "message": "3 times"}
+    write_monitor(home.objects, state="Suspected", incident="", conditions=[decay])
+    home.apply(wanted("v1", "brand-new"))
+    assert show(home).splitlines()[1].startswith("churn Suspected")
+    assert "Decay suspected 3 times" in show(home, "churn", "--report", "report.html")
+    assert 'class="state Suspected"' in (tmp_path / "report.html").read_text()
+    assert json.loads(show(home, "churn", "-o", "json"))["state"] == "Suspected"
+    assert "yellow" in render_state("Suspected").style
+
+
 def test_findings_on_a_full_disk_are_not_ok(home, monkeypatch):
     write_monitor(home.objects, state="Ok")
     monkeypatch.setattr("sluice_cli.monitor.view.FULL_BYTES", 2**62)
@@ -144,6 +156,15 @@ def test_a_page_is_made_of_no_findings_and_of_a_single_point(home, tmp_path):
     write_monitor(home.objects, since=None, history=[{"at": hours_ago(0)}], performance=figure)
     show(home, "churn", "--report", "one.html")
     assert (tmp_path / "one.html").read_text().count("<svg") == 3
+
+
+def test_a_replay_is_dated_by_its_event_time(home, tmp_path):
+    points = [measure(3, 0) | {"eventTime": f"2012-0{month}-01T00:00:00Z"} for month in (1, 6)]
+    figure = {"name": "mae", "measured": points}
+    write_monitor(home.objects, performance=figure, lastEventTime="2012-07-01T00:00:00Z")
+    said = show(home, "churn", "--report", "report.html")
+    assert all(day in said for day in ("2012-06-01", "2012-07-01"))
+    assert ">event time</text>" in (tmp_path / "report.html").read_text()
 
 
 def test_what_the_monitor_finds_is_shown_and_what_people_do_reaches_it(tmp_path):

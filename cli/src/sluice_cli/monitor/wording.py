@@ -5,20 +5,25 @@ from datetime import UTC, datetime
 
 from sluice_operator.api.incident import Incident
 from sluice_operator.api.modelmonitor import (
+    INFORMATIONAL,
+    NOT_PROVEN,
     ColumnStatus,
     FigureStatus,
     Measurement,
     MonitorStatus,
     Signal,
+    rank_column,
 )
 
 Row = tuple[str, ...]
-ALARM, OK, UNKNOWN = "alarm", "ok", "unknown"
+ALARM, SUSPECTED, INFO, OK, UNKNOWN = "alarm", "suspected", "info", "ok", "unknown"
 SIGNAL_HEAD = ("signal", "state", "finding")
 COLUMN_HEAD = ("column", "state", "moved", "importance", "clearest difference")
 FIGURE_HEAD = ("figure", "value (90 % interval)", "expected", "rows", "up to")
 TIMELINE_HEAD = ("when", "who", "what", "message")
 _STATES = {"True": ALARM, "Unknown": UNKNOWN, "False": OK}
+STATES_BY_REASON = {NOT_PROVEN: SUSPECTED, INFORMATIONAL: INFO}
+_URGENCY = (ALARM, SUSPECTED, INFO, UNKNOWN, OK)
 _WHOLE_FROM = 1000
 
 
@@ -37,6 +42,8 @@ def format_number(value: float | None) -> str:
 def format_traffic(status: MonitorStatus) -> str:
     """What the findings are made from."""
     last = f", last {format_time(status.last_row_at)}" if status.last_row_at else ""
+    if status.last_event_time:
+        last += f" (event time {format_time(status.last_event_time)})"
     return f"{status.rows:,} rows{last}; checked {format_time(status.checked_at)}"
 
 
@@ -46,16 +53,15 @@ def format_signals(status: MonitorStatus, *, is_outdated: bool) -> list[Row]:
     if not status.kpis:
         del rows[Signal.KPI_DECLINE]
     for one in status.conditions:
-        rows[one.type] = (one.type, _STATES[one.status], one.message or one.reason)
-    ranked = sorted(rows.values(), key=lambda row: [*_STATES.values()].index(row[1]))
+        state = STATES_BY_REASON.get(one.reason, _STATES[one.status])
+        rows[one.type] = (one.type, state, one.message or one.reason)
+    ranked = sorted(rows.values(), key=lambda row: _URGENCY.index(row[1]))
     return [(name, f"was {state}" if is_outdated else state, text) for name, state, text in ranked]
 
 
 def rank_columns(columns: Iterable[ColumnStatus]) -> list[ColumnStatus]:
     """Those with an alarm first, then by change times importance."""
-    return sorted(
-        columns, key=lambda c: (not c.alarm or c.ignored, -c.change * c.importance, -c.change)
-    )
+    return sorted(columns, key=rank_column)
 
 
 def format_inputs(columns: Iterable[ColumnStatus]) -> list[Row]:
@@ -77,7 +83,8 @@ def _format_column(column: ColumnStatus, importance: str) -> Row:
     """A column without rows has not moved by 0 %: nothing is known of it."""
     if not column.rows:
         return (column.name, UNKNOWN, "-", importance, column.message or "too few rows")
-    state = "ignored" if column.ignored else ALARM if column.alarm else OK
+    calm = INFO if column.informational else OK
+    state = "ignored" if column.ignored else ALARM if column.alarm else calm
     return (column.name, state, f"{100 * column.change:.1f} %", importance, column.message)
 
 
@@ -103,6 +110,7 @@ def format_facts(incident: Incident) -> str:
         "signals": ", ".join(status.signals),
         "owner": status.owner,
         "opened": status.opened_at and format_time(status.opened_at),
+        "decay joined": status.decay_joined_at and format_time(status.decay_joined_at),
         "quiet since": status.quiet_since and format_time(status.quiet_since),
         "closed": status.closed_at and f"{format_time(status.closed_at)} as {status.resolution}",
     }
@@ -128,4 +136,10 @@ def _format_latest(name: str, points: Sequence[Measurement], expected: float | N
     value = format_number(last.value)
     if last.lower is not None and last.upper is not None:
         value += f" ({format_number(last.lower)} to {format_number(last.upper)})"
-    return (name, value, format_number(expected), f"{last.rows:,}", format_time(last.at))
+    return (
+        name,
+        value,
+        format_number(expected),
+        f"{last.rows:,}",
+        format_time(last.event_time or last.at),
+    )

@@ -81,8 +81,8 @@ spec:
             type: object
             properties:
               state:
-                description: Ok, Alarm, Waiting (too few rows so far) or Unknown (the ledger cannot be
-                  read).
+                description: Ok, Suspected (a large change that is not yet proven), Alarm, Waiting (too
+                  few rows so far) or Unknown (the ledger cannot be read).
                 type: string
                 maxLength: 128
               message:
@@ -107,6 +107,11 @@ spec:
                 format: date-time
               lastRowAt:
                 description: When the last row came.
+                type: string
+                format: date-time
+              lastEventTime:
+                description: The latest timestamp in the rows, if the project's time column is an input
+                  of the model.
                 type: string
                 format: date-time
               rows:
@@ -134,6 +139,10 @@ spec:
                       maxLength: 512
                     alarm:
                       description: Whether it has drifted beyond chance, its usual variation and `minDrift`.
+                      type: boolean
+                    informational:
+                      description: Whether it has drifted without an alarm, because only inputs with less
+                        than 1% of the importance are affected and predictions have hardly changed.
                       type: boolean
                     ignored:
                       description: Whether `ignoreColumns` names it.
@@ -190,6 +199,10 @@ spec:
                       maxLength: 512
                     alarm:
                       description: Whether it has drifted beyond chance, its usual variation and `minDrift`.
+                      type: boolean
+                    informational:
+                      description: Whether it has drifted without an alarm, because only inputs with less
+                        than 1% of the importance are affected and predictions have hardly changed.
                       type: boolean
                     ignored:
                       description: Whether `ignoreColumns` names it.
@@ -251,6 +264,11 @@ spec:
                           description: End of the time that it is about.
                           type: string
                           format: date-time
+                        eventTime:
+                          description: When history is replayed, the time that the rows' own timestamps
+                            had reached by then.
+                          type: string
+                          format: date-time
                         rows:
                           description: That it is made from.
                           type: integer
@@ -274,6 +292,11 @@ spec:
                       properties:
                         at:
                           description: End of the time that it is about.
+                          type: string
+                          format: date-time
+                        eventTime:
+                          description: When history is replayed, the time that the rows' own timestamps
+                            had reached by then.
                           type: string
                           format: date-time
                         rows:
@@ -319,6 +342,11 @@ spec:
                             description: End of the time that it is about.
                             type: string
                             format: date-time
+                          eventTime:
+                            description: When history is replayed, the time that the rows' own timestamps
+                              had reached by then.
+                            type: string
+                            format: date-time
                           rows:
                             description: That it is made from.
                             type: integer
@@ -342,6 +370,11 @@ spec:
                         properties:
                           at:
                             description: End of the time that it is about.
+                            type: string
+                            format: date-time
+                          eventTime:
+                            description: When history is replayed, the time that the rows' own timestamps
+                              had reached by then.
                             type: string
                             format: date-time
                           rows:
@@ -386,7 +419,8 @@ spec:
                       type: boolean
                 maxItems: 48
               conditions:
-                description: 'One for each signal: True is an alarm, Unknown says which data are missing.'
+                description: One for each signal. True is an alarm. Unknown means that data is missing
+                  or, with the reason NotProven, that a problem is suspected.
                 type: array
                 items:
                   description: 'One statement about the deployment, as `kubectl wait --for condition=...`

@@ -15,11 +15,13 @@ from sluice_package.reference import Reference
 from sluice_package.summary import Summary
 
 from sluice_monitor.finding import Finding
-from sluice_monitor.performance.alarm import NOT_PROVEN, AlarmState
+from sluice_monitor.performance.alarm import AlarmState
 from sluice_monitor.performance.estimate import MAX_UNSEEN_SHARE, Answers, explain_no_estimate
 from sluice_monitor.performance.evidence import Evidence
 from sluice_monitor.performance.figure import list_estimated, list_measured
-from sluice_monitor.performance.labels import Gap, Labels, Sample
+from sluice_monitor.performance.input_range import InputRange
+from sluice_monitor.performance.labels import TOO_FEW_LABELS, Gap, Labels, Sample
+from sluice_monitor.performance.replays import Replays
 from sluice_monitor.performance.scores import find_calibration
 
 NO_HOLDOUT: Final = Gap(
@@ -43,9 +45,15 @@ class PerformanceState(BaseModel):
     model_config = ConfigDict(frozen=True)
 
     answers: Answers = Answers()
+    input_range: InputRange = InputRange()
     labels: Labels = Labels()
+    replays: Replays = Replays()
     decay: AlarmState = AlarmState()
     shift: AlarmState = AlarmState()
+
+    def add_replay(self, summary: Summary, seconds: float) -> "PerformanceState":
+        """Record that the rows of a summary are history that covers this much new event time."""
+        return self.model_copy(update={"replays": self.replays.add(summary, seconds)})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -64,20 +72,22 @@ def update_performance(
     labelled: Sequence[LabelledAnswer],
 ) -> PerformanceState:
     """With the answers and labels that are new; either may be empty."""
-    answers = state.answers.add(reference, summary) if summary.rows else state.answers
-    labels = state.labels
+    if summary.rows:
+        state = _add_answers(state, reference, spec, summary)
+    answers, labels = state.answers, state.labels
     if labelled:
         labels = labels.add(reference, labelled, answers.arrivals, answers.latest_at)
     labels = labels.admit_selected(answers.arrivals, spec)
-    state = state.model_copy(update={"answers": answers, "labels": labels})
-    if not labelled:
+    state = state.model_copy(update={"labels": labels})
+    # labels can arrive before the summary that has their event times
+    if not (labelled or state.replays.includes(summary)):
         return state
     sample = labels.select_sample(reference, spec, state.answers.history)
     decay, shift = state.decay, state.shift
     if not sample.gap and (evidence := _build_evidence(state, reference, spec, sample)):
         decay = evidence.compare_losses().update(decay)
         shift = evidence.compare_outcomes().update(shift)
-    return PerformanceState(answers=state.answers, labels=labels, decay=decay, shift=shift)
+    return state.model_copy(update={"decay": decay, "shift": shift})
 
 
 def report_performance(
@@ -88,24 +98,41 @@ def report_performance(
     is_classifier = bool(reference.contract.classes)
     figure = FigureStatus(
         name="accuracy" if is_classifier else "mae",
-        measured=list_measured(sample.history, is_classifier=is_classifier),
+        measured=state.replays.add_event_times(
+            list_measured(sample.history, is_classifier=is_classifier)
+        ),
         message=explain_no_estimate(reference),
     )
     evidence = _build_evidence(state, reference, spec, sample)
     if evidence is None:
         findings = _report_gaps(NO_HOLDOUT)
         return PerformanceReport(findings=findings, figure=figure if figure.measured else None)
-    decay, shift = _report_gaps(sample.gap) if sample.gap else _judge(state, evidence, sample.note)
+    if sample.gap:
+        decay, shift = _judge_incomplete(evidence, sample.gap)
+    else:
+        decay, shift = _judge(state, evidence, sample.note)
+    outside = state.input_range.explain_excess(reference, spec.ignore_columns)
+    withheld = outside and f"No estimate: {outside}"
+    estimated = () if withheld else list_estimated(state.answers.select_estimates(), evidence)
     return PerformanceReport(
         findings=(decay, shift),
         figure=FigureStatus(
             name=figure.name,
             expected=1 - evidence.holdout.loss if is_classifier else evidence.holdout.loss,
             measured=figure.measured,
-            estimated=list_estimated(state.answers.select_estimates(), evidence),
-            message=figure.message or _doubt_estimate(state, evidence, shift),
+            estimated=state.replays.add_event_times(estimated),
+            message=figure.message or withheld or _doubt_estimate(state, evidence, shift),
         ),
     )
+
+
+def _add_answers(
+    state: PerformanceState, reference: Reference, spec: Monitor, summary: Summary
+) -> PerformanceState:
+    input_range = state.input_range.add(reference, summary)
+    is_in_range = not input_range.explain_excess(reference, spec.ignore_columns)
+    answers = state.answers.add(reference, summary, is_in_range=is_in_range)
+    return state.model_copy(update={"answers": answers, "input_range": input_range})
 
 
 def _build_evidence(
@@ -120,11 +147,21 @@ def _build_evidence(
         spec=spec,
         uncertainty=state.answers.uncertainty or 1 / reference.performance.rows,
         batches=state.labels.batches,
+        replays=state.replays,
     )
 
 
+def _judge_incomplete(evidence: Evidence, gap: Gap) -> tuple[Finding, ...]:
+    """Report the gap. A small but fair sample that is mostly wrong already raises a suspicion."""
+    decay, shift = _report_gaps(gap)
+    if gap.reason == TOO_FEW_LABELS and len(evidence.history.rows):
+        early = evidence.describe_decay(AlarmState())
+        decay = early if early.is_suspected else decay
+    return decay, shift
+
+
 def _judge(state: PerformanceState, evidence: Evidence, note: str) -> tuple[Finding, ...]:
-    """Labels that stop end no alarm, and prove no health."""
+    """Labels that stop end neither an alarm nor a suspicion, and prove no health."""
     decay, shift = evidence.describe_decay(state.decay), evidence.describe_shift(state.shift)
     if not evidence.calibration.sums:
         shift = _report_gap(shift.signal, NO_CALIBRATION)
@@ -133,7 +170,7 @@ def _judge(state: PerformanceState, evidence: Evidence, note: str) -> tuple[Find
     pause = state.labels.check_pause(state.answers.latest_at)
     return tuple(
         _report_gap(one.signal, pause)
-        if pause and not one.alarm
+        if pause and not (one.alarm or one.is_suspected)
         else replace(one, message=f"{one.message} {pause.message if pause else note}".strip())
         for one in (decay, shift)
     )
@@ -146,7 +183,7 @@ def _doubt_estimate(state: PerformanceState, evidence: Evidence, shift: Finding)
     if not len(answers.cells):
         return f"No estimate. {NO_CONFIDENCES.message}"
     doubt = ""
-    if shift.alarm is not None or shift.reason == NOT_PROVEN:
+    if shift.alarm is not None or shift.is_suspected:
         doubt = shift.message if shift.alarm else evidence.find_contradiction(since)
     if not doubt and answers.unseen_share > MAX_UNSEEN_SHARE:
         doubt = f"{answers.unseen_share:.0%} of the latest answers are unlike any on the hold-out."

@@ -11,6 +11,10 @@ from sluice_operator.api.status import ConditionStatus, Count, Instant, Line, Wo
 
 MAX_COLUMNS = 30
 MAX_POINTS = 48
+NOT_PROVEN = "NotProven"
+"""Reason of an Unknown condition whose signal is suspected, but not yet proven."""
+INFORMATIONAL = "Informational"
+"""Reason of a False drift condition whose drift cannot matter to the predictions."""
 
 
 class Signal(StrEnum):
@@ -41,6 +45,9 @@ class ColumnStatus(StatusModel):
     """The column."""
     alarm: bool = False
     """Whether it has drifted beyond chance, its usual variation and `minDrift`."""
+    informational: bool = False
+    """Whether it has drifted without an alarm, because only inputs with less than 1% of the
+    importance are affected and predictions have hardly changed."""
     ignored: bool = False
     """Whether `ignoreColumns` names it."""
     rows: Count = 0
@@ -60,11 +67,24 @@ class ColumnStatus(StatusModel):
     """Share of each bin in the latest rows."""
 
 
+def rank_column(column: ColumnStatus) -> tuple[bool, bool, float, float]:
+    """Return a sort key: alarms, then informational drift, each by change times importance."""
+    is_alarm = column.alarm and not column.ignored
+    return (
+        not is_alarm,
+        not column.informational,
+        -column.change * column.importance,
+        -column.change,
+    )
+
+
 class Measurement(StatusModel):
     """A figure with its 90 % interval."""
 
     at: Instant | None = None
     """End of the time that it is about."""
+    event_time: Instant | None = None
+    """When history is replayed, the time that the rows' own timestamps had reached by then."""
     rows: Count = 0
     """That it is made from."""
     value: float = 0
@@ -114,7 +134,8 @@ class MonitorStatus(StatusModel):
     """Written by the monitor only."""
 
     state: Word = ""
-    """Ok, Alarm, Waiting (too few rows so far) or Unknown (the ledger cannot be read)."""
+    """Ok, Suspected (a large change that is not yet proven), Alarm, Waiting (too few rows so far)
+    or Unknown (the ledger cannot be read)."""
     message: Line = ""
     """The most important finding."""
     revision: Word = ""
@@ -127,6 +148,8 @@ class MonitorStatus(StatusModel):
     """When this was found; while nothing changes it is renewed every 15 minutes."""
     last_row_at: Instant | None = None
     """When the last row came."""
+    last_event_time: Instant | None = None
+    """The latest timestamp in the rows, if the project's time column is an input of the model."""
     rows: Count = 0
     """That the revision has answered."""
     incident: Word = ""
@@ -148,7 +171,8 @@ class MonitorStatus(StatusModel):
     conditions: tuple[ConditionStatus, ...] = Field(
         default=(), max_length=16, json_schema_extra={"x-kubernetes-list-map-keys": ["type"]}
     )
-    """One for each signal: True is an alarm, Unknown says which data are missing."""
+    """One for each signal. True is an alarm. Unknown means that data is missing or, with the reason
+    NotProven, that a problem is suspected."""
 
 
 class ModelMonitor(ApiModel):
