@@ -89,3 +89,19 @@ def test_a_v2_request_is_answered_as_one():
     answered = to_seldon_message({"jsonData": {"inputs": []}}, ANSWER)
     assert answered["jsonData"] == ANSWER
     assert answered["meta"]["puid"] == "p-1"
+
+
+def test_a_tag_requests_a_probability_column_for_each_class():
+    message = {
+        "data": {"names": ["x"], "ndarray": [[1]]},
+        "meta": {"tags": {"probabilities": True}},
+    }
+    assert {"name": "probabilities"} in to_v2_request(message, {"x": "FP64"})["outputs"]
+    outputs = [
+        {"name": "prediction", "data": ["b", "a"]},
+        {"name": "probabilities", "data": [0.2, 0.8, 1, 0], "parameters": {"classes": '["a","b"]'}},
+    ]
+    assert to_seldon_message(message, {"id": "i", "outputs": outputs})["data"] == {
+        "names": ["prediction", "probability_a", "probability_b"],
+        "ndarray": [["b", 0.2, 0.8], ["a", 1, 0]],
+    }

@@ -21,16 +21,19 @@ from sluice_operator.local.mlserver import read_model_folder
 from sluice_package.contract import Contract
 from sluice_package.example_requests import DATATYPES, build_example_inputs
 from sluice_package.package import ModelPackage
+from sluice_package.portable.output_rule import PROBABILITY_PREFIX
 from sluice_package.schema import Column, ColumnType, Schema
 
 from sluice_cli.commands.options import Output
 from sluice_cli.draft import parse_source
 from sluice_cli.output import console, print_json
 from sluice_cli.served_model import (
+    PROBABILITIES,
     TOKEN_VARIABLE,
     Answer,
     RefusedRequestError,
     ServedModel,
+    build_request,
     find_router,
     read_token,
 )
@@ -62,6 +65,8 @@ class Question:
     """A file, a folder, a pattern or an address; None for an example."""
     rows: int
     token_file: Path | None = None
+    probabilities: bool = False
+    """Whether to request the probability of each class."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -98,12 +103,12 @@ def ask_model(question: Question, output: Output) -> None:
         if question.table is None:
             rows = [Row(line="example", inputs=_build_example(question, known.revision, columns))]
             if output is Output.TEXT:
-                curl = _format_curl(model, rows[0], question.token_file)
+                curl = _format_curl(model, rows[0], question)
                 console.print(curl, markup=False, soft_wrap=True)
         else:
             frame = _read_table(question, question.table, columns, project)
             rows = list(_build_rows(frame, question.rows, columns, known.datatypes))
-        results = [_ask(model, row) for row in rows]
+        results = [_ask(model, row, question) for row in rows]
     if output is Output.JSON:
         print_json([_to_dict(result) for result in results])
     else:
@@ -198,9 +203,9 @@ def _find_unreadable(
                 yield f"{line}: {column.name}: {cell!r} is not of type {column.type}; {way_out}"
 
 
-def _ask(model: ServedModel, row: Row) -> Result:
+def _ask(model: ServedModel, row: Row, question: Question) -> Result:
     try:
-        return Result(row=row, answer=model.infer(row.inputs))
+        return Result(row=row, answer=model.infer(row.inputs, probabilities=question.probabilities))
     except RefusedRequestError as refused:
         # the request has one row, and where that stands is known better here
         return Result(row=row, error=str(refused).replace(": row 0: ", ": "))
@@ -211,9 +216,10 @@ def _join_problems(problems: Sequence[str]) -> str:
     return "\n".join([*problems[:_MAX_SHOWN], *([f"and {more} more"] if more > 0 else [])])
 
 
-def _format_curl(model: ServedModel, row: Row, token_file: Path | None) -> str:
+def _format_curl(model: ServedModel, row: Row, question: Question) -> str:
     """The request as people send it without us; the shell fills in the token."""
-    body = json.dumps({"inputs": row.inputs}, ensure_ascii=False)
+    request = build_request(row.inputs, probabilities=question.probabilities)
+    body, token_file = json.dumps(request, ensure_ascii=False), question.token_file
     header = "-H 'content-type: application/json'"
     if model.has_token:
         source = f"(cat {shlex.quote(str(token_file))})" if token_file else TOKEN_VARIABLE
@@ -236,11 +242,16 @@ def _print_answers(results: Sequence[Result]) -> None:
         return
     has_interval = any("lower" in answer.outputs for _, answer in answers)
     certainty = "interval" if has_interval else "confidence"
-    rows = [("line", "prediction", certainty, "revision", "request_id")]
+    # Revisions can have different classes.
+    classes = dict.fromkeys(c for _, one in answers for c in one.outputs.get(PROBABILITIES, ()))
+    names = [PROBABILITY_PREFIX + name for name in classes]
+    rows = [("line", "prediction", certainty, *names, "revision", "request_id")]
     for line, answer in answers:
         cells = (line, _format_prediction(answer), _format_certainty(answer))
         source = f"fallback:{answer.fallback}" if answer.fallback else answer.revision
-        rows.append((*cells, source, answer.id))
+        known = answer.outputs.get(PROBABILITIES, {})
+        shares = [_format_value(known.get(name, "")) for name in classes]
+        rows.append((*cells, *shares, source, answer.id))
     # not fitted to the terminal: a label needs the whole id
     widths = [max(map(cell_len, column)) for column in zip(*rows, strict=True)]
     lines = ("  ".join(map(set_cell_size, row, widths)).rstrip() for row in rows)

@@ -1,5 +1,6 @@
 """A model that is served somewhere, asked over the V2 protocol."""
 
+import json
 import os
 import re
 import time
@@ -24,6 +25,8 @@ TIMEOUT_SECONDS: Final = 30.0
 TOKEN_VARIABLE: Final = "SLUICE_TOKEN"  # noqa: S105 - its name
 RETRIES, MAX_WAIT_SECONDS = 3, 10
 """After a 429; a longer `Retry-After` is left to the user."""
+PROBABILITIES: Final = "probabilities"
+_ALL_OUTPUTS: Final = ("prediction", "confidence", "lower", "upper", PROBABILITIES)
 
 
 class RefusedRequestError(SluiceError):
@@ -91,25 +94,32 @@ class ServedModel:
         except (KeyError, TypeError) as odd:
             raise self._odd_answer() from odd
 
-    def infer(self, inputs: list[dict[str, Any]]) -> Answer:
-        """The answer to a request with one row.
+    def infer(self, inputs: list[dict[str, Any]], *, probabilities: bool = False) -> Answer:
+        """The answer to a request with one row, optionally with the probability of each class.
 
         Raises:
             RefusedRequestError: The row does not fit, or the model fails.
             ExternalError: Nothing answers there, or something else than a model.
         """
-        document, headers = self._request("POST", f"{self.url}/infer", {"inputs": inputs})
+        body = build_request(inputs, probabilities=probabilities)
+        document, headers = self._request("POST", f"{self.url}/infer", body)
         if problem := _read_parameter(document, "outputs_problem"):
             self._warn_once(problem)
         try:
-            return Answer(
+            answer = Answer(
                 id=str(document.get("id", "")),
                 revision=_read_parameter(document, "revision"),
-                outputs={one["name"]: one["data"][0] for one in document["outputs"]},
+                outputs={one["name"]: _read_output(one) for one in document["outputs"]},
                 fallback=headers.get(FALLBACK_HEADER, ""),
             )
-        except (KeyError, TypeError, IndexError) as odd:
+        except (KeyError, TypeError, IndexError, ValueError) as odd:
             raise self._odd_answer() from odd
+        if probabilities and PROBABILITIES not in answer.outputs:
+            self._warn_once(
+                f"{self.name} returned no class probabilities: the model has none, a fallback"
+                " responded, or the model server needs an upgrade"
+            )
+        return answer
 
     def _request(
         self, method: str, url: str, body: Any = None
@@ -192,6 +202,19 @@ def read_token(file: Path | None) -> str:
             code="InvalidToken",
         )
     return token
+
+
+def build_request(inputs: list[dict[str, Any]], *, probabilities: bool) -> dict[str, Any]:
+    """Return the body of an inference request."""
+    outputs = {"outputs": [{"name": name} for name in _ALL_OUTPUTS]} if probabilities else {}
+    return {"inputs": inputs, **outputs}
+
+
+def _read_output(output: Mapping[str, Any]) -> Any:
+    """Return the value of the only row. Probabilities are keyed by class."""
+    if output["name"] != PROBABILITIES:
+        return output["data"][0]
+    return dict(zip(json.loads(output["parameters"]["classes"]), output["data"], strict=True))
 
 
 def _read_parameter(document: Mapping[str, Any], name: str) -> str:

@@ -4,19 +4,24 @@ Law: no number here is NaN or infinite. What cannot be measured is absent, with 
 rule asked for it.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from enum import StrEnum
 from typing import Any, Final, NamedTuple, TypeVar
 
-from pydantic import BaseModel, ConfigDict
+from pydantic import BaseModel, ConfigDict, Field
 from sluice_package.answer_profile import AnswerProfile
 from sluice_package.contract import PredictionInterval
 from sluice_package.holdout import HoldoutPerformance
+from sluice_package.portable.output_rule import OutputRule
 
 from sluice_components.parameter import pack, unpack
 
 NOT_MEASURED: Final = "\N{EN DASH}"
 """Stands in tables where there is no value."""
+
+
+def _is_absent(value: object) -> bool:
+    return value is None
 
 
 class ReportModel(BaseModel):
@@ -314,6 +319,13 @@ class Evaluation(ReportModel):
     """None where the project names its estimator itself."""
     selection: FeatureSelection | None = None
     """None where the model learns from all features."""
+    output_rule: OutputRule | None = Field(default=None, exclude_if=_is_absent)
+    """The limits or threshold under which every figure was measured."""
+
+    @property
+    def notes(self) -> tuple[str, ...]:
+        """Sentences that are needed to interpret the figures."""
+        return tuple(_describe_rule(self.output_rule, self.classes))
 
     @property
     def accepted(self) -> bool:
@@ -334,6 +346,19 @@ class Evaluation(ReportModel):
         """What people should know although it keeps no model from being registered."""
         checked = (c.reason for c in self.checks if c.state is CheckState.WARNING)
         return (*checked, *(self.search.warnings if self.search else ()))
+
+
+def _describe_rule(rule: OutputRule | None, classes: tuple[str, ...]) -> Iterator[str]:
+    if rule is None:
+        return
+    if not classes:
+        ends = {"at least": rule.minimum, "at most": rule.maximum}
+        limits = " and ".join(f"{word} {end:.15g}" for word, end in ends.items() if end is not None)
+        yield f"Predictions and intervals are clipped to {limits}."
+        return
+    yield f"The positive class is {classes[1]!r}."
+    if rule.threshold is not None:
+        yield f"The positive class is predicted at a probability of {rule.threshold:.15g} or more."
 
 
 def round_metrics(metrics: Mapping[str, float], digits: int = 6) -> dict[str, float]:

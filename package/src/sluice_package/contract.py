@@ -2,9 +2,10 @@
 
 from typing import Any, Self
 
-from pydantic import BaseModel, ConfigDict, Field, model_validator
+from pydantic import BaseModel, ConfigDict, Field, FiniteFloat, model_validator
 
 from sluice_package.errors import ContractError
+from sluice_package.portable.output_rule import OutputRule
 from sluice_package.schema import Column, ColumnType, Schema
 
 
@@ -38,6 +39,14 @@ class Contract(BaseModel):
     """Canonical texts of the classes in the order of the model; empty for a regression."""
     interval: PredictionInterval | None = Field(default=None, exclude_if=_is_absent)
     """Of a regression; what has none is written as before there were intervals."""
+    minimum: FiniteFloat | None = Field(default=None, exclude_if=_is_absent)
+    """Lower limit of a regression's predictions and intervals."""
+    maximum: FiniteFloat | None = Field(default=None, exclude_if=_is_absent)
+    """Upper limit of a regression's predictions and intervals."""
+    positive: str | None = Field(default=None, exclude_if=_is_absent)
+    """The positive one of two classes. The default is the second."""
+    threshold: float | None = Field(default=None, gt=0, lt=1, exclude_if=_is_absent)
+    """The positive class is predicted if its probability is at least this value."""
 
     @model_validator(mode="after")
     def _target_is_no_input(self) -> Self:
@@ -57,6 +66,28 @@ class Contract(BaseModel):
                 code="IntervalWithClasses",
             )
         return self
+
+    @model_validator(mode="after")
+    def _rule_fits_the_task(self) -> Self:
+        limits = [limit for limit in (self.minimum, self.maximum) if limit is not None]
+        if (limits and self.classes) or limits != sorted(limits):
+            raise ContractError(
+                "`minimum` and `maximum` require a regression and must be in ascending order",
+                code="InvalidRange",
+            )
+        is_binary = len(self.classes) == 2  # noqa: PLR2004 - the meaning of the word
+        is_stated = self.positive is not None or self.threshold is not None
+        if is_stated and not (is_binary and self.positive in {None, *self.classes}):
+            raise ContractError(
+                "`positive` and `threshold` require two classes, one of which is `positive`",
+                code="InvalidPositiveClass",
+            )
+        return self
+
+    @property
+    def rule(self) -> OutputRule:
+        """The limits, positive class and threshold."""
+        return OutputRule.from_contract(dict(self))
 
     @property
     def output(self) -> Column:

@@ -2,7 +2,7 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 import numpy as np
@@ -40,6 +40,10 @@ class Predictions:
     lower: list[float] | None = None
     """Lower ends of the intervals around predicted numbers; None where the contract has none."""
     upper: list[float] | None = None
+    probabilities: NDArray[np.float64] | None = field(default=None, compare=False)
+    """One row per prediction and one column per class, if the model has probabilities."""
+    classes: tuple[str, ...] = field(default=(), compare=False)
+    """The class of each column of `probabilities`."""
 
 
 class BasePredictor(ABC):
@@ -54,7 +58,14 @@ class BasePredictor(ABC):
         self, contract: Contract, classes: NDArray[Any] | None, *, has_probability: bool
     ) -> None:
         """`classes` are as the model names them; None for a regression."""
+        if contract.threshold is not None and not has_probability:
+            raise UnusableModelError(
+                "the contract has a threshold, but the model has no probabilities; package it "
+                "without `threshold`",
+                code="NoProbabilities",
+            )
         self._interval = contract.interval
+        self._rule, self._class_texts = contract.rule, contract.classes
         self._classes = classes
         self._has_probability = has_probability
 
@@ -91,12 +102,8 @@ class BasePredictor(ABC):
     def _add_interval(self, numbers: NDArray[np.float64]) -> Predictions:
         if self._interval is None:
             return Predictions(predictions=numbers.tolist(), confidences=None)
-        return Predictions(
-            predictions=numbers.tolist(),
-            confidences=None,
-            lower=(numbers - self._interval.margin).tolist(),
-            upper=(numbers + self._interval.margin).tolist(),
-        )
+        lower, upper = self._rule.find_interval(numbers, self._interval.margin)
+        return Predictions(predictions=numbers.tolist(), confidences=None, lower=lower, upper=upper)
 
 
 class CompiledPredictor(BasePredictor):
@@ -120,12 +127,18 @@ class CompiledPredictor(BasePredictor):
     def predict_columns(self, columns: Columns) -> Predictions:
         """What the model says, without a data frame."""
         try:
-            predictions, confidences = self._model.predict(columns)
+            outputs = self._model.predict_outputs(columns, self._rule, self._class_texts)
         except SessionError as failed:
             raise NoAnswerError(str(failed), code=failed.code) from failed
-        if self._interval is not None:
-            return self._add_interval(np.array(predictions))
-        return Predictions(predictions=predictions, confidences=confidences)
+        if self._classes is None:
+            return self._add_interval(outputs.prediction)
+        predictions, confidences = self._model.decode(outputs)
+        return Predictions(
+            predictions=predictions,
+            confidences=confidences,
+            probabilities=outputs.probabilities,
+            classes=self._class_texts,
+        )
 
 
 class Predictor(BasePredictor):
@@ -183,17 +196,22 @@ class Predictor(BasePredictor):
         places = self._find_predicted_classes(frame, probabilities)
         confidences = np.take_along_axis(probabilities, places[:, np.newaxis], axis=1)
         return Predictions(
-            predictions=self._classes[places].tolist(), confidences=confidences[:, 0].tolist()
+            predictions=self._classes[places].tolist(),
+            confidences=confidences[:, 0].tolist(),
+            probabilities=probabilities,
+            classes=self._class_texts,
         )
 
     def _predict_numbers(self, frame: pd.DataFrame) -> Predictions:
         numbers = np.asarray(self._model.predict(frame), dtype=np.float64).reshape(len(frame))
-        return self._add_interval(numbers)
+        return self._add_interval(self._rule.clip(numbers))
 
     def _find_predicted_classes(
         self, frame: pd.DataFrame, probabilities: NDArray[np.float64]
     ) -> NDArray[np.intp]:
         """For each row, which of the classes is predicted."""
+        if self._rule.threshold is not None:
+            return self._rule.apply_threshold(probabilities, self._class_texts)
         if not self._needs_predict:
             likeliest: NDArray[np.intp] = probabilities.argmax(axis=1)
             return likeliest

@@ -33,6 +33,7 @@ from sluice_components.train.component import train
 from sluice_components.tune.component import run_trials, tune
 from sluice_components.tune.division import divide_search
 from sluice_components.validate.component import validate
+from sluice_package.portable.output_rule import OutputRule
 
 from sluice_pipelines.module_runner import PATIENT_THREADS
 from sluice_pipelines.settings import ClusterSettings, Notification
@@ -391,6 +392,7 @@ def build_arguments(project: Project) -> TaskArguments:
                 "numeric": list(project.features.numeric),
             }
             | _select_sections(whole, "time")
+            | _format_output_rule(project.output_rule)
         ),
         project=pack(whole),
     )
@@ -407,10 +409,16 @@ def _ask_for_search(project: Project) -> dict[str, Any]:
         return {}
     usual = RegressionMetric.R2 if project.task is Task.REGRESSION else Metric.ROC_AUC
     tune = project.tune.model_copy(update={"metric": project.tune.metric or usual})
+    search = {"tune": as_parameter(tune)} | _format_output_rule(project.output_rule)
     if not isinstance(project.split, TemporalSplit):
-        return {"tune": as_parameter(tune)} | _name_owner(project)
-    gap = project.split.gap.total_seconds()
-    return {"tune": as_parameter(tune), "time": project.time, "gap": gap}
+        return search | _name_owner(project)
+    return search | {"time": project.time, "gap": project.split.gap.total_seconds()}
+
+
+def _format_output_rule(rule: OutputRule) -> dict[str, Any]:
+    """Return the rule as part of a parameter, or nothing for the default rule."""
+    stated = {key: value for key, value in asdict(rule).items() if value is not None}
+    return {"output_rule": stated} if stated else {}
 
 
 def _ask_for_intervals(project: Project) -> dict[str, Any]:

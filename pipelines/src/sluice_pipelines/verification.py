@@ -12,7 +12,7 @@ import time
 import warnings
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ProcessPoolExecutor
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from multiprocessing import get_context
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -28,6 +28,7 @@ from sluice_components.evaluate.stage import evaluate_plain
 from sluice_components.ingest.stage import ingest_plain
 from sluice_components.model_inputs import select_inputs
 from sluice_components.package.stage import package_plain
+from sluice_components.parameter import unpack
 from sluice_components.project.config import Project, as_parameter
 from sluice_components.reviewed_rows import REPORT_KEY, ReviewReport
 from sluice_components.reviews.plan import ReviewPlan, plan_reviews
@@ -175,7 +176,8 @@ class _Remake:
         search = self._recorded.metrics.get("search")
         found = evaluate_plain(
             {name: self._path(name) for name in names},
-            self._arguments.demands,
+            # An older package has no limits, although its project states some.
+            unpack(self._arguments.demands) | {"output_rule": asdict(self._recorded.contract.rule)},
             trained_on=self._facts["training_digest"],
             champion="",
             title=self._project.name,

@@ -4,7 +4,8 @@ Whether values fit the contract is for the worker to say; here they only find th
 Seldon Core v1.17.1, proto/prediction.proto.
 """
 
-from collections.abc import Mapping, Sequence
+import json
+from collections.abc import Iterator, Mapping, Sequence
 from math import isnan
 from typing import Any, TypeAlias
 
@@ -15,6 +16,8 @@ Rows: TypeAlias = list[list[Any]]
 BYTES = "BYTES"
 NAN = "NaN"
 """How protobuf writes the number into JSON that gRPC clients send for a missing value."""
+PROBABILITIES = "probabilities"
+"""The V2 output with a column per class, and the tag of a message that requests it."""
 _SHOWN = 60
 """Characters of a value in a message."""
 
@@ -34,7 +37,11 @@ def to_v2_request(message: object, datatypes: Mapping[str, str]) -> Message:
             "The message is no JSON object; send a SeldonMessage", code="InvalidBody"
         )
     request = _from_json_data(message) if "jsonData" in message else _from_data(message, datatypes)
-    puid = _parse_meta(message).get("puid")
+    meta = _parse_meta(message)
+    puid, tags = meta.get("puid"), meta.get("tags")
+    if isinstance(tags, dict) and tags.get(PROBABILITIES) is True:
+        names = ("prediction", "confidence", "lower", "upper", PROBABILITIES)
+        request = {"outputs": [{"name": name} for name in names], **request}
     return {"id": str(puid), **request} if puid else request
 
 
@@ -44,9 +51,19 @@ def to_seldon_message(request: Message, answer: Message) -> Message:
     meta = {"puid": answer["id"], "tags": answer.get("parameters") or {}}
     if "jsonData" in request:
         return {"jsonData": answer, "meta": meta}
-    rows = [list(row) for row in zip(*(output["data"] for output in outputs), strict=True)]
-    names = [output["name"] for output in outputs]
-    return {"data": {"names": names, "ndarray": rows}, "meta": meta}
+    columns = dict(column for output in outputs for column in _split_output(output))
+    rows = [list(row) for row in zip(*columns.values(), strict=True)]
+    return {"data": {"names": list(columns), "ndarray": rows}, "meta": meta}
+
+
+def _split_output(output: Message) -> Iterator[tuple[str, list[Any]]]:
+    """Yield the name and values of each column of a V2 output."""
+    if output["name"] != PROBABILITIES:
+        yield output["name"], output["data"]
+        return
+    classes = json.loads(output["parameters"]["classes"])
+    for index, name in enumerate(classes):
+        yield f"probability_{name}", output["data"][index :: len(classes)]
 
 
 def _parse_meta(message: Message) -> Message:

@@ -82,7 +82,8 @@ class ClassLimits:
 
     def replace_rows(self, answer: Predictions, flags: list[bool]) -> Predictions:
         """The model's confidence is not about the replacement, which gets 0."""
-        return Predictions(
+        return replace(
+            answer,
             predictions=_fill(answer.predictions, flags, self.replacement),
             confidences=answer.confidences and _fill(answer.confidences, flags, 0.0),
         )

@@ -1,5 +1,7 @@
 """From an answer to a V2 response."""
 
+import json
+from collections.abc import Sequence
 from typing import Any
 
 from mlserver.types import (
@@ -7,6 +9,7 @@ from mlserver.types import (
     InferenceResponse,
     MetadataTensor,
     Parameters,
+    RequestOutput,
     ResponseOutput,
 )
 from sluice_package.contract import Contract
@@ -17,6 +20,7 @@ PREDICTION = "prediction"
 CONFIDENCE = "confidence"
 LOWER = "lower"
 UPPER = "upper"
+PROBABILITIES = "probabilities"
 _DATATYPES = {
     ColumnType.INTEGER: Datatype.INT64,
     ColumnType.FLOAT: Datatype.FP64,
@@ -26,14 +30,34 @@ _DATATYPES = {
 }
 
 
-def build_response(predicted: Predictions, model_name: str, datatype: str) -> InferenceResponse:
-    """The output `prediction` and, where there are any, `confidence` or `lower` and `upper`."""
+def build_response(
+    predicted: Predictions,
+    model_name: str,
+    datatype: str,
+    requested: Sequence[RequestOutput] | None = None,
+) -> InferenceResponse:
+    """The output `prediction` and, where there are any, `confidence` or `lower` and `upper`.
+
+    `probabilities` follows if it is among the requested outputs and the model has any.
+    """
     predictions = predicted.predictions
     if datatype == "BYTES":
         predictions = [str(value).encode() for value in predictions]
     outputs = [build_output(PREDICTION, datatype, predictions)]
     further = {CONFIDENCE: predicted.confidences, LOWER: predicted.lower, UPPER: predicted.upper}
     outputs += [build_output(n, "FP64", v) for n, v in further.items() if v is not None]
+    is_requested = any(output.name == PROBABILITIES for output in requested or ())
+    if is_requested and predicted.probabilities is not None:
+        outputs.append(
+            ResponseOutput(
+                name=PROBABILITIES,
+                shape=list(predicted.probabilities.shape),
+                datatype="FP64",
+                # The protocol allows only scalar parameters.
+                parameters=build_parameters(classes=json.dumps(predicted.classes)),
+                data=predicted.probabilities.ravel().tolist(),
+            )
+        )
     return InferenceResponse(model_name=model_name, outputs=outputs)
 
 

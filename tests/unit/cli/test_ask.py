@@ -21,3 +21,13 @@ def test_an_answer_that_was_refused_is_not_shown_as_a_good_one(capsys):
     _print_answers([Result(row=Row(line="2", inputs=[]), answer=one) for one in answers])
     lines = capsys.readouterr().out.splitlines()[1:]
     assert [line.split()[2] for line in lines] == ["r", "(flagged)", "(replaced)"]
+
+
+def test_each_class_of_any_revision_gets_a_probability_column(capsys):
+    shares = ({"a": 0.25, "b": 0.75}, {"c": 0.9, "a": 0.1})
+    outputs = ({"prediction": "b", "confidence": 1, "probabilities": one} for one in shares)
+    answers = (Answer(id="i", revision="r", outputs=one) for one in outputs)
+    _print_answers([Result(row=Row(line="2", inputs=[]), answer=one) for one in answers])
+    header, first, second = (line.split()[3:-2] for line in capsys.readouterr().out.splitlines())
+    assert header == ["probability_a", "probability_b", "probability_c"]
+    assert (first, second) == (["0.25", "0.75"], ["0.1", "0.9"])

@@ -46,6 +46,10 @@ def ask(  # noqa: PLR0913, PLR0917 - each is an option of the command
             show_default="the token in $SLUICE_TOKEN",
         ),
     ] = None,
+    *,
+    probabilities: Annotated[
+        bool, typer.Option("--probabilities", help="show the probability of each class")
+    ] = False,
 ) -> None:
     """Ask a model about rows of a table, each in a request of its own.
 
@@ -62,5 +66,6 @@ def ask(  # noqa: PLR0913, PLR0917 - each is an option of the command
         table=table,
         rows=rows,
         token_file=token_file,
+        probabilities=probabilities,
     )
     ask_model(question, output)

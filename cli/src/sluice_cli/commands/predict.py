@@ -59,6 +59,9 @@ def predict(  # noqa: PLR0913 - each is an option of the command
     prefix: Annotated[
         str, typer.Option("--prefix", help="for the names of the added columns")
     ] = "",
+    probabilities: Annotated[
+        bool, typer.Option("--probabilities", help="add a column probability_CLASS for each class")
+    ] = False,
     base: Annotated[
         str,
         typer.Option("--base", help="the project's folder, for tables that it joins; else here"),

@@ -42,6 +42,7 @@ class PredictOptions:
     settings: Path | None
     host: str
     image: str
+    probabilities: bool = False
 
     def __post_init__(self) -> None:
         ways = (self.pipeline, self.pods, self.cluster, self.schedule, self.compile_to)
@@ -90,6 +91,7 @@ class PredictOptions:
             table=self.table,
             keep=tuple(filter(None, kept)) if self.keep else None,
             prefix=self.prefix,
+            probabilities=self.probabilities,
             record=not self.no_record,
         )
         check_target(job)

@@ -6,6 +6,7 @@ from typing import Any, Final
 import numpy as np
 import pandas as pd
 from sluice_package.compiled import Comparison
+from sluice_package.contract import Contract
 from sluice_package.portable.session import TOLERANCE, Outputs, measure_differences
 from sluice_package.portable.session_inputs import Array, Columns
 from sluice_package.predictor import predict_is_argmax
@@ -18,8 +19,16 @@ _NOISE: Final = 1e-9
 """Smaller differences depend on threads and processors, and must not reach a digest."""
 
 
-def find_differences(model: Any, columns: Columns, found: Outputs, scale: float | None) -> Array:
+def find_differences(
+    model: Any,
+    columns: Columns,
+    found: Outputs,
+    scale: float | None,
+    contract: Contract | None = None,
+) -> Array:
     """How far the original is from the compiled model's outputs, for each row that is compared.
+
+    If the contract has a threshold, the classes are compared after applying it.
 
     Raises:
         NotCompiledError: The original raises where the compiled model answers.
@@ -45,6 +54,8 @@ def find_differences(model: Any, columns: Columns, found: Outputs, scale: float 
         refused=found.refused[answered],
         probabilities=None if found.probabilities is None else found.probabilities[answered],
     )
+    if contract is not None and contract.threshold is not None:
+        expected, kept = (one.apply(contract.rule, contract.classes) for one in (expected, kept))
     return np.append(measure_differences(expected, kept, scale), alone)
 
 

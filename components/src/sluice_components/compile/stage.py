@@ -77,8 +77,10 @@ def _compare(model: Any, contract: Contract, data: Columns, conversion: Conversi
     compiled = CompiledModel(conversion.content, description)
     found, probes = compiled.run(data), build_probes(contract, data, conversion)
     scale = None if classes else measure_scale(found)
-    on_data = summarize_differences(find_differences(model, data, found, scale))
-    on_probes = summarize_differences(find_differences(model, probes, compiled.run(probes), scale))
+    on_data = summarize_differences(find_differences(model, data, found, scale, contract))
+    on_probes = summarize_differences(
+        find_differences(model, probes, compiled.run(probes), scale, contract)
+    )
     reason = _explain_differences(on_data, on_probes)
     return Compilation(
         reason=reason,

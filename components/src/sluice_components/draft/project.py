@@ -190,6 +190,9 @@ def _describe(role: Role, goal: Goal) -> Iterator[tuple[str, Any]]:
         yield "max_missing", min(1.0, round(1.5 * column.missing / column.rows + 0.05, 2))
     if role.use is Use.NUMBER and column.type in _NUMBERS:
         yield from _find_limits(column)
+    is_count = column.type is ColumnType.INTEGER and (column.minimum or 0) >= 0
+    if role.use is Use.TARGET and not goal.classes and is_count:
+        yield "minimum", 0
     if role.use is Use.TARGET and goal.rare:
         yield "categories", [value for value, _ in column.values if value not in goal.rare]
     if role.use is Use.CATEGORY and _is_settled(column):

@@ -17,6 +17,7 @@ from sluice_package.contract import PredictionInterval
 from sluice_package.errors import PackageError
 from sluice_package.model_loader import load_model
 from sluice_package.package import ModelPackage
+from sluice_package.portable.output_rule import NO_RULE, OutputRule
 
 from sluice_components.evaluate.confidence_interval import paired_interval
 from sluice_components.evaluate.metrics import LESS_IS_BETTER, measure
@@ -61,6 +62,7 @@ class ChampionModel:
     features: tuple[str, ...]
     is_regression: bool = False
     interval: PredictionInterval | None = None
+    rule: OutputRule = NO_RULE
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,6 +75,7 @@ class Challenger:
     truth: NDArray[Any]
     """Canonical texts; numbers of a regression."""
     interval: PredictionInterval | None = None
+    rule: OutputRule = NO_RULE
 
     @property
     def is_regression(self) -> bool:
@@ -131,6 +134,7 @@ def load_champion(folder: Path, digest: str | None = None) -> ChampionModel:
         features=tuple(column.name for column in contract.input.columns),
         is_regression=not contract.classes,
         interval=contract.interval,
+        rule=contract.rule,
     )
 
 
@@ -145,13 +149,14 @@ def _predict_both(
     theirs = select_inputs(challenger.frame, champion.features)
     if challenger.is_regression:
         return (
-            predict_numbers(challenger.model, ours, truth, challenger.interval),
-            predict_numbers(champion.model, theirs, truth, champion.interval),
+            predict_numbers(challenger.model, ours, truth, challenger.interval, challenger.rule),
+            predict_numbers(champion.model, theirs, truth, champion.interval, champion.rule),
         )
-    classes = find_classes(challenger.model, np.append(truth, find_classes(champion.model, truth)))
+    both = np.append(truth, find_classes(champion.model, truth))
+    classes = find_classes(challenger.model, both, challenger.rule.positive)
     return (
-        predict_holdout(challenger.model, ours, truth, classes),
-        predict_holdout(champion.model, theirs, truth, classes),
+        predict_holdout(challenger.model, ours, truth, classes, challenger.rule),
+        predict_holdout(champion.model, theirs, truth, classes, champion.rule),
     )
 
 

@@ -10,7 +10,9 @@ from numpy.typing import NDArray
 from sklearn.pipeline import Pipeline
 from sluice_package.answer_profile import AnswerProfile
 from sluice_package.contract import PredictionInterval
+from sluice_package.portable.output_rule import NO_RULE, OutputRule
 
+from sluice_components.errors import ModelError
 from sluice_components.model_inputs import class_text
 
 
@@ -30,6 +32,8 @@ class Predictions:
     """None if the model states no probabilities."""
     ranking: NDArray[np.float64] | None
     """Probabilities, or else whatever the model orders rows by; None if it has neither."""
+    rule: OutputRule = NO_RULE
+    """The rule that was applied to the model's output."""
 
     @property
     def rows(self) -> int:
@@ -57,6 +61,7 @@ class Predictions:
             predicted=self.predicted[rows],
             probability=None if self.probability is None else self.probability[rows],
             ranking=None if self.ranking is None else self.ranking[rows],
+            rule=self.rule,
         )
 
 
@@ -72,6 +77,8 @@ class RegressionPredictions:
     predicted: NDArray[np.float64]
     interval: PredictionInterval | None = None
     """None if the model states no range around its answers."""
+    rule: OutputRule = NO_RULE
+    """The rule that was applied to the model's output."""
 
     @property
     def rows(self) -> int:
@@ -85,9 +92,7 @@ class RegressionPredictions:
 
     def at(self, rows: NDArray[Any]) -> "RegressionPredictions":
         """The same for some of the rows, by mask or position."""
-        return RegressionPredictions(
-            truth=self.truth[rows], predicted=self.predicted[rows], interval=self.interval
-        )
+        return replace(self, truth=self.truth[rows], predicted=self.predicted[rows])
 
 
 AnyPredictions: TypeAlias = Predictions | RegressionPredictions
@@ -99,15 +104,22 @@ def class_texts(values: NDArray[Any]) -> NDArray[Any]:
     return np.asarray([class_text(value) for value in distinct], dtype=object)[codes]
 
 
-def find_classes(model: Any, truth: NDArray[Any]) -> tuple[str, ...]:
-    """The classes of the model in its order, then those that only the hold-out has."""
-    known = [class_text(value) for value in model.classes_]
+def find_classes(model: Any, truth: NDArray[Any], positive: str | None = None) -> tuple[str, ...]:
+    """The classes of the model in its order, then those that only the hold-out has.
+
+    A positive class is moved to the second of two places, where the metrics expect it.
+    """
+    known = sorted(map(class_text, model.classes_), key=lambda name: name == positive)
     strange = sorted(set(truth) - set(known))
     return (*known, *strange)
 
 
 def predict_holdout(
-    model: Any, inputs: pd.DataFrame, truth: NDArray[Any], classes: Sequence[str]
+    model: Any,
+    inputs: pd.DataFrame,
+    truth: NDArray[Any],
+    classes: Sequence[str],
+    rule: OutputRule = NO_RULE,
 ) -> Predictions:
     """What the model says about the inputs.
 
@@ -116,20 +128,36 @@ def predict_holdout(
         inputs: The features, as the model was fitted with them.
         truth: Canonical texts of the true classes.
         classes: All classes, those of the model and of the truth among them.
+        rule: Its threshold, if any, decides the predicted class.
+
+    Raises:
+        ModelError: There is a threshold, but the model has no probabilities.
     """
-    order = [classes.index(class_text(value)) for value in model.classes_]
+    known = [class_text(value) for value in model.classes_]
+    order = [classes.index(name) for name in known]
     # classes and scores are asked for one by one, but the steps before the estimator run once
     estimator, columns = _transform_inputs(model, inputs)
     probability = _align_classes(_probability(estimator, columns), order, len(classes))
     ranking = probability
     if ranking is None:
         ranking = _align_classes(_decision(estimator, columns), order, len(classes))
+    if rule.threshold is None:
+        predicted = _positions(class_texts(np.asarray(estimator.predict(columns))), classes)
+    elif probability is None:
+        raise ModelError(
+            f"`target.threshold` requires probabilities, but {type(estimator).__name__} has none;"
+            " remove it, or choose an estimator that has `predict_proba`",
+            code="NoProbabilities",
+        )
+    else:
+        predicted = np.asarray(order)[rule.apply_threshold(probability[:, order], known)]
     return Predictions(
         classes=tuple(classes),
         truth=_positions(truth, classes),
-        predicted=_positions(class_texts(np.asarray(estimator.predict(columns))), classes),
+        predicted=predicted,
         probability=probability,
         ranking=ranking,
+        rule=rule,
     )
 
 
@@ -138,6 +166,7 @@ def predict_numbers(
     inputs: pd.DataFrame,
     truth: NDArray[np.float64],
     interval: PredictionInterval | None = None,
+    rule: OutputRule = NO_RULE,
 ) -> RegressionPredictions:
     """What a fitted regression says about the inputs.
 
@@ -147,15 +176,17 @@ def predict_numbers(
     predicted = np.asarray(model.predict(inputs), dtype=np.float64).reshape(len(truth))
     if not np.isfinite(predicted).all():
         raise ValueError(f"{int((~np.isfinite(predicted)).sum())} of its answers are not finite")
-    return RegressionPredictions(truth=truth, predicted=predicted, interval=interval)
+    return RegressionPredictions(
+        truth=truth, predicted=rule.clip(predicted), interval=interval, rule=rule
+    )
 
 
 def predict_again(model: Any, inputs: pd.DataFrame, known: AnyPredictions) -> AnyPredictions:
     """What the model says about other inputs of rows whose truth is known."""
     if isinstance(known, RegressionPredictions):
-        return predict_numbers(model, inputs, known.truth)
+        return predict_numbers(model, inputs, known.truth, rule=known.rule)
     truth = np.asarray(known.classes, dtype=object)[known.truth]
-    return predict_holdout(model, inputs, truth, known.classes)
+    return predict_holdout(model, inputs, truth, known.classes, known.rule)
 
 
 def rank_again(model: Any, inputs: pd.DataFrame, known: Predictions) -> Predictions:

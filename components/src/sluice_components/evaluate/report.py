@@ -34,7 +34,8 @@ def html_report(found: Evaluation, title: str) -> str:
         title=escape(title),
         verdict_class=PASSED if found.accepted else FAILED,
         verdict=escape(verdict(found)),
-        warnings="".join(_paragraph("warning", line) for line in _warnings(found)),
+        warnings="".join(_paragraph("warning", line) for line in _warnings(found))
+        + "".join(_paragraph("note", note) for note in found.notes),
         facts=escape(_facts(found)),
         acceptance=_acceptance_table(found.acceptance),
         champion=_champion_paragraph(found),
@@ -53,6 +54,7 @@ def markdown_verdict(found: Evaluation) -> str:
     """Verdict, rules, champion, checks and metrics, as the Kubeflow UI shows them."""
     warnings = [part for line in _warnings(found) for part in (escape_markdown(line), "")]
     lines = [f"**{escape_markdown(verdict(found))}**", "", *warnings, _facts(found), ""]
+    lines += [part for note in found.notes for part in (escape_markdown(note), "")]
     if found.acceptance:
         rows = [
             (o.rule, _value(o), "yes" if o.passed else "no", o.reason) for o in found.acceptance

@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 from pydantic import TypeAdapter
 from sklearn.base import is_regressor
 from sluice_package.contract import PredictionInterval
+from sluice_package.portable.output_rule import NO_RULE, OutputRule
 
 from sluice_components.errors import ModelError, SourceError
 from sluice_components.evaluate.acceptance import check_rule
@@ -75,6 +76,8 @@ class EvaluationConfig:
     seed: int = 0
     interval: PredictionInterval | None = None
     """As training found it; None where the model states none."""
+    output_rule: OutputRule = NO_RULE
+    """Applied to every prediction, as in serving."""
 
 
 def evaluate(
@@ -106,6 +109,7 @@ def evaluate(
         inputs=inputs,
         truth=_read_truth(frame, config.target, model),
         interval=config.interval,
+        rule=config.output_rule,
     )
     predictions = _predict(challenger)
     metrics = _put_first(
@@ -138,6 +142,7 @@ def evaluate(
         champion=compare_with_champion(champion, config.champion, challenger, config.seed),
         checks=run_checks(examined, config.checks),
         answers=predictions.answers,
+        output_rule=None if config.output_rule == NO_RULE else config.output_rule,
         performance=measure_performance(predictions, _read_seconds(frame, config.time)),
     )
 
@@ -248,13 +253,18 @@ def _predict(challenger: Challenger) -> AnyPredictions:
     try:
         if challenger.is_regression:
             return predict_numbers(
-                challenger.model, challenger.inputs, challenger.truth, challenger.interval
+                challenger.model,
+                challenger.inputs,
+                challenger.truth,
+                challenger.interval,
+                challenger.rule,
             )
         return predict_holdout(
             challenger.model,
             challenger.inputs,
             challenger.truth,
-            find_classes(challenger.model, challenger.truth),
+            find_classes(challenger.model, challenger.truth, challenger.rule.positive),
+            challenger.rule,
         )
     except ValueError as wrong:
         raise ModelError(

@@ -60,6 +60,7 @@ def _model(project: Project, found: Evaluation, compilation: Compilation | None)
         f"Estimator: `{project.estimator.class_}`, {stated or 'all at their defaults'}",
         f"Predicts: {format_code(project.target.name)}, {answer}",
         *_interval(found),
+        *map(escape_markdown, found.notes),
         f"Seed: {project.seed}",
         *([] if compilation is None else [escape_markdown(compilation.describe())]),
     )

@@ -9,7 +9,7 @@ import logging
 import os
 import pickle
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
@@ -20,6 +20,7 @@ from sluice_package.atomic_write import write_atomically
 from sluice_package.compiled import Compilation
 from sluice_package.contract import Contract, PredictionInterval
 from sluice_package.layout import COMPILED, VARIATION
+from sluice_package.portable.output_rule import NO_RULE, OutputRule
 from sluice_package.profile import profile_frame
 from sluice_package.reference import Reference
 from sluice_package.schema import Schema
@@ -66,7 +67,7 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
     """
     _require_empty_folder(to)
     seen = _drop_features(project, inputs.found)
-    contract = build_contract(seen, inputs.model, inputs.found.interval)
+    contract = build_contract(seen, inputs.model, inputs.found.interval, inputs.found.output_rule)
     save_model(inputs.model, contract, to)
     lineage = build_lineage(project, inputs.found, inputs.origin, inputs.model)
     if reviewed := read_review_report(inputs.train.attrs):
@@ -138,7 +139,10 @@ def _write_code(model: Any) -> Iterator[list[str]]:
 
 
 def build_contract(
-    project: Project, model: Any, interval: PredictionInterval | None = None
+    project: Project,
+    model: Any,
+    interval: PredictionInterval | None = None,
+    rule: OutputRule | None = None,
 ) -> Contract:
     """Inputs in the order in which the model was fitted, and its classes as texts, if any."""
     columns = {column.name: column for column in project.columns}
@@ -147,6 +151,7 @@ def build_contract(
         target=project.target.name,
         classes=tuple(class_text(value) for value in getattr(model, "classes_", ())),
         interval=interval,
+        **asdict(rule or NO_RULE),
     )
 
 

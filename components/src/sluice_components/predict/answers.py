@@ -12,11 +12,13 @@ import pyarrow as pa
 from sluice_package.example_requests import MAX_EXAMPLES, build_example_inputs
 from sluice_package.model_loader import UnusableModelError, format_versions
 from sluice_package.package import ModelPackage
+from sluice_package.portable.output_rule import PROBABILITY_PREFIX
 from sluice_package.predictor import NoAnswerError, Predictor, load_predictor
 from sluice_package.reference import CONFIDENCE, PREDICTION, Reference
 from sluice_package.summary import Summary, summarize
 
 from sluice_components.predict.contract_check import Refusals, check_rows
+from sluice_components.predict.errors import OutputError
 from sluice_components.table.convert import Converted, SettledFormat, convert_column
 
 _THREAD_ROWS: Final = 8192
@@ -44,11 +46,12 @@ class Answers:
 class BatchModel:
     """A loaded model with its package."""
 
-    def __init__(self, package: ModelPackage) -> None:
+    def __init__(self, package: ModelPackage, *, probabilities: bool = False) -> None:
         """Load the model, and try it on the package's examples.
 
         Raises:
             UnusableModelError: It cannot be loaded here, or answers none of them.
+            OutputError: Probabilities are requested, but the model has none.
         """
         self.package = package
         self.columns = package.contract.input.columns
@@ -56,6 +59,15 @@ class BatchModel:
         self.predictor = load_predictor(package, compiled=not _is_original_faster(package))
         numbers = [CONFIDENCE] if self.predictor.has_confidence else []
         numbers += ["lower", "upper"] if self.predictor.has_interval else []
+        if probabilities and not self.predictor.has_confidence:
+            raise OutputError(
+                "the model has no class probabilities; remove --probabilities, or train a "
+                "classifier that has `predict_proba`",
+                code="NoProbabilities",
+            )
+        self._adds_probabilities = probabilities
+        if probabilities:
+            numbers += [PROBABILITY_PREFIX + name for name in package.contract.classes]
         self.outputs = pa.schema(
             {PREDICTION: _TYPES[self.predictor.datatype]} | dict.fromkeys(numbers, pa.float64())
         )
@@ -104,7 +116,9 @@ class BatchModel:
         is_text = self.predictor.datatype == "BYTES"
         predictions = list(map(str, said.predictions)) if is_text else said.predictions
         numbers = filter(None, (said.confidences, said.lower, said.upper))
-        return pa.table([predictions, *numbers], schema=self.outputs)
+        shares = said.probabilities if self._adds_probabilities else None
+        by_class = () if shares is None else shares.T
+        return pa.table([predictions, *numbers, *by_class], schema=self.outputs)
 
     def _require_working(self) -> None:
         package = self.package

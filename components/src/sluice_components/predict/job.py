@@ -1,9 +1,10 @@
 """What a batch is asked to do, and what came of it."""
 
 from datetime import date
+from operator import not_
 from typing import Final, Self
 
-from pydantic import BaseModel, ConfigDict
+from pydantic import BaseModel, ConfigDict, Field
 from sluice_package.reference import Reference
 from sluice_package.summary import Summary
 
@@ -49,6 +50,8 @@ class BatchJob(_Value):
     """Columns of the source that are written; None for all."""
     prefix: str = ""
     """Stands before the names of the columns that are added."""
+    probabilities: bool = Field(default=False, exclude_if=not_)
+    """Whether to add a column with the probability of each class."""
     record: bool = True
     """Whether the batch of a deployment goes into the ledger."""
 

@@ -38,6 +38,12 @@ class OutputTable:
         added = [field.with_name(job.prefix + field.name) for field in fields]
         # to databases and spreadsheets, names that differ in case alone are the same
         taken = {field.name.casefold() for field in added}
+        if job.table and len(taken) < len(added):
+            raise OutputError(
+                "two classes differ only in case, so a table cannot have a column for each; write "
+                "to a file, or remove --probabilities",
+                code="OutputColumnConflict",
+            )
         if clashes := [name for name in kept if name.casefold() in taken]:
             raise OutputError(
                 f"{rows.title}: the column {clashes[0]!r} has the name of one that is added; leave "

@@ -60,9 +60,8 @@ def predict(
         choice, package = stack.enter_context(open_model(job.model, locations.tracking_uri))
         require_apart(job, str(package.folder))
         training = TrainingSource.from_package(package)
-        batch = _Batch(
-            job.model_copy(update={"model": choice}), locations, BatchModel(package), on_rows
-        )
+        model = BatchModel(package, probabilities=job.probabilities)
+        batch = _Batch(job.model_copy(update={"model": choice}), locations, model, on_rows)
         try:
             batch.write(training, stack)
         except DataError as wrong:

@@ -22,6 +22,7 @@ from pydantic import (
 )
 from pydantic.json_schema import WithJsonSchema
 from pydantic_core import PydanticCustomError
+from sluice_package.portable.output_rule import OutputRule
 from sluice_package.schema import Column, ColumnType, Schema
 
 from sluice_components.credentials import find_variables, shows_secret, strip_login
@@ -168,6 +169,11 @@ def _default_name(values: dict[str, Any]) -> str:
     return str(column) if values.get("above") is None else f"{column}_above"
 
 
+def _parse_class(value: Any) -> Any:
+    """Return the canonical text of a class that YAML read as an integer or a boolean."""
+    return str(int(value)) if isinstance(value, int) else value
+
+
 class Target(Section):
     """What the model learns: a column as it is, or whether a number is above a limit."""
 
@@ -181,6 +187,16 @@ class Target(Section):
     interval: float | None = Field(default=None, ge=0, lt=1)
     """Of a regression: share of the truths that the interval around a prediction holds; by default
     0.9. With 0 there are no intervals."""
+    positive: Annotated[
+        str | None,
+        BeforeValidator(_parse_class),
+        WithJsonSchema({"type": ["string", "integer", "boolean"]}),
+    ] = None
+    """The positive one of two classes, to which `threshold`, precision, recall and fairness rates
+    refer. The default is the second in sorted order, such as 1 or `yes`."""
+    threshold: float | None = Field(default=None, gt=0, lt=1)
+    """Predict the positive class if its probability is at least this value. The default is to
+    predict the more likely class."""
     name: ColumnName = Field(default_factory=_default_name)
     """Name of the learned column; by default the column, followed by `_above` if there is a limit.
     """
@@ -941,6 +957,14 @@ class Project(Section):
             return None
         stated = self.target.interval
         return DEFAULT_COVERAGE if stated is None else stated or None
+
+    @property
+    def output_rule(self) -> OutputRule:
+        """The limits of a numeric target, or the positive class and threshold."""
+        if self.task is Task.CLASSIFICATION:
+            return OutputRule(positive=self.target.positive, threshold=self.target.threshold)
+        column = next(column for column in self.columns if column.name == self.target.column)
+        return OutputRule(minimum=column.minimum, maximum=column.maximum)
 
     @property
     def table_rules(self) -> TableRules | None:

@@ -194,6 +194,14 @@ def check_target(columns: Columns, target: Target) -> Found:
         )
 
 
+def check_positive_class(columns: Columns, target: Target) -> Found:
+    """Check that a positive class or a threshold belongs to a classification."""
+    for key in ("positive", "threshold"):
+        if getattr(target, key) is not None and find_task(target, columns) is Task.REGRESSION:
+            message = "requires two classes; remove it, or use `above` to derive two classes"
+            yield Problem(path=("target", key), code="RequiresTwoClasses", message=message)
+
+
 def check_leaks(target: Target, features: Features) -> Found:
     """The model must not see what it is to predict."""
     for path, name in _list_features(features):
@@ -490,6 +498,7 @@ CHECKS: tuple[tuple[Names, Callable[..., Found]], ...] = (
     (("columns",), check_schema),
     (("columns", "joins"), check_joins),
     (("columns", "target"), check_target),
+    (("columns", "target"), check_positive_class),
     (("columns", "features"), check_features),
     (("target", "features"), check_leaks),
     (("columns", "time", "window", "split"), check_time),

@@ -27,7 +27,7 @@ from sluice_components.split.strategies import (
     split_by_time,
     split_stratified,
 )
-from sluice_components.split.target import add_target, require_two_classes
+from sluice_components.split.target import add_target, require_positive_class, require_two_classes
 
 Plain = dict[str, Any]
 
@@ -79,6 +79,7 @@ def split(clean: Path, plan: SplitPlan, *, train: Path, holdout: Path) -> SplitR
     frame = read_frame(clean)
     inside = _select_window(frame, plan)
     labelled = add_target(inside, plan.target)
+    require_positive_class(labelled, plan.target)
     row_split = _choose_rows(labelled, plan)
     parts = _split_frame(labelled, row_split, plan)
     summaries = write_frame(parts[0], train), write_frame(parts[1], holdout)

@@ -1,6 +1,7 @@
 """Makes the learned column, and refuses one that cannot be learned."""
 
 import pandas as pd
+from sluice_package.portable.problems import format_names
 
 from sluice_components.errors import TargetError
 from sluice_components.project.config import Target, Task
@@ -30,6 +31,29 @@ def add_target(frame: pd.DataFrame, target: Target) -> pd.DataFrame:
     elif pd.api.types.is_bool_dtype(values.dtype) or pd.api.types.is_integer_dtype(values.dtype):
         values = values.astype("int64")
     return known.drop(columns=target.name, errors="ignore").assign(**{target.name: values})
+
+
+def require_positive_class(frame: pd.DataFrame, target: Target) -> None:
+    """Check `positive` and `threshold` against the classes in the data.
+
+    Raises:
+        TargetError: There are more than two classes, or `positive` is not one of them.
+    """
+    if target.positive is None and target.threshold is None:
+        return
+    classes = sorted(map(str, frame[target.name].unique()))
+    if len(classes) > 2:  # noqa: PLR2004 - a positive and a negative class
+        raise TargetError(
+            f"`target.positive` and `target.threshold` require two classes, but {target.name!r} has"
+            f" {len(classes):,}: {format_names(classes)}; remove these keys",
+            code="RequiresTwoClasses",
+        )
+    if target.positive not in {None, *classes}:
+        raise TargetError(
+            f"target.positive: {target.positive!r} is not a class of {target.name!r}; choose one of"
+            f" {format_names(classes)}",
+            code="InvalidPositiveClass",
+        )
 
 
 def require_two_classes(part: pd.DataFrame, target: Target, where: str) -> None:

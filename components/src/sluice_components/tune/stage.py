@@ -16,6 +16,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 import pandas as pd
+from sluice_package.portable.output_rule import OutputRule
 
 from sluice_components.dataset import read_frame
 from sluice_components.errors import TrainingError
@@ -134,6 +135,7 @@ def _set_up(source: str, plan: Plain, search: Plain, files: Sequence[str]) -> Se
         by=tuple(search.get("by", ())),
         gap=float(search.get("gap", 0)),
         interval=plan.get("interval"),
+        rule=OutputRule(**search.get("output_rule", {})),
     )
     return SearchSetup(plan=plan, tune=tune, trials=trials, found=found)
 

@@ -18,6 +18,7 @@ import pandas as pd
 from numpy.typing import NDArray
 from sklearn.model_selection import KFold, StratifiedKFold
 from sluice_package.atomic_write import write_atomically
+from sluice_package.portable.output_rule import NO_RULE, OutputRule
 
 from sluice_components.dataset import read_frame
 from sluice_components.errors import ComponentError, TrainingError
@@ -73,6 +74,8 @@ class Trials:
     """Seconds before a fold whose rows are not learned from."""
     interval: float | None = None
     """Coverage of prediction intervals, whose rows the search must not see either."""
+    rule: OutputRule = NO_RULE
+    """Applied to every prediction, as in serving."""
 
 
 class Bar(NamedTuple):
@@ -183,9 +186,10 @@ def _predict(model: Any, held: pd.DataFrame, trials: Trials) -> Any:
     truth = select_truth(held, trials.target, model)
     try:
         if isinstance(trials.metric, RegressionMetric):
-            return predict_numbers(model, inputs, truth)
+            return predict_numbers(model, inputs, truth, rule=trials.rule)
         texts = class_texts(truth)
-        return predict_holdout(model, inputs, texts, find_classes(model, texts))
+        classes = find_classes(model, texts, trials.rule.positive)
+        return predict_holdout(model, inputs, texts, classes, trials.rule)
     except ValueError as wrong:
         raise TrainingError(
             "the model refuses rows of another fold; if these have categories that its own rows "

@@ -1,12 +1,13 @@
 """A compiled model in ONNX Runtime: one thread, no spinning, no telemetry."""
 
 import os
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 import numpy as np
 
+from .output_rule import NO_RULE, OutputRule
 from .session_inputs import (
     Array,
     Columns,
@@ -43,6 +44,14 @@ class Outputs:
     refused: Array
     """True where the original model raises; the other outputs mean nothing there."""
     probabilities: Array | None = None
+
+    def apply(self, rule: OutputRule, classes: Sequence[str]) -> "Outputs":
+        """Return the outputs after the limits or the threshold."""
+        if not classes:
+            return replace(self, prediction=rule.clip(self.prediction))
+        if rule.threshold is None or self.probabilities is None:
+            return self
+        return replace(self, prediction=rule.apply_threshold(self.probabilities, classes))
 
 
 def import_runtime() -> Any:
@@ -92,7 +101,17 @@ class CompiledModel:
         self.has_probabilities = "probabilities" in self._outputs
 
     def predict(self, columns: Columns) -> tuple[list[Any], list[float] | None]:
-        """Classes or numbers, and the probability of each predicted class if the model has any.
+        """Return the raw predictions, and their confidences if the model has probabilities.
+
+        Raises:
+            SessionError: The model cannot predict one of the rows.
+        """
+        return self.decode(self.predict_outputs(columns))
+
+    def predict_outputs(
+        self, columns: Columns, rule: OutputRule = NO_RULE, classes: Sequence[str] = ()
+    ) -> Outputs:
+        """Return all outputs under the rule of a contract with these classes.
 
         Raises:
             SessionError: A row is one that the original model has no answer to.
@@ -104,6 +123,10 @@ class CompiledModel:
                 " a number so large that the model has no answer",
                 code="UnsupportedRow",
             )
+        return outputs.apply(rule, classes)
+
+    def decode(self, outputs: Outputs) -> tuple[list[Any], list[float] | None]:
+        """Return classes or numbers, and the probability of each predicted class if known."""
         if self.classes is None:
             return outputs.prediction.tolist(), None
         places = outputs.prediction

@@ -20,6 +20,7 @@ from .model import Model
 REFUSED_ROWS: Final = 2
 """The exit status if some rows have no answer."""
 _FORM: Final = 'write each row as one line, {"name": value, ...}'
+_REMEDIES: Final = {"NoProbabilities": "remove --probabilities"}
 
 
 def main() -> int:
@@ -32,10 +33,14 @@ def main() -> int:
         if arguments.verify:
             _write_line({"digest": model.digest, "package": model.package})
             return 0
+        if arguments.probabilities:
+            model.require_probabilities()
         with sys.stdin.buffer if arguments.file == "-" else Path(arguments.file).open("rb") as rows:
-            return _answer_lines(model, _read_lines(cast("BufferedReader", rows)))
+            lines = _read_lines(cast("BufferedReader", rows))
+            return _answer_lines(model, lines, probabilities=arguments.probabilities)
     except SessionError as failed:
-        sys.exit(f"{failed}; install the versions of the bundle's requirements.txt")
+        remedy = "install the versions of the bundle's requirements.txt"
+        sys.exit(f"{failed}; {_REMEDIES.get(failed.code, remedy)}")
     except UnicodeError:
         sys.exit(f"{arguments.file}: its UTF-16 is damaged or cut off; save it again as UTF-8")
     except (DamagedBundleError, OSError) as failed:
@@ -47,6 +52,7 @@ def _parse_arguments() -> Namespace:
     parser.add_argument("file", nargs="?", default="-", help="JSON Lines; else standard input")
     parser.add_argument("--digest", help="refuse a bundle with another digest")
     parser.add_argument("--verify", action="store_true", help="only check files and runtime")
+    parser.add_argument("--probabilities", action="store_true", help="add one for each class")
     return parser.parse_args()
 
 
@@ -59,13 +65,14 @@ def _read_lines(stream: BufferedReader) -> Iterable[bytes]:
         yield from stream
 
 
-def _answer_lines(model: Model, lines: Iterable[bytes]) -> int:
+def _answer_lines(model: Model, lines: Iterable[bytes], *, probabilities: bool) -> int:
     status = 0
     for number, line in enumerate(lines, 1):
         if not line.strip():
             continue
         try:
-            outputs = model.predict({name: [value] for name, value in _parse_row(line).items()})
+            columns = {name: [value] for name, value in _parse_row(line).items()}
+            outputs = model.predict(columns, probabilities=probabilities)
         except (ValueError, SessionError) as refused:
             status = REFUSED_ROWS
             _write_line({"error": str(refused), "line": number})

@@ -9,8 +9,9 @@ from pathlib import Path
 from typing import Any, Final
 
 import numpy as np
+from sluice_package.portable.output_rule import PROBABILITY_PREFIX, OutputRule
 from sluice_package.portable.problems import InvalidInputError, RequestProblem, format_value
-from sluice_package.portable.session import CompiledModel
+from sluice_package.portable.session import CompiledModel, SessionError
 from sluice_package.portable.table_parser import TableParser
 
 from .checksums import DamagedBundleError, read_verified
@@ -43,39 +44,55 @@ class Model:
         self.columns: list[dict[str, Any]] = description["contract"]["input"]["columns"]
         self._names = {column["name"] for column in self.columns}
         self._interval = description["contract"].get("interval")
+        self._classes: list[str] = description["contract"]["classes"]
+        self._rule = OutputRule.from_contract(description["contract"])
         self._parser = TableParser(self.columns, description["learned"])
         self._model = CompiledModel(files[ONNX_FILE], description["compiled"])
         self._model.check()
 
-    def predict(self, columns: Mapping[str, Any]) -> dict[str, list[Any]]:
+    def predict(
+        self, columns: Mapping[str, Any], *, probabilities: bool = False
+    ) -> dict[str, list[Any]]:
         """`prediction` and, as on the server, `confidence` or `lower` and `upper` of each row.
 
         Args:
             columns: A list or an array for each input; None, NaN and pandas' NA are missing.
+            probabilities: Whether to add `probability_CLASS` for each class.
 
         Raises:
             InvalidInputError: With every problem of the input.
-            SessionError: The model has no answer to a row.
+            SessionError: The model has no answer to a row, or no probabilities.
         """
+        if probabilities:
+            self.require_probabilities()
         if not hasattr(columns, "items"):
             raise TypeError(f"got a {type(columns).__name__}; pass a dict of lists, by input name")
         values = {
             str(name): _list_values(name, given) if name in self._names else []
             for name, given in columns.items()
         }
-        predictions, confidences = self._model.predict(self._parser.parse(values))
+        found = self._model.predict_outputs(self._parser.parse(values), self._rule, self._classes)
+        predictions, confidences = self._model.decode(found)
         outputs = {"prediction": predictions}
         if confidences is not None:
             outputs["confidence"] = confidences
         if self._interval is not None:
-            outputs["lower"] = [one - self._interval["margin"] for one in predictions]
-            outputs["upper"] = [one + self._interval["margin"] for one in predictions]
+            margin = self._interval["margin"]
+            outputs["lower"], outputs["upper"] = self._rule.find_interval(found.prediction, margin)
+        if probabilities and found.probabilities is not None:
+            names = (PROBABILITY_PREFIX + name for name in self._classes)
+            outputs.update(zip(names, found.probabilities.T.tolist(), strict=True))
         return outputs
 
+    def require_probabilities(self) -> None:
+        """Raise `SessionError` unless the model has class probabilities."""
+        if not self._model.has_probabilities:
+            raise SessionError("the model has no class probabilities", code="NoProbabilities")
 
-def predict(columns: Mapping[str, Any]) -> dict[str, list[Any]]:
+
+def predict(columns: Mapping[str, Any], *, probabilities: bool = False) -> dict[str, list[Any]]:
     """`Model.predict` of this bundle, which is loaded at the first call."""
-    return _load_model().predict(columns)
+    return _load_model().predict(columns, probabilities=probabilities)
 
 
 @cache

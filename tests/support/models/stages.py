@@ -1,0 +1,58 @@
+"""Runs the stages of the training pipeline in this process, without Kubeflow or a registry."""
+
+from pathlib import Path
+from typing import Any
+
+import pandas as pd
+from sluice_components.evaluate.stage import evaluate_plain
+from sluice_components.ingest.stage import ingest_plain
+from sluice_components.package.stage import package_plain
+from sluice_components.project.config import Project
+from sluice_components.split.stage import split_plain
+from sluice_components.train.stage import train_plain
+from sluice_components.validate.stage import validate_plain
+from sluice_package.package import ModelPackage
+from sluice_pipelines.train import build_arguments
+
+FILES = ("raw", "clean", "train", "holdout", "model", "evaluation", "report", "verdict", "package")
+
+
+def build_project(rows: pd.DataFrame, target: str, /, **sections: Any) -> Project:
+    """Return a project that learns the target from the float columns of `rows.csv`."""
+    types = {"f": "float", "i": "integer", "M": "timestamp", "O": "string"}
+    kind = "Ridge" if rows[target].dtype.kind == "f" else "LogisticRegression"
+    defaults = {
+        "name": "rows",
+        "source": {"path": "rows.csv"},
+        "schema": [{"name": name, "type": types[rows[name].dtype.kind]} for name in rows],
+        "target": {"column": target},
+        "features": {"numeric": [name for name in rows.select_dtypes(float) if name != target]},
+        "split": {"method": "random", "holdout": 0.25},
+        "estimator": {"class": f"sklearn.linear_model.{kind}"},
+    }
+    return Project.model_validate(defaults | sections)
+
+
+def run_stages(
+    project: Project, rows: pd.DataFrame, folder: Path, champion: ModelPackage | None = None
+) -> ModelPackage:
+    """Train on the rows and return the package. Each output is a file in the folder."""
+    folder.mkdir(exist_ok=True)
+    rows.to_csv(folder / project.source.path, index=False)
+    arguments, paths = build_arguments(project), {name: str(folder / name) for name in FILES}
+    raw = ingest_plain(str(folder), **arguments.ingest, raw=paths["raw"])
+    unused = (str(folder / "quarantine"), str(folder / "page"))
+    validate_plain(paths["raw"], arguments.validate["schema"], paths["clean"], *unused, 0.5)
+    split_plain(paths["clean"], arguments.plan, paths["train"], paths["holdout"])
+    facts = train_plain(paths["train"], arguments.train, paths["model"])
+    evaluate_plain(
+        paths,
+        arguments.demands,
+        facts["training_digest"],
+        f"{champion.folder}#{champion.digest}" if champion else "",
+        project.name,
+        facts.get("interval"),
+        selection=facts.get("selection"),
+    )
+    package_plain(paths, arguments.project, {"raw_digest": raw["digest"]}, facts["warnings"])
+    return ModelPackage.open(paths["package"])
