@@ -22,6 +22,7 @@ from sluice_components.project.config import (
     ServingMetric,
     Task,
     TemporalSplit,
+    Tune,
     as_parameter,
 )
 from sluice_components.register.component import champion, register
@@ -31,6 +32,7 @@ from sluice_components.serving_test.component import serving_test
 from sluice_components.split.component import split
 from sluice_components.train.component import train
 from sluice_components.tune.component import run_trials, tune
+from sluice_components.tune.default_space import build_default_space
 from sluice_components.tune.division import divide_search
 from sluice_components.validate.component import validate
 from sluice_package.portable.output_rule import OutputRule
@@ -271,7 +273,7 @@ class _PipelineBuilder:
 
         On a laptop there are none: there a single step uses all cores.
         """
-        tune, found = self._project.tune, dict[str, Any]()
+        tune, found = _complete_search(self._project), dict[str, Any]()
         if tune is None or self._cluster is None:
             return found
         plan, search = self._arguments.train, self._arguments.search
@@ -403,12 +405,21 @@ def _list_rules(project: Project, *, on_serving: bool) -> list[dict[str, Any]]:
     return [as_parameter(rule) for rule in rules]
 
 
+def _complete_search(project: Project) -> Tune | None:
+    """Return the `tune` section, with the default search space if it names no estimators."""
+    if project.tune is None or project.tune.estimators:
+        return project.tune
+    space = build_default_space(project.task, project.estimator)
+    return project.tune.model_copy(update={"estimators": space})
+
+
 def _ask_for_search(project: Project) -> dict[str, Any]:
     """The section, its metric stated, and the columns by which rows are held out."""
-    if project.tune is None:
+    tune = _complete_search(project)
+    if tune is None:
         return {}
     usual = RegressionMetric.R2 if project.task is Task.REGRESSION else Metric.ROC_AUC
-    tune = project.tune.model_copy(update={"metric": project.tune.metric or usual})
+    tune = tune.model_copy(update={"metric": tune.metric or usual})
     search = {"tune": as_parameter(tune)} | _format_output_rule(project.output_rule)
     if not isinstance(project.split, TemporalSplit):
         return search | _name_owner(project)

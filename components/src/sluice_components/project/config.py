@@ -250,7 +250,7 @@ class Scaling(StrEnum):
     NONE = "none"
 
 
-def _is_unset(value: Sequence[str] | bool) -> bool:
+def _is_unset(value: Sequence[object] | bool) -> bool:
     return not value
 
 
@@ -593,8 +593,9 @@ class Tune(Section):
 
     method: SearchMethod = SearchMethod.BAYESIAN
     """`bayesian` learns from earlier trials, `random` draws, `grid` tries all combinations."""
-    estimators: tuple[Candidate, ...] = Field(min_length=1)
-    """What is tried, besides `estimator` as it stands."""
+    estimators: tuple[Candidate, ...] = Field(default=(), min_length=1, exclude_if=_is_unset)
+    """What is tried in addition to `estimator`. The default is gradient boosting and a linear
+    model, each with a range for its main parameters."""
     metric: AnyMetric | None = None
     """What is compared; by default `roc_auc`, or `r2` of a regression."""
     trials: int = Field(default=50, ge=1, le=1000)
