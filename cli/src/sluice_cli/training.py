@@ -82,6 +82,7 @@ def print_result(
             "quarantined": result.rows.quarantined,
         },
         **({"reviewed": reviewed.model_dump(exclude={"keys"})} if reviewed else {}),
+        **({"refit": {"rows": result.refit_rows}} if result.refit_rows else {}),
         "report": str(result.report),
         "quarantine": str(result.quarantine),
         "artifacts": {name: str(path) for name, path in result.artifacts.items()},

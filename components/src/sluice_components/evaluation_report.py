@@ -279,6 +279,20 @@ class FeatureSelection(ReportModel):
         return tuple(one.column for one in self.columns if not one.kept)
 
 
+class Refit(ReportModel):
+    """Records that the packaged model is a second fit, which includes the hold-out."""
+
+    evaluated_rows: int
+    """The training rows of the fit that was evaluated."""
+
+    def describe(self) -> str:
+        """Return the sentences that say which fit the figures belong to."""
+        return (
+            f"All metrics are those of the evaluated fit on {self.evaluated_rows:,} training rows."
+            " The packaged model is fitted again on all rows, including the hold-out."
+        )
+
+
 class Evaluation(ReportModel):
     """Everything that was found on the hold-out; what a task does not have is left empty."""
 
@@ -321,11 +335,14 @@ class Evaluation(ReportModel):
     """None where the model learns from all features."""
     output_rule: OutputRule | None = Field(default=None, exclude_if=_is_absent)
     """The limits or threshold under which every figure was measured."""
+    refit: Refit | None = Field(default=None, exclude_if=_is_absent)
+    """None if the evaluated model is the one that is packaged."""
 
     @property
     def notes(self) -> tuple[str, ...]:
         """Sentences that are needed to interpret the figures."""
-        return tuple(_describe_rule(self.output_rule, self.classes))
+        refit = [self.refit.describe()] if self.refit else []
+        return (*refit, *_describe_rule(self.output_rule, self.classes))
 
     @property
     def accepted(self) -> bool:

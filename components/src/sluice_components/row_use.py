@@ -22,7 +22,8 @@ def describe_row_use(project: Project, *, kept: int, train: int, holdout: int) -
         "in the gap of the split": isinstance(split, TemporalSplit) and bool(split.gap),
     }
     why = " or ".join(reason for reason, applies in reasons.items() if applies)
-    return f"{used}, {unused:,} not used: {why}"
+    purpose = " for the evaluation" if project.refit else ""
+    return f"{used}, {unused:,} not used{purpose}: {why}"
 
 
 def summarize_rows(data: Mapping[str, Any]) -> str:
@@ -39,5 +40,6 @@ def summarize_rows(data: Mapping[str, Any]) -> str:
         "holdout_rows": "held out",
         "added": "reviewed rows added",
         "left_out": "left out",
+        "refit_rows": "in the final fit",
     }
     return ", ".join(f"{counts[key]:,} {text}" for key, text in words.items() if key in counts)

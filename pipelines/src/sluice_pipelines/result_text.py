@@ -13,6 +13,8 @@ from sluice_pipelines.runner import TrainingResult
 
 def list_warnings(result: TrainingResult, project: Project) -> list[str]:
     """Those of the evaluation, and those about the rows."""
+    if project.refit:  # the final fit knows the categories of the hold-out
+        return list(result.warnings)
     seen = project.model_copy(update={"features": project.features.without(result.dropped)})
     train, holdout = result.artifacts["train"], result.artifacts["holdout"]
     return [*result.warnings, *find_unseen_categories(seen, train, holdout)]
@@ -50,4 +52,9 @@ def format_rows(
     if reviewed is not None:
         where = "; if you have labelled some, set `reviewed.deployment` and `reviewed.ledger`"
         lines.append(reviewed.describe() + ("" if reviewed.keys else where))
+    if result.refit_rows is not None:
+        lines.append(
+            f"The registered model was fitted again on all {result.refit_rows:,} rows. The metrics"
+            " are those of the evaluated fit, which did not see the hold-out."
+        )
     return "\n".join([*lines, str(result.report)])

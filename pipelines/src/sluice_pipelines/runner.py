@@ -125,6 +125,8 @@ class TrainingResult:
     """Whether the model was compiled to ONNX, or why not, in one sentence."""
     serving: ServingReport | None = None
     """What the serving test of this run measured, if the project has one."""
+    refit_rows: int | None = None
+    """The rows of the final fit. None if the evaluated model was registered."""
 
     @property
     def package_path(self) -> Path:
@@ -278,6 +280,7 @@ def build_result(
     if runner is None or runner.run(command, lambda _: None):
         write_spreadsheet_of(outputs["quarantine"].path, quarantine)  # raises what went wrong
     told = outputs["verdict"].metadata
+    refit_rows = outputs["package"].metadata.get("refit_rows")
     files = ("report", "verdict", "quarantine", "train", "holdout")
     return TrainingResult(
         model_name=facts["name"],
@@ -297,6 +300,7 @@ def build_result(
         dropped=tuple(told.get("dropped", ())),
         compilation=outputs["package"].metadata.get("compilation", ""),
         serving=unpack_report(ServingReport, facts.get("serving")),
+        refit_rows=None if refit_rows is None else int(refit_rows),
     )
 
 

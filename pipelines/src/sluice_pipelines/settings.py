@@ -171,6 +171,9 @@ STEPS: Final = {
     ),
     "champion": _small_step(),
     "evaluate": StepSettings(cpu="500m", memory="2Gi", memory_limit="8Gi"),
+    "refit": StepSettings.model_validate(
+        {"cpu": "1", "cpu_limit": "4", "memory": "2Gi", "memory_limit": "8Gi", "timeout": "6h"}
+    ),
     "package": StepSettings(),
     "serving-test": StepSettings(cpu="1", memory="1Gi"),
     "register": _small_step(memory="512Mi"),

@@ -25,6 +25,7 @@ from sluice_components.project.config import (
     Tune,
     as_parameter,
 )
+from sluice_components.refit.component import refit
 from sluice_components.register.component import champion, register
 from sluice_components.reviews.component import add_reviews, fingerprint_reviews
 from sluice_components.reviews.plan import plan_reviews
@@ -185,10 +186,11 @@ class _PipelineBuilder:
         rows, holdout = (reviews_task or split_task).outputs["train"], split_task.outputs["holdout"]
         train_task = self._train(rows, parameters.tracking_uri)
         evaluate_task = self._evaluate(train_task, rows, holdout, parameters.tracking_uri)
+        model, rows = self._refit(train_task, validate_task, rows)
         package_task = self._task(
             "package",
             package(
-                model=train_task.outputs["model"],
+                model=model,
                 raw=ingest_task.outputs["raw"],
                 train=rows,
                 holdout=holdout,
@@ -301,6 +303,21 @@ class _PipelineBuilder:
             ),
         )
 
+    def _refit(self, train_task: Any, validate_task: Any, rows: Any) -> tuple[Any, Any]:
+        """Return the model to package and the rows on which it was fitted."""
+        if not self._project.refit:
+            return train_task.outputs["model"], rows
+        # It does not depend on `evaluate`, so that a new champion or rule costs no further fit.
+        task = refit(
+            evaluated=train_task.outputs["model"],
+            clean=validate_task.outputs["clean"],
+            train=rows,
+            split=self._arguments.plan,
+            plan=self._arguments.train,
+        ).set_env_variable(*PATIENT_THREADS)
+        outputs = self._task("refit", task).outputs
+        return outputs["model"], outputs["rows"]
+
     def _find_champion(self, tracking_uri: Any) -> Any:
         if self._project.champion is None:
             return ""
@@ -393,7 +410,7 @@ def build_arguments(project: Project) -> TaskArguments:
                 "features": list(project.features.names),
                 "numeric": list(project.features.numeric),
             }
-            | _select_sections(whole, "time")
+            | _select_sections(whole, "time", "refit")
             | _format_output_rule(project.output_rule)
         ),
         project=pack(whole),

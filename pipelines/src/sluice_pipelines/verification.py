@@ -30,6 +30,7 @@ from sluice_components.model_inputs import select_inputs
 from sluice_components.package.stage import package_plain
 from sluice_components.parameter import unpack
 from sluice_components.project.config import Project, as_parameter
+from sluice_components.refit.stage import refit_plain
 from sluice_components.reviewed_rows import REPORT_KEY, ReviewReport
 from sluice_components.reviews.plan import ReviewPlan, plan_reviews
 from sluice_components.reviews.stage import add_reviews_plain
@@ -105,6 +106,7 @@ class _Remake:
         self.changes = tuple(list_changes(recorded.lineage))
         self.unrecorded: list[str] = []
         self.digest = ""
+        self.has_refit = self._project.refit
 
     def ingest(self) -> Iterator[str]:
         """Read the sources."""
@@ -163,8 +165,8 @@ class _Remake:
         if others := tuple(list_other_features(contract, self._project.features, selection)):
             yield from others
             return  # the two cannot be asked about the same columns
-        made = pickle.loads(Path(file).read_bytes())  # noqa: S301 - made above
-        yield from _compare_answers(self._recorded, made, read_frame(self._path("holdout")))
+        if not self.has_refit:  # otherwise the package holds only the final fit
+            yield from self._compare_model()
         interval = contract.interval
         margin = self._facts.get("interval", {}).get("margin")
         if interval is not None and not _is_equal(interval.margin, margin):
@@ -190,6 +192,16 @@ class _Remake:
             if not _is_equal(then, now):
                 yield f"{name} was {then:.6g}, and is {'not measured' if now is None else now}"
 
+    def refit(self) -> Iterator[str]:
+        """Fit the estimator on all rows, replacing the evaluated model and its rows."""
+        paths = {name: self._path(name) for name in ("clean", "train", "model")}
+        paths["rows"] = paths["train"]
+        self._facts = refit_plain(paths, self._arguments.plan, self._arguments.train, self._facts)
+        if self._is_other("refit", self._facts["training_digest"]):
+            counts = _format_counts(self._data.get("refit_rows"), self._facts["rows"])
+            yield f"the final fit uses other rows{counts}"
+        yield from self._compare_model()
+
     def package(self) -> Iterator[str]:
         """Describe and seal the model."""
         names = ("model", "train", "holdout", "evaluation", "package")
@@ -203,6 +215,10 @@ class _Remake:
         for part in ("input", "target", "classes"):
             if getattr(then, part) != getattr(now, part):
                 yield f"the contract has another `{part}`"
+
+    def _compare_model(self) -> Iterator[str]:
+        made = pickle.loads(Path(self._path("model")).read_bytes())  # noqa: S301 - made above
+        yield from _compare_answers(self._recorded, made, read_frame(self._path("holdout")))
 
     def _add_reviews(self, plan: ReviewPlan) -> Iterator[str]:
         """The rows that were labelled then, as the ledger has them now."""
@@ -245,10 +261,13 @@ STEPS: Final[Mapping[str, Callable[[_Remake], Iterator[str]]]] = {
 def _find_first_difference(remake: _Remake, on_progress: OnProgress) -> tuple[str, tuple[str, ...]]:
     """The first step with another result, and what differs; empty if there is none."""
     ended: tuple[Step, ...] = ()
-    for name in STEPS:
+    steps = list(STEPS.items())
+    if remake.has_refit:
+        steps.insert(-1, ("refit", _Remake.refit))
+    for name, step in steps:
         on_progress((*ended, Step(name=name, state=StepState.RUNNING)))
         began = time.monotonic()
-        differences = _make_step(remake, name)
+        differences = _make_step(remake, step)
         state = StepState.DIFFERENT if differences else StepState.DONE
         ended = (*ended, Step(name=name, state=state, seconds=time.monotonic() - began))
         on_progress(ended)
@@ -257,9 +276,9 @@ def _find_first_difference(remake: _Remake, on_progress: OnProgress) -> tuple[st
     return "", ()
 
 
-def _make_step(remake: _Remake, name: str) -> tuple[str, ...]:
+def _make_step(remake: _Remake, step: Callable[[_Remake], Iterator[str]]) -> tuple[str, ...]:
     try:
-        return tuple(STEPS[name](remake))
+        return tuple(step(remake))
     except ComponentError as failed:
         return (f"it fails now: {failed}",)
 
@@ -273,7 +292,7 @@ def _build_arguments(project: Project) -> TaskArguments:
 
 
 def _compare_answers(recorded: ModelPackage, made: Any, holdout: pd.DataFrame) -> Iterator[str]:
-    """What both models say about rows that neither has learned from."""
+    """Compare the predictions of both models on the hold-out."""
     try:
         known = load_champion(recorded.folder, recorded.digest)
         inputs = select_inputs(holdout, known.features)

@@ -8,6 +8,7 @@ from sluice_components.evaluate.stage import evaluate_plain
 from sluice_components.ingest.stage import ingest_plain
 from sluice_components.package.stage import package_plain
 from sluice_components.project.config import Project
+from sluice_components.refit.stage import refit_plain
 from sluice_components.split.stage import split_plain
 from sluice_components.train.stage import train_plain
 from sluice_components.validate.stage import validate_plain
@@ -54,5 +55,9 @@ def run_stages(
         facts.get("interval"),
         selection=facts.get("selection"),
     )
+    if project.refit:
+        paths |= {"model": str(folder / "final"), "rows": str(folder / "rows")}
+        facts = refit_plain(paths, arguments.plan, arguments.train, facts)
+        paths["train"] = paths["rows"]
     package_plain(paths, arguments.project, {"raw_digest": raw["digest"]}, facts["warnings"])
     return ModelPackage.open(paths["package"])

@@ -1,6 +1,7 @@
 """The text of the project file: every section with what was found, and a comment where it helps."""
 
 import json
+import math
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -104,7 +105,8 @@ def draft_project(
         *_write_features(roles, hints, learns_time=learns_time),
         _write_split(roles, goal),
         write_estimator(goal, has_text=Use.TEXT in inputs),
-        *_write_rules(goal),
+        "# after the evaluation, the model is fitted again on all rows\nrefit: true",
+        *_write_rules(goal, is_temporal=Use.TIME in inputs),
     ]
     rows = describe_rows(sample, roles, goal)
     findings = (
@@ -277,8 +279,11 @@ def _write_split(roles: Sequence[Role], goal: Goal) -> str:
     return f"split: {{method: {drawn}, holdout: 0.2}}"
 
 
-def _write_rules(goal: Goal) -> Iterator[str]:
-    if not goal.classes:
+def _write_rules(goal: Goal, *, is_temporal: bool) -> Iterator[str]:
+    if not goal.classes and is_temporal:
+        limit = _choose_rank_correlation(goal.column.rows - goal.column.missing)
+        rule = f"{{metric: rank_correlation, minimum: {limit:g}}}  # tolerates a level shift"
+    elif not goal.classes:
         rule = f"{{metric: r2, minimum: {_BETTER_THAN_CHANCE:g}}}"
     elif goal.classes == _TWO:
         rule = f"{{metric: roc_auc, minimum: {0.5 + _BETTER_THAN_CHANCE:g}}}"
@@ -288,6 +293,15 @@ def _write_rules(goal: Goal) -> Iterator[str]:
     yield f"# a constant answer fails; raise the limit to what you need\nacceptance:\n- {rule}"
     yield "# a model that gives every row the same answer is refused\nchecks: {constant: true}"
     yield "seed: 7"
+
+
+def _choose_rank_correlation(rows: int) -> float:
+    """Return a limit two standard errors above a random ranking of the hold-out, within bounds.
+
+    A level shift in the latest rows ruins the r2 of the evaluated fit, which has not seen them.
+    A rule on r2 would therefore reject the very retraining that learns the new level.
+    """
+    return round(min(max(2 / math.sqrt(0.2 * rows), 0.2), 0.5), 2)
 
 
 def _tell_columns(roles: Sequence[Role], *, learns_time: bool) -> Iterator[str]:

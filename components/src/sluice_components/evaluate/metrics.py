@@ -6,7 +6,7 @@ than two classes precision, recall, F1, ROC AUC and average precision are means 
 against the rest; with two they are about the second class. Values equal scikit-learn's.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any, Final
@@ -26,6 +26,7 @@ Numbers = NDArray[np.float64]
 Tables = NDArray[Any]
 
 LESS_IS_BETTER: Final[frozenset[AnyMetric]] = frozenset({Metric.BRIER, Metric.LOG_LOSS, *ERRORS})
+_OPTIONAL: Final = frozenset({RegressionMetric.RANK_CORRELATION})
 
 
 def measure(metric: AnyMetric, predictions: AnyPredictions) -> float | None:
@@ -52,9 +53,10 @@ def _measure_classes(metric: Metric, predictions: Predictions) -> float | None:
     return _measure_ranking(metric, predictions)
 
 
-def measure_all(predictions: AnyPredictions) -> dict[str, float]:
-    """Every metric that is defined for this model and these rows."""
-    values = ((metric, measure(metric, predictions)) for metric in (*Metric, *RegressionMetric))
+def measure_all(predictions: AnyPredictions, requested: Container[str] = ()) -> dict[str, float]:
+    """Every metric that is defined for this model and these rows; optional ones if requested."""
+    metrics = (m for m in (*Metric, *RegressionMetric) if m not in _OPTIONAL or m in requested)
+    values = ((metric, measure(metric, predictions)) for metric in metrics)
     return {metric.value: value for metric, value in values if value is not None}
 
 

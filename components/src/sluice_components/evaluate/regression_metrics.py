@@ -9,6 +9,7 @@ from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
+from scipy.stats import spearmanr
 
 from sluice_components.evaluate.predictions import RegressionPredictions
 from sluice_components.project.config import RegressionMetric
@@ -66,6 +67,13 @@ def _r2(predictions: RegressionPredictions) -> float | None:
     return 1 - left / whole
 
 
+def _rank_correlation(predictions: RegressionPredictions) -> float:
+    """Return Spearman's correlation, or 0 if the predictions or the targets are constant."""
+    if not (np.ptp(predictions.predicted) and np.ptp(predictions.truth)):
+        return 0.0
+    return float(spearmanr(predictions.predicted, predictions.truth).statistic)
+
+
 def _interval_coverage(predictions: RegressionPredictions) -> float | None:
     if predictions.interval is None:
         return None
@@ -87,6 +95,7 @@ TABLE_METRICS: Final[Mapping[RegressionMetric, Callable[[RegressionPredictions],
             RegressionMetric.ROOT_MEAN_SQUARED_ERROR: _root_mean_squared_error,
             RegressionMetric.MEDIAN_ABSOLUTE_ERROR: _median_absolute_error,
             RegressionMetric.R2: _r2,
+            RegressionMetric.RANK_CORRELATION: _rank_correlation,
             RegressionMetric.INTERVAL_COVERAGE: _interval_coverage,
         }
     )

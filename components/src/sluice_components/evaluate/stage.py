@@ -37,6 +37,7 @@ from sluice_components.evaluate.text_memory import remember_texts
 from sluice_components.evaluation_report import (
     Evaluation,
     FeatureSelection,
+    Refit,
     Search,
     Slice,
     unpack_report,
@@ -78,6 +79,8 @@ class EvaluationConfig:
     """As training found it; None where the model states none."""
     output_rule: OutputRule = NO_RULE
     """Applied to every prediction, as in serving."""
+    refit: bool = False
+    """Whether the packaged model will be a second fit on all rows."""
 
 
 def evaluate(
@@ -112,9 +115,8 @@ def evaluate(
         rule=config.output_rule,
     )
     predictions = _predict(challenger)
-    metrics = _put_first(
-        [rule.metric.value for rule in config.acceptance], measure_all(predictions)
-    )
+    ruled = [rule.metric.value for rule in config.acceptance]
+    metrics = _put_first(ruled, measure_all(predictions, ruled))
     constant = build_constant(_read_truth(train.frame, config.target, model), predictions)
     examined = ExaminedModel(
         model=model,
@@ -142,6 +144,7 @@ def evaluate(
         champion=compare_with_champion(champion, config.champion, challenger, config.seed),
         checks=run_checks(examined, config.checks),
         answers=predictions.answers,
+        refit=Refit(evaluated_rows=len(train.frame)) if config.refit else None,
         output_rule=None if config.output_rule == NO_RULE else config.output_rule,
         performance=measure_performance(predictions, _read_seconds(frame, config.time)),
     )

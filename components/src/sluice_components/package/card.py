@@ -138,8 +138,17 @@ def _training(project: Project, data: Mapping[str, Any]) -> str:
         *_source_rows(project, data),
         *_data_rules(project),
         f"Window: {rows}",
-        f"Rows: {data['training_rows']:,}, content digest `{data['training']}`",
+        *_fitted_rows(data),
     )
+
+
+def _fitted_rows(data: Mapping[str, Any]) -> Iterator[str]:
+    rows = f"{data['training_rows']:,}, content digest `{data['training']}`"
+    if "refit" not in data:
+        yield f"Rows: {rows}"
+        return
+    yield f"Rows of the evaluated fit: {rows}"
+    yield f"Rows of the packaged fit: {data['refit_rows']:,}, content digest `{data['refit']}`"
 
 
 def _data_rules(project: Project) -> Iterator[str]:

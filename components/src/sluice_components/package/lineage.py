@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from sluice_components.dataset import TableSummary
 from sluice_components.environment import digest_json, environment, source_digest
 from sluice_components.evaluation_report import Evaluation
 from sluice_components.project.config import Project, as_parameter
@@ -23,6 +24,8 @@ class Origin:
     quarantined_rows: int = 0
     quarantined: Mapping[str, int] = field(default_factory=dict)
     """Quarantined rows by reason, the commonest first."""
+    refit: TableSummary | None = None
+    """The rows of the final fit, if the packaged model is not the evaluated one."""
 
 
 def build_lineage(
@@ -38,11 +41,16 @@ def build_lineage(
             "holdout": found.holdout_digest,
             "holdout_rows": found.rows,
             **_count_source(origin),
+            **_describe_refit(origin.refit),
         },
         "code": {"digest": source_digest(), "commit": origin.commit},
         "parameters": {"digest": digest_json(parameters), "values": parameters},
         "environment": environment(model),
     }
+
+
+def _describe_refit(rows: TableSummary | None) -> dict[str, Any]:
+    return {} if rows is None else {"refit": rows.digest, "refit_rows": rows.rows}
 
 
 def _count_source(origin: Origin) -> dict[str, Any]:

@@ -15,6 +15,7 @@ from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 import pandas as pd
+import pyarrow.parquet as pq
 from pydantic import TypeAdapter
 from sluice_package.atomic_write import write_atomically
 from sluice_package.compiled import Compilation
@@ -27,7 +28,7 @@ from sluice_package.schema import Schema
 from sluice_package.seal import seal
 
 from sluice_components.compile import compile_model
-from sluice_components.dataset import read_frame
+from sluice_components.dataset import read_frame, summarize_table
 from sluice_components.environment import pinned_requirements
 from sluice_components.errors import ModelError
 from sluice_components.evaluation_report import Evaluation
@@ -183,7 +184,7 @@ def package_plain(
 
     Args:
         paths: Of `model`, `train`, `evaluation` and perhaps `holdout`, and of the `package` folder
-            to write.
+            to write. After a refit, `model` and `train` are the outputs of that step.
         project: The whole project file.
         origin: Fields of `Origin` but for the number of training rows.
         warnings: What scikit-learn said while fitting.
@@ -195,11 +196,13 @@ def package_plain(
     chosen = {"estimator": estimator} if estimator else {}
     wanted = Project.model_validate({**unpack(project), **chosen})
     train = read_frame(paths["train"])
+    found = Evaluation.model_validate_json(Path(paths["evaluation"]).read_bytes())
+    counts = _count_rows(paths["train"], len(train), found)
     inputs = PackageInputs(
         model=pickle.loads(Path(paths["model"]).read_bytes()),  # noqa: S301 - made by `train`
         train=train,
-        found=Evaluation.model_validate_json(Path(paths["evaluation"]).read_bytes()),
-        origin=TypeAdapter(Origin).validate_python({**origin, "training_rows": len(train)}),
+        found=found,
+        origin=TypeAdapter(Origin).validate_python(origin | counts),
         warnings=tuple(warnings),
         holdout=read_frame(paths["holdout"]) if "holdout" in paths else None,
     )
@@ -209,9 +212,24 @@ def package_plain(
         "digest": digest,
         "name": wanted.registered_name,
         "accepted": inputs.found.accepted,
+        **({"refit_rows": len(train)} if found.refit else {}),
         "engine": compilation.engine,
         "compilation": shorten_names([compilation.describe()])[0],
     }
+
+
+def _count_rows(table: str, rows: int, found: Evaluation) -> Plain:
+    """Return the fields of `Origin` that describe the rows of each fit."""
+    if found.refit is None:
+        return {"training_rows": rows}
+    if rows < found.refit.evaluated_rows + found.rows:
+        raise ModelError(
+            "the project has `refit: true`, but the training rows do not include the hold-out; pass"
+            " the outputs of the step `refit` to `package`",
+            code="MissingRefit",
+        )
+    summary = summarize_table(pq.read_table(table))
+    return {"training_rows": found.refit.evaluated_rows, "refit": summary}
 
 
 def _require_empty_folder(folder: Path) -> None:

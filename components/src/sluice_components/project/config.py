@@ -471,6 +471,7 @@ class RegressionMetric(StrEnum):
     MEDIAN_ABSOLUTE_ERROR = "median_absolute_error"
     MEAN_ABSOLUTE_PERCENTAGE_ERROR = "mean_absolute_percentage_error"
     R2 = "r2"
+    RANK_CORRELATION = "rank_correlation"
     INTERVAL_COVERAGE = "interval_coverage"
 
 
@@ -918,6 +919,9 @@ class Project(Section):
     """The learner."""
     tune: Tune | None = None
     """Search for a better one; none if left out."""
+    refit: bool = Field(default=False, exclude_if=_is_unset)
+    """Fit the model again on all rows, including the hold-out, and register that fit. The reported
+    metrics are those of the evaluated fit."""
     acceptance: tuple[Acceptance, ...] = ()
     """Demands on the hold-out and on serving; all must be met before a model is registered."""
     serving_test: ServingTest | None = None

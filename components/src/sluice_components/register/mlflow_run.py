@@ -43,6 +43,8 @@ def build_tags(package: ModelPackage) -> dict[str, str]:
         "sluice.data.raw": lineage["data"]["raw"],
         "sluice.data.training": lineage["data"].get("training"),
         "sluice.data.holdout": lineage["data"].get("holdout"),
+        "sluice.data.refit": lineage["data"].get("refit"),
+        "sluice.refit": "true" if "refit" in lineage["data"] else None,
         "sluice.code": lineage["code"]["digest"],
         "sluice.parameters": lineage["parameters"]["digest"],
         "sluice.environment": lineage["environment"]["digest"],
@@ -197,7 +199,8 @@ def _datasets(data: Mapping[str, Any]) -> list[Any]:
             ),
             tags=[InputTag(key="mlflow.data.context", value=part)],
         )
-        for part in ("training", "holdout")
+        for part in ("training", "holdout", "refit")
+        if part in data
     ]
 
 

@@ -89,15 +89,25 @@ def split(clean: Path, plan: SplitPlan, *, train: Path, holdout: Path) -> SplitR
 
 def split_plain(clean: str, plan: Plain, train: str, holdout: str) -> dict[str, Any]:
     """`split` with plain arguments, as a pipeline has them; `plan` holds the sections by key."""
+    found = split(Path(clean), parse_plan(plan), train=Path(train), holdout=Path(holdout))
+    return found.as_dict()
+
+
+def parse_plan(plan: Plain) -> SplitPlan:
+    """Read the plan from its pipeline parameter."""
     plan = unpack(plan)
-    read = SplitPlan(
+    return SplitPlan(
         split=TypeAdapter[Split](Split).validate_python(plan["split"]),
         target=Target.model_validate(plan["target"]),
         time=plan.get("time") or None,
         window=Window.model_validate(plan["window"]) if plan.get("window") else None,
         seed=int(plan.get("seed", 0)),
     )
-    return split(Path(clean), read, train=Path(train), holdout=Path(holdout)).as_dict()
+
+
+def select_labelled(frame: pd.DataFrame, plan: SplitPlan) -> pd.DataFrame:
+    """Return the rows in the window that have a target, with the learned column."""
+    return add_target(_select_window(frame, plan), plan.target)
 
 
 def _select_window(frame: pd.DataFrame, plan: SplitPlan) -> pd.DataFrame:

@@ -138,7 +138,8 @@ def test_an_amount_is_learned_as_a_number_with_an_interval_and_without_its_copie
 
     assert (project.task, project.interval) == (Task.REGRESSION, 0.9)
     assert project.estimator.class_ == "sklearn.linear_model.Ridge"
-    assert project.acceptance == (Acceptance(metric=RegressionMetric.R2, minimum=0.05),)
+    rule = Acceptance(metric=RegressionMetric.RANK_CORRELATION, minimum=0.22)
+    assert (project.acceptance, project.refit) == ((rule,), True)
     assert project.checks.constant
     assert_message(findings_on(found, "nights"), "nights")
     assert_left_out(project, found, "hours", "nights")

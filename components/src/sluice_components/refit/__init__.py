@@ -1,0 +1,1 @@
+"""The stage that fits the evaluated model again on all rows."""

@@ -1,0 +1,25 @@
+"""The KFP component for the final fit."""
+
+from typing import Any
+
+from kfp import dsl
+from kfp.dsl import Dataset, Input, Model, Output
+
+from sluice_components.image import IMAGE
+
+
+@dsl.component(base_image=IMAGE, install_kfp_package=False)  # type: ignore[untyped-decorator]
+def refit(
+    evaluated: Input[Model],
+    clean: Input[Dataset],
+    train: Input[Dataset],
+    split: dict[str, Any],
+    plan: dict[str, Any],
+    model: Output[Model],
+    rows: Output[Dataset],
+) -> None:
+    """Fit the evaluated model again on all rows; `split` and `plan` are the plans of both steps."""
+    from sluice_components.refit.stage import refit_plain
+
+    paths = {"clean": clean.path, "train": train.path, "model": model.path, "rows": rows.path}
+    model.metadata.update(refit_plain(paths, split, plan, evaluated.metadata))

@@ -1,0 +1,65 @@
+"""Fits the evaluated estimator again, on the training rows, the hold-out and the gap between them.
+
+Nothing is chosen or measured here. Features and parameters are those of the evaluated fit.
+"""
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import pandas as pd
+
+from sluice_components.dataset import read_frame, write_frame
+from sluice_components.evaluation_report import FeatureSelection, unpack_report
+from sluice_components.model_file import dump_model
+from sluice_components.parameter import unpack
+from sluice_components.project.config import Estimator, Features
+from sluice_components.reviewed_rows import REVIEWED_BY
+from sluice_components.split.stage import parse_plan, select_labelled
+from sluice_components.train.stage import train
+
+Plain = dict[str, Any]
+
+
+def refit_plain(paths: Mapping[str, str], split: Plain, plan: Plain, evaluated: Plain) -> Plain:
+    """Write the final model and the rows on which it was fitted.
+
+    Args:
+        paths: The inputs `clean` and `train`, and the outputs `model` and `rows`.
+        split: The plan of the step `split`.
+        plan: The plan of the step `train`.
+        evaluated: The metadata of the evaluated model.
+
+    Returns:
+        The metadata of the final model.
+
+    Raises:
+        TrainingError: The fit failed.
+    """
+    plan = unpack(plan)
+    labelled = select_labelled(read_frame(paths["clean"]), parse_plan(split))
+    rows = _add_reviewed(labelled, read_frame(paths["train"]))
+    digest = write_frame(rows, paths["rows"]).digest
+    features = Features.model_validate(plan["features"])
+    if selection := unpack_report(FeatureSelection, evaluated.get("selection")):
+        features = features.without(selection.dropped)
+    chosen = {"estimator": evaluated["estimator"]} if "estimator" in evaluated else {}
+    fitted = train(
+        rows,
+        features=features,
+        target=plan["target"],
+        estimator=Estimator.model_validate((plan | chosen)["estimator"]),
+        seed=int(plan["seed"]),
+    )
+    Path(paths["model"]).parent.mkdir(parents=True, exist_ok=True)
+    Path(paths["model"]).write_bytes(dump_model(fitted.model))
+    return fitted.facts() | chosen | {"training_digest": digest}
+
+
+def _add_reviewed(labelled: pd.DataFrame, training: pd.DataFrame) -> pd.DataFrame:
+    """Append the reviewed rows of the training table, which the source does not have."""
+    if REVIEWED_BY not in training:
+        return labelled.reset_index(drop=True)
+    rows = pd.concat([labelled, training[training[REVIEWED_BY].notna()]], ignore_index=True)
+    rows.attrs = training.attrs
+    return rows
