@@ -54,6 +54,8 @@ def print_result(
     """The result on the terminal, and as plain values; with the project, the use of rows too."""
     to.print(_format_result(result))
     to.print(_format_metrics(result), markup=False, soft_wrap=True)
+    if result.champion:
+        to.print(f"champion: {result.champion.describe()}", markup=False, soft_wrap=True)
     if result.compilation:
         to.print(result.compilation, markup=False, soft_wrap=True)
     if result.serving:
@@ -72,6 +74,7 @@ def print_result(
         "run": result.run_id,
         "metrics": dict(result.metrics),
         "baseline": dict(result.baseline),
+        **({"champion": result.champion.model_dump(mode="json")} if result.champion else {}),
         "compilation": result.compilation,
         **({"serving": result.serving.model_dump(exclude={"digest"})} if result.serving else {}),
         "warnings": warnings,

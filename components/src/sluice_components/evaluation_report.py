@@ -174,6 +174,10 @@ class ChampionResult(StrEnum):
     """The interval reaches beyond the margin: worse by more cannot be ruled out."""
     NOT_COMPARABLE = "not comparable"
     """The champion cannot predict this hold-out, or lacks the metric."""
+    WORSE = "worse"
+    """With `reject: worse`: the whole interval is beyond the margin."""
+    INCONCLUSIVE = "inconclusive"
+    """The comparison proves nothing, and does not keep the model from being registered."""
 
 
 class Comparison(ReportModel):
@@ -196,6 +200,18 @@ class Comparison(ReportModel):
     confidence: float | None = None
     method: str = ""
     """How the interval was made."""
+    basis: str | None = Field(default=None, exclude_if=_is_absent)
+    """How the comparison was kept fair, if the champion may have seen rows of the hold-out."""
+
+    def describe(self) -> str:
+        """Return both figures, the outcome and the basis of the comparison."""
+        if self.value is None or self.champion_value is None:
+            return self.reason
+        basis = f" ({self.basis})" if self.basis else ""
+        return (
+            f"{self.metric} is {format_value(self.value)} for the new model and"
+            f" {format_value(self.champion_value)} for the champion{basis}; {self.reason}"
+        )
 
     @property
     def passed(self) -> bool:
@@ -204,6 +220,7 @@ class Comparison(ReportModel):
             ChampionResult.NOT_ASKED,
             ChampionResult.NO_CHAMPION,
             ChampionResult.NOT_WORSE,
+            ChampionResult.INCONCLUSIVE,
         }
 
 
@@ -354,7 +371,7 @@ class Evaluation(ReportModel):
         """One line for each thing that keeps the model from being registered."""
         failed = [f"{o.rule}: {o.reason}" for o in self.acceptance if not o.passed]
         if not self.champion.passed:
-            failed.append(f"champion: {self.champion.reason}")
+            failed.append(f"champion: {self.champion.describe()}")
         failed += [f"{c.name}: {c.reason}" for c in self.checks if c.state is CheckState.FAILED]
         return tuple(failed)
 

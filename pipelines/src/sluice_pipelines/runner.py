@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from kfp import local
-from sluice_components.evaluation_report import unpack_report
+from sluice_components.evaluation_report import Comparison, unpack_report
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.project.config import Project
 from sluice_components.quarantine import format_reasons, write_spreadsheet_of
@@ -127,6 +127,8 @@ class TrainingResult:
     """What the serving test of this run measured, if the project has one."""
     refit_rows: int | None = None
     """The rows of the final fit. None if the evaluated model was registered."""
+    champion: Comparison | None = None
+    """The comparison with the champion, if the project has one."""
 
     @property
     def package_path(self) -> Path:
@@ -300,6 +302,7 @@ def build_result(
         dropped=tuple(told.get("dropped", ())),
         compilation=outputs["package"].metadata.get("compilation", ""),
         serving=unpack_report(ServingReport, facts.get("serving")),
+        champion=unpack_report(Comparison, told.get("champion")),
         refit_rows=None if refit_rows is None else int(refit_rows),
     )
 

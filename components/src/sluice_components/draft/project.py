@@ -291,8 +291,16 @@ def _write_rules(goal: Goal, *, is_temporal: bool) -> Iterator[str]:
         least = 1 / goal.classes + _BETTER_THAN_CHANCE
         rule = f"{{metric: balanced_accuracy, minimum: {least:.2f}}}"
     yield f"# a constant answer fails; raise the limit to what you need\nacceptance:\n- {rule}"
+    yield f"# a model that is clearly worse than the champion is rejected\n{_write_champion(goal)}"
     yield "# a model that gives every row the same answer is refused\nchecks: {constant: true}"
     yield "seed: 7"
+
+
+def _write_champion(goal: Goal) -> str:
+    rule = "metric: mean_absolute_error, margin: 0.02, relative: true"
+    if goal.classes:
+        rule = f"metric: {'roc_auc' if goal.classes == _TWO else 'accuracy'}, margin: 0.01"
+    return f"champion: {{{rule}, reject: worse}}"
 
 
 def _choose_rank_correlation(rows: int) -> float:

@@ -1,25 +1,27 @@
-"""Comparison with the model in charge, row by row on the same hold-out.
+"""Paired comparison with the champion, on rows that neither model was trained on.
 
-The new model must be shown to be not worse by more than the margin: the whole paired interval has
-to lie above it. That the champion is unreadable is no proof, so it counts against the new model.
+By default the whole paired interval must be within the margin, and a champion that cannot be
+compared counts against the new model. With `reject: worse`, only a proven loss rejects it.
 """
 
+import math
 import pickle
-from dataclasses import dataclass
+import warnings
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
-from sklearn.base import is_regressor
+from sklearn.base import clone, is_regressor
 from sluice_package.contract import PredictionInterval
 from sluice_package.errors import PackageError
 from sluice_package.model_loader import load_model
 from sluice_package.package import ModelPackage
 from sluice_package.portable.output_rule import NO_RULE, OutputRule
 
-from sluice_components.evaluate.confidence_interval import paired_interval
+from sluice_components.evaluate.confidence_interval import Interval, paired_interval
 from sluice_components.evaluate.metrics import LESS_IS_BETTER, measure
 from sluice_components.evaluate.predictions import (
     AnyPredictions,
@@ -28,10 +30,16 @@ from sluice_components.evaluate.predictions import (
     predict_numbers,
 )
 from sluice_components.evaluation_report import ChampionResult, Comparison
-from sluice_components.model_inputs import select_inputs
-from sluice_components.project.config import Champion
+from sluice_components.model_inputs import select_inputs, select_truth
+from sluice_components.project.config import Champion, Rejection
+from sluice_components.row_hashes import find_seen_rows
 
 MODEL_FILE = "model.pkl"
+MIN_NEW_SHARE: Final = 0.5
+"""If less of the hold-out is new, the champion has about as many rows as the evaluated fit."""
+_FITTED_AGAIN: Final = (
+    "its pipeline was fitted on the same training rows, as it may have seen the hold-out"
+)
 
 NOT_ASKED = Comparison(
     standing=ChampionResult.NOT_ASKED,
@@ -66,6 +74,16 @@ class ChampionModel:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class History:
+    """The data behind the new model, which decides how to compare it fairly."""
+
+    train: pd.DataFrame
+    target: str
+    holdout_digest: str
+    has_time: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Challenger:
     """The new model, and the hold-out on which both are compared."""
 
@@ -76,6 +94,8 @@ class Challenger:
     """Canonical texts; numbers of a regression."""
     interval: PredictionInterval | None = None
     rule: OutputRule = NO_RULE
+    history: History | None = None
+    """Without it, the champion is assumed not to have seen the hold-out."""
 
     @property
     def is_regression(self) -> bool:
@@ -91,15 +111,85 @@ def compare_with_champion(
         return NOT_ASKED
     if package is None:
         return NO_CHAMPION
+    found = _try_comparison(package, rule, challenger, seed)
+    if rule.reject is Rejection.WORSE and found.standing is ChampionResult.NOT_COMPARABLE:
+        return found.model_copy(update={"standing": ChampionResult.INCONCLUSIVE})
+    return found
+
+
+def _try_comparison(
+    package: ChampionPackage, rule: Champion, challenger: Challenger, seed: int
+) -> Comparison:
     try:
-        champion = load_champion(package.folder, package.digest)
+        opened = ModelPackage.open(package.folder, expect_digest=package.digest)
+        champion = _load(opened)
         if obstacle := _find_obstacle(challenger, champion):
             return _not_comparable(f"{obstacle}, or take `champion` out of the project")
-        return _compare(rule, champion, _predict_both(challenger, champion), seed)
+        pair, basis = _predict_fairly(challenger, champion, _find_seen(opened, rule, challenger))
+        found = _compare(rule, champion, pair, seed).model_copy(update={"basis": basis})
     except PackageError as wrong:
         return _not_comparable(f"its package is not usable: {wrong}")
     except (ValueError, TypeError, AttributeError, ImportError) as wrong:
         return _not_comparable(f"it cannot predict this hold-out: {wrong}")
+    if reason := _explain_inconclusive(found, is_imported=opened.is_imported):
+        return found.model_copy(update={"standing": ChampionResult.INCONCLUSIVE, "reason": reason})
+    return found
+
+
+def _explain_inconclusive(found: Comparison, *, is_imported: bool) -> str:
+    """Return why the figures prove nothing about the two versions, or an empty string."""
+    if is_imported and found.standing is ChampionResult.WORSE:
+        return "the champion was imported and may have seen these rows, so the rollout decides"
+    if found.basis != _FITTED_AGAIN or found.value is None or found.champion_value is None:
+        return ""
+    if math.isclose(found.value, found.champion_value, rel_tol=1e-6):
+        return "the pipelines score the same, so only the rollout can show the effect of other data"
+    return ""
+
+
+def _find_seen(package: ModelPackage, rule: Champion, challenger: Challenger) -> NDArray[np.bool_]:
+    """Return which rows of the hold-out the champion must be assumed to have been trained on."""
+    history, none = challenger.history, np.zeros(len(challenger.frame), dtype=bool)
+    if history is None or package.is_imported:
+        return none
+    data = package.lineage.get("data", {})
+    if "refit" in data:
+        return find_seen_rows(package, challenger.frame)
+    split = package.lineage.get("parameters", {}).get("values", {}).get("split", {})
+    is_unseen = data.get("holdout") == history.holdout_digest or (
+        history.has_time and split.get("method") == "temporal"
+    )
+    # A random hold-out of changed data overlaps the champion's training rows. The strict rule has
+    # always accepted that, and existing projects keep their results.
+    return none if is_unseen or rule.reject is Rejection.UNPROVEN else ~none
+
+
+def _predict_fairly(
+    challenger: Challenger, champion: ChampionModel, seen: NDArray[np.bool_]
+) -> tuple[tuple[AnyPredictions, AnyPredictions], str | None]:
+    """Return out-of-sample predictions of both models, and how they were obtained.
+
+    In a time series, a champion that has seen part of the hold-out also has more recent data than
+    the evaluated fit, so even the rows after that part would favour it.
+    """
+    history = challenger.history
+    if history is None or not seen.any():
+        return _predict_both(challenger, champion), None
+    if not history.has_time and (~seen).mean() >= MIN_NEW_SHARE:
+        ours, theirs = _predict_both(challenger, champion)
+        basis = f"on the {(~seen).sum():,} hold-out rows that are new to the champion"
+        return (ours.at(~seen), theirs.at(~seen)), basis
+    return _predict_both(challenger, _fit_again(champion, history)), _FITTED_AGAIN
+
+
+def _fit_again(champion: ChampionModel, history: History) -> ChampionModel:
+    inputs = select_inputs(history.train, champion.features)
+    truth = select_truth(history.train, history.target, champion.model)
+    try:
+        with warnings.catch_warnings(action="ignore"):
+            return replace(champion, model=clone(champion.model).fit(inputs, truth))
+    except Exception as error:  # Each library has its own errors, which may quote personal values.
+        raise ValueError(f"fitting its pipeline again raised {type(error).__name__}") from error
 
 
 def _find_obstacle(challenger: Challenger, champion: ChampionModel) -> str:
@@ -121,7 +211,10 @@ def load_champion(folder: Path, digest: str | None = None) -> ChampionModel:
     Raises:
         PackageError: The folder is no package, its content differs, or its digest is another.
     """
-    package = ModelPackage.open(folder, expect_digest=digest)
+    return _load(ModelPackage.open(folder, expect_digest=digest))
+
+
+def _load(package: ModelPackage) -> ChampionModel:
     if package.is_imported:
         model = load_model(package)
     else:
@@ -168,10 +261,11 @@ def _compare(
     if value is None or champion_value is None or interval is None:
         return _not_comparable(f"{rule.metric} cannot be measured for both on this hold-out")
     turn = -1 if rule.metric in LESS_IS_BETTER else 1
-    passed = interval.low >= -rule.margin
+    margin = rule.margin * abs(champion_value) if rule.relative else rule.margin
+    standing = _judge(rule, interval, margin)
     return Comparison(
-        standing=ChampionResult.NOT_WORSE if passed else ChampionResult.NOT_PROVEN,
-        reason=_format_interval(rule, interval.low, interval.high, passed=passed),
+        standing=standing,
+        reason=_format_interval(rule, interval, margin, standing),
         champion=champion.digest,
         metric=rule.metric,
         value=value,
@@ -179,18 +273,39 @@ def _compare(
         difference=turn * (value - champion_value),
         low=interval.low,
         high=interval.high,
-        margin=rule.margin,
+        margin=margin,
         confidence=rule.confidence,
         method=interval.method,
     )
 
 
-def _format_interval(rule: Champion, low: float, high: float, *, passed: bool) -> str:
-    interval = f"{rule.metric} differs by {low:+.4f} to {high:+.4f} ({rule.confidence:.0%})"
-    if passed:
-        return f"{interval}: not worse than the champion by more than {rule.margin:g}"
+def _judge(rule: Champion, interval: Interval, margin: float) -> ChampionResult:
+    if interval.low >= -margin:
+        return ChampionResult.NOT_WORSE
+    if rule.reject is Rejection.UNPROVEN:
+        return ChampionResult.NOT_PROVEN
+    return ChampionResult.WORSE if interval.high < -margin else ChampionResult.INCONCLUSIVE
+
+
+def _format_interval(
+    rule: Champion, found: Interval, margin: float, standing: ChampionResult
+) -> str:
+    interval = (
+        f"{rule.metric} differs by {found.low:+.4f} to {found.high:+.4f} ({rule.confidence:.0%})"
+    )
+    if standing is ChampionResult.NOT_WORSE:
+        return f"{interval}: not worse than the champion by more than {margin:g}"
+    if standing is ChampionResult.INCONCLUSIVE:
+        return (
+            f"{interval}: the hold-out neither shows nor rules out a loss of more than {margin:g}"
+        )
+    if standing is ChampionResult.WORSE:
+        return (
+            f"{interval}: worse than the champion by more than {margin:g}; improve the model, or "
+            "widen `champion.margin`"
+        )
     return (
-        f"{interval}, which reaches below -{rule.margin:g}: that it is worse than the champion by "
+        f"{interval}, which reaches below -{margin:g}: that it is worse than the champion by "
         "more cannot be ruled out; improve it, hold out more rows, or widen `champion.margin`"
     )
 

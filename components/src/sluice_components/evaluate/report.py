@@ -62,7 +62,7 @@ def markdown_verdict(found: Evaluation) -> str:
         lines.append(format_table(("rule", "value", "met", "reason"), rows))
     else:
         lines.append("The project states no acceptance rule.")
-    lines += ["", _sentence(f"champion: {escape_markdown(found.champion.reason)}"), ""]
+    lines += ["", _sentence(f"champion: {escape_markdown(found.champion.describe())}"), ""]
     lines += [format_table(*tabulate_metrics(found)), ""]
     return "\n".join(lines)
 
@@ -96,8 +96,10 @@ def _acceptance_table(outcomes: Sequence[RuleResult]) -> str:
 def _champion_paragraph(found: Evaluation) -> str:
     standing = found.champion
     state = PASSED if standing.passed else FAILED
-    text = _paragraph(state, _sentence(standing.reason))
-    if standing.standing in {ChampionResult.NOT_WORSE, ChampionResult.NOT_PROVEN}:
+    if standing.standing is ChampionResult.INCONCLUSIVE:
+        state = "warning"
+    text = _paragraph(state, _sentence(standing.describe()))
+    if standing.value is not None:
         facts = (
             ("new", format_metric(standing.value)),
             ("champion", f"{format_metric(standing.champion_value)} ({standing.champion[:19]}…)"),

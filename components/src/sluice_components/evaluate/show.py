@@ -2,7 +2,13 @@
 
 from typing import Any, Protocol
 
-from sluice_components.evaluation_report import Evaluation, RocCurve, round_metrics
+from sluice_components.evaluation_report import (
+    ChampionResult,
+    Evaluation,
+    RocCurve,
+    pack_report,
+    round_metrics,
+)
 from sluice_components.parameter import shorten_names
 
 
@@ -34,7 +40,9 @@ def show_metrics(found: Evaluation, sink: MetricsSink) -> None:
 
 def summarize(found: Evaluation) -> dict[str, Any]:
     """What `sluice train` says beside the metrics, as metadata of an artifact."""
+    is_compared = found.champion.standing is not ChampionResult.NOT_ASKED
     return {
+        **({"champion": pack_report(found.champion)} if is_compared else {}),
         "metrics": list(found.metrics),  # Kubeflow keeps the order of lists alone
         "baseline": round_metrics(found.baseline.metrics) if found.baseline else {},
         "warnings": shorten_names(list(found.warnings)),

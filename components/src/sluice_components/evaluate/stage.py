@@ -16,7 +16,12 @@ from sluice_package.portable.output_rule import NO_RULE, OutputRule
 from sluice_components.errors import ModelError, SourceError
 from sluice_components.evaluate.acceptance import check_rule
 from sluice_components.evaluate.baseline import build_constant
-from sluice_components.evaluate.champion import Challenger, ChampionPackage, compare_with_champion
+from sluice_components.evaluate.champion import (
+    Challenger,
+    ChampionPackage,
+    History,
+    compare_with_champion,
+)
 from sluice_components.evaluate.checks import ExaminedModel, run_checks
 from sluice_components.evaluate.curves import calibration, class_reports, count_points, roc_curves
 from sluice_components.evaluate.holdout_check import require_unseen_rows
@@ -113,6 +118,12 @@ def evaluate(
         truth=_read_truth(frame, config.target, model),
         interval=config.interval,
         rule=config.output_rule,
+        history=History(
+            train=train.frame,
+            target=config.target,
+            holdout_digest=holdout.digest,
+            has_time=config.time is not None,
+        ),
     )
     predictions = _predict(challenger)
     ruled = [rule.metric.value for rule in config.acceptance]

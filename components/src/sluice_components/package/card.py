@@ -198,7 +198,7 @@ def _evaluation(project: Project, found: Evaluation) -> str:
             f"Hold-out: {found.rows:,} rows, {how}, content digest `{found.holdout_digest}`.",
             metrics,
             _bullets(*(rules or ["The project states no acceptance rule."])),
-            f"Champion: {escape_markdown(found.champion.reason)}.",
+            f"Champion: {escape_markdown(found.champion.describe())}.",
             f"Verdict: **{verdict}**.",
         )
     )

@@ -20,7 +20,7 @@ from pydantic import TypeAdapter
 from sluice_package.atomic_write import write_atomically
 from sluice_package.compiled import Compilation
 from sluice_package.contract import Contract, PredictionInterval
-from sluice_package.layout import COMPILED, VARIATION
+from sluice_package.layout import COMPILED, ROW_HASHES, VARIATION
 from sluice_package.portable.output_rule import NO_RULE, OutputRule
 from sluice_package.profile import profile_frame
 from sluice_package.reference import Reference
@@ -40,6 +40,7 @@ from sluice_components.package.variation import measure_variation
 from sluice_components.parameter import shorten_names, unpack
 from sluice_components.project.config import Project
 from sluice_components.reviewed_rows import REPORT_KEY, drop_reviewed, read_review_report
+from sluice_components.row_hashes import dump_row_hashes
 
 Plain = dict[str, Any]
 
@@ -81,6 +82,8 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
         reference = Reference.from_profile(contract, profile)
         variation = measure_variation(reference, inputs.model, train, project.time)
         write_atomically(to / VARIATION, variation.model_dump_json().encode())
+    if inputs.found.refit and (hashes := dump_row_hashes(seen, inputs.train)):
+        write_atomically(to / ROW_HASHES, hashes)
     compared = train if inputs.holdout is None else inputs.holdout
     compilation = compile_model(inputs.model, contract, compared, to)
     found = inputs.found.model_dump(mode="json", exclude={"answers"})

@@ -673,13 +673,29 @@ class ServingTest(Section):
         return self
 
 
+class Rejection(StrEnum):
+    """Which models the comparison with the champion rejects."""
+
+    UNPROVEN = "unproven"
+    WORSE = "worse"
+
+
+def _is_strict(value: Rejection) -> bool:
+    return value is Rejection.UNPROVEN
+
+
 class Champion(Section):
     """Comparison with the registered model that is in charge, on the same hold-out."""
 
     metric: AnyMetric
     """What is compared."""
     margin: float = Field(default=0.0, ge=0)
-    """How much worse the new model may be; the whole paired interval must lie within it."""
+    """How much worse the new model may be."""
+    relative: bool = Field(default=False, exclude_if=_is_unset)
+    """Whether `margin` is a share of the champion's value, so that 0.02 means 2%."""
+    reject: Rejection = Field(default=Rejection.UNPROVEN, exclude_if=_is_strict)
+    """`unproven` rejects a model unless the whole paired interval is within the margin. `worse`
+    rejects it only if the whole interval is beyond the margin."""
     confidence: float = Field(default=0.95, gt=0.5, lt=1)
     """Confidence of the paired interval."""
 

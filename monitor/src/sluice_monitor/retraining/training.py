@@ -210,6 +210,8 @@ class _Training:
             log.warning("warning: %s", warning)
         reviewed = result_text.read_reviewed(result)
         log.warning("%s", result_text.format_rows(result, self.project, reviewed))
+        if result.champion:
+            log.warning("champion: %s", result.champion.describe())
         if result.serving:
             log.warning("%s", result_text.format_serving(result.serving))
         return result.version

@@ -1,0 +1,43 @@
+"""Hashes that show which rows of a later hold-out a refitted model was trained on.
+
+A hash has 32 bits and covers the inputs and the time, but not the target. A corrected label
+therefore does not make a row new.
+"""
+
+from collections.abc import Sequence
+from typing import Any
+
+import numpy as np
+import pandas as pd
+from numpy.typing import NDArray
+from sluice_package.layout import ROW_HASHES
+from sluice_package.package import ModelPackage
+
+from sluice_components.model_inputs import select_inputs
+from sluice_components.owners import identify_owners
+from sluice_components.project.config import Project
+
+
+def dump_row_hashes(project: Project, rows: pd.DataFrame) -> bytes | None:
+    """Return the content of the package file, or None if the package must not have one.
+
+    Hashes of personal values could be guessed. With a grouped split they would not help, because
+    other rows of the same group also give a model an advantage.
+    """
+    names = project.features.names
+    if project.owner or any(one.personal and one.name in names for one in project.columns):
+        return None
+    return np.unique(_hash_rows(rows, names, project.time)).tobytes()
+
+
+def find_seen_rows(package: ModelPackage, rows: pd.DataFrame) -> NDArray[np.bool_]:
+    """Return which rows the model may have been trained on. Without hashes, that is all of them."""
+    time = package.lineage.get("parameters", {}).get("values", {}).get("time")
+    if ROW_HASHES not in package.manifest.files or (time and time not in rows):
+        return np.ones(len(rows), dtype=bool)
+    names = [column.name for column in package.contract.input.columns]
+    return np.isin(_hash_rows(rows, names, time), np.frombuffer(package.read(ROW_HASHES), "<u4"))
+
+
+def _hash_rows(rows: pd.DataFrame, features: Sequence[str], time: str | None) -> NDArray[Any]:
+    return identify_owners(select_inputs(rows, [*features, *filter(None, [time])])).astype("<u4")
