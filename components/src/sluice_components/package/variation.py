@@ -5,8 +5,6 @@ from typing import Any, Final
 import numpy as np
 import pandas as pd
 from sluice_package.bins import Values
-from sluice_package.contract import Contract
-from sluice_package.predictor import Predictor
 from sluice_package.reference import CONFIDENCE, PREDICTION, Reference
 from sluice_package.variation import Timeline, Variation
 
@@ -28,7 +26,7 @@ def measure_variation(
     since_epoch = pd.to_datetime(rows[time], utc=True) - pd.Timestamp(0, unit="s", tz="UTC")
     seconds = np.asarray(since_epoch.dt.total_seconds(), dtype=np.float64)
     inputs = select_inputs(rows, [column.name for column in reference.contract.input.columns])
-    answers = _predict(model, inputs[:MAX_PREDICTED_ROWS], reference.contract)
+    answers = _predict(model, inputs[:MAX_PREDICTED_ROWS], CONFIDENCE in reference.answers)
     asked, answered = Timeline(seconds), Timeline(seconds[:MAX_PREDICTED_ROWS])
     return Variation(
         seconds=float(np.ptp(seconds)),
@@ -37,7 +35,9 @@ def measure_variation(
     )
 
 
-def _predict(model: Any, inputs: pd.DataFrame, contract: Contract) -> dict[str, Values]:
-    found = Predictor(model, contract).predict(inputs)
-    outputs = {PREDICTION: found.predictions, CONFIDENCE: found.confidences}
-    return {name: np.asarray(values) for name, values in outputs.items() if values is not None}
+def _predict(model: Any, inputs: pd.DataFrame, has_confidence: bool) -> dict[str, Values]:
+    if not has_confidence:
+        return {PREDICTION: np.ravel(model.predict(inputs))}
+    probabilities = model.predict_proba(inputs)
+    classes = np.asarray(model.classes_)[probabilities.argmax(axis=1)]
+    return {PREDICTION: classes, CONFIDENCE: probabilities.max(axis=1)}
