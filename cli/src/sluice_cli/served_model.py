@@ -112,8 +112,8 @@ class ServedModel:
                 outputs={one["name"]: _read_output(one) for one in document["outputs"]},
                 fallback=headers.get(FALLBACK_HEADER, ""),
             )
-        except (KeyError, TypeError, IndexError, ValueError) as odd:
-            raise self._odd_answer() from odd
+        except (KeyError, TypeError, IndexError, ValueError) as error:
+            raise self._odd_answer() from error
         if probabilities and PROBABILITIES not in answer.outputs:
             self._warn_once(
                 f"{self.name} returned no class probabilities: the model has none, a fallback"

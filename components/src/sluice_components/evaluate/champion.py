@@ -47,8 +47,7 @@ NOT_ASKED = Comparison(
 )
 NO_CHAMPION = Comparison(
     standing=ChampionResult.NO_CHAMPION,
-    reason="no champion yet: no version is in charge under this name, so there is nothing to "
-    "compare with",
+    reason="no champion yet: no version has the alias `champion`, so nothing was compared",
 )
 
 
