@@ -116,7 +116,7 @@ def measure_table(table: Table, file: Path) -> Figures:
     seconds, cpu_seconds = time.perf_counter() - started, children_seconds() - spent
 
     project = load_project(folder / "sluice.yaml")
-    metric = project.acceptance[0].metric.value
+    metric = "r2" if project.task is Task.REGRESSION else project.acceptance[0].metric.value
     train, holdout = (
         locate_truth(project, Path(result["artifacts"][side])) for side in ("train", "holdout")
     )

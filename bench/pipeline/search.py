@@ -150,8 +150,11 @@ def draft(name: str, table: Path, target: str) -> Subject:
 
 
 def drop_demands(project: Project, base: Path) -> Subject:
-    """The project without what may keep a model from being registered."""
-    without = {"acceptance": (), "checks": None, "champion": None}
+    """The project without what may keep a model from being registered.
+
+    The registered model is scored on the hold-out, so it must not be fitted on all rows.
+    """
+    without = {"acceptance": (), "checks": None, "champion": None, "refit": False}
     return Subject(project=project.model_copy(update=without), base=base)
 
 
