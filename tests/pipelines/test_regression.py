@@ -45,6 +45,7 @@ def test_an_amount_is_drafted_trained_packaged_and_served_with_an_interval(tmp_p
     names = [column.name for column in package.contract.input.columns]
     held = select_inputs(pd.read_parquet(result.artifacts["holdout"]), names)
     answer = Predictor(pickle.loads(package.read("model.pkl")), package.contract).predict(held)
+    assert package.contract.minimum == 0  # drafted, because the target is a count
     middle = package.contract.interval.margin
-    assert answer.lower == [number - middle for number in answer.predictions]
+    assert answer.lower == [max(number - middle, 0) for number in answer.predictions]
     assert answer.upper == [number + middle for number in answer.predictions]
