@@ -2,7 +2,9 @@
 
 import json
 import shutil
-import tempfile
+import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 from sluice_cli.main import app
@@ -57,13 +59,16 @@ def without(package: ModelPackage, folder, **fields) -> ModelPackage:
 
 
 def test_a_model_is_made_again_and_nothing_is_left(trained, project, tmp_path, monkeypatch):
-    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
     monkeypatch.chdir(tmp_path)
     registry = connect(Workspace(root=project / "work").tracking_uri)
     versions, before = len(registry.search_model_versions()), sorted(project.rglob("*"))
-    done = verify(project)
+    # A new process, because models that earlier tests unpickled change the bytes of a pickle.
+    words = ["verify", MODEL, "--folder", project, "-w", project / "work", "-o", "json"]
+    command = [Path(sys.executable).with_name("sluice"), *words]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
     found = json.loads(done.stdout)
-    assert (done.exit_code, found["same"], found["step"]) == (0, True, None)
+    assert (done.returncode, found["same"], found["step"]) == (0, True, None)
     assert found["digest"] == {"recorded": trained.digest, "made": trained.digest}
     assert [line.split()[:2] for line in done.stderr.splitlines()] == [[s, "done"] for s in STEPS]
     assert sorted(project.rglob("*")) == before
