@@ -4,19 +4,24 @@ Law: no number here is NaN or infinite. What cannot be measured is absent, with 
 rule asked for it.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from enum import StrEnum
 from typing import Any, Final, NamedTuple, TypeVar
 
-from pydantic import BaseModel, ConfigDict
+from pydantic import BaseModel, ConfigDict, Field
 from sluice_package.answer_profile import AnswerProfile
 from sluice_package.contract import PredictionInterval
 from sluice_package.holdout import HoldoutPerformance
+from sluice_package.portable.output_rule import OutputRule
 
 from sluice_components.parameter import pack, unpack
 
 NOT_MEASURED: Final = "\N{EN DASH}"
 """Stands in tables where there is no value."""
+
+
+def _is_absent(value: object) -> bool:
+    return value is None
 
 
 class ReportModel(BaseModel):
@@ -169,6 +174,10 @@ class ChampionResult(StrEnum):
     """The interval reaches beyond the margin: worse by more cannot be ruled out."""
     NOT_COMPARABLE = "not comparable"
     """The champion cannot predict this hold-out, or lacks the metric."""
+    WORSE = "worse"
+    """With `reject: worse`: the whole interval is beyond the margin."""
+    INCONCLUSIVE = "inconclusive"
+    """The comparison proves nothing, and does not keep the model from being registered."""
 
 
 class Comparison(ReportModel):
@@ -191,6 +200,18 @@ class Comparison(ReportModel):
     confidence: float | None = None
     method: str = ""
     """How the interval was made."""
+    basis: str | None = Field(default=None, exclude_if=_is_absent)
+    """How the comparison was kept fair, if the champion may have seen rows of the hold-out."""
+
+    def describe(self) -> str:
+        """Return both figures, the outcome and the basis of the comparison."""
+        if self.value is None or self.champion_value is None:
+            return self.reason
+        basis = f" ({self.basis})" if self.basis else ""
+        return (
+            f"{self.metric} is {format_value(self.value)} for the new model and"
+            f" {format_value(self.champion_value)} for the champion{basis}; {self.reason}"
+        )
 
     @property
     def passed(self) -> bool:
@@ -199,6 +220,7 @@ class Comparison(ReportModel):
             ChampionResult.NOT_ASKED,
             ChampionResult.NO_CHAMPION,
             ChampionResult.NOT_WORSE,
+            ChampionResult.INCONCLUSIVE,
         }
 
 
@@ -274,6 +296,20 @@ class FeatureSelection(ReportModel):
         return tuple(one.column for one in self.columns if not one.kept)
 
 
+class Refit(ReportModel):
+    """Records that the packaged model is a second fit, which includes the hold-out."""
+
+    evaluated_rows: int
+    """The training rows of the fit that was evaluated."""
+
+    def describe(self) -> str:
+        """Return the sentences that say which fit the figures belong to."""
+        return (
+            f"All metrics are those of the evaluated fit on {self.evaluated_rows:,} training rows."
+            " The packaged model is fitted again on all rows, including the hold-out."
+        )
+
+
 class Evaluation(ReportModel):
     """Everything that was found on the hold-out; what a task does not have is left empty."""
 
@@ -314,6 +350,16 @@ class Evaluation(ReportModel):
     """None where the project names its estimator itself."""
     selection: FeatureSelection | None = None
     """None where the model learns from all features."""
+    output_rule: OutputRule | None = Field(default=None, exclude_if=_is_absent)
+    """The limits or threshold under which every figure was measured."""
+    refit: Refit | None = Field(default=None, exclude_if=_is_absent)
+    """None if the evaluated model is the one that is packaged."""
+
+    @property
+    def notes(self) -> tuple[str, ...]:
+        """Sentences that are needed to interpret the figures."""
+        refit = [self.refit.describe()] if self.refit else []
+        return (*refit, *_describe_rule(self.output_rule, self.classes))
 
     @property
     def accepted(self) -> bool:
@@ -325,7 +371,7 @@ class Evaluation(ReportModel):
         """One line for each thing that keeps the model from being registered."""
         failed = [f"{o.rule}: {o.reason}" for o in self.acceptance if not o.passed]
         if not self.champion.passed:
-            failed.append(f"champion: {self.champion.reason}")
+            failed.append(f"champion: {self.champion.describe()}")
         failed += [f"{c.name}: {c.reason}" for c in self.checks if c.state is CheckState.FAILED]
         return tuple(failed)
 
@@ -334,6 +380,19 @@ class Evaluation(ReportModel):
         """What people should know although it keeps no model from being registered."""
         checked = (c.reason for c in self.checks if c.state is CheckState.WARNING)
         return (*checked, *(self.search.warnings if self.search else ()))
+
+
+def _describe_rule(rule: OutputRule | None, classes: tuple[str, ...]) -> Iterator[str]:
+    if rule is None:
+        return
+    if not classes:
+        ends = {"at least": rule.minimum, "at most": rule.maximum}
+        limits = " and ".join(f"{word} {end:.15g}" for word, end in ends.items() if end is not None)
+        yield f"Predictions and intervals are clipped to {limits}."
+        return
+    yield f"The positive class is {classes[1]!r}."
+    if rule.threshold is not None:
+        yield f"The positive class is predicted at a probability of {rule.threshold:.15g} or more."
 
 
 def round_metrics(metrics: Mapping[str, float], digits: int = 6) -> dict[str, float]:

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from kfp import local
-from sluice_components.evaluation_report import unpack_report
+from sluice_components.evaluation_report import Comparison, unpack_report
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.project.config import Project
 from sluice_components.quarantine import format_reasons, write_spreadsheet_of
@@ -125,6 +125,10 @@ class TrainingResult:
     """Whether the model was compiled to ONNX, or why not, in one sentence."""
     serving: ServingReport | None = None
     """What the serving test of this run measured, if the project has one."""
+    refit_rows: int | None = None
+    """The rows of the final fit. None if the evaluated model was registered."""
+    champion: Comparison | None = None
+    """The comparison with the champion, if the project has one."""
 
     @property
     def package_path(self) -> Path:
@@ -278,6 +282,7 @@ def build_result(
     if runner is None or runner.run(command, lambda _: None):
         write_spreadsheet_of(outputs["quarantine"].path, quarantine)  # raises what went wrong
     told = outputs["verdict"].metadata
+    refit_rows = outputs["package"].metadata.get("refit_rows")
     files = ("report", "verdict", "quarantine", "train", "holdout")
     return TrainingResult(
         model_name=facts["name"],
@@ -297,6 +302,8 @@ def build_result(
         dropped=tuple(told.get("dropped", ())),
         compilation=outputs["package"].metadata.get("compilation", ""),
         serving=unpack_report(ServingReport, facts.get("serving")),
+        champion=unpack_report(Comparison, told.get("champion")),
+        refit_rows=None if refit_rows is None else int(refit_rows),
     )
 
 

@@ -22,8 +22,10 @@ from sluice_components.project.config import (
     ServingMetric,
     Task,
     TemporalSplit,
+    Tune,
     as_parameter,
 )
+from sluice_components.refit.component import refit
 from sluice_components.register.component import champion, register
 from sluice_components.reviews.component import add_reviews, fingerprint_reviews
 from sluice_components.reviews.plan import plan_reviews
@@ -31,8 +33,10 @@ from sluice_components.serving_test.component import serving_test
 from sluice_components.split.component import split
 from sluice_components.train.component import train
 from sluice_components.tune.component import run_trials, tune
+from sluice_components.tune.default_space import build_default_space
 from sluice_components.tune.division import divide_search
 from sluice_components.validate.component import validate
+from sluice_package.portable.output_rule import OutputRule
 
 from sluice_pipelines.module_runner import PATIENT_THREADS
 from sluice_pipelines.settings import ClusterSettings, Notification
@@ -182,10 +186,11 @@ class _PipelineBuilder:
         rows, holdout = (reviews_task or split_task).outputs["train"], split_task.outputs["holdout"]
         train_task = self._train(rows, parameters.tracking_uri)
         evaluate_task = self._evaluate(train_task, rows, holdout, parameters.tracking_uri)
+        model, rows = self._refit(train_task, validate_task, rows)
         package_task = self._task(
             "package",
             package(
-                model=train_task.outputs["model"],
+                model=model,
                 raw=ingest_task.outputs["raw"],
                 train=rows,
                 holdout=holdout,
@@ -270,7 +275,7 @@ class _PipelineBuilder:
 
         On a laptop there are none: there a single step uses all cores.
         """
-        tune, found = self._project.tune, dict[str, Any]()
+        tune, found = _complete_search(self._project), dict[str, Any]()
         if tune is None or self._cluster is None:
             return found
         plan, search = self._arguments.train, self._arguments.search
@@ -297,6 +302,21 @@ class _PipelineBuilder:
                 title=f"{self._project.name}: evaluation",
             ),
         )
+
+    def _refit(self, train_task: Any, validate_task: Any, rows: Any) -> tuple[Any, Any]:
+        """Return the model to package and the rows on which it was fitted."""
+        if not self._project.refit:
+            return train_task.outputs["model"], rows
+        # It does not depend on `evaluate`, so that a new champion or rule costs no further fit.
+        task = refit(
+            evaluated=train_task.outputs["model"],
+            clean=validate_task.outputs["clean"],
+            train=rows,
+            split=self._arguments.plan,
+            plan=self._arguments.train,
+        ).set_env_variable(*PATIENT_THREADS)
+        outputs = self._task("refit", task).outputs
+        return outputs["model"], outputs["rows"]
 
     def _find_champion(self, tracking_uri: Any) -> Any:
         if self._project.champion is None:
@@ -390,7 +410,8 @@ def build_arguments(project: Project) -> TaskArguments:
                 "features": list(project.features.names),
                 "numeric": list(project.features.numeric),
             }
-            | _select_sections(whole, "time")
+            | _select_sections(whole, "time", "refit")
+            | _format_output_rule(project.output_rule)
         ),
         project=pack(whole),
     )
@@ -401,16 +422,31 @@ def _list_rules(project: Project, *, on_serving: bool) -> list[dict[str, Any]]:
     return [as_parameter(rule) for rule in rules]
 
 
+def _complete_search(project: Project) -> Tune | None:
+    """Return the `tune` section, with the default search space if it names no estimators."""
+    if project.tune is None or project.tune.estimators:
+        return project.tune
+    space = build_default_space(project.task, project.estimator)
+    return project.tune.model_copy(update={"estimators": space})
+
+
 def _ask_for_search(project: Project) -> dict[str, Any]:
     """The section, its metric stated, and the columns by which rows are held out."""
-    if project.tune is None:
+    tune = _complete_search(project)
+    if tune is None:
         return {}
     usual = RegressionMetric.R2 if project.task is Task.REGRESSION else Metric.ROC_AUC
-    tune = project.tune.model_copy(update={"metric": project.tune.metric or usual})
+    tune = tune.model_copy(update={"metric": tune.metric or usual})
+    search = {"tune": as_parameter(tune)} | _format_output_rule(project.output_rule)
     if not isinstance(project.split, TemporalSplit):
-        return {"tune": as_parameter(tune)} | _name_owner(project)
-    gap = project.split.gap.total_seconds()
-    return {"tune": as_parameter(tune), "time": project.time, "gap": gap}
+        return search | _name_owner(project)
+    return search | {"time": project.time, "gap": project.split.gap.total_seconds()}
+
+
+def _format_output_rule(rule: OutputRule) -> dict[str, Any]:
+    """Return the rule as part of a parameter, or nothing for the default rule."""
+    stated = {key: value for key, value in asdict(rule).items() if value is not None}
+    return {"output_rule": stated} if stated else {}
 
 
 def _ask_for_intervals(project: Project) -> dict[str, Any]:

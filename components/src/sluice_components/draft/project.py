@@ -1,6 +1,7 @@
 """The text of the project file: every section with what was found, and a comment where it helps."""
 
 import json
+import math
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -104,7 +105,8 @@ def draft_project(
         *_write_features(roles, hints, learns_time=learns_time),
         _write_split(roles, goal),
         write_estimator(goal, has_text=Use.TEXT in inputs),
-        *_write_rules(goal),
+        "# after the evaluation, the model is fitted again on all rows\nrefit: true",
+        *_write_rules(goal, is_temporal=Use.TIME in inputs),
     ]
     rows = describe_rows(sample, roles, goal)
     findings = (
@@ -190,6 +192,9 @@ def _describe(role: Role, goal: Goal) -> Iterator[tuple[str, Any]]:
         yield "max_missing", min(1.0, round(1.5 * column.missing / column.rows + 0.05, 2))
     if role.use is Use.NUMBER and column.type in _NUMBERS:
         yield from _find_limits(column)
+    is_count = column.type is ColumnType.INTEGER and (column.minimum or 0) >= 0
+    if role.use is Use.TARGET and not goal.classes and is_count:
+        yield "minimum", 0
     if role.use is Use.TARGET and goal.rare:
         yield "categories", [value for value, _ in column.values if value not in goal.rare]
     if role.use is Use.CATEGORY and _is_settled(column):
@@ -274,8 +279,11 @@ def _write_split(roles: Sequence[Role], goal: Goal) -> str:
     return f"split: {{method: {drawn}, holdout: 0.2}}"
 
 
-def _write_rules(goal: Goal) -> Iterator[str]:
-    if not goal.classes:
+def _write_rules(goal: Goal, *, is_temporal: bool) -> Iterator[str]:
+    if not goal.classes and is_temporal:
+        limit = _choose_rank_correlation(goal.column.rows - goal.column.missing)
+        rule = f"{{metric: rank_correlation, minimum: {limit:g}}}  # tolerates a level shift"
+    elif not goal.classes:
         rule = f"{{metric: r2, minimum: {_BETTER_THAN_CHANCE:g}}}"
     elif goal.classes == _TWO:
         rule = f"{{metric: roc_auc, minimum: {0.5 + _BETTER_THAN_CHANCE:g}}}"
@@ -283,8 +291,25 @@ def _write_rules(goal: Goal) -> Iterator[str]:
         least = 1 / goal.classes + _BETTER_THAN_CHANCE
         rule = f"{{metric: balanced_accuracy, minimum: {least:.2f}}}"
     yield f"# a constant answer fails; raise the limit to what you need\nacceptance:\n- {rule}"
+    yield f"# a model that is clearly worse than the champion is rejected\n{_write_champion(goal)}"
     yield "# a model that gives every row the same answer is refused\nchecks: {constant: true}"
     yield "seed: 7"
+
+
+def _write_champion(goal: Goal) -> str:
+    rule = "metric: mean_absolute_error, margin: 0.02, relative: true"
+    if goal.classes:
+        rule = f"metric: {'roc_auc' if goal.classes == _TWO else 'accuracy'}, margin: 0.01"
+    return f"champion: {{{rule}, reject: worse}}"
+
+
+def _choose_rank_correlation(rows: int) -> float:
+    """Return a limit two standard errors above a random ranking of the hold-out, within bounds.
+
+    A level shift in the latest rows ruins the r2 of the evaluated fit, which has not seen them.
+    A rule on r2 would therefore reject the very retraining that learns the new level.
+    """
+    return round(min(max(2 / math.sqrt(0.2 * rows), 0.2), 0.5), 2)
 
 
 def _tell_columns(roles: Sequence[Role], *, learns_time: bool) -> Iterator[str]:

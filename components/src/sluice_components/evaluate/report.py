@@ -34,7 +34,8 @@ def html_report(found: Evaluation, title: str) -> str:
         title=escape(title),
         verdict_class=PASSED if found.accepted else FAILED,
         verdict=escape(verdict(found)),
-        warnings="".join(_paragraph("warning", line) for line in _warnings(found)),
+        warnings="".join(_paragraph("warning", line) for line in _warnings(found))
+        + "".join(_paragraph("note", note) for note in found.notes),
         facts=escape(_facts(found)),
         acceptance=_acceptance_table(found.acceptance),
         champion=_champion_paragraph(found),
@@ -53,6 +54,7 @@ def markdown_verdict(found: Evaluation) -> str:
     """Verdict, rules, champion, checks and metrics, as the Kubeflow UI shows them."""
     warnings = [part for line in _warnings(found) for part in (escape_markdown(line), "")]
     lines = [f"**{escape_markdown(verdict(found))}**", "", *warnings, _facts(found), ""]
+    lines += [part for note in found.notes for part in (escape_markdown(note), "")]
     if found.acceptance:
         rows = [
             (o.rule, _value(o), "yes" if o.passed else "no", o.reason) for o in found.acceptance
@@ -60,7 +62,7 @@ def markdown_verdict(found: Evaluation) -> str:
         lines.append(format_table(("rule", "value", "met", "reason"), rows))
     else:
         lines.append("The project states no acceptance rule.")
-    lines += ["", _sentence(f"champion: {escape_markdown(found.champion.reason)}"), ""]
+    lines += ["", _sentence(f"champion: {escape_markdown(found.champion.describe())}"), ""]
     lines += [format_table(*tabulate_metrics(found)), ""]
     return "\n".join(lines)
 
@@ -94,8 +96,10 @@ def _acceptance_table(outcomes: Sequence[RuleResult]) -> str:
 def _champion_paragraph(found: Evaluation) -> str:
     standing = found.champion
     state = PASSED if standing.passed else FAILED
-    text = _paragraph(state, _sentence(standing.reason))
-    if standing.standing in {ChampionResult.NOT_WORSE, ChampionResult.NOT_PROVEN}:
+    if standing.standing is ChampionResult.INCONCLUSIVE:
+        state = "warning"
+    text = _paragraph(state, _sentence(standing.describe()))
+    if standing.value is not None:
         facts = (
             ("new", format_metric(standing.value)),
             ("champion", f"{format_metric(standing.champion_value)} ({standing.champion[:19]}…)"),

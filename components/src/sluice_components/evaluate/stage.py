@@ -11,11 +11,17 @@ from numpy.typing import NDArray
 from pydantic import TypeAdapter
 from sklearn.base import is_regressor
 from sluice_package.contract import PredictionInterval
+from sluice_package.portable.output_rule import NO_RULE, OutputRule
 
 from sluice_components.errors import ModelError, SourceError
 from sluice_components.evaluate.acceptance import check_rule
 from sluice_components.evaluate.baseline import build_constant
-from sluice_components.evaluate.champion import Challenger, ChampionPackage, compare_with_champion
+from sluice_components.evaluate.champion import (
+    Challenger,
+    ChampionPackage,
+    History,
+    compare_with_champion,
+)
 from sluice_components.evaluate.checks import ExaminedModel, run_checks
 from sluice_components.evaluate.curves import calibration, class_reports, count_points, roc_curves
 from sluice_components.evaluate.holdout_check import require_unseen_rows
@@ -36,6 +42,7 @@ from sluice_components.evaluate.text_memory import remember_texts
 from sluice_components.evaluation_report import (
     Evaluation,
     FeatureSelection,
+    Refit,
     Search,
     Slice,
     unpack_report,
@@ -75,6 +82,10 @@ class EvaluationConfig:
     seed: int = 0
     interval: PredictionInterval | None = None
     """As training found it; None where the model states none."""
+    output_rule: OutputRule = NO_RULE
+    """Applied to every prediction, as in serving."""
+    refit: bool = False
+    """Whether the packaged model will be a second fit on all rows."""
 
 
 def evaluate(
@@ -106,11 +117,17 @@ def evaluate(
         inputs=inputs,
         truth=_read_truth(frame, config.target, model),
         interval=config.interval,
+        rule=config.output_rule,
+        history=History(
+            train=train.frame,
+            target=config.target,
+            holdout_digest=holdout.digest,
+            has_time=config.time is not None,
+        ),
     )
     predictions = _predict(challenger)
-    metrics = _put_first(
-        [rule.metric.value for rule in config.acceptance], measure_all(predictions)
-    )
+    ruled = [rule.metric.value for rule in config.acceptance]
+    metrics = _put_first(ruled, measure_all(predictions, ruled))
     constant = build_constant(_read_truth(train.frame, config.target, model), predictions)
     examined = ExaminedModel(
         model=model,
@@ -138,6 +155,8 @@ def evaluate(
         champion=compare_with_champion(champion, config.champion, challenger, config.seed),
         checks=run_checks(examined, config.checks),
         answers=predictions.answers,
+        refit=Refit(evaluated_rows=len(train.frame)) if config.refit else None,
+        output_rule=None if config.output_rule == NO_RULE else config.output_rule,
         performance=measure_performance(predictions, _read_seconds(frame, config.time)),
     )
 
@@ -248,13 +267,18 @@ def _predict(challenger: Challenger) -> AnyPredictions:
     try:
         if challenger.is_regression:
             return predict_numbers(
-                challenger.model, challenger.inputs, challenger.truth, challenger.interval
+                challenger.model,
+                challenger.inputs,
+                challenger.truth,
+                challenger.interval,
+                challenger.rule,
             )
         return predict_holdout(
             challenger.model,
             challenger.inputs,
             challenger.truth,
-            find_classes(challenger.model, challenger.truth),
+            find_classes(challenger.model, challenger.truth, challenger.rule.positive),
+            challenger.rule,
         )
     except ValueError as wrong:
         raise ModelError(

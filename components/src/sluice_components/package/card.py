@@ -60,6 +60,7 @@ def _model(project: Project, found: Evaluation, compilation: Compilation | None)
         f"Estimator: `{project.estimator.class_}`, {stated or 'all at their defaults'}",
         f"Predicts: {format_code(project.target.name)}, {answer}",
         *_interval(found),
+        *map(escape_markdown, found.notes),
         f"Seed: {project.seed}",
         *([] if compilation is None else [escape_markdown(compilation.describe())]),
     )
@@ -137,8 +138,17 @@ def _training(project: Project, data: Mapping[str, Any]) -> str:
         *_source_rows(project, data),
         *_data_rules(project),
         f"Window: {rows}",
-        f"Rows: {data['training_rows']:,}, content digest `{data['training']}`",
+        *_fitted_rows(data),
     )
+
+
+def _fitted_rows(data: Mapping[str, Any]) -> Iterator[str]:
+    rows = f"{data['training_rows']:,}, content digest `{data['training']}`"
+    if "refit" not in data:
+        yield f"Rows: {rows}"
+        return
+    yield f"Rows of the evaluated fit: {rows}"
+    yield f"Rows of the packaged fit: {data['refit_rows']:,}, content digest `{data['refit']}`"
 
 
 def _data_rules(project: Project) -> Iterator[str]:
@@ -188,7 +198,7 @@ def _evaluation(project: Project, found: Evaluation) -> str:
             f"Hold-out: {found.rows:,} rows, {how}, content digest `{found.holdout_digest}`.",
             metrics,
             _bullets(*(rules or ["The project states no acceptance rule."])),
-            f"Champion: {escape_markdown(found.champion.reason)}.",
+            f"Champion: {escape_markdown(found.champion.describe())}.",
             f"Verdict: **{verdict}**.",
         )
     )

@@ -9,24 +9,26 @@ import logging
 import os
 import pickle
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 import pandas as pd
+import pyarrow.parquet as pq
 from pydantic import TypeAdapter
 from sluice_package.atomic_write import write_atomically
 from sluice_package.compiled import Compilation
 from sluice_package.contract import Contract, PredictionInterval
-from sluice_package.layout import COMPILED, VARIATION
+from sluice_package.layout import COMPILED, ROW_HASHES, VARIATION
+from sluice_package.portable.output_rule import NO_RULE, OutputRule
 from sluice_package.profile import profile_frame
 from sluice_package.reference import Reference
 from sluice_package.schema import Schema
 from sluice_package.seal import seal
 
 from sluice_components.compile import compile_model
-from sluice_components.dataset import read_frame
+from sluice_components.dataset import read_frame, summarize_table
 from sluice_components.environment import pinned_requirements
 from sluice_components.errors import ModelError
 from sluice_components.evaluation_report import Evaluation
@@ -38,6 +40,7 @@ from sluice_components.package.variation import measure_variation
 from sluice_components.parameter import shorten_names, unpack
 from sluice_components.project.config import Project
 from sluice_components.reviewed_rows import REPORT_KEY, drop_reviewed, read_review_report
+from sluice_components.row_hashes import dump_row_hashes
 
 Plain = dict[str, Any]
 
@@ -66,7 +69,7 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
     """
     _require_empty_folder(to)
     seen = _drop_features(project, inputs.found)
-    contract = build_contract(seen, inputs.model, inputs.found.interval)
+    contract = build_contract(seen, inputs.model, inputs.found.interval, inputs.found.output_rule)
     save_model(inputs.model, contract, to)
     lineage = build_lineage(project, inputs.found, inputs.origin, inputs.model)
     if reviewed := read_review_report(inputs.train.attrs):
@@ -79,6 +82,8 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
         reference = Reference.from_profile(contract, profile)
         variation = measure_variation(reference, inputs.model, train, project.time)
         write_atomically(to / VARIATION, variation.model_dump_json().encode())
+    if inputs.found.refit and (hashes := dump_row_hashes(seen, inputs.train)):
+        write_atomically(to / ROW_HASHES, hashes)
     compared = train if inputs.holdout is None else inputs.holdout
     compilation = compile_model(inputs.model, contract, compared, to)
     found = inputs.found.model_dump(mode="json", exclude={"answers"})
@@ -138,7 +143,10 @@ def _write_code(model: Any) -> Iterator[list[str]]:
 
 
 def build_contract(
-    project: Project, model: Any, interval: PredictionInterval | None = None
+    project: Project,
+    model: Any,
+    interval: PredictionInterval | None = None,
+    rule: OutputRule | None = None,
 ) -> Contract:
     """Inputs in the order in which the model was fitted, and its classes as texts, if any."""
     columns = {column.name: column for column in project.columns}
@@ -147,6 +155,7 @@ def build_contract(
         target=project.target.name,
         classes=tuple(class_text(value) for value in getattr(model, "classes_", ())),
         interval=interval,
+        **asdict(rule or NO_RULE),
     )
 
 
@@ -178,7 +187,7 @@ def package_plain(
 
     Args:
         paths: Of `model`, `train`, `evaluation` and perhaps `holdout`, and of the `package` folder
-            to write.
+            to write. After a refit, `model` and `train` are the outputs of that step.
         project: The whole project file.
         origin: Fields of `Origin` but for the number of training rows.
         warnings: What scikit-learn said while fitting.
@@ -190,11 +199,13 @@ def package_plain(
     chosen = {"estimator": estimator} if estimator else {}
     wanted = Project.model_validate({**unpack(project), **chosen})
     train = read_frame(paths["train"])
+    found = Evaluation.model_validate_json(Path(paths["evaluation"]).read_bytes())
+    counts = _count_rows(paths["train"], len(train), found)
     inputs = PackageInputs(
         model=pickle.loads(Path(paths["model"]).read_bytes()),  # noqa: S301 - made by `train`
         train=train,
-        found=Evaluation.model_validate_json(Path(paths["evaluation"]).read_bytes()),
-        origin=TypeAdapter(Origin).validate_python({**origin, "training_rows": len(train)}),
+        found=found,
+        origin=TypeAdapter(Origin).validate_python(origin | counts),
         warnings=tuple(warnings),
         holdout=read_frame(paths["holdout"]) if "holdout" in paths else None,
     )
@@ -204,9 +215,24 @@ def package_plain(
         "digest": digest,
         "name": wanted.registered_name,
         "accepted": inputs.found.accepted,
+        **({"refit_rows": len(train)} if found.refit else {}),
         "engine": compilation.engine,
         "compilation": shorten_names([compilation.describe()])[0],
     }
+
+
+def _count_rows(table: str, rows: int, found: Evaluation) -> Plain:
+    """Return the fields of `Origin` that describe the rows of each fit."""
+    if found.refit is None:
+        return {"training_rows": rows}
+    if rows < found.refit.evaluated_rows + found.rows:
+        raise ModelError(
+            "the project has `refit: true`, but the training rows do not include the hold-out; pass"
+            " the outputs of the step `refit` to `package`",
+            code="MissingRefit",
+        )
+    summary = summarize_table(pq.read_table(table))
+    return {"training_rows": found.refit.evaluated_rows, "refit": summary}
 
 
 def _require_empty_folder(folder: Path) -> None:

@@ -22,6 +22,7 @@ from pydantic import (
 )
 from pydantic.json_schema import WithJsonSchema
 from pydantic_core import PydanticCustomError
+from sluice_package.portable.output_rule import OutputRule
 from sluice_package.schema import Column, ColumnType, Schema
 
 from sluice_components.credentials import find_variables, shows_secret, strip_login
@@ -168,6 +169,11 @@ def _default_name(values: dict[str, Any]) -> str:
     return str(column) if values.get("above") is None else f"{column}_above"
 
 
+def _parse_class(value: Any) -> Any:
+    """Return the canonical text of a class that YAML read as an integer or a boolean."""
+    return str(int(value)) if isinstance(value, int) else value
+
+
 class Target(Section):
     """What the model learns: a column as it is, or whether a number is above a limit."""
 
@@ -181,6 +187,16 @@ class Target(Section):
     interval: float | None = Field(default=None, ge=0, lt=1)
     """Of a regression: share of the truths that the interval around a prediction holds; by default
     0.9. With 0 there are no intervals."""
+    positive: Annotated[
+        str | None,
+        BeforeValidator(_parse_class),
+        WithJsonSchema({"type": ["string", "integer", "boolean"]}),
+    ] = None
+    """The positive one of two classes, to which `threshold`, precision, recall and fairness rates
+    refer. The default is the second in sorted order, such as 1 or `yes`."""
+    threshold: float | None = Field(default=None, gt=0, lt=1)
+    """Predict the positive class if its probability is at least this value. The default is to
+    predict the more likely class."""
     name: ColumnName = Field(default_factory=_default_name)
     """Name of the learned column; by default the column, followed by `_above` if there is a limit.
     """
@@ -234,7 +250,7 @@ class Scaling(StrEnum):
     NONE = "none"
 
 
-def _is_unset(value: Sequence[str] | bool) -> bool:
+def _is_unset(value: Sequence[object] | bool) -> bool:
     return not value
 
 
@@ -455,6 +471,7 @@ class RegressionMetric(StrEnum):
     MEDIAN_ABSOLUTE_ERROR = "median_absolute_error"
     MEAN_ABSOLUTE_PERCENTAGE_ERROR = "mean_absolute_percentage_error"
     R2 = "r2"
+    RANK_CORRELATION = "rank_correlation"
     INTERVAL_COVERAGE = "interval_coverage"
 
 
@@ -577,8 +594,9 @@ class Tune(Section):
 
     method: SearchMethod = SearchMethod.BAYESIAN
     """`bayesian` learns from earlier trials, `random` draws, `grid` tries all combinations."""
-    estimators: tuple[Candidate, ...] = Field(min_length=1)
-    """What is tried, besides `estimator` as it stands."""
+    estimators: tuple[Candidate, ...] = Field(default=(), min_length=1, exclude_if=_is_unset)
+    """What is tried in addition to `estimator`. The default is gradient boosting and a linear
+    model, each with a range for its main parameters."""
     metric: AnyMetric | None = None
     """What is compared; by default `roc_auc`, or `r2` of a regression."""
     trials: int = Field(default=50, ge=1, le=1000)
@@ -655,13 +673,29 @@ class ServingTest(Section):
         return self
 
 
+class Rejection(StrEnum):
+    """Which models the comparison with the champion rejects."""
+
+    UNPROVEN = "unproven"
+    WORSE = "worse"
+
+
+def _is_strict(value: Rejection) -> bool:
+    return value is Rejection.UNPROVEN
+
+
 class Champion(Section):
     """Comparison with the registered model that is in charge, on the same hold-out."""
 
     metric: AnyMetric
     """What is compared."""
     margin: float = Field(default=0.0, ge=0)
-    """How much worse the new model may be; the whole paired interval must lie within it."""
+    """How much worse the new model may be."""
+    relative: bool = Field(default=False, exclude_if=_is_unset)
+    """Whether `margin` is a share of the champion's value, so that 0.02 means 2%."""
+    reject: Rejection = Field(default=Rejection.UNPROVEN, exclude_if=_is_strict)
+    """`unproven` rejects a model unless the whole paired interval is within the margin. `worse`
+    rejects it only if the whole interval is beyond the margin."""
     confidence: float = Field(default=0.95, gt=0.5, lt=1)
     """Confidence of the paired interval."""
 
@@ -901,6 +935,9 @@ class Project(Section):
     """The learner."""
     tune: Tune | None = None
     """Search for a better one; none if left out."""
+    refit: bool = Field(default=False, exclude_if=_is_unset)
+    """Fit the model again on all rows, including the hold-out, and register that fit. The reported
+    metrics are those of the evaluated fit."""
     acceptance: tuple[Acceptance, ...] = ()
     """Demands on the hold-out and on serving; all must be met before a model is registered."""
     serving_test: ServingTest | None = None
@@ -941,6 +978,14 @@ class Project(Section):
             return None
         stated = self.target.interval
         return DEFAULT_COVERAGE if stated is None else stated or None
+
+    @property
+    def output_rule(self) -> OutputRule:
+        """The limits of a numeric target, or the positive class and threshold."""
+        if self.task is Task.CLASSIFICATION:
+            return OutputRule(positive=self.target.positive, threshold=self.target.threshold)
+        column = next(column for column in self.columns if column.name == self.target.column)
+        return OutputRule(minimum=column.minimum, maximum=column.maximum)
 
     @property
     def table_rules(self) -> TableRules | None:
