@@ -80,6 +80,7 @@ spec:
                       - LabelCoverage
                       - BusinessKPI
                       - Counters
+                      - RejectionRate
                     comparison:
                       description: 'What the candidate is compared with. Default: Relative; Absolute for
                         FeatureDrift and SampleRatio, which have no other.'
@@ -234,7 +235,18 @@ spec:
                         (2) and SampleRatio (1.25) the largest ratio to the profile and to the wanted
                         share. Paired: largest tolerated loss of accuracy, default 0.02, or growth of
                         the mean error, default 0.05 of stable''s, and 0 asks for proof that the candidate
-                        is better; of PredictionShift the share of different predictions, default 0.05.'
+                        is better; of PredictionShift the share of different predictions, default 0.05.
+                        RejectionRate: the share of requests that the candidate rejects in addition to
+                        stable''s, default 0.04.'
+                      type: string
+                      maxLength: 17
+                      pattern: ^[0-9]{1,9}(\.[0-9]{1,6})?$
+                    tolerance:
+                      description: Largest difference from stable that is not harm, in the unit of `margin`
+                        and at most `margin`. Without it, any proven difference is harm, however small.
+                        Available for Paired Accuracy and MeanAbsoluteError, and for Relative ErrorRate,
+                        Accuracy, MeanAbsoluteError, Counters, RejectionRate and LatencyExceedance with
+                        a `threshold`.
                       type: string
                       maxLength: 17
                       pattern: ^[0-9]{1,9}(\.[0-9]{1,6})?$
@@ -270,10 +282,10 @@ spec:
                   - rule: '(has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
                       ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Relative'' ? self.metric in
                       [''Accuracy'', ''BusinessKPI'', ''Counters'', ''ErrorRate'', ''LabelCoverage'',
-                      ''LatencyExceedance'', ''MeanAbsoluteError'', ''PredictionShift''] : (has(self.comparison)
-                      ? self.comparison : self.metric in [''FeatureDrift'', ''SampleRatio''] ? ''Absolute''
-                      : ''Relative'') == ''Absolute'' ? self.metric in [''Accuracy'', ''Counters'', ''ErrorRate'',
-                      ''FeatureDrift'', ''LatencyExceedance'', ''MeanAbsoluteError'', ''SampleRatio'']
+                      ''LatencyExceedance'', ''MeanAbsoluteError'', ''PredictionShift'', ''RejectionRate'']
+                      : (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''SampleRatio'']
+                      ? ''Absolute'' : ''Relative'') == ''Absolute'' ? self.metric in [''Accuracy'', ''Counters'',
+                      ''ErrorRate'', ''FeatureDrift'', ''LatencyExceedance'', ''MeanAbsoluteError'', ''SampleRatio'']
                       : self.metric in [''Accuracy'', ''MeanAbsoluteError'', ''PredictionShift'']'
                     message: 'comparison: the metric does not support it; see the table of metrics in
                       the documentation of ModelDeployment, or leave comparison out'
@@ -281,21 +293,22 @@ spec:
                       ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Absolute'' && !(self.metric
                       in [''FeatureDrift'', ''MeanAbsoluteError'', ''SampleRatio''])) || ((has(self.comparison)
                       ? self.comparison : self.metric in [''FeatureDrift'', ''SampleRatio''] ? ''Absolute''
-                      : ''Relative'') == ''Paired'' && self.metric == ''PredictionShift'')) || (has(self.margin)
-                      ? double(self.margin) > 0.0 : self.metric == ''PredictionShift'')'
+                      : ''Relative'') == ''Paired'' && self.metric == ''PredictionShift'') || self.metric
+                      == ''RejectionRate'') || (has(self.margin) ? double(self.margin) > 0.0 : self.metric
+                      in [''PredictionShift'', ''RejectionRate''])'
                     message: 'margin: missing or 0; only you know what may fail; give a rate, for example
                       ''0.01'''
-                  - rule: '!((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
-                      ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Relative'' || self.metric in
-                      [''FeatureDrift'', ''SampleRatio'']) || !has(self.margin) || double(self.margin)
-                      > 1.0'
+                  - rule: '!(((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
+                      ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Relative'' && self.metric !=
+                      ''RejectionRate'') || self.metric in [''FeatureDrift'', ''SampleRatio'']) || !has(self.margin)
+                      || double(self.margin) > 1.0'
                     message: 'margin: this gate tolerates a ratio; give one over 1, for example ''1.5'''
                   - rule: '!(((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
                       ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Absolute'' && !(self.metric
                       in [''FeatureDrift'', ''MeanAbsoluteError'', ''SampleRatio''])) || ((has(self.comparison)
                       ? self.comparison : self.metric in [''FeatureDrift'', ''SampleRatio''] ? ''Absolute''
-                      : ''Relative'') == ''Paired'' && self.metric == ''PredictionShift'')) || !has(self.margin)
-                      || double(self.margin) < 1.0'
+                      : ''Relative'') == ''Paired'' && self.metric == ''PredictionShift'') || self.metric
+                      == ''RejectionRate'') || !has(self.margin) || double(self.margin) < 1.0'
                     message: 'margin: this gate tolerates a rate; give one between 0 and 1, for example
                       ''0.01'''
                   - rule: '(has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
@@ -309,6 +322,22 @@ spec:
                       == ''Target''))) || (has(self.margin) && double(self.margin) > 0.0)'
                     message: 'margin: missing or 0; only you know which mean error is tolerated; give
                       one in the unit of the target column, for example ''2.5'''
+                  - rule: '!has(self.tolerance) || ((has(self.comparison) ? self.comparison : self.metric
+                      in [''FeatureDrift'', ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Paired''
+                      ? self.metric in [''Accuracy'', ''MeanAbsoluteError''] : (has(self.comparison) ?
+                      self.comparison : self.metric in [''FeatureDrift'', ''SampleRatio''] ? ''Absolute''
+                      : ''Relative'') == ''Relative'' && self.metric in [''Accuracy'', ''Counters'', ''ErrorRate'',
+                      ''LatencyExceedance'', ''MeanAbsoluteError'', ''RejectionRate''] && (self.metric
+                      != ''LatencyExceedance'' || has(self.threshold)))'
+                    message: 'tolerance: this metric and comparison do not support it, and LatencyExceedance
+                      needs a threshold for it; remove it'
+                  - rule: '!has(self.tolerance) || (has(self.margin) && double(self.tolerance) <= double(self.margin)
+                      && (!(((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
+                      ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Relative'' && self.metric !=
+                      ''RejectionRate'') || self.metric in [''FeatureDrift'', ''SampleRatio'']) || double(self.tolerance)
+                      >= 1.0))'
+                    message: 'tolerance: needs an explicit margin and must not exceed it; a ratio is at
+                      least 1; correct it, or remove it'
                   - rule: '!(self.metric == ''LabelCoverage'' || (self.metric in [''Accuracy'', ''MeanAbsoluteError'']
                       && (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''SampleRatio'']
                       ? ''Absolute'' : ''Relative'') != ''Paired'')) || has(self.labels)'

@@ -1,15 +1,18 @@
 """`sluice rollout init`: a ModelDeployment to start from, for a model that was trained."""
 
 import shlex
+import textwrap
 from pathlib import Path
 from typing import Final
 
 from sluice_components.errors import ProjectError
-from sluice_components.registry import newest_version
+from sluice_components.registry import folder_of, newest_version
 from sluice_operator.api.load import load
 from sluice_operator.api.v1alpha1 import Model
 from sluice_operator.errors import ModelNotFoundError, SpecError
+from sluice_package.package import ModelPackage
 
+from sluice_cli.default_policy import build_prediction_gate, build_quality_gate
 from sluice_cli.model_registry import open_workspace
 from sluice_cli.output import console
 from sluice_cli.project import require_name
@@ -24,27 +27,57 @@ spec:
   # Name the next version here and apply the file again: that starts its rollout.
   # With models:/{name}@challenger a rollout starts whenever that alias moves.
   model: {{uri: {uri}}}
-  # The first version answers all requests at once. A later one gets 1, 5, 25 and 50 % of them,
-  # and is taken back if it fails or delays more of them than the version in charge. Other types
-  # are Shadow, BlueGreen, ABTest and Immediate; `sluice rollout plan -f {file}` shows the steps.
-  strategy: {{type: Canary}}
+  # The first version serves all requests at once. A later one first gets copies of the requests,
+  # then 10% and 50% of the traffic. `sluice rollout plan -f {file}` explains the steps.
+{labels}
+  strategy:
+    type: Canary
+    steps:
+    - mirror: {{percent: 100}}
+    - analysis: {{gates: [{gate}, slo, rejections], maxDuration: 168h}}
+    - setWeight: 10
+    - analysis: {{gates: [slo], minDuration: 2m, maxDuration: 24h}}
+    - setWeight: 50
+    - analysis: {{gates: [slo], minDuration: 2m, maxDuration: 24h}}
+  gates:
+{comment}
+  - {{name: {gate}, role: Objective, {fields}}}
+  # Fewer than 2% of the requests may fail.
+  - {{name: slo, role: Objective, metric: ErrorRate, comparison: Absolute, margin: "0.02"}}
+  # The candidate must accept the requests that stable accepts, apart from rare values.
+  - {{name: rejections, metric: RejectionRate, margin: "0.04", tolerance: "0.02"}}
+  # Roll back a candidate that fails, or takes over 100 ms, clearly more often than stable.
+  - {{name: errors, metric: ErrorRate, margin: "1.5", tolerance: "1.2"}}
+  - {{name: latency, metric: LatencyExceedance, threshold: 100ms, margin: "2", tolerance: "1.5"}}
+  # compatibility: {{accept: [input/NAME]}}  # allow a new input that clients already send
   # access: {{tokens: {{}}}}  # demand a token: sluice token create {name} CLIENT
   # outputs: {{}}           # flag answers outside of what training has seen
   # fallback: {{}}          # when a version fails, the one before it answers
 """
 
 
-def write_deployment(name: str, file: Path | None, workspace: Path) -> None:
+_WITH_LABELS: Final = (
+    "The shadow step needs labels: submit them with `sluice ledger label`. If you get no labels,"
+    " write this file with `sluice rollout init {name} --no-labels` instead."
+)
+_WITHOUT_LABELS: Final = "This policy compares predictions only. It does not judge their quality."
+
+
+def write_deployment(
+    name: str, file: Path | None, workspace: Path, *, has_labels: bool = True
+) -> None:
     """Write a ModelDeployment for the newest version of a model.
 
     Args:
         name: As registered, which is the name of the project.
         file: What to write; by default the name with `.yaml`.
         workspace: Where it was trained.
+        has_labels: Whether the policy can wait for labels.
 
     Raises:
         ModelNotFoundError: No such model was registered there.
         ProjectError: The name cannot be one, or the file exists.
+        PackageError: The package of the version is missing or damaged.
     """
     require_name(name)
     version = newest_version(open_workspace(workspace), name)
@@ -57,9 +90,20 @@ def write_deployment(name: str, file: Path | None, workspace: Path) -> None:
     uri = f"models:/{name}/{version.version}"
     file = file or Path(f"{name}.yaml")
     shown = shlex.quote(str(file))
+    package = ModelPackage.open(folder_of(version))
+    gate = build_quality_gate(package) if has_labels else build_prediction_gate(package)
+    text = _TEXT.format(
+        name=name,
+        uri=uri,
+        file=shown,
+        labels=_format_comment(_WITH_LABELS.format(name=name) if has_labels else _WITHOUT_LABELS),
+        gate=gate.name,
+        fields=gate.fields,
+        comment=_format_comment(gate.comment),
+    )
     try:
         with file.open("x", encoding="utf-8") as target:
-            target.write(_TEXT.format(name=name, uri=uri, file=shown))
+            target.write(text)
     except FileExistsError:
         model, advice = _read_model(file), f"name {uri} in it"
         if model and model.uri.startswith(f"models:/{name}@"):
@@ -69,6 +113,12 @@ def write_deployment(name: str, file: Path | None, workspace: Path) -> None:
         ) from None
     said = f"{file}: written; run `sluice up`, then `sluice apply -f {shown}`"
     console.print(said, markup=False, soft_wrap=True)
+
+
+def _format_comment(text: str) -> str:
+    return textwrap.fill(
+        text, 100, initial_indent="  # ", subsequent_indent="  # ", break_on_hyphens=False
+    )
 
 
 def advise_on_file(file: Path, name: str, version: str, alias: str, digest: str) -> str:

@@ -20,6 +20,8 @@ from sluice_operator.api.access import Access
 from sluice_operator.api.load import Documents, load_documents
 from sluice_operator.api.v1alpha1 import ModelDeployment, TemplateKind
 from sluice_operator.api.validation.deployment import find_invalid_names
+from sluice_operator.controller.restore import StatusFormatError, parse_status
+from sluice_operator.controller.status import format_earlier_rejection
 from sluice_operator.errors import SpecError
 from sluice_operator.gateway.policy import ACCESS_ENFORCED, UNDECLARED, normalize_oidc
 from sluice_operator.laptop.home import Home, read_json
@@ -116,6 +118,8 @@ def apply_file(file: Path, folder: Path) -> None:
     for name in apply_all(home, replace(wanted, deployments=resolved)):
         print_line(f"{name} applied")
     for one in wanted.deployments:
+        if rejection := _find_earlier_rejection(home, one):
+            print_warning(f"no rollout starts: {rejection}")
         if one.spec.autoscaling is not None:
             print_warning(
                 f"{one.metadata.name}: spec.autoscaling is ignored on a laptop, where each revision"
@@ -123,6 +127,14 @@ def apply_file(file: Path, folder: Path) -> None:
             )
     if wanted.deployments and lock_owner_pid(home) is None:
         print_line("[yellow]nothing is up yet: run `sluice up`[/]")
+
+
+def _find_earlier_rejection(home: Home, wanted: ModelDeployment) -> str:
+    try:
+        status = parse_status(home.rollouts.find(wanted.metadata.name))
+    except StatusFormatError:  # the controller reports a damaged status
+        return ""
+    return format_earlier_rejection(wanted.spec, status)
 
 
 def _resolve_project(wanted: ModelDeployment, file: Path) -> ModelDeployment:

@@ -5,6 +5,7 @@ import logging
 import os
 import signal
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from threading import Event
 
@@ -15,6 +16,7 @@ from sluice_ledger.url import open_ledger
 from sluice_operator.controller.clock import SteadyClock
 from sluice_operator.controller.settings import prometheus_settings
 from sluice_operator.evidence.by_metric import EvidenceByMetric
+from sluice_operator.evidence.comparison import UnknownInterface, compare_models
 from sluice_operator.evidence.envoy import EnvoyEvidence
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.evidence.prometheus.client import PrometheusClient
@@ -30,6 +32,7 @@ from sluice_operator.local.free_ports import LOOPBACK
 from sluice_operator.local.mlserver import MlServerRuntime
 from sluice_operator.rollout.interfaces import Clients, EvidenceSource
 from sluice_operator.text import LineFormatter
+from sluice_package.interface import ModelInterface
 
 from sluice_cli.local_monitor import run_monitor
 from sluice_cli.model_registry import WorkspaceRegistry, build_resolver, tracking_uri
@@ -68,11 +71,7 @@ def serve(
             LocalEngine(place, runtime, build_resolver(uri)) as engine,
             run_monitor(home, workspace, metrics_port),
         ):
-            clients = Clients(
-                serving=engine,
-                evidence=_build_evidence(engine, home),
-                clock=SteadyClock(),
-            )
+            clients = _build_clients(engine, home)
             gateway = GatewaySync(home, engine.configure, exposed=place.is_exposed)
             controller = Controller(home, clients, registry=WorkspaceRegistry(uri), gateway=gateway)
             controller.reconcile_due()  # what people are shown from now on is of this process
@@ -83,13 +82,25 @@ def serve(
         home.endpoint.unlink(missing_ok=True)
 
 
-def _build_evidence(engine: LocalEngine, home: Home) -> EvidenceByMetric:
+def _build_clients(engine: LocalEngine, home: Home) -> Clients:
     """Requests are counted at the router, answers in the ledger, all else in Prometheus if any."""
     envoy = EnvoyEvidence(engine.admin_url)
     ledger = LedgerEvidence(lambda: open_ledger(home.ledger_url))
     sources = build_prometheus_sources(os.environ)
     sources |= {**dict.fromkeys(envoy.METRICS, envoy), **dict.fromkeys(ledger.METRICS, ledger)}
-    return EvidenceByMetric(sources)
+
+    def read_interface(revision: str) -> ModelInterface | UnknownInterface:
+        found = engine.find_interface(revision)
+        return found or UnknownInterface(f"{revision} has no readable package")
+
+    return Clients(
+        serving=engine,
+        evidence=EvidenceByMetric(sources),
+        clock=SteadyClock(),
+        compare_models=partial(compare_models, read_interface),
+        find_outage=envoy.find_outage,
+        builtin_metrics=frozenset(sources),
+    )
 
 
 def build_prometheus_sources(environment: Mapping[str, str]) -> dict[str, EvidenceSource]:

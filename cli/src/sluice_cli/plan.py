@@ -10,15 +10,28 @@ from rich.text import Text
 from sluice_operator.api.defaults import DEFAULTS
 from sluice_operator.api.load import load_documents
 from sluice_operator.api.scalars import format_duration
-from sluice_operator.api.v1alpha1 import Gate, ModelDeployment, Spec, Step, StrategyType
+from sluice_operator.api.v1alpha1 import (
+    Gate,
+    GateRole,
+    Metric,
+    ModelDeployment,
+    OnInconclusive,
+    Spec,
+    Step,
+    StrategyType,
+)
 from sluice_operator.api.validation.cross_field import FAMILY_ALPHA, sum_guardrail_alpha
 from sluice_operator.api.validation.deployment import find_invalid_names
 from sluice_operator.errors import SpecError
 from sluice_operator.laptop.home import Home
+from sluice_operator.rollout.builtin_gates import CLASSIFICATION, add_builtin_gates
 from sluice_operator.rollout.gates import find_objectives
+from sluice_operator.rollout.quality import find_quality_gates
+from sluice_operator.simulation.labels_needed import estimate_labels
 
 from sluice_cli.commands.options import Output
 from sluice_cli.home import open_home
+from sluice_cli.hypotheses import describe_harm, describe_safety
 from sluice_cli.output import TitledPanel, console, print_json, warn_about_cluster
 
 Plan = dict[str, Any]
@@ -54,17 +67,50 @@ def build_plans(file: Path, home: Home) -> list[Plan]:
 
 def _build_plan(wanted: ModelDeployment, spec: Spec) -> Plan:
     own = {gate.name for gate in wanted.spec.gates}
+    whole = add_builtin_gates(spec, CLASSIFICATION, frozenset(Metric))
+    builtin = whole.gates[len(spec.gates) :]
     return {
         "name": wanted.metadata.name,
         "strategy": spec.strategy.type.value,
         "filled": spec.strategy.steps != wanted.spec.strategy.steps,
         "steps": list(_list_steps(spec)),
         "gates": [_gate_to_dict(gate, own, spec) for gate in spec.gates],
+        "builtinGates": [gate.name for gate in builtin],
+        "quality": _describe_quality(spec, builtin),
         "guardrailAlpha": round(sum_guardrail_alpha(spec.gates), 6),
+        "totalGuardrailAlpha": round(sum_guardrail_alpha(whole.gates), 6),
         "objectiveAlpha": round(sum(spec.gate(name).alpha for name in find_objectives(spec)), 6),
         "guardrailAlphaBudget": FAMILY_ALPHA,
         "bake": format_duration(spec.rollback.bake),
     }
+
+
+def _describe_quality(spec: Spec, builtin: tuple[Gate, ...]) -> Plan:
+    """Return whether a promotion requires proof of prediction quality, and what happens if not."""
+    awaited = {name for one in spec.strategy.plan if one.analysis for name in one.analysis.gates}
+    gates = find_quality_gates(spec)
+    required = [one.name for one in gates if one.name in awaited or one.role is GateRole.OBJECTIVE]
+    if required and spec.strategy.type is not StrategyType.IMMEDIATE:
+        message = f"Prediction quality is judged by {', '.join(required)} before the promotion."
+        if any(
+            one.analysis.on_inconclusive is OnInconclusive.PROCEED
+            for one in spec.strategy.plan
+            if one.analysis and set(required) & set(one.analysis.gates)
+        ):
+            message += " With onInconclusive: Proceed, the rollout may continue without a verdict."
+        return {"required": True, "message": message}
+    guardrails = [one.name for one in (*gates, *builtin) if one.metric is not Metric.REJECTION_RATE]
+    message = (
+        "Prediction quality is not judged before the promotion: no gate that a step waits for"
+        " checks accuracy or error, so a worse model can be promoted."
+    )
+    if guardrails:
+        message += (
+            f" If labels arrive in time, {' or '.join(guardrails)} rolls back a model that is"
+            " proven worse."
+        )
+    advice = "`sluice rollout init` writes a policy that waits for a verdict."
+    return {"required": False, "message": f"{message} {advice}"}
 
 
 def _list_steps(spec: Spec) -> Iterator[Plan]:
@@ -132,6 +178,10 @@ def _gate_to_dict(gate: Gate, own: set[str], spec: Spec) -> Plan:
         "metric": gate.metric.value,
         "comparison": gate.comparison.value,
         "margin": gate.margin,
+        "tolerance": gate.tolerance,
+        "harmIf": describe_harm(gate),
+        "safeIf": describe_safety(gate),
+        "labelsNeeded": [one._asdict() for one in estimate_labels(gate)],
         "alpha": gate.alpha,
         "alphaSafe": gate.alpha_safe,
         "awaitedIn": awaited,
@@ -147,16 +197,33 @@ def _gate_origin(gate: Gate, own: set[str]) -> str:
 
 def _render_plan(one: Plan) -> RenderableType:
     said = f"{one['strategy']}; {_format_steps_origin(one)}"
-    body = (Text(said), _step_table(one), _gate_table(one), Text(_format_error_rates(one)))
-    return TitledPanel(one["name"], *body)
+    quality = Text(one["quality"]["message"], style="" if one["quality"]["required"] else "yellow")
+    notes = Text("\n".join((*_format_gate_notes(one), _format_error_rates(one))))
+    return TitledPanel(one["name"], Text(said), _step_table(one), _gate_table(one), quality, notes)
+
+
+def _format_gate_notes(one: Plan) -> Iterator[str]:
+    for gate in one["gates"]:
+        harm, safe = gate["harmIf"], gate["safeIf"]
+        yield f"{gate['name']}: Harm if the candidate {harm}; Safe if it {safe}."
+        if needed := gate["labelsNeeded"]:
+            counts = ", and ".join(map(_format_estimate, needed))
+            yield f"  An equally good model needs {counts}. A better one needs fewer."
+    if one["builtinGates"]:
+        yield f"Built-in guardrails: {', '.join(one['builtinGates'])}."
+
+
+def _format_estimate(estimate: Plan) -> str:
+    count = f"about {estimate['labels']:,}" if estimate["labels"] else "over ten million"
+    return f"{count} labels if {estimate['assumption']}"
 
 
 def _format_error_rates(one: Plan) -> str:
-    total, budget = one["guardrailAlpha"], one["guardrailAlphaBudget"]
+    total, budget = one["totalGuardrailAlpha"], one["guardrailAlphaBudget"]
     by_objective = one["objectiveAlpha"]
     also = f", by an Objective with {by_objective:.2%}" if by_objective else ""
     return (
-        f"a healthy candidate is taken back by a guardrail with chance {total:.2%} at most "
+        f"a healthy candidate is rolled back by a guardrail with probability {total:.2%} at most "
         f"({budget:.0%} are allowed){also}"
     )
 

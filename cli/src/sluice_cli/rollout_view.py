@@ -25,6 +25,8 @@ _PHASE_STYLES = {
     "Paused": "bold yellow",
 }
 _NOTES = {
+    "QualityJudged": "quality",
+    "Compatible": "compatibility",
     "FollowingAlias": "registry",
     "RegistryUpdated": "registry",
     "MonitorOk": "monitor",
@@ -61,6 +63,7 @@ def build_view(body: Object) -> RolloutView:
         "history": [_attempt_to_dict(past) for past in status.get("history", ())],
         "rejected": list(status.get("rejected", ())),
         "error": _find_error(traffic, conditions),
+        "outage": _find_outage(status, conditions),
     }
 
 
@@ -121,6 +124,12 @@ def _attempt_to_dict(past: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
+def _find_outage(status: Mapping[str, Any], conditions: list[dict[str, Any]]) -> str:
+    """Return why the stable model does not serve requests, or "" if it does."""
+    failing = (one for one in conditions if one["type"] == "Ready" and not one["status"])
+    return next((one["message"] for one in failing), "") if status.get("stable") else ""
+
+
 def _find_error(traffic: Mapping[str, Any], conditions: list[dict[str, Any]]) -> str:
     """Why something is not done, or cannot be known."""
     stalled = next(one for one in conditions if one["type"] == "Stalled")
@@ -138,7 +147,9 @@ def render_rollout(view: RolloutView) -> RenderableType:
     body += (
         Text(f"{_NOTES[one['type']]}: {one['message']}", style="" if one["status"] else "yellow")
         for one in view["conditions"]
-        if one["type"] in _NOTES and one["message"] not in view["message"]
+        if one["type"] in _NOTES
+        and one["message"] not in view["message"]
+        and one["reason"] not in {"Compatible", "Incompatible"}
     )
     return TitledPanel(f"{view['name']} · attempt {view['attempt']}", *body)
 

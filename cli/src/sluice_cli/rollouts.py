@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from rich.live import Live
 from rich.table import Table
+from rich.text import Text
 from sluice_kube.errors import ClusterError, ExternalError
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of
 from sluice_operator.api.rolloutaction import ActionState
@@ -126,11 +127,14 @@ def show_all(target: Target, output: Output) -> None:
         revisions = (view["stable"] or "", view["candidate"] or "")
         table.add_row(view["name"], view["phase"], steps, weight, *revisions)
     console.print(table if views else "there is no deployment")
+    for view in views:
+        if view["outage"]:
+            console.print(Text(f"{view['name']}: outage: {view['outage']}", "red"), soft_wrap=True)
 
 
 def _pending_view(body: Object) -> RolloutView:
     """One that no controller has looked at yet."""
-    unknown = {"stable": None, "candidate": None, "step": None, "weight": 0}
+    unknown = {"stable": None, "candidate": None, "step": None, "weight": 0, "outage": ""}
     return {"name": name_of(body), "phase": "Pending", **unknown}
 
 
@@ -197,7 +201,7 @@ def show_changes(first: RolloutView) -> Iterator[Callable[[RolloutView], None]]:
 def is_over(view: RolloutView) -> bool:
     """Whether watching on would show nothing new; a model server that starts is waited for."""
     if view["phase"] == DEGRADED:
-        return view["stable"] in view["failed"]
+        return view["stable"] in view["failed"] or view["stable"] in view.get("ready", ())
     if view["phase"] == "Pending":
         return _lacks_version(view)
     return view["phase"] in {STOPPED, *(phase.value for phase in IDLE_PHASES)}
@@ -243,7 +247,13 @@ def mark_if_stopped(view: RolloutView, home: Home) -> RolloutView:
     if lock_owner_pid(home) is not None:
         return view
     message = f"nothing is up, so nothing answers; run `sluice up` (before: {view['message']})"
-    return view | {"phase": STOPPED, "message": message, "ready": [], "observed": None}
+    return view | {
+        "phase": STOPPED,
+        "message": message,
+        "ready": [],
+        "observed": None,
+        "outage": "",
+    }
 
 
 def read_view(home: Home, name: str) -> RolloutView:

@@ -4,6 +4,9 @@ kind: ModelDeployment
 metadata: {name: flights-late}
 spec:
   model: {uri: models:/flights-late/2}
+  # version 2 also requires the weather, which the clients already send
+  compatibility:
+    accept: [input/temp, input/humid, input/wind_speed, input/precip, input/visib]
   strategy:
     type: Canary
     steps:

@@ -92,6 +92,41 @@ class DesiredTraffic:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Outage:
+    """The latest requests to a revision, of which nearly none got a prediction."""
+
+    total: int
+    rejected: int
+    failed: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Difference:
+    """One way in which a candidate's interface breaks clients of the stable model."""
+
+    name: str
+    """The entry of `spec.compatibility.accept` that accepts it, such as `input/visits`."""
+    detail: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ModelComparison:
+    """The result of comparing the interfaces of a candidate and the stable model."""
+
+    differences: tuple[Difference, ...] = ()
+    unknown: str = ""
+    """Why the interfaces could not be compared; empty if they were."""
+    is_pending: bool = False
+    """Whether the missing interface is expected within seconds."""
+    task: str = ""
+    """The candidate's task: `Classification`, `Regression`, or empty if it is unknown."""
+    is_comparable: bool = True
+    """Whether one label can judge both models. False for another task or renamed classes."""
+    may_reject_more: bool = True
+    """False if the candidate is known to accept every request that stable accepts."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ServingStatus:
     """What the engine reports, read from the running parts and never from what was written."""
 
@@ -111,6 +146,10 @@ class ServingStatus:
     """Why fewer replicas run than are asked for; empty when all do."""
     limit_reason: Annotated[str, Field(exclude_if=lambda word: word == _TOO_FEW)] = _TOO_FEW
     """The same in one word, for the condition."""
+    outages: Annotated[Mapping[str, Outage], Field(exclude_if=operator.not_)] = field(
+        default_factory=dict
+    )
+    """Revisions that are ready, but reject or fail nearly all requests."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -162,6 +201,11 @@ class GateQuery:
     answer: str = "Class"
     """PredictionShift of each revision: what is counted of an answer. `Class`, or deciles of its
     `Number` or `Confidence`, which the source freezes in the cursor like edges of latency."""
+
+    adapts_maturity: bool = field(default=False, repr=False)
+    """Accuracy and MeanAbsoluteError on split traffic: the source finds the label delay itself."""
+    classes: tuple[tuple[str, str], ...] = field(default=(), repr=False)
+    """PredictionShift: the candidate's and stable's name of each renamed class."""
 
     def no_data(self, error: str, *, away: bool = False) -> "Window":
         """No counts, and why; the cursor stays, so the next answer has them all."""
@@ -310,6 +354,9 @@ class Observation:
     actions: tuple[Action, ...] = ()
     deleted: bool = False
     """The user has deleted the object; it waits for our finalizer."""
+    comparison: Annotated[ModelComparison | None, Field(exclude_if=operator.not_)] = None
+    """Of the judged revision and the one that it replaces. Absent in simulations, in records of
+    earlier versions, and until the candidate is ready."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

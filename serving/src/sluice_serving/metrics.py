@@ -4,7 +4,9 @@ The metrics stand in a module of their own because MLServer reloads the module o
 metric can be registered once only.
 """
 
+import json
 import threading
+import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -14,6 +16,7 @@ from typing import TypeAlias
 from prometheus_client import Counter, Gauge, Histogram
 from prometheus_client.core import REGISTRY, CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
+from sluice_package.interface import ModelInterface
 
 from sluice_serving.input_histogram import InputHistogram
 from sluice_serving.settings import RuntimeSettings
@@ -184,3 +187,38 @@ REGISTRY.register(INPUT_HISTOGRAMS)
 def register_histogram(settings: RuntimeSettings, histogram: InputHistogram) -> InputHistogram:
     """The histogram to count into for what has just been loaded."""
     return INPUT_HISTOGRAMS.register((settings.deployment, settings.revision), histogram)
+
+
+class InterfaceCollector(Collector):
+    """The interface of every revision that this process has served.
+
+    The operator compares two revisions by it, and so needs no access to their packages.
+    """
+
+    PART_LENGTH = 1000
+    """Characters in one label, below the limits of hosted Prometheus services."""
+
+    def __init__(self) -> None:
+        self._known: dict[Labels, tuple[str, int]] = {}
+
+    def publish(self, settings: RuntimeSettings, interface: ModelInterface) -> None:
+        """Publish the interface of a model that has just been loaded."""
+        text = json.dumps(interface.model_dump(exclude_defaults=True), separators=(",", ":"))
+        self._known[settings.deployment, settings.revision] = text, int(time.time())
+
+    def collect(self) -> Iterator[Metric]:
+        """See `Collector`."""
+        family = GaugeMetricFamily(
+            "sluice_model_interface",
+            "Time at which the model was loaded; the labels hold its interface as JSON, in parts",
+            labels=(*LABELS, "part", "json"),
+        )
+        for labels, (text, loaded_at) in tuple(self._known.items()):
+            for part, start in enumerate(range(0, len(text), self.PART_LENGTH)):
+                piece = text[start : start + self.PART_LENGTH]
+                family.add_metric((*labels, str(part), piece), loaded_at)
+        yield family
+
+
+INTERFACES = InterfaceCollector()
+REGISTRY.register(INTERFACES)

@@ -29,6 +29,7 @@ from sluice_serving.errors import (
 from sluice_serving.metrics import Outcome
 from sluice_serving.middleware import ARRIVED_AT
 from sluice_serving.mlserver_patches import is_standalone, patch_mlserver
+from sluice_serving.model_metadata import publish_interface
 from sluice_serving.model_service import (
     ModelService,
     drop_gateway_headers,
@@ -184,6 +185,7 @@ class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
         service = await asyncio.to_thread(ModelService.from_package, folder, settings)
         self.inputs = describe_inputs(service.contract)
         self.outputs = describe_outputs(service.predictor)
+        await asyncio.to_thread(publish_interface, folder, service, self.outputs)
         self._service, self._scheduler = service, Scheduler(service)
         level = logging.WARNING if service.predictor.warning else logging.INFO
         logger.log(level, "%s: %s", self.name, escape_line(service.predictor.engine_reason))

@@ -44,6 +44,18 @@ def test_three_lines_of_strategy_show_what_they_mean(tmp_path):
     assert (plan["guardrailAlpha"], plan["objectiveAlpha"]) == (0.02, 0.01)
 
 
+def test_a_plan_says_whether_quality_is_judged_and_how_many_labels_it_needs(tmp_path):
+    plan = planned(tmp_path, deployment(strategy={"type": "Canary"}, gates=[]))
+    assert plan["quality"]["required"] is False
+    assert plan["builtinGates"] == ["rejections", "canary-quality"]
+    assert plan["totalGuardrailAlpha"] == 0.024
+    gate = {"name": "quality", "metric": "Accuracy", "comparison": "Paired"}
+    plan = planned(tmp_path, deployment(strategy={"type": "Shadow"}, gates=[gate]))
+    assert plan["quality"]["required"] is True
+    similar, dissimilar = (one["labels"] for one in plan["gates"][0]["labelsNeeded"])
+    assert 500 < similar < dissimilar < 5000
+
+
 def test_gates_of_a_template_in_the_same_file_are_shown_as_such(tmp_path):
     plan = planned(tmp_path, template(ERRORS, SLO), BORROWING)
     assert [(gate["name"], gate["from"]) for gate in plan["gates"]] == [

@@ -53,11 +53,14 @@ def init(
         Path | None, typer.Option("--file", "-f", help="what to write", show_default="NAME.yaml")
     ] = None,
     workspace: WorkspaceOption = DEFAULT_WORKSPACE,
+    no_labels: Annotated[
+        bool, typer.Option("--no-labels", help="compare predictions instead of waiting for labels")
+    ] = False,
 ) -> None:
-    """Write a commented ModelDeployment for the newest version of a model."""
+    """Write a ModelDeployment whose policy judges the quality of each new version."""
     from sluice_cli.deployment_file import write_deployment
 
-    write_deployment(name, file, workspace)
+    write_deployment(name, file, workspace, has_labels=not no_labels)
 
 
 @app.command()

@@ -8,8 +8,7 @@ from typing import Any
 from rich.console import Console
 from rich.markup import escape
 from sluice_operator.api.defaults import apply_defaults
-from sluice_operator.api.metric import Comparison, Metric
-from sluice_operator.api.v1alpha1 import Gate, MarginUnit
+from sluice_operator.api.v1alpha1 import Gate
 from sluice_operator.errors import SpecError
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.verdict import estimate_effect, explain
@@ -19,10 +18,13 @@ from sluice_operator.rollout.gates import build_queries
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.rules import NAMES_IN_JSON
 from sluice_operator.rollout.status_update import update_status
+from sluice_operator.text import escape_controls
 from sluice_operator.types import GateQuery, KpiSums, Pairs, Verdict, Window
 
 from sluice_cli.history.counterfactual import changed_anything, find_counterfactuals
+from sluice_cli.history.outcome import find_outcome
 from sluice_cli.history.source import ReplayedAttempt
+from sluice_cli.hypotheses import describe_harm, describe_safety
 
 DIFFERENCE_LABEL = "DIFFERS from what was recorded"
 
@@ -84,6 +86,7 @@ def decisions_to_dict(
     return {
         "name": record.name,
         "attempt": record.attempt,
+        "outcome": asdict(find_outcome(record.replay, record.attempt)),
         "notes": list(record.notes),
         "decisions": [_decision_to_dict(record, one) for one in decisions],
     }
@@ -161,6 +164,8 @@ def _gate_to_dict(
     return {
         "name": gate.name,
         "asked": format_question(gate, question),
+        "harmIf": describe_harm(gate),
+        "safeIf": describe_safety(gate),
         "source": record.sources.get(gate.name, ""),
         "window": format_counts(window),
         "found": explain(state.test, evidence),
@@ -178,45 +183,8 @@ def _gate_to_dict(
 
 
 def format_question(gate: Gate, question: GateQuery) -> str:
-    """The question of a gate as a sentence."""
-    margin, stable = f"{gate.margin:g}", question.stable
-    against = {
-        (Metric.PREDICTION_SHIFT, Comparison.RELATIVE): (
-            f"any class more than {margin} times as often or as rarely as {stable}"
-        ),
-        (Metric.PREDICTION_SHIFT, Comparison.PAIRED): (
-            f"other than {stable} on more than {margin} of the same requests"
-        ),
-        (Metric.FEATURE_DRIFT, Comparison.ABSOLUTE): (
-            f"any bin more than {margin} times as full or as empty as in training"
-        ),
-        (Metric.SAMPLE_RATIO, Comparison.ABSOLUTE): (
-            f"odds of its share more than {margin} times off those that it was given"
-        ),
-        (Metric.MEAN_ABSOLUTE_ERROR, Comparison.RELATIVE): (
-            f"a mean error of more than {margin} times that of {stable}"
-        ),
-        (Metric.MEAN_ABSOLUTE_ERROR, Comparison.ABSOLUTE): f"a mean error of more than {margin}",
-        (Metric.MEAN_ABSOLUTE_ERROR, Comparison.PAIRED): (
-            f"a mean error over that of {stable} by more than {_format_growth(gate)} on the same"
-            " requests"
-        ),
-        (Metric.BUSINESS_KPI, Comparison.RELATIVE): (
-            f"worth less than {stable} by a factor of more than {margin}"
-        ),
-    }
-    usual = {
-        Comparison.RELATIVE: f"more than {margin} times as often as {stable}",
-        Comparison.ABSOLUTE: f"more often than {margin}",
-        Comparison.PAIRED: f"worse by more than {margin} than {stable} on the same requests",
-    }
-    words = against.get((gate.metric, gate.comparison), usual[gate.comparison])
-    return f"{gate.metric} of {question.candidate}: {words}?"
-
-
-def _format_growth(gate: Gate) -> str:
-    in_target = gate.error is not None and gate.error.margin_unit is MarginUnit.TARGET
-    return f"{gate.margin:g}" if in_target else f"{gate.margin:.4g} of it"
+    """Return both hypotheses of a gate."""
+    return f"Harm if {question.candidate} {describe_harm(gate)}; Safe if it {describe_safety(gate)}"
 
 
 def print_decisions(
@@ -224,6 +192,8 @@ def print_decisions(
 ) -> None:
     """Decisions for people."""
     began = record.replay[0].seen.now
+    outcome = escape_controls(find_outcome(record.replay, record.attempt).sentence)
+    console.print(f"[bold]{escape(outcome)}[/]\n", soft_wrap=True)
     for note in record.notes:
         console.print(f"[yellow]{escape(note)}[/]", soft_wrap=True)
     for one in decisions:

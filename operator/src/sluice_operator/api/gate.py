@@ -143,7 +143,13 @@ class Gate(ApiModel):
     the target column; of FeatureDrift (2) and SampleRatio (1.25) the largest ratio to the profile
     and to the wanted share. Paired: largest tolerated loss of accuracy, default 0.02, or growth of
     the mean error, default 0.05 of stable's, and 0 asks for proof that the candidate is better; of
-    PredictionShift the share of different predictions, default 0.05."""
+    PredictionShift the share of different predictions, default 0.05. RejectionRate: the share of
+    requests that the candidate rejects in addition to stable's, default 0.04."""
+    tolerance: LargeDecimal | None = None
+    """Largest difference from stable that is not harm, in the unit of `margin` and at most
+    `margin`. Without it, any proven difference is harm, however small. Available for Paired
+    Accuracy and MeanAbsoluteError, and for Relative ErrorRate, Accuracy, MeanAbsoluteError,
+    Counters, RejectionRate and LatencyExceedance with a `threshold`."""
     alpha: Annotated[Decimal, Field(gt=0, le=0.05)] = Field(default_factory=default_alpha)
     """Chance, over the whole rollout, that a healthy candidate is called harmful. Default: 0.01;
     0.001 for SampleRatio, where harm means that the router is at fault."""
@@ -156,9 +162,9 @@ class Gate(ApiModel):
 
     @override
     def __repr_args__(self) -> Any:
-        """Without `error` where there is none: by its representation a kept rehearsal is found."""
-        given = super().__repr_args__()
-        return [(name, value) for name, value in given if name != "error" or value is not None]
+        """Omit newer fields that are unset, because saved rehearsals are keyed by the `repr`."""
+        given, newer = super().__repr_args__(), {"error", "tolerance"}
+        return [(name, value) for name, value in given if name not in newer or value is not None]
 
 
 class TemplateSpec(ApiModel):

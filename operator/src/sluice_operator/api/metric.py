@@ -25,7 +25,7 @@ class Metric(StrEnum):
     """What a gate counts."""
 
     ERROR_RATE = "ErrorRate"
-    """Requests that the revision failed (5xx), out of all it answered."""
+    """Requests that the revision failed (5xx), out of all that it did not reject as invalid."""
     LATENCY_EXCEEDANCE = "LatencyExceedance"
     """Requests slower than `threshold`, out of all that were answered. Without a threshold: slower
     than stable's p99 when the rollout began, and than the edges beside it."""
@@ -46,6 +46,8 @@ class Metric(StrEnum):
     """Mean worth of the events that follow an answer, such as purchases."""
     COUNTERS = "Counters"
     """Two counters of the user's own in Prometheus."""
+    REJECTION_RATE = "RejectionRate"
+    """Requests that the revision rejected as invalid (4xx), out of all that it received."""
 
 
 class Comparison(StrEnum):
@@ -72,6 +74,7 @@ COMPARISONS: Mapping[Metric, tuple[Comparison, ...]] = MappingProxyType(
         Metric.LABEL_COVERAGE: (Comparison.RELATIVE,),
         Metric.BUSINESS_KPI: (Comparison.RELATIVE,),
         Metric.COUNTERS: (Comparison.RELATIVE, Comparison.ABSOLUTE),
+        Metric.REJECTION_RATE: (Comparison.RELATIVE,),
     }
 )
 """What each metric can be compared with; the first is meant when nothing is said."""
@@ -81,6 +84,23 @@ RATIO_BY_CONSTANT = frozenset({Metric.FEATURE_DRIFT, Metric.SAMPLE_RATIO})
 
 NO_RATES = RATIO_BY_CONSTANT | {Metric.MEAN_ABSOLUTE_ERROR}
 """Absolute, but `margin` is no share of requests."""
+
+TOLERANT_METRICS: Mapping[Comparison, frozenset[Metric]] = MappingProxyType(
+    {
+        Comparison.RELATIVE: frozenset(
+            {
+                Metric.ERROR_RATE,
+                Metric.LATENCY_EXCEEDANCE,
+                Metric.ACCURACY,
+                Metric.MEAN_ABSOLUTE_ERROR,
+                Metric.COUNTERS,
+                Metric.REJECTION_RATE,
+            }
+        ),
+        Comparison.PAIRED: frozenset({Metric.ACCURACY, Metric.MEAN_ABSOLUTE_ERROR}),
+    }
+)
+"""Gates that accept a `tolerance`. LatencyExceedance also needs a `threshold` for it."""
 
 NO_MARGIN = 0.0
 """Stands for a margin that was not given where none can be guessed; admission refuses it."""
@@ -100,6 +120,7 @@ MARGINS: Mapping[tuple[Metric, Comparison], float] = MappingProxyType(
         (Metric.LABEL_COVERAGE, Comparison.RELATIVE): 1.25,
         (Metric.BUSINESS_KPI, Comparison.RELATIVE): 1.05,
         (Metric.COUNTERS, Comparison.RELATIVE): 1.5,
+        (Metric.REJECTION_RATE, Comparison.RELATIVE): 0.04,
     }
 )
 """Margins where one can be guessed. An Absolute rate is a promise that only its owner can know.

@@ -94,7 +94,8 @@ class PauseStatus(StatusModel):
     """A rest in the middle of a rollout."""
 
     reason: Word = ""
-    """Manual, Step, Inconclusive, Unproven, Unapproved, NoMetrics, TrafficDrift or StableAway."""
+    """Manual, Step, Inconclusive, Unproven, Unapproved, NoMetrics, TrafficDrift, StableAway or
+    Incompatible."""
     phase: Word = ""
     """The phase that rests."""
     since: Instant | None = None
@@ -232,7 +233,7 @@ class ModelDeploymentStatus(StatusModel):
     """Generation of the spec that this status is about."""
     phase: Word = ""
     """Where the deployment stands; `Paused` while it rests in the middle, see `pause`; `Degraded`
-    in place of `Healthy` while stable does not answer."""
+    instead of `Healthy` while stable is unavailable, or rejects or fails nearly all requests."""
     message: Text = ""
     """What is wrong, or is being waited for."""
     decided: Text = ""

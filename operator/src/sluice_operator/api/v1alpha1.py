@@ -13,6 +13,7 @@ from pydantic import Field
 from sluice_operator.api.access import Access
 from sluice_operator.api.autoscaling import Autoscaling
 from sluice_operator.api.base import ApiModel
+from sluice_operator.api.compatibility import Compatibility
 from sluice_operator.api.fallback import Fallback
 from sluice_operator.api.gate import (
     MAX_GATES,
@@ -327,6 +328,9 @@ class Spec(ApiModel):
     gate_templates: tuple[TemplateRef, ...] = Field(default=(), max_length=8)
     """Templates whose gates hold as well; of two gates with one name the own one holds, then that
     of the template that is named first."""
+    compatibility: Compatibility | None = Field(default=None, repr=False)
+    """Accepted differences in inputs, classes and outputs. A candidate with any other difference
+    from the stable model gets no traffic."""
     rollback: Rollback = Rollback()
     """How long the way back stays open."""
     monitor: Monitor | None = Field(default=None, repr=False)

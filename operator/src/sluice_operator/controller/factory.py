@@ -27,6 +27,7 @@ from sluice_operator.controller.quota import FAILED_CREATE, QuotaAwareEngine, Qu
 from sluice_operator.controller.reconciler import Dependencies
 from sluice_operator.controller.settings import NAMESPACE, NO_LABEL, Settings, settings_of
 from sluice_operator.evidence.by_metric import EvidenceByMetric
+from sluice_operator.evidence.comparison import UnknownInterface, compare_models
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.metric_names import (
@@ -54,6 +55,9 @@ LEASE_READ_SECONDS = 2.0
 """For the client that renews the Lease: time for other tries must be left before its deadline."""
 PROMETHEUS_SECONDS = 5.0
 """For one answer; a thousand rollouts make it a megabyte, and only one worker waits for it."""
+NO_PROMETHEUS = UnknownInterface(
+    "the operator reads model interfaces from Prometheus; set SLUICE_PROMETHEUS_URL"
+)
 
 _log = logging.getLogger(__name__)
 SERVED = ("http://", "https://")
@@ -95,12 +99,18 @@ class SharedClients:
             serving = QuotaAwareEngine(
                 engine=engine, store=self.store, refusals=self.quotas, namespace=namespace_of(body)
             )
+        counted = self._open_counters(body, spec)
+        sources = self._sources(counted)
+        read_interface = counted.read_interface if counted else lambda _: NO_PROMETHEUS
         return Clients(
             serving=serving,
-            evidence=EvidenceByMetric(self._sources(body, spec)),
+            evidence=EvidenceByMetric(sources),
             clock=self.clock,
             pending_work=engine.pending_work,
             read_sources=engine.read_sources,
+            compare_models=partial(compare_models, read_interface),
+            find_outage=counted.find_outage if counted else lambda _: None,
+            builtin_metrics=frozenset(sources),
         )
 
     def engine(self, body: Object, spec: Spec) -> SeldonEngine:
@@ -117,12 +127,16 @@ class SharedClients:
         target = replace(target, ledger_token=self.ledger_token)
         return SeldonEngine(target, version_for(spec.backend.type), clients)
 
-    def _sources(self, body: Object, spec: Spec) -> dict[str, EvidenceSource]:
+    def _open_counters(self, body: Object, spec: Spec) -> PrometheusEvidence | None:
+        if self.prometheus is None:
+            return None
+        label = self.namespace_label
+        labels = {} if label == NO_LABEL else {label: namespace_of(body)}
+        return PrometheusEvidence(self.prometheus, self._series(spec), labels)
+
+    def _sources(self, counted: PrometheusEvidence | None) -> dict[str, EvidenceSource]:
         sources: dict[str, EvidenceSource] = {}
-        if self.prometheus is not None:
-            label = self.namespace_label
-            labels = {} if label == NO_LABEL else {label: namespace_of(body)}
-            counted = PrometheusEvidence(self.prometheus, self._series(spec), labels)
+        if counted is not None:
             sources |= dict.fromkeys(PrometheusEvidence.METRICS, counted)
         if self.ledger is not None:
             sources |= dict.fromkeys(LedgerEvidence.METRICS, self.ledger)
@@ -165,6 +179,11 @@ class ClientFactory:
     def failing_revisions(self) -> tuple[str, ...]:
         """Of every Prometheus."""
         return tuple(name for one in self._prometheus.values() for name in one.failing_revisions())
+
+    def find_outage_changes(self) -> tuple[str, ...]:
+        """Return the revisions whose outage has begun or ended, in any Prometheus."""
+        caches = self._prometheus.values()
+        return tuple(name for one in caches for name in one.find_outage_changes())
 
     def _open_prometheus(self, url: str) -> PrometheusCache:
         settings = self._settings
@@ -234,6 +253,7 @@ def dependencies_factory(
             registry=everywhere.registry,
             registries={name: one.registry for name, one in listed.items()},
             failing_revisions=factory.failing_revisions,
+            outage_changes=factory.find_outage_changes,
             clock=clock,
         )
 

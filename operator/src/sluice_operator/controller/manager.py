@@ -42,6 +42,8 @@ FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS = 0.25, 10.0
 """Before a watch that broke off begins anew."""
 FLUSH_SECONDS = 0.3
 """For records that are still to be written when the process is asked to end."""
+OUTAGE_SECONDS = 5.0
+"""Between two checks for deployments that reject or fail nearly all requests."""
 LEADING, STOPPED = "Leading as %s", "Stopped %s"
 """Log messages, with the identity of the replica."""
 NOT_READY = "the API server could not be read yet"
@@ -171,6 +173,7 @@ class Operator:
         )
         for thread in (lease, leader, watcher, lister):
             thread.start()
+        threading.Thread(target=self._watch_outages, name="outages", daemon=True).start()
         _log.info("Started %s", self.settings.identity)
         with ExitStack() as running:
             seconds = self.settings.mlflow_poll_seconds
@@ -213,6 +216,15 @@ class Operator:
             lasted = time.monotonic() - begun
             pause = FIRST_PAUSE_SECONDS if lasted > LONGEST_PAUSE_SECONDS else pause * 2
             self._stop.wait(min(pause, LONGEST_PAUSE_SECONDS))
+
+    def _watch_outages(self) -> None:
+        """An idle deployment would otherwise show an outage only minutes later."""
+        while not self._stop.wait(OUTAGE_SECONDS):
+            try:
+                for key in self.reconciler.find_outage_changes() if self.may_write() else ():
+                    self.queue.add(key)
+            except Exception:  # noqa: BLE001 - the next check may succeed
+                _log.exception("Bug while checking for outages")
 
     def _shut_down(
         self, leaders: tuple[threading.Thread, ...], threads: tuple[threading.Thread, ...]

@@ -86,6 +86,8 @@ class Dependencies:
     """When the process before this one was last at work, if that is known."""
     failing_revisions: Callable[[], Sequence[str]] = tuple
     """Revisions whose failures stood out in what was counted since it was last asked."""
+    outage_changes: Callable[[], Sequence[str]] = tuple
+    """Revisions whose outage has begun or ended since their last pass."""
     registry: RegistrySync = field(default_factory=RegistrySync)
     registries: Mapping[str, RegistrySync] = field(default_factory=dict)
     """By namespace, where it has a registry of its own."""
@@ -147,6 +149,12 @@ class Reconciler:
                     keys[state.status.candidate.name].append(key)
             self._urgent.suspect(key for name in names for key in keys.get(name, ()))
         return self._urgent.take()
+
+    def find_outage_changes(self) -> list[Key]:
+        """Return the deployments whose stable revision has begun or stopped failing requests."""
+        names = set(self._deps.outage_changes())
+        states = tuple(self._states.items()) if names else ()
+        return [key for key, one in states if one.status.stable and one.status.stable.name in names]
 
     def reconcile(self, key: Key) -> float | None:
         """One pass; seconds until the next one, None when the deployment is gone."""

@@ -25,6 +25,7 @@ from sluice_operator.controller.pending_actions import parse_action
 from sluice_operator.controller.restore import restore_state
 from sluice_operator.errors import SpecError
 from sluice_operator.rollout.replay import Entry, ReplayedDecision, replay_entries
+from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status import Status
 from sluice_operator.types import Action, ActionVerb
 
@@ -82,7 +83,8 @@ class Rollouts:
         revision = status.stable if verb is ActionVerb.UNDO else judged
         named = revision.name if revision else ""
         if verb is ActionVerb.RETRY and status.rejected:
-            named = status.rejected[-1]
+            wanted = build_revision(name, parse(document_of(self.find(name))).spec).name
+            named = wanted if wanted in status.rejected else status.rejected[-1]
         if not named:
             raise SpecError(
                 f"{name}: nothing runs yet, so there is nothing to {verb.lower()}",

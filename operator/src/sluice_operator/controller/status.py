@@ -15,10 +15,19 @@ from sluice_operator.controller.state import ExternalStatus, StallReason
 from sluice_operator.gateway.policy import ACCESS_ENFORCED
 from sluice_operator.judge.verdict import estimate_effect
 from sluice_operator.message import get_code
-from sluice_operator.rollout.conditions import Condition, build_conditions, is_between_attempts
+from sluice_operator.rollout.conditions import (
+    COMPATIBLE,
+    QUALITY_JUDGED,
+    Condition,
+    build_attempt_conditions,
+    build_conditions,
+    format_failing_requests,
+    is_between_attempts,
+)
 from sluice_operator.rollout.gates import find_enforced_gates, format_findings
+from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.failover import format_outage
-from sluice_operator.rollout.status import Attempt, GateState, Phase, Status
+from sluice_operator.rollout.status import Attempt, GateState, Outcome, Phase, Status
 from sluice_operator.text import format_message
 from sluice_operator.types import Observation, Revision, ServingStatus, Verdict
 
@@ -26,7 +35,7 @@ SIGNIFICANT_DIGITS = 6
 _TIME_FORMAT = "%Y-%m-%dT%H:%M:%S.%fZ"
 _FIGURE = re.compile(r"\d[\d.,]*")
 DEGRADED = "Degraded"
-"""Shown in place of `Healthy` while stable does not answer."""
+"""Shown instead of `Healthy` while stable is unavailable, or rejects or fails nearly everything."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -48,6 +57,7 @@ class StatusView:
                 replace(one, status=True) if one.type == "Reconciling" else one
                 for one in conditions
             )
+        conditions += build_attempt_conditions(self.spec, self.status, self.seen.comparison)
         conditions += self.external.conditions
         if not self.stall.reason:
             return conditions
@@ -78,6 +88,8 @@ class StatusView:
         spec, status, seen = self.spec, self.status, self.seen
         decided = format_message(status.message)
         message = _message(status, seen.serving, self.stall)
+        if status.phase is Phase.ROLLED_BACK and (advice := format_earlier_rejection(spec, status)):
+            message = format_message(f"{message}. {advice}")
         gates = list(self.gates.values()) if _is_judging(status) else []
         registry, generation = self.external.registry, body["metadata"].get("generation", 0)
         if self.external.is_resolving:
@@ -111,9 +123,43 @@ class StatusView:
             "gates": gates or (body.get("status") or {}).get("gates"),
             "history": [_attempt(past) for past in status.history] or None,
             "registry": registry.to_dict() if registry else None,
-            "conditions": _with_transition_times(self.conditions, seen.now, body, generation),
+            "conditions": _with_transition_times(
+                self._keep_checks(body), seen.now, body, generation
+            ),
         }
         return _without_none(shown)
+
+    def _keep_checks(self, body: Object) -> tuple[Condition, ...]:
+        """Return the conditions, plus the last attempt's checks if they are about this model."""
+        status = self.status
+        was_promoted = bool(status.history) and status.history[-1].outcome is Outcome.PROMOTED
+        if status.judged_revision or not (was_promoted or status.phase is Phase.ROLLED_BACK):
+            return self.conditions
+        kept = (
+            Condition(
+                type=one["type"],
+                status={"True": True, "False": False}.get(one["status"]),
+                reason=one.get("reason", ""),
+                message=one.get("message", ""),
+            )
+            for one in (body.get("status") or {}).get("conditions", ())
+            if one["type"] in {QUALITY_JUDGED, COMPATIBLE}
+        )
+        own = len(self.conditions) - len(self.external.conditions)
+        return (*self.conditions[:own], *kept, *self.conditions[own:])
+
+
+def format_earlier_rejection(spec: Spec, status: Status) -> str:
+    """Explain why the model of the spec starts no rollout, or return "" if it does."""
+    wanted = build_revision(status.deployment, spec)
+    if wanted in {status.stable, status.candidate} or wanted.name not in status.rejected:
+        return ""
+    past = next((one for one in reversed(status.history) if one.revision == wanted), None)
+    when = f"in attempt {past.number}" if past else "earlier"
+    return (
+        f"{wanted.uri} was rolled back {when}; run `sluice rollout retry {status.deployment}` to"
+        " try it again"
+    )
 
 
 def observed_weight(status: Status, seen: Observation) -> int | None:
@@ -139,7 +185,8 @@ def _optional(moment: datetime | None) -> str | None:
 
 def phase_shown(status: Status, serving: ServingStatus) -> str:
     """The phase as people see it: nothing is healthy that does not answer."""
-    degraded = status.phase is Phase.HEALTHY and _is_silent(status, serving)
+    is_down = _is_silent(status, serving) or bool(serving.outages)
+    degraded = status.phase is Phase.HEALTHY and is_down
     return DEGRADED if degraded else status.shown_phase
 
 
@@ -153,9 +200,12 @@ def _message(status: Status, serving: ServingStatus, stall: StallReason) -> str:
     """What is wrong now, before what was decided last."""
     said, why = format_message(status.message), format_message(stall.message)
     said = said if why in said else format_message(f"{said}; {why}")
-    if status.stable is None or not _is_silent(status, serving):
+    if status.stable is None:
         return said
-    silence = format_outage(status.stable.name, serving)
+    if _is_silent(status, serving):
+        silence = format_outage(status.stable.name, serving)
+    elif not (silence := format_failing_requests(status.stable.name, serving)):
+        return said
     if status.phase is Phase.HEALTHY:
         return format_message(silence if not why or why in silence else f"{silence}; {why}")
     if status.phase is Phase.PREPARING and status.candidate is not None:

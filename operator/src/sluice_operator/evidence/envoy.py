@@ -1,7 +1,8 @@
 """Errors, latencies and requests from what Envoy counts for each revision.
 
-A request counts when Envoy has an answer for its sender. For errors, `total` are completed
-requests, `bad` are those that ended with 5xx; answers that Envoy made itself count too, because the
+A request counts when Envoy has an answer for its sender. For rejections, `bad` are the requests
+that ended with 4xx. For errors, `total` are the other completed requests, `bad` are those that
+ended with 5xx; answers that Envoy made itself count too, because the
 user got them: 503 for a server that is dead, 504 for one that is too slow. For latency, `total` are
 answers of the server, `bad` are those that took longer than the threshold, which must be the edge
 of a bucket. A request that Envoy gave up waiting for is slow at every edge; any other answer that
@@ -14,7 +15,10 @@ Source: Envoy 1.40 documentation, `configuration/upstream/cluster_manager/cluste
 
 import json
 import math
+import time
+from collections import deque
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar
 
@@ -28,13 +32,22 @@ from sluice_operator.evidence.latency_buckets import (
     edges_near_p99,
     threshold_seconds,
 )
-from sluice_operator.types import Arm, CategoryCounts, GateQuery, Window
+from sluice_operator.evidence.outage import (
+    MAX_AGE_SECONDS,
+    MIN_REQUESTS,
+    RequestCounts,
+    detect_outage,
+)
+from sluice_operator.types import Arm, CategoryCounts, GateQuery, Outage, Window
 
 TIMEOUT_SECONDS = 2.0
 LAUNCH = "cluster_manager.cds.version_text"
 """The version of Envoy's cluster list, which the engine sets to another value at each launch."""
 EXISTS, TOTAL, BAD = "upstream_rq_total", "upstream_rq_completed", "upstream_rq_5xx"
 TIME, TIMED_OUT = "upstream_rq_time", "upstream_rq_timeout"
+REJECTED, SUCCEEDED = "upstream_rq_4xx", "upstream_rq_2xx"
+OUTAGE_REFRESH_SECONDS = 1.0
+_READ_ERRORS = (httpx.HTTPError, ValueError, TypeError, KeyError, AttributeError)
 NOTHING = Arm(total=0, bad=0)
 
 
@@ -65,11 +78,27 @@ class EnvoyStats:
 class EnvoyEvidence:
     """An `EvidenceSource` for gates on errors, latency and the division of requests."""
 
-    METRICS: ClassVar = (Metric.ERROR_RATE, Metric.LATENCY_EXCEEDANCE, Metric.SAMPLE_RATIO)
+    METRICS: ClassVar = (
+        Metric.ERROR_RATE,
+        Metric.LATENCY_EXCEEDANCE,
+        Metric.SAMPLE_RATIO,
+        Metric.REJECTION_RATE,
+    )
     """What Envoy can answer."""
 
     def __init__(self, admin_url: str) -> None:
         self._client = httpx.Client(base_url=admin_url, timeout=TIMEOUT_SECONDS, trust_env=False)
+        self._history = RequestHistory()
+        self._history_due = 0.0
+
+    def find_outage(self, revision: str) -> Outage | None:
+        """Return the latest requests of a revision if it rejected or failed nearly all of them."""
+        now = time.monotonic()
+        if now >= self._history_due:
+            self._history_due = now + OUTAGE_REFRESH_SECONDS
+            with suppress(*_READ_ERRORS):  # the engine reports an unavailable Envoy
+                self._history.add(self._stats().values, now)
+        return self._history.find_outage(revision, now)
 
     def windows(self, name: str, questions: tuple[GateQuery, ...]) -> tuple[Window, ...]:
         """See `EvidenceSource.windows`; a question without cursor starts to count now."""
@@ -77,15 +106,16 @@ class EnvoyEvidence:
             return ()
         try:
             stats = self._stats()
-        except (httpx.HTTPError, ValueError, TypeError, KeyError, AttributeError) as broken:
-            error = f"Envoy at {self._client.base_url} does not answer: {broken!r}"
-            return tuple(question.no_data(error, away=True) for question in questions)
+        except _READ_ERRORS as error:
+            text = f"Envoy at {self._client.base_url} does not answer: {error!r}"
+            return tuple(question.no_data(text, away=True) for question in questions)
         return tuple(window_from_stats(question, stats) for question in questions)
 
     def format_query(self, question: GateQuery) -> str:
         """The path at Envoy's admin address that shows the numbers; empty for other metrics."""
         shown: dict[str, str] = {
-            Metric.ERROR_RATE: rf"({TOTAL}|{BAD})",
+            Metric.ERROR_RATE: rf"({TOTAL}|{REJECTED}|{BAD})",
+            Metric.REJECTION_RATE: rf"({TOTAL}|{REJECTED})",
             Metric.SAMPLE_RATIO: TOTAL,
             Metric.LATENCY_EXCEEDANCE: f"({TIME}|{TIMED_OUT})",
         }
@@ -100,11 +130,51 @@ class EnvoyEvidence:
         self._client.close()
 
     def _stats(self) -> EnvoyStats:
-        wanted = rf"^{LAUNCH}$|^cluster\.[^.]+\.({EXISTS}|{TOTAL}|{BAD}|{TIME}|{TIMED_OUT})$"
+        names = f"{EXISTS}|{TOTAL}|{SUCCEEDED}|{REJECTED}|{BAD}|{TIME}|{TIMED_OUT}"
+        wanted = rf"^{LAUNCH}$|^cluster\.[^.]+\.({names})$"
         form = {"filter": wanted, "format": "json", "histogram_buckets": "cumulative"}
         answer = self._client.get("/stats", params=form)
         answer.raise_for_status()
         return parse_stats(answer.json())
+
+
+class RequestHistory:
+    """The latest intervals with requests, for each revision that Envoy knows."""
+
+    def __init__(self) -> None:
+        self._totals: dict[str, RequestCounts] = {}
+        self._intervals: dict[str, deque[tuple[float, RequestCounts]]] = {}
+
+    def add(self, stats: Mapping[str, Any], now: float) -> None:
+        """Record what each revision has received since the last call."""
+        names = [key.split(".")[1] for key in stats if key.endswith(f".{EXISTS}")]
+        totals = {name: _count_requests(stats, name) for name in names}
+        self._intervals = {
+            name: self._intervals.get(name, deque(maxlen=MIN_REQUESTS)) for name in names
+        }
+        for name, counts in totals.items():
+            before = self._totals.get(name, RequestCounts(0, 0, 0))
+            added = RequestCounts(*(a - b for a, b in zip(counts, before, strict=True)))
+            if min(added) < 0:  # Envoy was restarted
+                added = counts
+            if added.total:
+                self._intervals[name].appendleft((now, added))
+        self._totals = totals
+
+    def find_outage(self, revision: str, now: float) -> Outage | None:
+        """Judge the intervals that are recent enough."""
+        intervals = self._intervals.get(revision, ())
+        return detect_outage(counts for at, counts in intervals if now - at <= MAX_AGE_SECONDS)
+
+
+def _count_requests(stats: Mapping[str, Any], revision: str) -> RequestCounts:
+    """Add up the classes of codes: a difference of counters that are read in turn could fall."""
+    succeeded, rejected, failed = (
+        stats.get(f"cluster.{revision}.{name}", 0) for name in (SUCCEEDED, REJECTED, BAD)
+    )
+    if not succeeded and not rejected:
+        return RequestCounts(stats.get(f"cluster.{revision}.{TOTAL}", 0), 0, failed)
+    return RequestCounts(succeeded + rejected + failed, rejected, failed)
 
 
 def parse_stats(answer: Mapping[str, Any]) -> EnvoyStats:
@@ -127,7 +197,7 @@ def window_from_stats(question: GateQuery, stats: EnvoyStats) -> Window:
         if question.metric == Metric.LATENCY_EXCEEDANCE:
             now = count_slow_requests(stats, revisions, *_latency_edges(question, stats))
         elif question.metric in EnvoyEvidence.METRICS:
-            now = count_errors(stats.values, revisions)
+            now = count_errors(stats.values, revisions, question.metric)
         else:
             raise SpecError(f"Envoy does not know {question.metric}", code="UnsupportedMetric")  # noqa: TRY301
     except (SpecError, ExternalError) as broken:
@@ -135,15 +205,12 @@ def window_from_stats(question: GateQuery, stats: EnvoyStats) -> Window:
     return window_since_cursor(question, now)
 
 
-def count_errors(stats: Mapping[str, Any], revisions: Iterable[str]) -> EnvoyCounters:
-    """Answers and failures of some revisions, of the values of all counters by name."""
+def count_errors(
+    stats: Mapping[str, Any], revisions: Iterable[str], metric: str = Metric.ERROR_RATE
+) -> EnvoyCounters:
+    """Return the requests and bad requests of some revisions, as the metric counts them."""
     return _select_counters(
-        stats,
-        revisions,
-        lambda revision: Arm(
-            total=stats.get(f"cluster.{revision}.{TOTAL}", 0),
-            bad=stats.get(f"cluster.{revision}.{BAD}", 0),
-        ),
+        stats, revisions, lambda revision: _count_requests(stats, revision).to_arm(metric)
     )
 
 

@@ -9,6 +9,7 @@ what came since the first question is told with the first counts.
 """
 
 import json
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from datetime import timedelta
@@ -30,6 +31,7 @@ from sluice_ledger.records import (
     ScoreDeciles,
     WorthOutcomes,
 )
+from sluice_ledger.ticks import TICK_SECONDS
 
 from sluice_operator.api.v1alpha1 import AnswerPart, Comparison, Metric
 from sluice_operator.errors import SpecError
@@ -47,6 +49,8 @@ MAX_CLASSES = 11
 MAX_CLASS_LENGTH = 64
 ENOUGH_ANSWERS = 100
 """Answers of stable that must be known before it is settled what is told apart."""
+ENOUGH_LABELS, ENOUGH_COVERAGE = 100, 0.5
+"""Labels of the candidate, or their share, at which a gate without a maturity counts a cohort."""
 REST = "(rest)"
 SCORES = {"Number": Score.NUMBER, "Confidence": Score.CONFIDENCE}
 """What a gate counts of an answer, to what the ledger calls it."""
@@ -158,6 +162,42 @@ def sum_matured_errors(ledger: Ledger, name: str, question: GateQuery) -> Window
             Cohort(matured=candidate.matured, labelled=candidate.labelled, wrong=0),
         ),
     )
+
+
+def count_when_labelled(ledger: Ledger, name: str, question: GateQuery) -> Window:
+    """Count the older half of the uncounted time once it has enough labels.
+
+    The maturity is the length of that half, so it grows until it exceeds the label delay. Both
+    revisions are counted over the same time and at the same age, and only the number of labels
+    decides when. The cursor holds the last counted tick, the last arrival, the candidate's
+    uncounted labels, and the tick of the last attempt to count.
+    """
+    present, is_accuracy = ledger.present_tick(), question.metric == Metric.ACCURACY
+    none = KpiSums(count=0, total=0.0, squares=0.0)
+    empty = Window(gate=question.gate, cursor=question.cursor, stable=_NOTHING, candidate=_NOTHING)
+    empty = empty if is_accuracy else Window(gate=question.gate, worth=(none, none))
+    cursor = _parse_numbers(question.cursor, 4)
+    if question.only_copies or not cursor or cursor[0] > present + LAST_COPIES_TICKS:
+        start = present + LAST_COPIES_TICKS if question.only_copies else present - 1
+        return replace(empty, cursor=f"{start},{ledger.last_arrival()},0,{present}")
+    counted, arrival, waiting, tried = cursor
+    if tried == present:
+        return replace(empty, cursor=question.cursor)
+    new = ledger.arm_outcomes(
+        name, question.candidate, _known_arrival(arrival, ledger.last_arrival())
+    )
+    waiting += new.total
+    if waiting:  # without labels, the cohort would be scanned in vain
+        age = timedelta(seconds=TICK_SECONDS * max((present - counted) // 2, 1))
+        due = replace(question, maturity=age, cursor=f"{counted},{counted}")
+        window = (count_matured_accuracy if is_accuracy else sum_matured_errors)(ledger, name, due)
+        assert window.coverage
+        cohort = window.coverage[1]
+        if cohort.labelled >= min(ENOUGH_LABELS, ENOUGH_COVERAGE * cohort.matured):
+            until = max(_parse_numbers(window.cursor, 2))
+            left = max(waiting - cohort.labelled, 0)
+            return replace(window, cursor=f"{until},{new.cursor},{left},{present}")
+    return replace(empty, cursor=f"{counted},{new.cursor},{waiting},{present}")
 
 
 def _refuse_classifiers(classifiers: tuple[str, ...]) -> None:
@@ -294,7 +334,9 @@ def count_classes(ledger: Ledger, name: str, question: GateQuery) -> Window:
     classes = tuple(map(str, since.categories))
     stable = ledger.predicted_classes(name, question.stable, since.stable)
     candidate = ledger.predicted_classes(name, question.candidate, since.candidate)
-    columns = (_class_column(stable, classes), _class_column(candidate, classes))
+    # a mapping from an earlier rollout, whose new names are now stable's, no longer applies
+    renamed = {} if {new for new, _ in question.classes} <= {*classes} else dict(question.classes)
+    columns = (_class_column(stable, classes, {}), _class_column(candidate, classes, renamed))
     later = replace(since, stable=stable.cursor, candidate=candidate.cursor)
     return _prediction_window(question, later, classes, columns)
 
@@ -422,8 +464,12 @@ def _prediction_window(
     )
 
 
-def _class_column(found: PredictedClasses, classes: Iterable[str]) -> Column:
-    counts: Mapping[str, int] = dict(found.counts)
+def _class_column(
+    found: PredictedClasses, classes: Iterable[str], renamed: Mapping[str, str]
+) -> Column:
+    counts = Counter[str]()
+    for name, count in found.counts:
+        counts[renamed.get(name, name)] += count
     named = tuple(counts.get(one, 0) for one in classes)
     return (*named, sum(counts.values()) + found.rest - sum(named))
 
@@ -461,6 +507,8 @@ class LedgerEvidence:
     def format_query(self, question: GateQuery) -> str:
         """The call of the ledger that answers; the ledger has no language of queries."""
         stable, candidate = repr(question.stable), repr(question.candidate)
+        if question.adapts_maturity:
+            question = replace(question, adapts_maturity=False, maturity=timedelta.max)
         call = _LEDGER_METHODS.get(_find_query(question), "")
         if question.comparison == Comparison.PAIRED:
             return f"ledger: {call}({stable}, {candidate})" if call else ""
@@ -496,6 +544,8 @@ def _find_query(question: GateQuery) -> LedgerQuery | None:
     """Who answers; accuracy without an age counts labels as they come."""
     if question.comparison == Comparison.PAIRED:
         return _PAIRED_QUERIES.get(question.metric)
+    if question.adapts_maturity:
+        return count_when_labelled
     if question.metric == Metric.ACCURACY:
         return count_matured_accuracy if question.maturity else count_accuracy
     if question.metric == Metric.PREDICTION_SHIFT:

@@ -14,6 +14,7 @@ METRIC_WORDS = {
     "LabelCoverage": "answers without a label",
     "BusinessKPI": "worth of an answer,",
     "Counters": "bad events",
+    "RejectionRate": "rejected requests",
 }
 """What the bad events of a metric are called."""
 MISSING_COVERAGE = Message("MissingCoverage", "no counts of matured answers")

@@ -60,8 +60,9 @@ def gain_within(test: GateHypotheses, margin: float) -> Gain:
 
 
 def harm_gain(test: GateHypotheses) -> Gain:
-    """How much more it misses than stable, or than the limit."""
-    return gain_within(test, test.margin if test.comparison == ABSOLUTE else 0.0).opposite
+    """Return by how much the candidate's error exceeds the tolerance, or the limit."""
+    limit = test.margin if test.comparison == ABSOLUTE else test.tolerance
+    return gain_within(test, limit).opposite
 
 
 def to_counts(window: Window | Evidence) -> tuple[float, ...]:

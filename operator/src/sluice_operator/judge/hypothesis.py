@@ -22,6 +22,7 @@ FEATURES = "FeatureDrift"
 SPLIT = "SampleRatio"
 COVERAGE = "LabelCoverage"
 KEY_FIGURE = "BusinessKPI"
+REJECTIONS = "RejectionRate"
 
 COMPARISONS: dict[str, tuple[str, ...]] = {
     PREDICTIONS: (RELATIVE, PAIRED),
@@ -29,6 +30,7 @@ COMPARISONS: dict[str, tuple[str, ...]] = {
     SPLIT: (ABSOLUTE,),
     COVERAGE: (RELATIVE,),
     KEY_FIGURE: (RELATIVE,),
+    REJECTIONS: (RELATIVE,),
 }
 """What a metric with tests of its own can be compared with; others with anything."""
 
@@ -53,6 +55,7 @@ _MARGINS_OF: dict[tuple[str, str], _Margin] = {
     (FEATURES, ABSOLUTE): _BOTH_WAYS,
     (SPLIT, ABSOLUTE): _BOTH_WAYS,
     (COVERAGE, RELATIVE): _BOTH_WAYS,
+    (REJECTIONS, RELATIVE): _RATE,
 }
 """Where the metric decides what a margin is, and not the comparison alone."""
 
@@ -79,6 +82,8 @@ class GateHypotheses:
     """Safety is proven against this. Relative: ratio of bad rates. Absolute: rate of bad requests
     (harm is proven against it, too). Paired: loss of mean; 0 asks for proof of a gain. Metrics with
     tests of their own say there what it is."""
+    tolerance: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
+    """Harm is proven against this, in the unit of the margin; 0 makes any difference harm."""
     alpha_harm: float = 0.01
     """Chance, over all looks together, that a candidate without harm is called harmful."""
     alpha_safe: float = 0.05
@@ -132,6 +137,11 @@ class GateHypotheses:
     def is_bounded(self) -> bool:
         """Whether the worth of one answer has both bounds."""
         return self.lowest is not None and self.highest is not None
+
+    @property
+    def harm_ratio(self) -> float:
+        """The largest ratio to stable that is not harm."""
+        return self.tolerance or 1.0
 
     def _refuse_comparison(self) -> None:
         if self.comparison not in _MARGINS:

@@ -47,9 +47,9 @@ class PairedAccuracyTest(MixtureTest):
 
     @override
     def harm(self, test: GateHypotheses, counts: FloatArray) -> FloatArray:
-        """Bets that results are below 0 in the mean: the mirrored results are above it."""
+        """Bet that the mean loss, which is the mirrored result, is above the tolerance."""
         worse, same, better = counts.T
-        return betting_log_wealth(better, same, worse, np.zeros(1))
+        return betting_log_wealth(better, same, worse, np.array([test.tolerance]))
 
     @override
     def safe(self, test: GateHypotheses, counts: FloatArray) -> FloatArray:

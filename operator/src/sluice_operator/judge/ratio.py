@@ -86,8 +86,8 @@ class RatioTest(MixtureTest):
 
     @override
     def harm(self, test: GateHypotheses, counts: FloatArray) -> FloatArray:
-        """Ratios above 1 against 1."""
-        return ratio_factors(counts, 1.0, HARM_TILTS)
+        """Bet on ratios above the tolerated one."""
+        return ratio_factors(counts, test.harm_ratio, HARM_TILTS)
 
     @override
     def safe(self, test: GateHypotheses, counts: FloatArray) -> FloatArray:
@@ -96,8 +96,8 @@ class RatioTest(MixtureTest):
 
     @override
     def harm_other_side(self, test: GateHypotheses, counts: FloatArray) -> FloatArray:
-        """Ratios below 1 against 1."""
-        return ratio_factors(counts, 1.0, 1.0 / HARM_TILTS)
+        """Bet on ratios below the tolerated one."""
+        return ratio_factors(counts, test.harm_ratio, 1.0 / HARM_TILTS)
 
     @override
     def sums(self, test: GateHypotheses, evidence: Evidence, window: Window) -> dict[str, Any]:
@@ -131,10 +131,11 @@ class RatioTest(MixtureTest):
 def ratio_effect(test: GateHypotheses, evidence: Evidence) -> Effect:
     """Ratio over windows, with bounds from the likelihood of each ratio of the grid."""
     above, under = evidence.strata
+    curve, ratios = _ratio_likelihoods(evidence), test.harm_ratio * _RATIOS
     return Effect(
         est=above / under if under else None,
-        lo=lower_bound(_ratio_likelihoods(evidence), _RATIOS, test.alpha_harm),
-        hi=_upper(_ratio_likelihoods(evidence), test.alpha_safe),
+        lo=lower_bound(curve, ratios, test.alpha_harm),
+        hi=_upper(curve, ratios, test.alpha_safe),
     )
 
 
@@ -167,13 +168,13 @@ def lower_bound(curve: FloatArray, ratios: FloatArray, alpha: float) -> float | 
     return float(ratios[first - 1]) if first else None
 
 
-def _upper(curve: FloatArray, alpha: float) -> float | None:
+def _upper(curve: FloatArray, ratios: FloatArray, alpha: float) -> float | None:
     """Least ratio for which "no less than this" is rejected, by the ratios down to its fifth."""
     padded = np.concatenate((np.full(_REACH, -np.inf), curve))
     wealth = np.exp(np.minimum(padded[_UNDER] - curve[:, None], _LOG_CAP))
     kept = np.flatnonzero(np.add.reduce(wealth, axis=-1) < _REACH / alpha)
     first = int(kept[-1]) + 1
-    return float(_RATIOS[first]) if first < len(_RATIOS) else None
+    return float(ratios[first]) if first < len(ratios) else None
 
 
 def format_ratio(effect: Effect) -> str:

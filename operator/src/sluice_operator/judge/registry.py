@@ -13,6 +13,7 @@ from sluice_operator.judge.hypothesis import (
     LATENCY,
     PAIRED,
     PREDICTIONS,
+    REJECTIONS,
     RELATIVE,
     SPLIT,
     GateHypotheses,
@@ -24,6 +25,7 @@ from sluice_operator.judge.paired_predictions import PairedPredictionsTest
 from sluice_operator.judge.prediction_shift import PredictionShiftTest
 from sluice_operator.judge.rate import RateTest
 from sluice_operator.judge.ratio import RatioTest
+from sluice_operator.judge.rejections import RejectionTest
 from sluice_operator.judge.sample_ratio import SampleRatioTest
 from sluice_operator.judge.sequential_test import SequentialTest
 from sluice_operator.judge.unbounded_error import UnboundedErrorTest
@@ -43,6 +45,7 @@ OWN_TESTS: dict[tuple[str, str], SequentialTest] = {
     (SPLIT, ABSOLUTE): SampleRatioTest(),
     (COVERAGE, RELATIVE): LabelCoverageTest(),
     (KEY_FIGURE, RELATIVE): UnboundedMeanTest(),
+    (REJECTIONS, RELATIVE): RejectionTest(),
     (ERROR, RELATIVE): UnboundedMeanTest(less_is_better=True),
     (ERROR, ABSOLUTE): UnboundedErrorTest(),
     (ERROR, PAIRED): UnboundedErrorTest(),

@@ -82,7 +82,7 @@ class UnboundedMeanTest:
         spread, safe_spread = _sum(evidence.spread, more), _sum(evidence.safe_spread, more)
         variance, equal = estimate_variance(worth), np.ones(1)
         if self.less_is_better:
-            harm = log_more(spread, variance, equal)
+            harm = log_more(spread, variance, np.array([test.harm_ratio]))
             safe = log_less(safe_spread, variance, np.array([test.margin]))
         else:
             harm = log_less(spread, variance, equal)

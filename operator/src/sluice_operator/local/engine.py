@@ -13,6 +13,8 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Self
 
+from sluice_package.interface import ModelInterface
+
 from sluice_operator.errors import ServingEngineError
 from sluice_operator.gateway.policy import UNDECLARED
 from sluice_operator.local.envoy import Envoy
@@ -122,6 +124,11 @@ class LocalEngine:
             routes=routes,
             error=error,
         )
+
+    def find_interface(self, revision: str) -> ModelInterface | None:
+        """Return the interface of a running revision, or None if it has no readable package."""
+        with self._lock:
+            return self._model_servers.find_interface(revision)
 
     def configure(self, name: str, settings: GatewaySettings) -> None:
         """Say who may ask a deployment and who stands in for it, before its first `route`.

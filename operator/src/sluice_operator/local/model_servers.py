@@ -11,6 +11,7 @@ from urllib.parse import unquote, urlsplit
 import httpx
 from pydantic import ValidationError
 from sluice_package.contract import Contract
+from sluice_package.interface import ModelInterface, describe_interface
 from sluice_package.layout import CONTRACT, PROFILE
 from sluice_package.profile import Profile
 
@@ -84,6 +85,8 @@ class ModelServer:
         self._client = httpx.Client(timeout=TIMEOUT_SECONDS, trust_env=False)
         self._smoke_requests: tuple[dict[str, Any], ...] = ()
         self._passed_smoke_test = False
+        self.interface: ModelInterface | None = None
+        """None until the contract of its package has been read."""
         self._timeouts = 0
         """Questions in a row that were not answered in time."""
 
@@ -101,7 +104,7 @@ class ModelServer:
         self._passed_smoke_test = False
         self._replace_taken_ports()
         model = self._config.resolve(self.revision)
-        self._smoke_requests = _load_smoke_requests(model, self.revision.name)
+        self._read_package(model)
         spec = ModelServerSpec(
             deployment=self.deployment,
             revision=self.revision,
@@ -120,6 +123,8 @@ class ModelServer:
             if self._get("/ready").status_code != httpx.codes.OK:
                 return Health(ready=False, refused=self._load_error())
             refused = "" if self._passed_smoke_test else self._run_smoke_test()
+            if not refused and not self._passed_smoke_test:
+                self._read_outputs()
             self._passed_smoke_test = not refused
             self._timeouts = 0
             return Health(ready=self._passed_smoke_test, refused=refused)
@@ -139,6 +144,25 @@ class ModelServer:
     @property
     def _folder(self) -> Path:
         return self._config.folder / "servers" / self.revision.name
+
+    def _read_package(self, model: Path) -> None:
+        """Skip a package whose contract cannot be read, because its server reports that better."""
+        try:
+            contract = Contract.model_validate_json((model / CONTRACT).read_bytes())
+        except (OSError, ValidationError):
+            self._smoke_requests, self.interface = (), None
+            return
+        profile = _load_profile(model)
+        self._smoke_requests = build_smoke_requests(contract, self.revision.name, profile)
+        self.interface = describe_interface(contract, profile)
+
+    def _read_outputs(self) -> None:
+        """Only the loaded model knows its outputs, so they come from its V2 metadata."""
+        response = self._get("")
+        listed = response.json().get("outputs") if response.is_success else None
+        if listed and self.interface is not None:
+            outputs = {one["name"]: one["datatype"] for one in listed}
+            self.interface = self.interface.model_copy(update={"outputs": outputs})
 
     def _get(self, path: str) -> httpx.Response:
         return self._client.get(f"{self._url}{path}")
@@ -191,15 +215,6 @@ def health_timeout(missed: int) -> float:
 
 def _acquire_ports(pool: PortPool) -> ModelServerPorts:
     return ModelServerPorts(http=pool.acquire(), grpc=pool.acquire(), metrics=pool.acquire())
-
-
-def _load_smoke_requests(model: Path, revision: str) -> tuple[dict[str, Any], ...]:
-    """None for a package whose contract cannot be read: its server says so better."""
-    try:
-        contract = Contract.model_validate_json((model / CONTRACT).read_bytes())
-    except (OSError, ValidationError):
-        return ()
-    return build_smoke_requests(contract, revision, _load_profile(model))
 
 
 def _load_profile(model: Path) -> Profile | None:
@@ -283,6 +298,11 @@ class ModelServers:
             for name, member in self._servers.items()
             if member.server.deployment == deployment and not member.stopping
         }
+
+    def find_interface(self, name: str) -> ModelInterface | None:
+        """Return the interface of a revision, if its package has been read."""
+        member = self._servers.get(name)
+        return member.server.interface if member else None
 
     def ready(self) -> frozenset[str]:
         """Revisions that answer."""

@@ -12,11 +12,15 @@ from sluice_operator.rollout.gates import (
     find_unproven,
     format_unproven,
 )
+from sluice_operator.rollout.quality import JUDGED_CODES, assess_quality
 from sluice_operator.rollout.revision import build_revision
+from sluice_operator.rollout.rules.compatibility import find_unaccepted
 from sluice_operator.rollout.rules.failover import format_outage
 from sluice_operator.rollout.rules.steps import is_routing_stalled
 from sluice_operator.rollout.status import IDLE_PHASES, Phase, Status
-from sluice_operator.types import Event, Routes, ServingStatus
+from sluice_operator.types import Event, ModelComparison, Routes, ServingStatus
+
+QUALITY_JUDGED, COMPATIBLE = "QualityJudged", "Compatible"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,6 +70,47 @@ def build_conditions(
     )
 
 
+def build_attempt_conditions(
+    spec: Spec, status: Status, comparison: ModelComparison | None
+) -> tuple[Condition, ...]:
+    """Return what has been checked about the judged revision, if it replaces another one."""
+    if status.judged_revision is None or status.baseline_revision is None:
+        return ()
+    quality = assess_quality(spec, status)
+    judged = Condition(
+        type=QUALITY_JUDGED,
+        status=quality.code in JUDGED_CODES,
+        reason=quality.code,
+        message=quality,
+    )
+    return (judged, _compatible(spec, comparison)) if comparison else (judged,)
+
+
+def _compatible(spec: Spec, comparison: ModelComparison) -> Condition:
+    status: bool | None
+    if comparison.unknown:
+        status, reason, message = None, "InterfaceUnknown", f"not checked: {comparison.unknown}"
+    elif unaccepted := find_unaccepted(spec, comparison):
+        status, reason, message = False, "Incompatible", ", ".join(one.name for one in unaccepted)
+    elif comparison.differences:
+        names = ", ".join(one.name for one in comparison.differences)
+        status, reason, message = True, "DifferencesAccepted", f"the spec accepts {names}"
+    else:
+        status, reason, message = True, "Compatible", "inputs, classes and outputs are compatible"
+    return Condition(type=COMPATIBLE, status=status, reason=reason, message=message)
+
+
+def format_failing_requests(name: str, serving: ServingStatus) -> str:
+    """Describe a revision that rejects or fails nearly all requests, or return ""."""
+    outage = serving.outages.get(name)
+    if outage is None:
+        return ""
+    return (
+        f"{name} rejected {outage.rejected:,} (4xx) and failed {outage.failed:,} (5xx) of its last"
+        f" {outage.total:,} requests"
+    )
+
+
 def build_scaling_events(before: str, serving: ServingStatus, now: datetime) -> tuple[Event, ...]:
     """An event as soon as fewer replicas run than are asked for, or for another reason."""
     if serving.limit in {"", before}:
@@ -91,6 +136,8 @@ def is_between_attempts(spec: Spec, status: Status) -> bool:
 def _ready(status: Status, serving: ServingStatus) -> Condition:
     stable = status.stable
     answers = stable is not None and stable.name in serving.ready
+    if stable and answers and (failing := format_failing_requests(stable.name, serving)):
+        return Condition(type="Ready", status=False, reason="RequestsFailing", message=failing)
     return Condition(
         type="Ready",
         status=answers,

@@ -14,6 +14,7 @@ from sluice_operator.rollout.rules.attempts import (
     stay_idle,
     supersede_candidate,
 )
+from sluice_operator.rollout.rules.compatibility import hold_incompatible_candidate
 from sluice_operator.rollout.rules.failover import fail_over_to_candidate
 from sluice_operator.rollout.rules.promotion import bake, finish_promotion
 from sluice_operator.rollout.rules.result import RuleResult
@@ -39,6 +40,7 @@ RULES: tuple[Rule, ...] = (
     deploy_first_model,
     stay_idle,
     start_attempt_if_changed,
+    hold_incompatible_candidate,
     fail_over_to_candidate,
     hold_while_paused,
     prepare_candidate,

@@ -22,6 +22,9 @@ from sluice_operator.rollout.sample_ratio import compute_shares
 from sluice_operator.rollout.status import GateState, Phase, Status
 from sluice_operator.types import Counters, GateQuery, Kpi, Revision, Verdict, Window
 
+LABEL_METRICS = frozenset({Metric.ACCURACY, Metric.MEAN_ABSOLUTE_ERROR})
+"""Metrics that compare predictions with labels."""
+
 
 @lru_cache(maxsize=4096)
 def build_hypotheses(gate: Gate) -> GateHypotheses:
@@ -32,6 +35,7 @@ def build_hypotheses(gate: Gate) -> GateHypotheses:
         metric=" ".join((gate.metric, *_describe_question(gate))),
         comparison=gate.comparison,
         margin=gate.margin,
+        tolerance=gate.tolerance or 0.0,
         alpha_harm=gate.alpha,
         alpha_safe=gate.alpha_safe,
         min_samples=gate.min_samples,
@@ -96,12 +100,16 @@ def build_queries(spec: Spec, status: Status) -> tuple[GateQuery, ...]:
     judged, against = status.judged_revision, status.stable
     if judged is None or against is None:
         return ()
+    baseline, renamed = status.baseline_revision or against, spec.compatibility
+    classes = tuple((one.candidate, one.stable) for one in renamed.classes) if renamed else ()
+    has_mirror = any(step.mirror for step in spec.strategy.plan)
+    only_copies = _is_only_mirrored(spec, status, judged)
     return tuple(
         GateQuery(
             gate=gate.name,
             metric=gate.metric,
             comparison=gate.comparison,
-            stable=against.name,
+            stable=(baseline if adapts_maturity(gate) else against).name,
             candidate=judged.name,
             cursor=get_gate_state(gate, status).cursor,
             threshold=gate.threshold,
@@ -110,10 +118,18 @@ def build_queries(spec: Spec, status: Status) -> tuple[GateQuery, ...]:
             highest_error=_highest_error(gate),
             counters=_counters(gate),
             answer=gate.answer or AnswerPart.CLASS,
-            only_copies=_is_only_mirrored(spec, status, judged),
+            only_copies=only_copies and (has_mirror or not adapts_maturity(gate)),
+            adapts_maturity=adapts_maturity(gate),
+            classes=classes,
         )
         for gate in find_active_gates(spec, status)
     )
+
+
+def adapts_maturity(gate: Gate) -> bool:
+    """Return whether this is the built-in gate on split traffic, which has no `labels.maturity`."""
+    is_split = gate.comparison is Comparison.RELATIVE
+    return is_split and gate.metric in LABEL_METRICS and gate.labels is None
 
 
 def _is_only_mirrored(spec: Spec, status: Status, judged: Revision) -> bool:
@@ -144,13 +160,15 @@ def find_active_gates(spec: Spec, status: Status) -> tuple[Gate, ...]:
     """The gates to ask now.
 
     They are asked before the first request of the candidate, too: its cursor must lie before it.
-    In a bake nothing runs beside the new stable: no comparison, and no share of it.
+    In a bake nothing runs beside the new stable: no comparison, and no share of it. The built-in
+    quality guardrail continues, because labels for the canary's predictions may still arrive.
     """
     if status.phase is Phase.BAKING:
         return tuple(
             gate
             for gate in spec.gates
-            if gate.comparison is Comparison.ABSOLUTE and gate.metric is not Metric.SAMPLE_RATIO
+            if (gate.comparison is Comparison.ABSOLUTE and gate.metric is not Metric.SAMPLE_RATIO)
+            or adapts_maturity(gate)
         )
     return spec.gates if status.on_trial else ()
 
@@ -181,11 +199,20 @@ def find_unproven(status: Status, names: Iterable[str]) -> tuple[str, ...]:
 def format_unproven(status: Status, names: Iterable[str]) -> str:
     """The names, each with what keeps it from a proof whatever comes."""
     gates = tuple(names)
-    states = (status.gates.get(name) for name in gates)
+    states = [status.gates.get(name) for name in gates]
     reasons = tuple(describe_mismatch(one.test, one.evidence) if one else "" for one in states)
-    pairs = zip(gates, reasons, strict=True)
+    hints = (reason or _hint_labels(one) for reason, one in zip(reasons, states, strict=True))
+    pairs = zip(gates, hints, strict=True)
     text = ", ".join(f"{name} ({reason})" if reason else name for name, reason in pairs)
     return Message("UnprovenGates", text, gates=gates, detail=reasons)
+
+
+def _hint_labels(state: GateState | None) -> str:
+    if state is None or state.test.kind not in LABEL_METRICS or state.evidence.samples:
+        return ""
+    if waiting := state.evidence.pairs.unlabelled:
+        return f"{waiting:,} predictions have no label; submit labels with `sluice ledger label`"
+    return "no labels yet, or a model records no predictions; see `sluice ledger label`"
 
 
 def find_awaited_gates(spec: Spec, status: Status) -> tuple[str, ...]:

@@ -5,7 +5,15 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Protocol
 
-from sluice_operator.types import DesiredTraffic, GateQuery, ServingStatus, Window
+from sluice_operator.api.v1alpha1 import Spec
+from sluice_operator.types import (
+    DesiredTraffic,
+    GateQuery,
+    ModelComparison,
+    Outage,
+    ServingStatus,
+    Window,
+)
 
 
 class ServingEngine(Protocol):
@@ -52,3 +60,9 @@ class Clients:
     """What the engine still waits for after it was told, in words; empty when nothing is left."""
     read_sources: Callable[[], Mapping[str, str]] = dict
     """Where the engine has the package of each revision from, if it keeps that."""
+    compare_models: Callable[[Spec, str, str], ModelComparison | None] = lambda *_: None
+    """Compares the interfaces of two revisions, given stable's name first."""
+    find_outage: Callable[[str], Outage | None] = lambda _: None
+    """Returns a revision's latest requests if it rejected or failed nearly all of them."""
+    builtin_metrics: frozenset[str] = frozenset()
+    """Metrics that have a source here. Only built-in guardrails on these are added."""

@@ -11,6 +11,7 @@ from sluice_kube.errors import SluiceError
 
 from sluice_operator.api.defaults import apply_defaults
 from sluice_operator.api.v1alpha1 import Spec
+from sluice_operator.rollout.builtin_gates import add_builtin_gates
 from sluice_operator.rollout.decide import Decision, apply_rules
 from sluice_operator.rollout.engine_failure import (
     NO_FAILURE,
@@ -21,7 +22,7 @@ from sluice_operator.rollout.engine_failure import (
 from sluice_operator.rollout.gates import build_queries
 from sluice_operator.rollout.interfaces import Clients
 from sluice_operator.rollout.status import Phase, Status
-from sluice_operator.types import Action, GateQuery, Observation
+from sluice_operator.types import Action, GateQuery, ModelComparison, Observation, ServingStatus
 
 JUDGING_PHASES = frozenset({Phase.SHADOWING, Phase.PROGRESSING, Phase.BAKING})
 """A revision has traffic, and its gates are asked."""
@@ -104,9 +105,24 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
     The decision stands also if the engine refuses: a rollback begins even when the router is away,
     which is then told again in each pass.
     """
-    spec, before = apply_defaults(desired.spec), memory.status
+    own, before = apply_defaults(desired.spec), memory.status
+    serving = _observe_serving(memory, clients)
+    comparison = _compare_models(own, before, serving, clients)
+    spec = add_builtin_gates(own, comparison.task if comparison else "", clients.builtin_metrics)
     queries = build_queries(spec, before)
-    seen = _observe(desired, memory, clients, queries)
+    names = {gate.name for gate in own.gates}
+    windows = tuple(  # a candidate does not wait for the source of a built-in gate
+        one if one.gate in names else replace(one, away=False)
+        for one in clients.evidence.windows(before.deployment, queries)
+    )
+    seen = Observation(
+        now=clients.clock(),
+        serving=serving,
+        windows=windows,
+        actions=desired.actions,
+        deleted=desired.deleted,
+        comparison=comparison,
+    )
     decision = apply_rules(spec, before, seen)
     result = Reconciliation(spec=spec, before=before, queries=queries, seen=seen, decision=decision)
     memory.remember(result)
@@ -121,17 +137,20 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
     return result
 
 
-def _observe(
-    desired: DesiredState, memory: Memory, clients: Clients, queries: tuple[GateQuery, ...]
-) -> Observation:
-    """All that this pass may know."""
-    deployment, candidate = memory.status.deployment, memory.status.candidate
-    serving = clients.serving.observe(deployment)
-    windows = clients.evidence.windows(deployment, queries)
-    return Observation(
-        now=clients.clock(),
-        serving=add_engine_failure(serving, memory.failure, candidate.name if candidate else ""),
-        windows=windows,
-        actions=desired.actions,
-        deleted=desired.deleted,
-    )
+def _observe_serving(memory: Memory, clients: Clients) -> ServingStatus:
+    stable, candidate = memory.status.stable, memory.status.candidate
+    serving = clients.serving.observe(memory.status.deployment)
+    if stable is not None and (outage := clients.find_outage(stable.name)):
+        serving = replace(serving, outages={stable.name: outage})
+    return add_engine_failure(serving, memory.failure, candidate.name if candidate else "")
+
+
+def _compare_models(
+    spec: Spec, status: Status, serving: ServingStatus, clients: Clients
+) -> ModelComparison | None:
+    baseline, judged = status.baseline_revision, status.judged_revision
+    if baseline is None or judged is None:
+        return None
+    if status.phase is Phase.PREPARING and judged.name not in serving.ready:
+        return None
+    return clients.compare_models(spec, baseline.name, judged.name)

@@ -53,6 +53,8 @@ class PauseReason(StrEnum):
     TRAFFIC_DRIFT = "TrafficDrift"
     STABLE_AWAY = "StableAway"
     """Stable answers nothing; a candidate that has users answers in its place."""
+    INCOMPATIBLE = "Incompatible"
+    """The candidate's inputs, classes or outputs differ in a way that the spec does not accept."""
 
 
 class Outcome(StrEnum):
@@ -206,6 +208,11 @@ class Status:
     def judged_revision(self) -> Revision | None:
         """The revision that guardrails watch: the candidate, or the new stable while it bakes."""
         return self.stable if self.phase is Phase.BAKING else self.candidate
+
+    @property
+    def baseline_revision(self) -> Revision | None:
+        """The revision that the judged one replaces."""
+        return self.previous if self.phase is Phase.BAKING else self.stable
 
     @property
     def shown_phase(self) -> str:

@@ -7,7 +7,12 @@ from datetime import datetime
 from sluice_operator.api.v1alpha1 import Comparison, Gate, Metric, Spec
 from sluice_operator.judge.update import problem_of, update
 from sluice_operator.message import Message
-from sluice_operator.rollout.gates import find_awaited_gates, format_verdict, get_gate_state
+from sluice_operator.rollout.gates import (
+    LABEL_METRICS,
+    find_awaited_gates,
+    format_verdict,
+    get_gate_state,
+)
 from sluice_operator.rollout.rules.result import RuleResult
 from sluice_operator.rollout.sample_ratio import (
     add_expected_share,
@@ -21,7 +26,9 @@ from sluice_operator.types import Cohort, Event, Observation, Verdict, Window
 MIN_MATURED = 20
 """Matured answers of a revision below which nobody can say how many of them get labels: at nine in
 ten, 16 of 20 or more have one in 96 % of all cases."""
-_INSTANT_METRICS = frozenset({Metric.ERROR_RATE, Metric.LATENCY_EXCEEDANCE, Metric.COUNTERS})
+_INSTANT_METRICS = frozenset(
+    {Metric.ERROR_RATE, Metric.LATENCY_EXCEEDANCE, Metric.COUNTERS, Metric.REJECTION_RATE}
+)
 """Metrics of which a process that is being started again has counts like no other."""
 
 
@@ -53,6 +60,22 @@ def _add_window(spec: Spec, status: Status, window: Window, seen: Observation) -
     window = add_expected_share(status, state, window, seen)
     if problem := problem_of(state.test, window):
         state = _postpone_window(state, window, problem, seen)
+    elif _compares_unlike_models(spec, gate, seen):
+        error = Message(
+            "ModelsNotComparable",
+            "the models have different tasks or class names, so this gate cannot compare them;"
+            " use an Absolute gate",
+        )
+        state = replace(
+            state, cursor=window.cursor, error=error, blind_since=state.blind_since or seen.now
+        )
+    elif unmatched := _count_unmatched_labels(gate, state, window, seen):
+        text = (
+            f"none of {unmatched:,} labels matches a prediction of stable; check that both models"
+            " and the labels use the same class names"
+        )
+        error = Message("StableMatchesNoLabel", text, labels=unmatched)
+        state = replace(state, error=error, blind_since=state.blind_since or seen.now)
     elif _overlaps_stable_outage(gate, status, seen):
         error = Message(
             "StableUnavailable", "stable does not answer, so there is nothing to compare with"
@@ -60,9 +83,40 @@ def _add_window(spec: Spec, status: Status, window: Window, seen: Observation) -
         state = replace(
             state, cursor=window.cursor, error=error, blind_since=None, seen_at=seen.now
         )
+    elif _lacks_one_revision(gate, status, window):
+        state = replace(state, error="", blind_since=None)
     else:
         state = _count_window(state, window, seen)
     return replace(status, gates={**status.gates, gate.name: state})
+
+
+def _compares_unlike_models(spec: Spec, gate: Gate, seen: Observation) -> bool:
+    """With renamed classes, every label would count against one of the two models."""
+    if seen.comparison is None or seen.comparison.is_comparable:
+        return False
+    if gate.metric is Metric.PREDICTION_SHIFT and gate.comparison is Comparison.RELATIVE:
+        return not (spec.compatibility and spec.compatibility.classes)
+    reads_predictions = gate.metric in {*LABEL_METRICS, Metric.PREDICTION_SHIFT}
+    return reads_predictions and gate.comparison is not Comparison.ABSOLUTE
+
+
+def _count_unmatched_labels(gate: Gate, state: GateState, window: Window, seen: Observation) -> int:
+    """If the classes could not be compared, labels count once stable has predicted one of them."""
+    if seen.comparison is None or not seen.comparison.unknown or state.evidence.samples:
+        return 0
+    if gate.metric is not Metric.ACCURACY or gate.comparison is Comparison.ABSOLUTE:
+        return 0
+    if (pairs := window.pairs) is not None:
+        return pairs.total if pairs.better + pairs.both_wrong == pairs.total else 0
+    stable = window.stable
+    return stable.total if stable and stable.bad == stable.total else 0
+
+
+def _lacks_one_revision(gate: Gate, status: Status, window: Window) -> bool:
+    """With little traffic, a window of rejections grows until both revisions have a request."""
+    if gate.metric is not Metric.REJECTION_RATE or not (status.weight or status.mirror):
+        return False
+    return not all(arm and arm.total for arm in (window.stable, window.candidate))
 
 
 def _count_window(state: GateState, window: Window, seen: Observation) -> GateState:

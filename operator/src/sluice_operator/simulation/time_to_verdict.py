@@ -10,7 +10,7 @@ from datetime import timedelta
 
 import numpy as np
 
-from sluice_operator.api.v1alpha1 import Comparison, Gate, OnInconclusive, Spec, Step
+from sluice_operator.api.v1alpha1 import Comparison, Gate, Metric, OnInconclusive, Spec, Step
 from sluice_operator.rollout.gates import build_queries, create_gate_states
 from sluice_operator.rollout.status import Phase, Status
 from sluice_operator.rollout.status_update import update_status
@@ -121,7 +121,8 @@ def _find_alternatives(
             ways.append(
                 (place.words, estimate_time_to_verdict(gate, place, users, found.allowed, seed=1))
             )
-    for margin in WIDER_MARGINS[gate.comparison]:
+    is_share = gate.metric is Metric.REJECTION_RATE
+    for margin in WIDER_MARGINS[Comparison.ABSOLUTE if is_share else gate.comparison]:
         if margin > gate.margin:
             wider = gate.model_copy(update={"margin": margin})
             wait = estimate_time_to_verdict(wider, found.place, users, found.allowed, seed=1)

@@ -147,7 +147,10 @@ def _read_requests(
     span: WindowRange, question: GateQuery, behaviour: BehaviourOf, traffic: Traffic
 ) -> dict[str, Any]:
     who, kind = (question.stable, question.candidate), find_kind(question)
-    return _build_arms(*(span.counts(kind, name, 2) for name in who))
+    counts = [span.counts(kind, name, 2) for name in who]
+    if question.metric == "RejectionRate":  # simulated clients send valid requests only
+        counts = [(total, 0) for total, _ in counts]
+    return _build_arms(*counts)
 
 
 def _read_pairs(

@@ -62,7 +62,7 @@ def test_before_the_first_answer_any_threshold_may_turn_out_right():
 @pytest.mark.parametrize(
     ("metric", "counters"),
     [
-        ("ErrorRate", "(upstream_rq_completed|upstream_rq_5xx)"),
+        ("ErrorRate", "(upstream_rq_completed|upstream_rq_4xx|upstream_rq_5xx)"),
         ("LatencyExceedance", "(upstream_rq_time|upstream_rq_timeout)"),
         ("SampleRatio", "upstream_rq_completed"),
     ],

@@ -13,7 +13,7 @@ from support.prometheus.asking import Scraped, ask, counts, source_on
 from support.prometheus.fleet import CANDIDATE, STABLE
 
 INTERVAL = 5
-CODES = ("200", "404", "500", "503")
+CODES = ("200", "204", "500", "503")
 
 
 @pytest.mark.parametrize("seed", range(20))

@@ -326,7 +326,9 @@ def test_grpc_codes_that_http_knows_as_5xx_are_errors(story):
         story.scrape(6, CANDIDATE, pod="g", **{f"c{code}": 10**number})
     story.both(6, stable=1000, candidate=10)
     story.go(7)
-    assert counts(ask(source, cursor=begin)) == ((0, 0), (1_111_111, 111_100))
+    assert counts(ask(source, cursor=begin)) == ((0, 0), (111_101, 111_100))
+    rejections = ask(source, cursor=begin, metric="RejectionRate")
+    assert counts(rejections) == ((0, 0), (1_111_111, 1_000_010))
 
 
 def test_names_that_mean_something_in_patterns_are_taken_literally(story):

@@ -50,7 +50,7 @@ def test_no_request_counts_twice_whoever_saw_a_series_first(seed):
     source = source_on(memory)
     for second in range(400):
         if 30 <= second < 350:
-            told[chance.choice((STABLE, CANDIDATE)), chance.choice(("200", "200", "404"))] += 3
+            told[chance.choice((STABLE, CANDIDATE)), chance.choice(("200", "200", "204"))] += 3
             if chance.random() < 0.02:
                 told[CANDIDATE, chance.choice(("500", "503", "504"))] += 1
         both_watch(memory, memory.now, told)

@@ -10,6 +10,7 @@ from sluice_operator.api.metric import (
     NO_RATES,
     RATIO_BY_CONSTANT,
     SAMPLE_RATIO_ALPHA,
+    TOLERANT_METRICS,
 )
 from sluice_operator.api.scalars import format_duration, parse_duration
 from sluice_operator.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric
@@ -55,9 +56,13 @@ _COMPARISON = (
 """The comparison of a gate, which is not written into the object when it is left out."""
 _IS_RATE = (
     f"(({_COMPARISON} == 'Absolute' && !(self.metric in {_cel_list(NO_RATES)}))"
-    f" || ({_COMPARISON} == 'Paired' && self.metric == 'PredictionShift'))"
+    f" || ({_COMPARISON} == 'Paired' && self.metric == 'PredictionShift')"
+    " || self.metric == 'RejectionRate')"
 )
-_IS_RATIO = f"({_COMPARISON} == 'Relative' || self.metric in {_cel_list(RATIO_BY_CONSTANT)})"
+_IS_RATIO = (
+    f"(({_COMPARISON} == 'Relative' && self.metric != 'RejectionRate')"
+    f" || self.metric in {_cel_list(RATIO_BY_CONSTANT)})"
+)
 
 
 def cel_role(gate: str) -> str:
@@ -75,11 +80,13 @@ def cel_alpha(gate: str) -> str:
 def _is_rate(gate: Gate) -> bool:
     by_constant = gate.comparison is Comparison.ABSOLUTE and gate.metric not in NO_RATES
     paired = gate.comparison is Comparison.PAIRED
-    return by_constant or (paired and gate.metric is Metric.PREDICTION_SHIFT)
+    differing = paired and gate.metric is Metric.PREDICTION_SHIFT
+    return by_constant or differing or gate.metric is Metric.REJECTION_RATE
 
 
 def _is_ratio(gate: Gate) -> bool:
-    return gate.comparison is Comparison.RELATIVE or gate.metric in RATIO_BY_CONSTANT
+    relative = gate.comparison is Comparison.RELATIVE and gate.metric is not Metric.REJECTION_RATE
+    return relative or gate.metric in RATIO_BY_CONSTANT
 
 
 def _metric_knows_the_comparison(gate: Gate) -> str:
@@ -246,6 +253,26 @@ def _answer_is_not_needed(gate: Gate) -> str:
     )
 
 
+def _tolerance_is_supported(gate: Gate) -> str:
+    has_edges = gate.metric is Metric.LATENCY_EXCEEDANCE and gate.threshold is None
+    is_supported = gate.metric in TOLERANT_METRICS.get(gate.comparison, ()) and not has_edges
+    if gate.tolerance is None or is_supported:
+        return ""
+    without = " without a threshold" if has_edges else ""
+    return f".tolerance: {gate.metric} {gate.comparison}{without} does not support it; remove it"
+
+
+def _tolerance_is_within_the_margin(gate: Gate) -> str:
+    if gate.tolerance is None:
+        return ""
+    if "margin" not in gate.model_fields_set:
+        return f".tolerance: needs an explicit margin; add margin: '{gate.margin:g}'"
+    least = 1 if _is_ratio(gate) else 0
+    if least <= gate.tolerance <= gate.margin:
+        return ""
+    return f".tolerance: {gate.tolerance:g} is out of range; write {least} to {gate.margin:g}"
+
+
 def _build_rule(
     name: str, cel: str, message: str, check: Callable[[Gate], str] | None, at: str = _GATE
 ) -> Rule:
@@ -273,7 +300,7 @@ MARGIN = (
     _build_rule(
         "rate-needs-a-margin",
         f"!{_IS_RATE} || (has(self.margin) ? double(self.margin) > 0.0"
-        " : self.metric == 'PredictionShift')",
+        " : self.metric in ['PredictionShift', 'RejectionRate'])",
         "margin: missing or 0; only you know what may fail; give a rate, for example '0.01'",
         _rate_needs_a_margin,
     ),
@@ -302,6 +329,25 @@ MARGIN = (
         "margin: missing or 0; only you know which mean error is tolerated; give one in the unit of"
         " the target column, for example '2.5'",
         _error_needs_a_margin,
+    ),
+    _build_rule(
+        "tolerance-is-supported",
+        f"!has(self.tolerance) || ({_COMPARISON} == 'Paired'"
+        f" ? self.metric in {_cel_list(TOLERANT_METRICS[Comparison.PAIRED])}"
+        f" : {_COMPARISON} == 'Relative'"
+        f" && self.metric in {_cel_list(TOLERANT_METRICS[Comparison.RELATIVE])}"
+        " && (self.metric != 'LatencyExceedance' || has(self.threshold)))",
+        "tolerance: this metric and comparison do not support it, and LatencyExceedance needs a"
+        " threshold for it; remove it",
+        _tolerance_is_supported,
+    ),
+    _build_rule(
+        "tolerance-is-within-the-margin",
+        "!has(self.tolerance) || (has(self.margin) && double(self.tolerance) <= double(self.margin)"
+        f" && (!{_IS_RATIO} || double(self.tolerance) >= 1.0))",
+        "tolerance: needs an explicit margin and must not exceed it; a ratio is at least 1; correct"
+        " it, or remove it",
+        _tolerance_is_within_the_margin,
     ),
 )
 FIELD = (

@@ -15,6 +15,8 @@ FAILED_CODES = r"5[0-9]{2}|Unknown|DeadlineExceeded|Unimplemented|Internal|Unava
 
 Source: https://github.com/googleapis/googleapis/blob/master/google/rpc/code.proto
 """
+REJECTED_OUTCOMES = re.compile(r"4[0-9]{2}|InvalidArgument|rejected")
+"""HTTP 4xx, the gRPC code for an invalid request, and the outcome that our runtime reports."""
 BUCKET = "le"
 SEPARATOR = "|"
 """Between the parts of a name, such as field and bin."""
@@ -119,6 +121,8 @@ RUNTIME_BINS = MetricFamily(
 """Our runtime: rows by bin of the package's profile, for each field."""
 PROFILE_SHARES = "sluice_profile_share"
 """Our runtime: the share of each bin in the data that the model was trained on."""
+MODEL_INTERFACE = MetricFamily(metric="sluice_model_interface", revision="revision")
+"""Our runtime: the model's interface as JSON, in numbered parts. The value is the load time."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,10 +9,12 @@ from typing import Protocol
 from sluice_operator.api.v1alpha1 import Metric
 from sluice_operator.errors import SpecError
 from sluice_operator.evidence.latency_buckets import edge_label_values, threshold_seconds
+from sluice_operator.evidence.outage import RequestCounts
 from sluice_operator.evidence.prometheus.counters import CounterGroup
 from sluice_operator.evidence.prometheus.metric_names import (
     BUCKET,
     INF_BUCKET,
+    REJECTED_OUTCOMES,
     RUNTIME_BINS,
     SEPARATOR,
     MetricFamily,
@@ -67,6 +69,12 @@ class ErrorQuery:
         failed = re.compile(self.family.failed)
         bad = sum(count for outcome, count in gained.items() if failed.fullmatch(outcome))
         return Arm(total=sum(gained.values()), bad=bad)
+
+    def count_requests(self, gained: Increases) -> RequestCounts:
+        """Return all requests, and how many of them were rejected or failed."""
+        arm = self.arm(gained)
+        rejected = sum(n for outcome, n in gained.items() if REJECTED_OUTCOMES.fullmatch(outcome))
+        return RequestCounts(arm.total, rejected, arm.bad)
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,7 +164,7 @@ def build_query(question: GateQuery, metrics: MetricNames) -> CounterQuery:
     Raises:
         SpecError: There is no way; the message says what is missing.
     """
-    if question.metric in {Metric.ERROR_RATE, Metric.SAMPLE_RATIO}:
+    if question.metric in {Metric.ERROR_RATE, Metric.SAMPLE_RATIO, Metric.REJECTION_RATE}:
         return ErrorQuery(metrics.requests)
     if question.metric == Metric.LATENCY_EXCEEDANCE:
         return LatencyQuery(metrics.seconds, (threshold_seconds(question),))

@@ -15,9 +15,11 @@ from types import MappingProxyType
 from typing import ClassVar
 
 from sluice_kube.errors import ExternalError
+from sluice_package.interface import ModelInterface
 
 from sluice_operator.api.v1alpha1 import Comparison, Metric
 from sluice_operator.errors import SpecError
+from sluice_operator.evidence.comparison import UnknownInterface
 from sluice_operator.evidence.latency_buckets import edges_near_p99, parse_edge
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.counters import MAX_CURSOR_AGE_MS, STALE_MS, Labels
@@ -34,6 +36,7 @@ from sluice_operator.evidence.prometheus.custom_counters import (
     start_counting_custom,
 )
 from sluice_operator.evidence.prometheus.increase import Cursor
+from sluice_operator.evidence.prometheus.interfaces import InterfaceCache
 from sluice_operator.evidence.prometheus.metric_names import (
     BUCKET,
     PROFILE_SHARES,
@@ -41,8 +44,10 @@ from sluice_operator.evidence.prometheus.metric_names import (
     SEPARATOR,
     MetricNames,
 )
+from sluice_operator.evidence.prometheus.outages import OutageWatch
 from sluice_operator.evidence.prometheus.queries import (
     CounterQuery,
+    ErrorQuery,
     InputBinQuery,
     LatencyQuery,
     build_query,
@@ -53,7 +58,7 @@ from sluice_operator.evidence.prometheus.response import (
     is_fraction,
 )
 from sluice_operator.evidence.prometheus.sample_cache import SampleCache, SampleSnapshot
-from sluice_operator.types import CategoryCounts, GateQuery, Window
+from sluice_operator.types import CategoryCounts, GateQuery, Outage, Window
 
 INPUT_REFRESH_SECONDS = 15.0
 """How old shared samples of inputs may be: there are hundreds of series, and drift is no hurry."""
@@ -92,6 +97,19 @@ class PrometheusCache:
         self._used_at: dict[CounterQuery, float] = {}
         self._shares: dict[str, tuple[float, Mapping[Labels, float]]] = {}
         self._lock = threading.Lock()
+        self.interfaces = InterfaceCache(api)
+        self._outages: dict[ErrorQuery, OutageWatch] = {}
+
+    def watch_outages(self, query: ErrorQuery) -> OutageWatch:
+        """Return the watch of one family of request counters, which all deployments share."""
+        with self._lock:
+            if query not in self._outages:
+                self._outages[query] = OutageWatch(self.api, query, self.labels)
+            return self._outages[query]
+
+    def find_outage_changes(self) -> list[str]:
+        """Return the revisions whose outage has begun or ended."""
+        return [name for one in tuple(self._outages.values()) for name in one.find_changes()]
 
     def snapshot(self, query: CounterQuery) -> SampleSnapshot:
         """The last minutes of samples that a query reads.
@@ -165,6 +183,7 @@ class PrometheusEvidence:
         Metric.SAMPLE_RATIO,
         Metric.COUNTERS,
         Metric.FEATURE_DRIFT,
+        Metric.REJECTION_RATE,
     )
     """What Prometheus can answer."""
 
@@ -193,6 +212,15 @@ class PrometheusEvidence:
     def format_query(self, question: GateQuery) -> str:
         """What to paste into Prometheus to see the counters that are read; may be empty."""
         return format_query(question, self._metrics, self._labels, self._prometheus.labels)
+
+    def read_interface(self, revision: str) -> ModelInterface | UnknownInterface:
+        """Return the interface that the servers of a revision publish."""
+        return self._prometheus.interfaces.read(revision, self._prometheus.labels | self._labels)
+
+    def find_outage(self, revision: str) -> Outage | None:
+        """Return the latest requests of a revision if it rejected or failed nearly all of them."""
+        watch = self._prometheus.watch_outages(ErrorQuery(self._metrics.requests))
+        return watch.find_outage(revision, self._labels)
 
     def _window(self, question: GateQuery, known: dict[tuple[object, ...], CountResult]) -> Window:
         """Gates that ask the same since the same cursor get the same counts."""
@@ -226,6 +254,13 @@ class PrometheusEvidence:
     def _to_window(self, question: GateQuery, query: CounterQuery, found: CountResult) -> Window:
         stable, candidate = (found.arms.get(name) for name in (question.stable, question.candidate))
         cursor, table = found.cursor, None
+        if isinstance(query, ErrorQuery):
+            stable, candidate = (
+                query.count_requests(found.gains.get(name, {})).to_arm(question.metric)
+                if name in found.arms
+                else None
+                for name in (question.stable, question.candidate)
+            )
         if isinstance(query, LatencyQuery) and question.threshold is None:
             cursor = replace(cursor, edges=query.edges)
             none: Mapping[str, int] = {}

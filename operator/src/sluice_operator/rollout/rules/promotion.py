@@ -5,6 +5,7 @@ from datetime import datetime, timedelta
 
 from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.message import Message
+from sluice_operator.rollout.quality import assess_quality
 from sluice_operator.rollout.rules.result import (
     RuleResult,
     add_to_history,
@@ -53,7 +54,10 @@ def finish_promotion(spec: Spec, status: Status, seen: Observation) -> RuleResul
             status, seen.now, Outcome.PROMOTED, cause, spec.revision_history_limit
         ),
     )
-    message = Message("Promoted", f"{candidate.name} is stable now", revision=candidate.name)
+    text = f"{candidate.name} is stable now; {assess_quality(spec, status)}"
+    if seen.comparison is not None and seen.comparison.unknown:
+        text += "; compatibility was not checked"
+    message = Message("Promoted", text, revision=candidate.name)
     return with_event(over, seen.now, "Promoted", message)
 
 

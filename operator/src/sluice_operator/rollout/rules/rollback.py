@@ -88,7 +88,18 @@ def _find_harm(spec: Spec, status: Status, seen: Observation) -> str | None:
     if judged.name in seen.serving.failed:
         name, why = judged.name, seen.serving.failed[judged.name]
         return Message("CandidateFailed", f"{name} failed: {why}", revision=name, detail=why)
-    return _find_long_outage(spec, status, judged, seen)
+    return _find_rejections(status, judged, seen) or _find_long_outage(spec, status, judged, seen)
+
+
+def _find_rejections(status: Status, judged: Revision, seen: Observation) -> str | None:
+    """In a bake there is no stable to compare with, so only an outage counts."""
+    outage, comparison = seen.serving.outages.get(judged.name), seen.comparison
+    if status.phase is not Phase.BAKING or outage is None or outage.rejected <= outage.failed:
+        return None
+    if comparison is None or not comparison.may_reject_more:
+        return None
+    text = f"{judged.name} rejected {outage.rejected:,} of its last {outage.total:,} requests"
+    return Message("RejectsRequests", text, revision=judged.name)
 
 
 def _find_long_outage(

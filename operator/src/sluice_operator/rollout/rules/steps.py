@@ -180,7 +180,9 @@ def _run_analysis(spec: Spec, status: Status, step: Step, now: datetime) -> Rule
         return _finish_step(spec, status, step, now)
     if not missing:
         left = analysis.min_duration - spent
-        text = f"All gates are safe; staying for another {_format_seconds(left)}"
+        text = (
+            f"Proven safe: {', '.join(analysis.gates)}; staying for another {_format_seconds(left)}"
+        )
         return stay(status, Message("WaitingForMinDuration", text, seconds=left.total_seconds()))
     gates, limit = format_unproven(status, missing), analysis.max_duration
     if spent < limit:

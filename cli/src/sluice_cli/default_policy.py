@@ -1,0 +1,101 @@
+"""Derives the quality gate of a new rollout policy from a model's hold-out results."""
+
+from dataclasses import dataclass
+from math import sqrt
+
+from sluice_package.category_sketch import CategorySketch
+from sluice_package.holdout import HoldoutPerformance, read_holdout_performance
+from sluice_package.package import ModelPackage
+
+ACCURACY_SCALE = 0.05
+"""The margin is this times the square root of the error rate. Two similar models disagree about
+half as often as they are wrong, so a proof then takes about 2,000 labels at any error rate."""
+MIN_ACCURACY_MARGIN, DEFAULT_ACCURACY_MARGIN = 0.005, 0.02
+MIN_ERROR_MARGIN, MAX_ERROR_MARGIN = 0.05, 0.1
+MIN_DISAGREEMENT, MAX_DISAGREEMENT = 0.05, 0.25
+_NO_HOLDOUT = "The package has no hold-out results, so this is the default margin."
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class QualityGate:
+    """A gate as YAML fields, with the comment that explains it."""
+
+    name: str
+    fields: str
+    comment: str
+
+
+def build_quality_gate(package: ModelPackage) -> QualityGate:
+    """Return a gate that compares both models with the labels of the same requests."""
+    holdout = read_holdout_performance(package)
+    if package.contract.classes:
+        metric, (margin, origin) = "Accuracy", _choose_accuracy_margin(package, holdout)
+        promoted, harm = f"{100 * margin:g} points of accuracy", f"{50 * margin:g} points"
+    else:
+        metric, (margin, origin) = "MeanAbsoluteError", _choose_error_margin(holdout)
+        promoted, harm = f"{100 * margin:g}% in mean absolute error", f"{50 * margin:g}%"
+    return QualityGate(
+        name="quality",
+        fields=(
+            f'metric: {metric}, comparison: Paired, margin: "{margin:g}",'
+            f' tolerance: "{margin / 2:g}"'
+        ),
+        comment=(
+            f"A candidate passes once it is proven to lose less than {promoted} (margin), and is"
+            f" rolled back once it is proven to lose more than {harm} (tolerance). {origin}"
+        ),
+    )
+
+
+def build_prediction_gate(package: ModelPackage) -> QualityGate:
+    """Return a gate that compares the predictions of both models and needs no labels."""
+    limits = "It cannot show which model is better: a better model that differs more fails too."
+    if not package.contract.classes:
+        return QualityGate(
+            name="predictions",
+            fields='metric: PredictionShift, answer: Number, margin: "1.5"',
+            comment=(
+                "Each decile of the current model's predictions must be at most 1.5 times as"
+                f" frequent, or as rare, in the candidate's. {limits}"
+            ),
+        )
+    holdout = read_holdout_performance(package)
+    margin = _clip(
+        round(0.75 * holdout.loss if holdout else 0, 2), MIN_DISAGREEMENT, MAX_DISAGREEMENT
+    )
+    return QualityGate(
+        name="predictions",
+        fields=f'metric: PredictionShift, comparison: Paired, margin: "{margin:g}"',
+        comment=f"The two models may disagree on at most {margin:.0%} of the requests. {limits}",
+    )
+
+
+def _choose_accuracy_margin(
+    package: ModelPackage, holdout: HoldoutPerformance | None
+) -> tuple[float, str]:
+    if holdout is None:
+        return DEFAULT_ACCURACY_MARGIN, _NO_HOLDOUT
+    accuracy = 1 - holdout.loss
+    origin = f"Both follow from the hold-out accuracy of {accuracy:.1%}."
+    margin = ACCURACY_SCALE * sqrt(holdout.loss)
+    labels = package.profile.columns.get(package.contract.target)
+    if isinstance(labels, CategorySketch) and labels.categories:
+        # A model that always predicts the most common class must not be within the margin.
+        lead = accuracy - max(labels.categories.values()) / labels.count
+        margin = min(margin, max(lead / 2, 2 * MIN_ACCURACY_MARGIN))
+        if lead <= max(margin, MIN_ACCURACY_MARGIN):
+            origin += " Note: always predicting the most common class is about as accurate."
+    return max(round(margin, 3), MIN_ACCURACY_MARGIN), origin
+
+
+def _choose_error_margin(holdout: HoldoutPerformance | None) -> tuple[float, str]:
+    """Errors that vary more get a wider margin, so that a proof takes about as many labels."""
+    if holdout is None or not holdout.capped_loss:
+        return MIN_ERROR_MARGIN, _NO_HOLDOUT
+    variation = sqrt(holdout.variance) / holdout.capped_loss
+    margin = _clip(round(MIN_ERROR_MARGIN * variation, 2), MIN_ERROR_MARGIN, MAX_ERROR_MARGIN)
+    return margin, f"Both follow from the hold-out errors, whose mean is {holdout.loss:.4g}."
+
+
+def _clip(value: float, lowest: float, highest: float) -> float:
+    return min(max(value, lowest), highest)

@@ -1,0 +1,105 @@
+"""The outcome of an attempt in one sentence, with which every explanation begins."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from sluice_operator.api.defaults import apply_defaults
+from sluice_operator.api.v1alpha1 import Gate, GateRole, Spec
+from sluice_operator.message import get_code
+from sluice_operator.rollout.gates import find_enforced_gates, find_harmful_gate, get_verdict
+from sluice_operator.rollout.quality import JUDGED_CODES, assess_quality, find_quality_gates
+from sluice_operator.rollout.replay import ReplayedDecision
+from sluice_operator.rollout.status import Attempt, Outcome, Status
+from sluice_operator.text import hide_passwords
+from sluice_operator.types import Verdict
+
+from sluice_cli.hypotheses import describe_harm, describe_safety
+
+_ENDINGS = {
+    Outcome.ROLLED_BACK: "was rolled back",
+    Outcome.UNDONE: "was rolled back after its promotion",
+    Outcome.SUPERSEDED: "was superseded",
+    Outcome.REVERTED: "was reverted",
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AttemptOutcome:
+    """How an attempt ended, or where it stands."""
+
+    result: str
+    """An outcome such as `Promoted`, or the phase of an attempt that has not ended."""
+    candidate: str
+    stable: str
+    """URIs of both models; `stable` is empty for the first model."""
+    gate: str
+    """The deciding gate; empty if no gate decided."""
+    sentence: str
+
+
+def find_outcome(replay: Sequence[ReplayedDecision], attempt: int) -> AttemptOutcome:
+    """Return the outcome of an attempt, given its replayed decisions."""
+    last = replay[-1].decision.status
+    ended = next((one for one in last.history if one.number == attempt), None)
+    judging = [one for one in replay if one.decision.status.judged_revision] or replay
+    spec, status = apply_defaults(judging[-1].spec), judging[-1].decision.status
+    judged = ended.revision if ended else status.judged_revision
+    baseline = status.baseline_revision
+    candidate = judged.uri if judged else ""
+    stable = baseline.uri if baseline and baseline != judged else ""
+    gate = None
+    if ended is None:
+        beside = f" beside {stable}" if stable else ""
+        sentence = f"{candidate} has no outcome yet{beside}: {_describe_wait(spec, last)}"
+    elif ended.outcome is not Outcome.PROMOTED:
+        gate = find_harmful_gate(spec, status) if get_code(ended.cause) == "GateHarm" else None
+        reason = _describe_rollback(gate, ended)
+        sentence = f"{candidate} {_ENDINGS[ended.outcome]} and {stable} stays: {reason}"
+    elif stable:
+        gate, reason = _describe_promotion(spec, status, replay)
+        sentence = f"{candidate} was promoted and replaced {stable}: {reason}"
+    else:
+        sentence = f"{candidate} was promoted as the first model, with nothing to compare it with"
+    return AttemptOutcome(
+        result=ended.outcome.value if ended else last.shown_phase,
+        candidate=hide_passwords(candidate),
+        stable=hide_passwords(stable),
+        gate=gate.name if gate else "",
+        sentence=hide_passwords(f"{sentence}."),
+    )
+
+
+def _describe_wait(spec: Spec, status: Status) -> str:
+    gate = find_harmful_gate(spec, status)
+    return _describe_harm(gate) if gate else f"{status.shown_phase} ({status.message})"
+
+
+def _describe_rollback(gate: Gate | None, ended: Attempt) -> str:
+    return _describe_harm(gate) if gate else ended.cause
+
+
+def _describe_harm(gate: Gate) -> str:
+    return f"gate {gate.name} proved that the candidate {describe_harm(gate)}"
+
+
+def _describe_promotion(
+    spec: Spec, status: Status, replay: Sequence[ReplayedDecision]
+) -> tuple[Gate | None, str]:
+    """Of the gates that steps waited for, one on quality is named first."""
+    awaited = {name for one in spec.strategy.plan if one.analysis for name in one.analysis.gates}
+    gate = next(
+        (
+            gate
+            for gate in (*find_quality_gates(spec), *find_enforced_gates(spec))
+            if (gate.name in awaited or gate.role is GateRole.OBJECTIVE)
+            and get_verdict(status, gate.name) is Verdict.SAFE
+        ),
+        None,
+    )
+    parts = [f"gate {gate.name} proved that the candidate {describe_safety(gate)}"] if gate else []
+    if any(event.reason == "SteppedByHand" for one in replay for event in one.decision.events):
+        parts.append("a user approved or skipped steps")
+    quality = assess_quality(spec, status)
+    if quality.code not in JUDGED_CODES:
+        parts.append(quality)
+    return gate, "; ".join(parts) or quality

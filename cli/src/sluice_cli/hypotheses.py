@@ -1,0 +1,76 @@
+"""States in plain words what a gate tests. Harm and safety have different limits."""
+
+from sluice_operator.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric
+
+_EVENTS = {
+    Metric.ERROR_RATE: "fails requests",
+    Metric.LATENCY_EXCEEDANCE: "is slow",
+    Metric.ACCURACY: "is wrong",
+    Metric.COUNTERS: "causes bad events",
+}
+
+
+def describe_harm(gate: Gate) -> str:
+    """Return what a Harm verdict proves, as the predicate of a sentence about the candidate."""
+    if gate.comparison is Comparison.ABSOLUTE or gate.metric is Metric.PREDICTION_SHIFT:
+        limit = None if gate.metric is Metric.SAMPLE_RATIO else gate.margin
+    else:
+        limit = gate.tolerance or None
+    return _describe_any_difference(gate) if limit is None else _describe(gate, "more", limit)
+
+
+def describe_safety(gate: Gate) -> str:
+    """Return what a Safe verdict proves, in the same form."""
+    if gate.comparison is Comparison.PAIRED and not gate.margin:
+        return "is better than stable on the same requests"
+    return _describe(gate, "less", gate.margin)
+
+
+def _describe_any_difference(gate: Gate) -> str:
+    other = {
+        Metric.SAMPLE_RATIO: "does not get the share of requests that it was given",
+        Metric.LABEL_COVERAGE: "gets labels more or less often than stable",
+        Metric.BUSINESS_KPI: "has a lower business metric than stable",
+        Metric.MEAN_ABSOLUTE_ERROR: "has a higher mean error than stable",
+        Metric.REJECTION_RATE: "rejects more requests than stable",
+    }
+    worse = other.get(gate.metric) or f"{_EVENTS[gate.metric]} more often than stable"
+    return f"{worse} (by any amount at all)"
+
+
+def _describe(gate: Gate, side: str, limit: float) -> str:
+    bound, percent = f"{side} than {limit:g}", f"{side} than {100 * limit:g}"
+    in_target = gate.error is not None and gate.error.margin_unit is MarginUnit.TARGET
+    points = "point" if percent.endswith(" 1") else "points"
+    some = "some" if side == "more" else "every"
+    own: dict[tuple[Metric, Comparison | None], str] = {
+        (Metric.ACCURACY, Comparison.PAIRED): (
+            f"loses {percent} {points} of accuracy against stable on the same requests"
+        ),
+        (Metric.MEAN_ABSOLUTE_ERROR, Comparison.PAIRED): (
+            f"increases the mean error by {bound if in_target else f'{percent}%'} on the same"
+            " requests"
+        ),
+        (Metric.MEAN_ABSOLUTE_ERROR, Comparison.RELATIVE): f"has {bound} times stable's mean error",
+        (Metric.MEAN_ABSOLUTE_ERROR, Comparison.ABSOLUTE): f"has a mean error of {bound}",
+        (Metric.PREDICTION_SHIFT, Comparison.PAIRED): (
+            f"disagrees with stable on {percent}% of the same requests"
+        ),
+        (Metric.PREDICTION_SHIFT, Comparison.RELATIVE): (
+            f"differs from stable by a factor of {bound} in the share of {some} class or bin"
+        ),
+        (Metric.FEATURE_DRIFT, None): (
+            f"gets inputs that differ from training by a factor of {bound} in {some} bin"
+        ),
+        (Metric.SAMPLE_RATIO, None): f"gets a share whose odds are off by a factor of {bound}",
+        (Metric.LABEL_COVERAGE, None): (
+            f"differs from stable by a factor of {bound} in predictions without a label"
+        ),
+        (Metric.BUSINESS_KPI, None): f"lowers the business metric by a factor of {bound}",
+        (Metric.REJECTION_RATE, None): f"rejects {percent}% of the requests in addition to stable",
+    }
+    if text := own.get((gate.metric, gate.comparison)) or own.get((gate.metric, None)):
+        return text
+    if gate.comparison is Comparison.ABSOLUTE:
+        return f"{_EVENTS[gate.metric]} {percent}% of the time"
+    return f"{_EVENTS[gate.metric]} {bound} times as often as stable"

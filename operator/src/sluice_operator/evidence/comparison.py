@@ -1,0 +1,56 @@
+"""Compares the interfaces of two revisions for the rollout, whichever source provides them."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from sluice_package.compatibility import find_input_changes, find_output_changes, shares_labels
+from sluice_package.interface import ModelInterface
+
+from sluice_operator.api.compatibility import Compatibility
+from sluice_operator.api.v1alpha1 import Spec
+from sluice_operator.rollout.builtin_gates import CLASSIFICATION, REGRESSION
+from sluice_operator.types import Difference, ModelComparison
+
+MAX_DIFFERENCES = 64
+"""Unaccepted differences that one pass records. Further ones appear once these are accepted."""
+
+
+@dataclass(frozen=True, slots=True)
+class UnknownInterface:
+    """Why the interface of a revision cannot be read."""
+
+    reason: str
+    is_pending: bool = False
+    """Whether it is expected within seconds."""
+
+
+def compare_models(
+    read: Callable[[str], ModelInterface | UnknownInterface],
+    spec: Spec,
+    stable: str,
+    candidate: str,
+) -> ModelComparison:
+    """Compare two revisions, whose interfaces `read` returns by name."""
+    old, new = read(stable), read(candidate)
+    if isinstance(old, UnknownInterface):
+        return ModelComparison(unknown=old.reason, task=_find_task(new))
+    if isinstance(new, UnknownInterface):
+        return ModelComparison(unknown=new.reason, is_pending=new.is_pending)
+    given = spec.compatibility or Compatibility()
+    renamed = {one.candidate: one.stable for one in given.classes}
+    inputs = list(find_input_changes(old, new))
+    changes = [*inputs, *find_output_changes(old, new, renamed)]
+    breaking = [Difference(name=one.name, detail=one.detail) for one in changes if one.is_breaking]
+    breaking.sort(key=lambda one: given.accepts(one.name))
+    return ModelComparison(
+        differences=tuple(breaking[:MAX_DIFFERENCES]),
+        task=_find_task(new),
+        is_comparable=shares_labels(old, new),
+        may_reject_more=bool(inputs),
+    )
+
+
+def _find_task(model: ModelInterface | UnknownInterface) -> str:
+    if isinstance(model, UnknownInterface):
+        return ""
+    return CLASSIFICATION if model.classes else REGRESSION

@@ -1,0 +1,93 @@
+"""Guardrails that every rollout gets in addition to the gates of its spec.
+
+They are added before a pass is recorded, so a replay finds them in the recorded spec and earlier
+records replay without them. No step waits for them.
+"""
+
+from collections.abc import Collection, Iterator
+from functools import lru_cache
+from math import floor
+
+from sluice_operator.api.gate import MAX_GATES
+from sluice_operator.api.v1alpha1 import Comparison, Gate, GateRole, Metric, Spec, StrategyType
+from sluice_operator.api.validation.cross_field import FAMILY_ALPHA, sum_guardrail_alpha
+from sluice_operator.rollout.quality import find_quality_gates
+from sluice_operator.rollout.status import ALL_TRAFFIC
+
+CLASSIFICATION, REGRESSION = "Classification", "Regression"
+ALPHA = 0.002
+RESERVED_ALPHA = 3 * ALPHA
+"""For up to three built-in gates, so that no other gate changes when one of them is added."""
+
+_REJECTIONS = Gate(
+    name="rejections", metric=Metric.REJECTION_RATE, margin=0.04, tolerance=0.02, alpha=ALPHA
+)
+_QUALITY = {
+    (CLASSIFICATION, Comparison.PAIRED): (Metric.ACCURACY, 0.02, 0.01),
+    (CLASSIFICATION, Comparison.RELATIVE): (Metric.ACCURACY, 1.2, 1.05),
+    (REGRESSION, Comparison.PAIRED): (Metric.MEAN_ABSOLUTE_ERROR, 0.05, 0.025),
+    (REGRESSION, Comparison.RELATIVE): (Metric.MEAN_ABSOLUTE_ERROR, 1.1, 1.05),
+}
+"""Metric, margin and tolerance of the quality guardrails."""
+_QUALITY_NAMES = {Comparison.PAIRED: "shadow-quality", Comparison.RELATIVE: "canary-quality"}
+
+
+def add_builtin_gates(spec: Spec, task: str, metrics: Collection[str]) -> Spec:
+    """Return the spec with the built-in guardrails that its own gates do not replace.
+
+    Args:
+        spec: Completed by `apply_defaults`.
+        task: The candidate's task. Without it, there is no quality guardrail.
+        metrics: The metrics that have a source.
+    """
+    if not metrics or spec.strategy.type is StrategyType.IMMEDIATE:
+        return spec
+    names = {gate.name for gate in spec.gates}
+    wanted = [_rename(gate, names) for gate in _list_gates(spec, task) if gate.metric in metrics]
+    gates = (*_reserve_alpha(spec.gates), *wanted[: MAX_GATES - len(spec.gates)])
+    return spec.model_copy(update={"gates": gates})
+
+
+def _list_gates(spec: Spec, task: str) -> Iterator[Gate]:
+    if all(gate.metric is not Metric.REJECTION_RATE for gate in spec.gates):
+        yield _REJECTIONS
+    if not task or spec.strategy.ungated or find_quality_gates(spec, with_kpi=False):
+        return
+    plan = spec.strategy.plan
+    if any(step.mirror and step.mirror.percent for step in plan):
+        yield _build_quality_gate(task, Comparison.PAIRED)
+    if any(step.set_weight and step.set_weight < ALL_TRAFFIC for step in plan):
+        yield _build_quality_gate(task, Comparison.RELATIVE)
+
+
+@lru_cache
+def _build_quality_gate(task: str, comparison: Comparison) -> Gate:
+    metric, margin, tolerance = _QUALITY[task, comparison]
+    return Gate(
+        name=_QUALITY_NAMES[comparison],
+        metric=metric,
+        comparison=comparison,
+        margin=margin,
+        tolerance=tolerance,
+        alpha=ALPHA,
+    )
+
+
+def _rename(gate: Gate, taken: Collection[str]) -> Gate:
+    while gate.name in taken:
+        gate = gate.model_copy(update={"name": f"{gate.name}-2"})
+    return gate
+
+
+def _reserve_alpha(gates: tuple[Gate, ...]) -> tuple[Gate, ...]:
+    """Lower the alphas of guardrails in proportion if they leave no room for the built-in ones."""
+    total, room = sum_guardrail_alpha(gates), FAMILY_ALPHA - RESERVED_ALPHA
+    if total <= room + 1e-9:
+        return gates
+    # A record stores six decimals, and a replay must read the same alpha.
+    return tuple(
+        gate.model_copy(update={"alpha": max(floor(gate.alpha * room / total * 1e6), 1) / 1e6})
+        if gate.role is GateRole.GUARDRAIL
+        else gate
+        for gate in gates
+    )

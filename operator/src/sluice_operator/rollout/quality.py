@@ -1,0 +1,35 @@
+"""Reports whether a rollout has judged the quality of the candidate's predictions."""
+
+from sluice_operator.api.v1alpha1 import Gate, Metric, Spec
+from sluice_operator.message import Message
+from sluice_operator.rollout.gates import LABEL_METRICS, find_enforced_gates, get_gate_state
+from sluice_operator.rollout.status import Status
+from sluice_operator.types import Verdict
+
+JUDGED_CODES = frozenset({"QualitySafe", "QualityHarm"})
+_NOT_JUDGED = "prediction quality was not judged"
+
+
+def find_quality_gates(spec: Spec, *, with_kpi: bool = True) -> tuple[Gate, ...]:
+    """Return the enforced gates that compare predictions with labels or business events."""
+    metrics = LABEL_METRICS | {Metric.BUSINESS_KPI} if with_kpi else LABEL_METRICS
+    return tuple(gate for gate in find_enforced_gates(spec) if gate.metric in metrics)
+
+
+def assess_quality(spec: Spec, status: Status) -> Message:
+    """Return what the gates of this attempt have proven about prediction quality."""
+    states = {gate.name: get_gate_state(gate, status) for gate in find_quality_gates(spec)}
+    verdicts = {name: state.evidence.verdict for name, state in states.items()}
+    if harm := [name for name, verdict in verdicts.items() if verdict is Verdict.HARM]:
+        return Message("QualityHarm", f"gate {harm[0]} proved that predictions are worse")
+    if safe := [name for name, verdict in verdicts.items() if verdict is Verdict.SAFE]:
+        text = f"gate {safe[0]} proved that prediction quality is within its margin"
+        return Message("QualitySafe", text)
+    if samples := max((state.evidence.samples for state in states.values()), default=0):
+        text = f"{_NOT_JUDGED}: {samples:,} labelled predictions gave no verdict"
+        return Message("QualityInconclusive", text)
+    if errors := [state.error for state in states.values() if state.error]:
+        return Message("NoQualityData", f"{_NOT_JUDGED}: {errors[0]}")
+    if states:
+        return Message("NoLabels", f"{_NOT_JUDGED}: there are no labelled predictions to compare")
+    return Message("NoQualityGate", f"{_NOT_JUDGED}: no gate compares predictions with labels")

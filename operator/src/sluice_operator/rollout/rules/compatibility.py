@@ -1,0 +1,66 @@
+"""The rule that holds a candidate whose interface would break clients of the stable model."""
+
+from dataclasses import replace
+
+from sluice_operator.api.compatibility import Compatibility
+from sluice_operator.api.v1alpha1 import Spec
+from sluice_operator.message import Message
+from sluice_operator.rollout.rules.actions import resume_rollout
+from sluice_operator.rollout.rules.result import RuleResult, pause_rollout, stay
+from sluice_operator.rollout.status import PauseReason, Phase, Status
+from sluice_operator.types import Difference, ModelComparison, Observation
+
+MAX_SHOWN = 5
+"""Differences that one message describes."""
+
+
+def hold_incompatible_candidate(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
+    """A candidate with other inputs, classes or outputs waits until the spec accepts them."""
+    comparison, pause = seen.comparison, status.pause
+    if not status.on_trial or status.going_back or comparison is None:
+        return None
+    if pause is not None and pause.reason is PauseReason.INCOMPATIBLE:
+        return _continue_hold(spec, status, comparison, seen)
+    if pause is not None or status.phase is Phase.PROMOTING:
+        return None
+    if differences := find_unaccepted(spec, comparison):
+        message = format_incompatible(status, differences)
+        return pause_rollout(status, seen.now, PauseReason.INCOMPATIBLE, message)
+    if comparison.is_pending and status.phase is Phase.PREPARING:
+        text = f"Waiting to check compatibility: {comparison.unknown}"
+        return stay(status, Message("WaitingForInterface", text))
+    return None
+
+
+def _continue_hold(
+    spec: Spec, status: Status, comparison: ModelComparison, seen: Observation
+) -> RuleResult | None:
+    """A known difference still holds while the interfaces cannot be read."""
+    assert status.pause is not None
+    if comparison.unknown:
+        return None
+    if differences := find_unaccepted(spec, comparison):
+        message = format_incompatible(status, differences)
+        return stay(replace(status, pause=replace(status.pause, message=message)), message)
+    accepted = Message("DifferencesAccepted", "The spec accepts the differences of the candidate")
+    return resume_rollout(status, seen, accepted)
+
+
+def find_unaccepted(spec: Spec, comparison: ModelComparison) -> tuple[Difference, ...]:
+    """Return the differences that `spec.compatibility.accept` does not list."""
+    given = spec.compatibility or Compatibility()
+    return tuple(one for one in comparison.differences if not given.accepts(one.name))
+
+
+def format_incompatible(status: Status, differences: tuple[Difference, ...]) -> Message:
+    """Describe the differences and how to accept them."""
+    assert status.candidate is not None
+    shown, more = differences[:MAX_SHOWN], len(differences) - MAX_SHOWN
+    details = "; ".join(one.detail for one in shown) + (f"; and {more} more" if more > 0 else "")
+    names = tuple(one.name for one in shown)
+    mapping = ", or map renamed classes in spec.compatibility.classes" if "classes" in names else ""
+    text = (
+        f"{status.candidate.uri} is incompatible with the stable model: {details}. If clients are"
+        f" ready for this, add {', '.join(map(repr, names))} to spec.compatibility.accept{mapping}"
+    )
+    return Message("Incompatible", text, revision=status.candidate.name, differences=names)

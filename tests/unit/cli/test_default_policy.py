@@ -1,0 +1,79 @@
+"""The quality gate that `rollout init` derives from a package, and how `plan` describes it."""
+
+from types import SimpleNamespace
+
+import numpy as np
+import pytest
+import yaml
+from sluice_cli.default_policy import build_prediction_gate, build_quality_gate
+from sluice_cli.hypotheses import describe_harm, describe_safety
+from sluice_operator.api.metric import COMPARISONS
+from sluice_operator.api.v1alpha1 import Gate
+from sluice_operator.api.validation.validate import validate_gates
+from sluice_operator.judge.evidence import Evidence
+from sluice_operator.judge.update import update_all
+from sluice_operator.rollout.gates import build_hypotheses
+from sluice_operator.simulation.labels_needed import DISAGREEMENTS, estimate_labels
+from sluice_operator.types import Pairs, Verdict, Window
+from sluice_package.category_sketch import CategorySketch
+from support.messages import assert_message
+
+
+def package(classes=(500, 500), **metrics):
+    counts = {str(name): count for name, count in enumerate(classes)}
+    return SimpleNamespace(
+        contract=SimpleNamespace(classes=tuple(counts), target="y"),
+        profile=SimpleNamespace(columns={"y": CategorySketch.from_counts(counts, 0)}),
+        metrics={"rows": 1000, "metrics": metrics},
+    )
+
+
+def parse(written):
+    gate = Gate.model_validate(yaml.safe_load(f"{{name: {written.name}, {written.fields}}}"))
+    assert validate_gates((gate,)) == ()
+    return gate
+
+
+@pytest.mark.parametrize(
+    ("model", "metric", "margin"),
+    [
+        (package(accuracy=0.84), "Accuracy", 0.02),
+        (package(accuracy=1.0), "Accuracy", 0.005),
+        (package((820, 180), accuracy=0.84), "Accuracy", 0.01),
+        (package(), "Accuracy", 0.02),
+        (package((), mean_absolute_error=8, root_mean_squared_error=10), "MeanAbsoluteError", 0.05),
+        (package((), mean_absolute_error=8, root_mean_squared_error=80), "MeanAbsoluteError", 0.1),
+        (package((), mean_absolute_error=0), "MeanAbsoluteError", 0.05),
+    ],
+    ids=["usual", "perfect", "imbalanced", "imported", "regression", "heavy tail", "no error"],
+)
+def test_the_margin_follows_from_the_holdout(model, metric, margin):
+    gate = parse(build_quality_gate(model))
+    assert (gate.metric, gate.margin, gate.tolerance) == (metric, margin, margin / 2)
+    assert all(one.labels for one in estimate_labels(gate))
+    assert parse(build_prediction_gate(model)).metric == "PredictionShift"
+
+
+def test_the_estimated_labels_prove_about_half_of_equal_models_safe():
+    gate = parse(build_quality_gate(package(accuracy=0.84)))
+    test, rng, evidence = build_hypotheses(gate), np.random.default_rng(2), [Evidence()] * 200
+    labels, each = estimate_labels(gate)[1].labels, DISAGREEMENTS[1] / 2
+    for _ in range(10):
+        draws = rng.multinomial(labels // 10, [each, 1 - 2 * each, each], len(evidence)).tolist()
+        windows = [Window(gate="", pairs=Pairs(worse=w, same=s, better=b)) for w, s, b in draws]
+        evidence = update_all([(test, *pair) for pair in zip(evidence, windows, strict=True)])
+    assert 0.45 < np.mean([one.verdict is Verdict.SAFE for one in evidence]) < 0.8
+
+
+def test_both_hypotheses_of_every_kind_of_gate_are_stated():
+    gates = [
+        Gate(name="g", metric=metric, comparison=comparison, **given)
+        for metric, comparisons in COMPARISONS.items()
+        for comparison in comparisons
+        for given in [
+            {} if Gate(name="g", metric=metric, comparison=comparison).margin else {"margin": 0.02}
+        ]
+    ]
+    gates.append(Gate(name="g", metric="Accuracy", comparison="Paired", tolerance=0.01))
+    lines = (f"{g.metric} {g.comparison}: {describe_harm(g)} | {describe_safety(g)}" for g in gates)
+    assert_message("\n".join(lines))

@@ -1,0 +1,90 @@
+"""Which guardrails a spec gains, and how their windows are counted."""
+
+from dataclasses import replace
+
+import pytest
+from sluice_operator.api.defaults import apply_defaults
+from sluice_operator.api.gate import MAX_GATES
+from sluice_operator.api.v1alpha1 import Metric, Spec
+from sluice_operator.api.validation.cross_field import FAMILY_ALPHA, sum_guardrail_alpha
+from sluice_operator.rollout.builtin_gates import CLASSIFICATION, REGRESSION, add_builtin_gates
+from sluice_operator.rollout.gates import build_queries
+from sluice_operator.rollout.status import Phase
+from sluice_operator.rollout.status_update import update_status
+from sluice_operator.types import Arm, ModelComparison, Pairs, Window
+from support.rollout.specs import CANDIDATE, STABLE, sight, spec, status, window
+
+ALL = frozenset(Metric)
+CANARY = apply_defaults(spec(strategy={"type": "Canary"}, gates=[]))
+
+
+def list_added(own, task=CLASSIFICATION, metrics=ALL):
+    whole = add_builtin_gates(own, task, metrics)
+    assert whole.strategy == own.strategy
+    assert Spec.model_validate(whole.to_dict()) == whole  # or its record would not replay
+    return {gate.name: gate.metric for gate in whole.gates[len(own.gates) :]}
+
+
+def test_the_quality_guardrail_follows_the_task_and_the_steps():
+    assert list_added(CANARY)["canary-quality"] is Metric.ACCURACY
+    shadow = apply_defaults(spec(strategy={"type": "Shadow"}, gates=[]))
+    assert list_added(shadow, REGRESSION) == {
+        "rejections": Metric.REJECTION_RATE,
+        "shadow-quality": Metric.MEAN_ABSOLUTE_ERROR,
+    }
+
+
+@pytest.mark.parametrize(
+    ("own", "task", "metrics"),
+    [
+        (spec(), CLASSIFICATION, ALL),
+        (
+            apply_defaults(spec(strategy={"type": "Canary", "ungated": True}, gates=[])),
+            REGRESSION,
+            ALL,
+        ),
+        (CANARY, "", ALL),
+        (CANARY, CLASSIFICATION, {Metric.REJECTION_RATE}),
+    ],
+    ids=["own quality gate", "ungated", "unknown task", "no ledger"],
+)
+def test_only_rejections_are_added(own, task, metrics):
+    assert list(list_added(own, task, metrics)) == ["rejections"]
+
+
+@pytest.mark.parametrize(("count", "alpha"), [(1, "0.05"), (7, "0.007"), (MAX_GATES, "0.001")])
+def test_all_guardrails_stay_within_the_shared_alpha_and_the_limit_of_gates(count, alpha):
+    names = ["rejections", *(f"g{number}" for number in range(1, count))]
+    gates = [{"name": name, "metric": "ErrorRate", "alpha": alpha} for name in names]
+    steps = [{"mirror": {"percent": 100}}, {"setWeight": 10}]
+    own = spec(strategy={"type": "Canary", "steps": steps}, gates=gates)
+    whole = add_builtin_gates(own, CLASSIFICATION, ALL)
+    assert len(list_added(own)) == min(3, MAX_GATES - count)
+    assert len({gate.name for gate in whole.gates}) == len(whole.gates)
+    assert sum_guardrail_alpha(whole.gates) <= FAMILY_ALPHA + 1e-9
+
+
+def test_late_labels_of_the_canary_are_still_compared_in_the_bake():
+    baking = status(phase=Phase.BAKING, stable=CANDIDATE, previous=STABLE, candidate=None)
+    queries = build_queries(add_builtin_gates(CANARY, CLASSIFICATION, ALL), baking)
+    assert {one.gate: one.stable for one in queries} == {
+        "slo": CANDIDATE.name,
+        "canary-quality": STABLE.name,
+    }
+
+
+def test_rejections_wait_for_a_request_to_stable_instead_of_being_lost():
+    whole = add_builtin_gates(CANARY, "", ALL)
+    both = window("rejections", candidate=100)
+    alone = replace(both, stable=Arm(total=0, bad=0))
+    states = [update_status(whole, status(), sight(one)).status.gates for one in (alone, both)]
+    assert [one["rejections"].cursor for one in states] == ["", "next"]
+
+
+@pytest.mark.parametrize(("stable_right", "verdict"), [(0, "Inconclusive"), (300, "Safe")])
+def test_unchecked_classes_that_match_only_the_candidate_prove_nothing(stable_right, verdict):
+    pairs = Pairs(worse=0, same=900, better=100, both_wrong=900 - stable_right)
+    seen = sight(Window(gate="better", cursor="next", pairs=pairs))
+    seen = replace(seen, comparison=ModelComparison(unknown="not scraped"))
+    state = update_status(spec(), status(), seen).status.gates["better"]
+    assert (state.evidence.verdict, bool(state.error)) == (verdict, not stable_right)
