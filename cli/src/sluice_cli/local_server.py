@@ -31,8 +31,8 @@ from sluice_operator.local.engine import LocalEngine, LocalEngineConfig
 from sluice_operator.local.free_ports import LOOPBACK
 from sluice_operator.local.mlserver import MlServerRuntime
 from sluice_operator.rollout.interfaces import Clients, EvidenceSource
+from sluice_operator.rollout.model_interface import ModelInterface
 from sluice_operator.text import LineFormatter
-from sluice_package.interface import ModelInterface
 
 from sluice_cli.local_monitor import run_monitor
 from sluice_cli.model_registry import WorkspaceRegistry, build_resolver, tracking_uri

@@ -1,13 +1,11 @@
-"""What clients rely on in a model: its inputs, classes and outputs, and how common each value is.
+"""Describes a model's inputs, classes and outputs, and how common each value was in training.
 
-An interface is small enough for a model server to publish, so that the operator can compare two
-models without access to their packages.
+The description is small enough for a model server to publish, so that the operator can compare two
+models without access to their packages. `sluice_operator.rollout.model_interface` reads it.
 """
 
 from collections.abc import Iterable, Mapping
-from typing import Final
-
-from pydantic import BaseModel, ConfigDict
+from typing import Any, Final
 
 from sluice_package.category_sketch import CategorySketch
 from sluice_package.contract import Contract
@@ -15,85 +13,49 @@ from sluice_package.number_sketch import NumberSketch
 from sluice_package.profile import Profile
 from sluice_package.schema import Column
 
-RARE: Final = 0.02
-"""Share of the training rows below which a value is rare."""
+TAIL: Final = 0.02
+"""Share of the training rows at each end that the usual range of a number leaves out."""
 MAX_VALUES: Final = 200
 """Categories of one input whose shares are kept; the most common ones come first."""
-
-
-class InputInterface(BaseModel):
-    """The values that one input accepts, and those that it had in training."""
-
-    model_config = ConfigDict(frozen=True)
-
-    name: str
-    type: str
-    nullable: bool = False
-    minimum: float | None = None
-    maximum: float | None = None
-    categories: tuple[str, ...] | None = None
-    personal: bool = False
-    missing: float | None = None
-    """Share of missing values in training; None if the package has no profile of the input."""
-    usual: tuple[float, float] | None = None
-    """The training range without the rare values at either end."""
-    shares: dict[str, float] = {}
-    """Share of the training rows for each category that the contract lists."""
-
-
-class ModelInterface(BaseModel):
-    """The inputs, classes and outputs of one model. Unknown fields are ignored."""
-
-    model_config = ConfigDict(frozen=True)
-
-    inputs: tuple[InputInterface, ...]
-    classes: dict[str, float | None] = {}
-    """Share of the training rows for each class, where it is known; empty for a regression."""
-    outputs: dict[str, str] | None = None
-    """V2 datatype of each output; None until the model is loaded."""
+_RULES: Final = {"name", "type", "nullable", "minimum", "maximum", "categories", "personal"}
 
 
 def describe_interface(
     contract: Contract, profile: Profile | None, outputs: Mapping[str, str] | None = None
-) -> ModelInterface:
-    """Return the interface of a model, given its contract and its training profile."""
+) -> dict[str, Any]:
+    """Return the interface of a model as JSON values.
+
+    Args:
+        contract: The model's inputs and classes.
+        profile: Its training data, if the package has a readable profile.
+        outputs: The V2 datatype of each output, once the model is loaded.
+    """
     sketches = profile.columns if profile else {}
     shares = _compute_shares(sketches.get(contract.target), contract.classes)
-    if not any(shares.values()):
-        shares = {}
-    return ModelInterface(
-        inputs=tuple(
-            _describe_input(one, sketches.get(one.name)) for one in contract.input.columns
-        ),
-        classes={name: shares.get(name) for name in contract.classes},
-        outputs=None if outputs is None else dict(outputs),
-    )
+    return {
+        "inputs": [_describe_input(one, sketches.get(one.name)) for one in contract.input.columns],
+        "classes": {name: shares.get(name) for name in contract.classes},
+        "outputs": None if outputs is None else dict(outputs),
+    }
 
 
-def _describe_input(column: Column, sketch: NumberSketch | CategorySketch | None) -> InputInterface:
-    rows = sketch.count + sketch.missing if sketch else 0
-    usual = None
+def _describe_input(column: Column, sketch: NumberSketch | CategorySketch | None) -> dict[str, Any]:
+    found = column.model_dump(mode="json", include=_RULES, exclude_defaults=True)
+    if sketch and (rows := sketch.count + sketch.missing):
+        found["missing"] = round(sketch.missing / rows, 6)
     if isinstance(sketch, NumberSketch) and sketch.count and not column.personal:
-        usual = (sketch.quantile(RARE), sketch.quantile(1 - RARE))
-    shares = _compute_shares(sketch, column.categories or ())
-    return InputInterface(
-        name=column.name,
-        type=column.type.value,
-        nullable=column.nullable,
-        minimum=column.minimum,
-        maximum=column.maximum,
-        categories=column.categories,
-        personal=column.personal,
-        missing=round(sketch.missing / rows, 6) if sketch and rows else None,
-        usual=usual,
-        shares=dict(sorted(shares.items(), key=lambda item: -item[1])[:MAX_VALUES]),
-    )
+        found["usual"] = [sketch.quantile(TAIL), sketch.quantile(1 - TAIL)]
+    if shares := _compute_shares(sketch, column.categories or ()):
+        found["shares"] = dict(sorted(shares.items(), key=lambda item: -item[1])[:MAX_VALUES])
+    return found
 
 
 def _compute_shares(
     sketch: NumberSketch | CategorySketch | None, names: Iterable[str]
 ) -> dict[str, float]:
+    """Return the share of the rows for each name, or nothing if the sketch has none of them."""
     if not isinstance(sketch, CategorySketch) or not sketch.count:
         return {}
     rows = sketch.count + sketch.missing
-    return {name: round(sketch.categories.get(name, 0) / rows, 6) for name in names}
+    shares = {name: round(sketch.categories.get(name, 0) / rows, 6) for name in names}
+    return shares if any(shares.values()) else {}

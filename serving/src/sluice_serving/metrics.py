@@ -8,15 +8,14 @@ import json
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 from prometheus_client import Counter, Gauge, Histogram
 from prometheus_client.core import REGISTRY, CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
-from sluice_package.interface import ModelInterface
 
 from sluice_serving.input_histogram import InputHistogram
 from sluice_serving.settings import RuntimeSettings
@@ -201,9 +200,9 @@ class InterfaceCollector(Collector):
     def __init__(self) -> None:
         self._known: dict[Labels, tuple[str, int]] = {}
 
-    def publish(self, settings: RuntimeSettings, interface: ModelInterface) -> None:
+    def publish(self, settings: RuntimeSettings, interface: Mapping[str, Any]) -> None:
         """Publish the interface of a model that has just been loaded."""
-        text = json.dumps(interface.model_dump(exclude_defaults=True), separators=(",", ":"))
+        text = json.dumps(interface, separators=(",", ":"))
         self._known[settings.deployment, settings.revision] = text, int(time.time())
 
     def collect(self) -> Iterator[Metric]:

@@ -3,12 +3,15 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from sluice_package.compatibility import find_input_changes, find_output_changes, shares_labels
-from sluice_package.interface import ModelInterface
-
 from sluice_operator.api.compatibility import Compatibility
 from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.rollout.builtin_gates import CLASSIFICATION, REGRESSION
+from sluice_operator.rollout.interface_changes import (
+    find_input_changes,
+    find_output_changes,
+    shares_labels,
+)
+from sluice_operator.rollout.model_interface import ModelInterface
 from sluice_operator.types import Difference, ModelComparison
 
 MAX_DIFFERENCES = 64

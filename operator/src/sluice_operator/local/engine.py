@@ -13,8 +13,6 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Self
 
-from sluice_package.interface import ModelInterface
-
 from sluice_operator.errors import ServingEngineError
 from sluice_operator.gateway.policy import UNDECLARED
 from sluice_operator.local.envoy import Envoy
@@ -28,6 +26,7 @@ from sluice_operator.local.model_servers import (
     resolve_path,
 )
 from sluice_operator.local.traffic_shift import TrafficShifter, require_supported
+from sluice_operator.rollout.model_interface import ModelInterface
 from sluice_operator.types import DesiredTraffic, Routes, ServingStatus
 
 START_SECONDS = 20.0

@@ -11,7 +11,7 @@ from urllib.parse import unquote, urlsplit
 import httpx
 from pydantic import ValidationError
 from sluice_package.contract import Contract
-from sluice_package.interface import ModelInterface, describe_interface
+from sluice_package.interface import describe_interface
 from sluice_package.layout import CONTRACT, PROFILE
 from sluice_package.profile import Profile
 
@@ -23,6 +23,7 @@ from sluice_operator.local.mlserver import ModelServerPorts, ModelServerSpec, Ru
 from sluice_operator.local.process import Process
 from sluice_operator.local.smoke_test import build_smoke_requests
 from sluice_operator.local.supervisor import MISSES_HUNG, Health, ProgramState, Supervisor
+from sluice_operator.rollout.model_interface import ModelInterface
 from sluice_operator.types import Revision
 
 Resolve = Callable[[Revision], Path]
@@ -154,7 +155,7 @@ class ModelServer:
             return
         profile = _load_profile(model)
         self._smoke_requests = build_smoke_requests(contract, self.revision.name, profile)
-        self.interface = describe_interface(contract, profile)
+        self.interface = ModelInterface.model_validate(describe_interface(contract, profile))
 
     def _read_outputs(self) -> None:
         """Only the loaded model knows its outputs, so they come from its V2 metadata."""

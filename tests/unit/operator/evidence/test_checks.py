@@ -6,8 +6,8 @@ from sluice_operator.evidence.comparison import compare_models
 from sluice_operator.evidence.envoy import RequestHistory, count_errors
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.evidence.outage import MAX_AGE_SECONDS
+from sluice_operator.rollout.model_interface import InputInterface, ModelInterface
 from sluice_operator.types import Arm, Outage
-from sluice_package.interface import InputInterface, ModelInterface
 from support.ledger.rows import answered, truth
 from support.ledger.world import sqlite_world
 from support.prometheus.asking import Scraped, question, source_on

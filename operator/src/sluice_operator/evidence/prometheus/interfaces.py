@@ -7,13 +7,12 @@ import threading
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from sluice_package.interface import ModelInterface
-
 from sluice_operator.evidence.comparison import UnknownInterface
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.counters import STALE_MS, Labels
 from sluice_operator.evidence.prometheus.metric_names import MODEL_INTERFACE
 from sluice_operator.evidence.prometheus.response import PrometheusError
+from sluice_operator.rollout.model_interface import ModelInterface
 
 PENDING_SECONDS = STALE_MS / 1000
 """How long the first scrape of a new server may take."""

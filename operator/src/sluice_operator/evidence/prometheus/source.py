@@ -15,7 +15,6 @@ from types import MappingProxyType
 from typing import ClassVar
 
 from sluice_kube.errors import ExternalError
-from sluice_package.interface import ModelInterface
 
 from sluice_operator.api.v1alpha1 import Comparison, Metric
 from sluice_operator.errors import SpecError
@@ -58,6 +57,7 @@ from sluice_operator.evidence.prometheus.response import (
     is_fraction,
 )
 from sluice_operator.evidence.prometheus.sample_cache import SampleCache, SampleSnapshot
+from sluice_operator.rollout.model_interface import ModelInterface
 from sluice_operator.types import CategoryCounts, GateQuery, Outage, Window
 
 INPUT_REFRESH_SECONDS = 15.0

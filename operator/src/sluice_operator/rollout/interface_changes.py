@@ -7,8 +7,10 @@ from collections.abc import Collection, Iterator, Mapping
 from math import inf
 from typing import NamedTuple
 
-from sluice_package.interface import RARE, InputInterface, ModelInterface
+from sluice_operator.rollout.model_interface import InputInterface, ModelInterface
 
+RARE = 0.02
+"""Share of the training rows below which a value is rare."""
 MAX_NAMES = 6
 """Categories or classes that one description lists."""
 

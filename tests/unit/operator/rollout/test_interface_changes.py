@@ -3,7 +3,12 @@
 import numpy as np
 import pandas as pd
 import pytest
-from sluice_package.compatibility import find_input_changes, find_output_changes, shares_labels
+from sluice_operator.rollout.interface_changes import (
+    find_input_changes,
+    find_output_changes,
+    shares_labels,
+)
+from sluice_operator.rollout.model_interface import ModelInterface
 from sluice_package.contract import Contract
 from sluice_package.interface import describe_interface
 from sluice_package.profile import profile_frame
@@ -32,9 +37,8 @@ def model(classes=(("no", 700), ("yes", 300)), outputs=OUTPUTS, **changes):
         input=Schema(columns=tuple(columns)), target="y", classes=tuple(dict(classes))
     )
     labels = [name for name, count in classes for _ in range(count)] or 1.0
-    return describe_interface(
-        contract, profile_frame(ROWS.assign(y=labels), contract.profiled), outputs
-    )
+    profile = profile_frame(ROWS.assign(y=labels), contract.profiled)
+    return ModelInterface.model_validate(describe_interface(contract, profile, outputs))
 
 
 def find_breaking(candidate, stable=None, renamed=()):

@@ -1,0 +1,38 @@
+"""What clients rely on in a model: its inputs, classes and outputs, and how common each value is.
+
+`sluice_package.interface` writes this document. The operator's image does not have that unit.
+"""
+
+from pydantic import BaseModel, ConfigDict
+
+
+class InputInterface(BaseModel):
+    """The values that one input accepts, and those that it had in training."""
+
+    model_config = ConfigDict(frozen=True)
+
+    name: str
+    type: str
+    nullable: bool = False
+    minimum: float | None = None
+    maximum: float | None = None
+    categories: tuple[str, ...] | None = None
+    personal: bool = False
+    missing: float | None = None
+    """Share of missing values in training; None if the package has no profile of the input."""
+    usual: tuple[float, float] | None = None
+    """The training range without the rare values at either end."""
+    shares: dict[str, float] = {}
+    """Share of the training rows for each category that the contract lists."""
+
+
+class ModelInterface(BaseModel):
+    """The inputs, classes and outputs of one model. Unknown fields are ignored."""
+
+    model_config = ConfigDict(frozen=True)
+
+    inputs: tuple[InputInterface, ...]
+    classes: dict[str, float | None] = {}
+    """Share of the training rows for each class, where it is known; empty for a regression."""
+    outputs: dict[str, str] | None = None
+    """V2 datatype of each output; None until the model is loaded."""
