@@ -77,7 +77,7 @@ def rehearse(  # noqa: PLR0913, PLR0917 - each is an option of the command
         profile=profile,
         prometheus=prometheus,
         revision=revision,
-        candidates=tuple(candidate or DEFAULT_CANDIDATES),
+        candidates=tuple(candidate or ()),
         runs=runs,
         seed=seed,
         jobs=jobs or os.cpu_count() or 1,

@@ -9,6 +9,7 @@ from typing import Any
 import typer
 from sluice_operator.api.gate_templates import resolve_spec
 from sluice_operator.api.load import load, load_documents
+from sluice_operator.api.metric import Metric
 from sluice_operator.api.scalars import parse_duration
 from sluice_operator.api.v1alpha1 import ModelDeployment
 from sluice_operator.errors import SpecError
@@ -21,6 +22,7 @@ from sluice_cli.commands.options import Output
 from sluice_cli.output import console, err_console, print_json
 from sluice_cli.rehearse.advice import build_advice, format_seconds
 from sluice_cli.rehearse.candidate import parse_candidates
+from sluice_cli.rehearse.default_candidates import DEFAULT_CANDIDATES, REGRESSION_CANDIDATES
 from sluice_cli.rehearse.parallel import TrialPlan, run_trials
 from sluice_cli.rehearse.progress import show_count
 from sluice_cli.rehearse.prometheus_baseline import measure_baseline
@@ -109,9 +111,9 @@ def run_rehearsal(options: RehearseOptions, html: Path | None, output: Output) -
     deployment = load(options.file)
     spec = resolve_spec(deployment.spec, documents.gates)
     users = options.build_users(deployment)
-    samples = [
-        TrialStatistics(candidate=one) for one in parse_candidates(options.candidates, users.stable)
-    ]
+    is_regression = any(gate.metric is Metric.MEAN_ABSOLUTE_ERROR for gate in spec.gates)
+    names = options.candidates or (REGRESSION_CANDIDATES if is_regression else DEFAULT_CANDIDATES)
+    samples = [TrialStatistics(candidate=one) for one in parse_candidates(names, users.stable)]
     poll = choose_poll_interval(spec)
     trials = [
         Trial(spec=spec, users=users, candidate=sample.candidate.behaviour, poll=poll)

@@ -11,3 +11,10 @@ DEFAULT_CANDIDATES = (
     "accuracy=2",
     "accuracy=3",
 )
+REGRESSION_CANDIDATES = (
+    *(name for name in DEFAULT_CANDIDATES if not name.startswith("accuracy")),
+    "mean-error=1.05",
+    "mean-error=1.1",
+    "mean-error=1.25",
+)
+"""The defaults for a policy with a gate on the mean absolute error."""

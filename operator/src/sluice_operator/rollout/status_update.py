@@ -83,7 +83,7 @@ def _add_window(spec: Spec, status: Status, window: Window, seen: Observation) -
         state = replace(
             state, cursor=window.cursor, error=error, blind_since=None, seen_at=seen.now
         )
-    elif _lacks_one_revision(gate, status, window):
+    elif state.cursor and _lacks_one_revision(gate, status, window):
         state = replace(state, error="", blind_since=None)
     else:
         state = _count_window(state, window, seen)

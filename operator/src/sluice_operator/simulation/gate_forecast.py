@@ -17,6 +17,7 @@ from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.paired_accuracy import PairedAccuracyTest
 from sluice_operator.judge.rate import RateTest
 from sluice_operator.judge.ratio import RatioTest
+from sluice_operator.judge.rejections import RejectionTest
 from sluice_operator.rollout.status import GateState
 from sluice_operator.simulation.traffic import Counts
 from sluice_operator.types import Verdict, Window
@@ -58,6 +59,8 @@ class GateForecast(Protocol):
 def find_plain_test(test: GateHypotheses) -> PlainTest | None:
     """The test that judges a gate, if it is one that can be computed for many polls at once."""
     metric = test.metric.partition(" ")[0]
+    if metric == "RejectionRate":
+        return RejectionTest()
     if test.comparison == "Paired":
         return _PLAIN_TESTS["Paired"] if metric == "Accuracy" else None
     one_edge = metric == "LatencyExceedance" and " " in test.metric  # without threshold: several

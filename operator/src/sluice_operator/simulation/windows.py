@@ -96,7 +96,8 @@ def build_columns(users: SimulatedUsers, question: GateQuery, polls: int) -> Cou
     ends = [begin, *range(users.polls + 1, users.polls + polls + 1)]
     if kind in {REQUESTS, SLOW}:
         who = (question.stable, question.candidate) if relative else (question.candidate,)
-        return np.hstack([_get_rows(users, kind, name, ends, 2) for name in who])
+        kept = (1, int(question.metric != "RejectionRate"))
+        return np.hstack([_get_rows(users, kind, name, ends, 2) * kept for name in who])
     if kind == PAIRS:
         labelled = [users.labelled_before(users.ends[at - 1], at) if at else 0 for at in ends]
         first = max(labelled[0], _count_labelled_before_start(users, question))

@@ -77,8 +77,11 @@ def test_rejections_wait_for_a_request_to_stable_instead_of_being_lost():
     whole = add_builtin_gates(CANARY, "", ALL)
     both = window("rejections", candidate=100)
     alone = replace(both, stable=Arm(total=0, bad=0))
-    states = [update_status(whole, status(), sight(one)).status.gates for one in (alone, both)]
-    assert [one["rejections"].cursor for one in states] == ["", "next"]
+    current, cursors = status(), []
+    for cursor, one in zip("abc", (alone, alone, both), strict=True):
+        current = update_status(whole, current, sight(replace(one, cursor=cursor))).status
+        cursors.append(current.gates["rejections"].cursor)
+    assert cursors == ["a", "a", "c"]
 
 
 @pytest.mark.parametrize(("stable_right", "verdict"), [(0, "Inconclusive"), (300, "Safe")])
