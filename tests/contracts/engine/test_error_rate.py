@@ -45,11 +45,14 @@ def test_every_answer_counts_for_the_revision_that_gave_it(alone):
     assert window.candidate == Arm(total=users_saw["loans-two"], bad=users_saw["loans-two"])
 
 
-def test_a_client_error_is_no_error_of_the_revision(alone):
+def test_a_client_error_is_neither_an_error_nor_a_success(alone):
     behave(alone.two, status=422)
     cursor = ask(alone).cursor
     users_saw = alone.count(30)
-    assert ask(alone, cursor).candidate == Arm(total=users_saw["loans-two"], bad=0)
+    window = ask(alone, cursor)
+    assert users_saw["loans-two"] > 0
+    assert window.stable == Arm(total=users_saw["loans-one"], bad=0)
+    assert window.candidate == Arm(total=0, bad=0)
 
 
 def test_answers_of_a_mirror_count_though_no_user_sees_them(alone):

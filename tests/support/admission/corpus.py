@@ -269,6 +269,16 @@ CASES: tuple[Case, ...] = (
         gates(MISSED_PAIRS | {"error": {"highest": "1"}}),
         gates(MISSED_PAIRS | {"error": {"marginUnit": "Target"}}),
     ),
+    _pair(
+        "tolerance-is-supported",
+        gates(PAIRS | {"margin": "0.02", "tolerance": "0.01"}),
+        gates(SLO | {"margin": "0.02", "tolerance": "0.01"}),
+    ),
+    _pair(
+        "tolerance-is-within-the-margin",
+        gates(ERRORS | {"margin": "2", "tolerance": "2"}),
+        gates(ERRORS | {"margin": "2", "tolerance": "0.5"}),
+    ),
     _pair("error-is-not-needed", gates(MISSED | {"error": {}}), gates(ERRORS | {"error": {}})),
     _pair(
         "highest-error-is-over-the-margin",

@@ -60,6 +60,7 @@ class Deployment:
             "model": {"uri": uri, "requirements": ["sluice"], "replicas": self.replicas},
             "strategy": {"type": "Canary", "steps": list(steps)},
             "gates": list(gates),
+            "compatibility": {"accept": ["input/*"]},  # the users send every column
             "rollback": {"bake": bake},
         }
         if self.v1_secret:
