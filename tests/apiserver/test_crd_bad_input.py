@@ -66,7 +66,7 @@ CANARY = deployment(
     gates=[
         ERRORS | {"role": "Guardrail", "comparison": "Relative"} | GATE,
         FAST,
-        PAIRS,
+        PAIRS | {"margin": "0.02", "tolerance": "0.01"},
         RIGHT | {"labels": LABELS | {"minCoverage": "0.5"}},
         SALES | {"kpi": FIGURE | {"lowest": "0", "highest": "100"}},
         OWN | {"role": "Observe", "counters": COUNTERS | {"label": "model"}},
@@ -75,6 +75,7 @@ CANARY = deployment(
         | {"role": "Observe", "margin": "2.5", "error": {"marginUnit": "Target", "highest": "60"}},
     ],
     gateTemplates=[{"name": "house", "kind": "GateTemplate"}],
+    compatibility={"accept": ["input/visits"], "classes": [{"candidate": "yes", "stable": "1"}]},
     rollback={"bake": "30m"},
     suspend=False,
     progressDeadline="10m",

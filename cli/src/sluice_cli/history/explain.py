@@ -184,7 +184,8 @@ def _gate_to_dict(
 
 def format_question(gate: Gate, question: GateQuery) -> str:
     """Return both hypotheses of a gate."""
-    return f"Harm if {question.candidate} {describe_harm(gate)}; Safe if it {describe_safety(gate)}"
+    harm, safety = describe_harm(gate), describe_safety(gate)
+    return f"{gate.metric} of {question.candidate}: Harm if it {harm}; Safe if it {safety}"
 
 
 def print_decisions(
