@@ -26,6 +26,7 @@ from sluice_operator.local.model_servers import (
     resolve_path,
 )
 from sluice_operator.local.traffic_shift import TrafficShifter, require_supported
+from sluice_operator.rollout.model_interface import ModelInterface
 from sluice_operator.types import DesiredTraffic, Routes, ServingStatus
 
 START_SECONDS = 20.0
@@ -122,6 +123,11 @@ class LocalEngine:
             routes=routes,
             error=error,
         )
+
+    def find_interface(self, revision: str) -> ModelInterface | None:
+        """Return the interface of a running revision, or None if it has no readable package."""
+        with self._lock:
+            return self._model_servers.find_interface(revision)
 
     def configure(self, name: str, settings: GatewaySettings) -> None:
         """Say who may ask a deployment and who stands in for it, before its first `route`.
