@@ -182,3 +182,10 @@ def test_a_tensor_with_two_kinds_of_contents_is_refused(stub):
         stub.ModelInfer(request)
     assert refused.value.code() == grpc.StatusCode.INVALID_ARGUMENT
     assert_message(refused.value.details(), "fp32_contents", "fp64_contents")
+
+
+def test_class_probabilities_name_their_classes(stub):
+    body = request_of(FRAME) | {"outputs": [{"name": "probabilities"}]}
+    (output,) = stub.ModelInfer(message(body)).outputs
+    assert list(output.contents.fp64_contents) == list(loan_model().predict_proba(FRAME).ravel())
+    assert output.parameters["classes"].string_param == '["0", "1"]'

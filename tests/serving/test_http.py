@@ -293,3 +293,10 @@ def test_a_model_that_still_starts_asks_callers_to_come_again(tmp_path):
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
 def test_json_as_windows_writes_it_is_refused_with_the_way_out(server, encoding):
     assert_message(sent(server, '["ö"]'.encode(encoding)).json()["error"], "UTF-8")
+
+
+@pytest.mark.parametrize("as_bytes", [True, False])
+def test_class_probabilities_are_returned_on_request(client, as_bytes):
+    wanted = triton.InferRequestedOutput("probabilities", binary_data=as_bytes)
+    answer = client.infer("loans", tensors(as_bytes=True), outputs=[wanted])
+    assert answer.as_numpy("probabilities").tolist() == loan_model().predict_proba(FRAME).tolist()

@@ -149,7 +149,7 @@ class ModelService:
         checked = CheckedAnswer(answer=rows.answer)
         if spec := read_headers(request).get(OUTPUTS_HEADER):
             checked = self.guard.check(rows.answer, spec, counted=not identity.fallback)
-        response = build_response(checked.answer, name, self.predictor.datatype)
+        response = build_response(checked.answer, name, self.predictor.datatype, request.outputs)
         marks = [build_output(mark, "BOOL", values) for mark, values in checked.marks.items()]
         response.outputs = _select_outputs(response.outputs, request.outputs) + marks
         response.parameters = build_parameters(

@@ -112,3 +112,11 @@ def test_outputs_that_do_not_fit_the_model_are_reported_once(url, table, capsys)
     reported = capsys.readouterr().err
     assert reported.count("spec.outputs") == 1
     assert_message(" ".join(reported.split()), "minimum", "maximum")
+
+
+def test_probabilities_are_keyed_by_class(url, table, model):
+    (answer,) = json.loads(
+        ask("loans.csv", "--url", url, "--rows", "1", "--probabilities", "-o", "json").output
+    )
+    expected = dict(zip("01", model.predict_proba(loans(3))[0], strict=True))
+    assert answer["probabilities"] == pytest.approx(expected)

@@ -22,7 +22,7 @@ from sluice_cli.monitor.objects import suggest_names
 PYTHON = "python"
 _OUR_PACKAGES = ("sluice-pipelines", "sluice")
 """What brings the steps: in a checkout, and as one wheel."""
-_FITTING_STEPS = ("train", "tune", "run-trials")
+_FITTING_STEPS = ("train", "tune", "run-trials", "refit")
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -12,7 +12,7 @@ from sluice_cli.impact.inventory import ProjectFile
 from sluice_cli.impact.models import Model
 from sluice_cli.monitor.objects import suggest_names
 
-_CALLERS = {"train": ("tune", "run-trials"), "tune": ("run-trials",)}
+_CALLERS = {"train": ("tune", "run-trials", "refit"), "split": ("refit",), "tune": ("run-trials",)}
 """Steps that run the code of another one."""
 
 

@@ -78,10 +78,9 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
     rows = select_profiled_columns(train, contract)
     profile = profile_frame(rows, hide_texts(contract.profiled, project.features.text))
     profile = profile.model_copy(update={"answers": inputs.found.answers})
-    if project.time and project.time in train:
-        reference = Reference.from_profile(contract, profile)
-        variation = measure_variation(reference, inputs.model, train, project.time)
-        write_atomically(to / VARIATION, variation.model_dump_json().encode())
+    reference = Reference.from_profile(contract, profile)
+    variation = measure_variation(reference, inputs.model, train, project.time)
+    write_atomically(to / VARIATION, variation.model_dump_json().encode())
     if inputs.found.refit and (hashes := dump_row_hashes(seen, inputs.train)):
         write_atomically(to / ROW_HASHES, hashes)
     compared = train if inputs.holdout is None else inputs.holdout

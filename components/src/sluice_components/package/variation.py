@@ -5,6 +5,8 @@ from typing import Any, Final
 import numpy as np
 import pandas as pd
 from sluice_package.bins import Values
+from sluice_package.contract import Contract
+from sluice_package.predictor import Predictor
 from sluice_package.reference import CONFIDENCE, PREDICTION, Reference
 from sluice_package.variation import Timeline, Variation
 
@@ -30,7 +32,7 @@ def measure_variation(
     rows = train.iloc[order[: MAX_ROWS if timed.size else MAX_UNTIMED_ROWS]]
     seconds = _to_seconds(rows[time]) if time and timed.size else np.zeros(len(rows))
     inputs = select_inputs(rows, [column.name for column in reference.contract.input.columns])
-    answers = _predict(model, inputs[:MAX_PREDICTED_ROWS], CONFIDENCE in reference.answers)
+    answers = _predict(model, inputs[:MAX_PREDICTED_ROWS], reference.contract)
     asked, answered = Timeline(seconds), Timeline(seconds[:MAX_PREDICTED_ROWS])
     counts = {
         name: tuple(np.bincount(bins.assign(answers[name]), minlength=len(bins.counts)).tolist())
@@ -46,9 +48,7 @@ def measure_variation(
     )
 
 
-def _predict(model: Any, inputs: pd.DataFrame, has_confidence: bool) -> dict[str, Values]:
-    if not has_confidence:
-        return {PREDICTION: np.ravel(model.predict(inputs))}
-    probabilities = model.predict_proba(inputs)
-    classes = np.asarray(model.classes_)[probabilities.argmax(axis=1)]
-    return {PREDICTION: classes, CONFIDENCE: probabilities.max(axis=1)}
+def _predict(model: Any, inputs: pd.DataFrame, contract: Contract) -> dict[str, Values]:
+    found = Predictor(model, contract).predict(inputs)
+    outputs = {PREDICTION: found.predictions, CONFIDENCE: found.confidences}
+    return {name: np.asarray(values) for name, values in outputs.items() if values is not None}

@@ -51,7 +51,7 @@ estimator:
         " sklearn.linear_model.LogisticRegression, parameters: {{C: {{low: 0.01, high: 100, log:"
         " true}}, max_iter: 500}}}}]}}"
     ),
-    "refit": "#refit: true",
+    "refit": "refit: true",
     "acceptance": """\
 acceptance:
 - {{metric: roc_auc, minimum: 0.6}}
