@@ -107,7 +107,7 @@ def _narrow_range(data: Dataset, parts: Parts) -> pd.DataFrame:
 
 def _drop_class(data: Dataset, parts: Parts) -> pd.DataFrame:
     rows = parts.training
-    return rows[rows[data.target] != rows[data.target].mode()[0]]
+    return rows[rows[data.target] != str(rows[data.target].mode()[0])]
 
 
 def _sleep() -> None:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import candidates
-import cloudpickle
+import cloudpickle  # type: ignore[import-untyped]
 import pandas as pd
 from datasets import Dataset, Parts
 
