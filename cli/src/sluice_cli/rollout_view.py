@@ -149,7 +149,8 @@ def render_rollout(view: RolloutView) -> RenderableType:
         for one in view["conditions"]
         if one["type"] in _NOTES
         and one["message"] not in view["message"]
-        and one["reason"] not in {"Compatible", "Incompatible"}
+        and one["reason"] != "Compatible"
+        and not (one["reason"] == "Incompatible" and view["phase"] == "Paused")
     )
     return TitledPanel(f"{view['name']} · attempt {view['attempt']}", *body)
 

@@ -123,7 +123,7 @@ class ModelComparison:
     is_comparable: bool = True
     """Whether one label can judge both models. False for another task or renamed classes."""
     may_reject_more: bool = True
-    """False if the candidate is known to accept every request that stable accepts."""
+    """False if the candidate is known to accept what stable accepts, apart from rare values."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

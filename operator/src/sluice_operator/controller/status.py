@@ -27,7 +27,7 @@ from sluice_operator.rollout.conditions import (
 from sluice_operator.rollout.gates import find_enforced_gates, format_findings
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.failover import format_outage
-from sluice_operator.rollout.status import Attempt, GateState, Outcome, Phase, Status
+from sluice_operator.rollout.status import ALL_TRAFFIC, Attempt, GateState, Outcome, Phase, Status
 from sluice_operator.text import format_message
 from sluice_operator.types import Observation, Revision, ServingStatus, Verdict
 
@@ -135,6 +135,9 @@ class StatusView:
         was_promoted = bool(status.history) and status.history[-1].outcome is Outcome.PROMOTED
         if status.judged_revision or not (was_promoted or status.phase is Phase.ROLLED_BACK):
             return self.conditions
+        wanted = build_revision(status.deployment, self.spec)
+        if not status.history or status.history[-1].revision.name != wanted.name:
+            return self.conditions
         kept = (
             Condition(
                 type=one["type"],
@@ -202,9 +205,10 @@ def _message(status: Status, serving: ServingStatus, stall: StallReason) -> str:
     said = said if why in said else format_message(f"{said}; {why}")
     if status.stable is None:
         return said
+    answering = status.candidate if status.weight == ALL_TRAFFIC else None
     if _is_silent(status, serving):
         silence = format_outage(status.stable.name, serving)
-    elif not (silence := format_failing_requests(status.stable.name, serving)):
+    elif not (silence := format_failing_requests((answering or status.stable).name, serving)):
         return said
     if status.phase is Phase.HEALTHY:
         return format_message(silence if not why or why in silence else f"{silence}; {why}")

@@ -25,6 +25,8 @@ class UnknownInterface:
     reason: str
     is_pending: bool = False
     """Whether it is expected within seconds."""
+    is_unreachable: bool = False
+    """Whether the source failed, as opposed to having no interface for the revision."""
 
 
 def compare_models(
@@ -36,7 +38,8 @@ def compare_models(
     """Compare two revisions, whose interfaces `read` returns by name."""
     old, new = read(stable), read(candidate)
     if isinstance(old, UnknownInterface):
-        return ModelComparison(unknown=old.reason, task=_find_task(new))
+        is_pending = old.is_pending and old.is_unreachable  # an older runtime never publishes one
+        return ModelComparison(unknown=old.reason, is_pending=is_pending, task=_find_task(new))
     if isinstance(new, UnknownInterface):
         return ModelComparison(unknown=new.reason, is_pending=new.is_pending)
     given = spec.compatibility or Compatibility()
@@ -49,7 +52,7 @@ def compare_models(
         differences=tuple(breaking[:MAX_DIFFERENCES]),
         task=_find_task(new),
         is_comparable=shares_labels(old, new),
-        may_reject_more=bool(inputs),
+        may_reject_more=any(one.is_breaking for one in inputs),
     )
 
 

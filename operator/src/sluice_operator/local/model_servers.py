@@ -86,8 +86,10 @@ class ModelServer:
         self._client = httpx.Client(timeout=TIMEOUT_SECONDS, trust_env=False)
         self._smoke_requests: tuple[dict[str, Any], ...] = ()
         self._passed_smoke_test = False
+        self._declared: ModelInterface | None = None
+        """The interface according to the package, which does not list the outputs."""
         self.interface: ModelInterface | None = None
-        """None until the contract of its package has been read."""
+        """None until the first smoke test has passed. It is kept while the server restarts."""
         self._timeouts = 0
         """Questions in a row that were not answered in time."""
 
@@ -151,19 +153,21 @@ class ModelServer:
         try:
             contract = Contract.model_validate_json((model / CONTRACT).read_bytes())
         except (OSError, ValidationError):
-            self._smoke_requests, self.interface = (), None
+            self._smoke_requests, self._declared = (), None
             return
         profile = _load_profile(model)
         self._smoke_requests = build_smoke_requests(contract, self.revision.name, profile)
-        self.interface = ModelInterface.model_validate(describe_interface(contract, profile))
+        self._declared = ModelInterface.model_validate(describe_interface(contract, profile))
 
     def _read_outputs(self) -> None:
         """Only the loaded model knows its outputs, so they come from its V2 metadata."""
         response = self._get("")
         listed = response.json().get("outputs") if response.is_success else None
-        if listed and self.interface is not None:
+        if listed and self._declared is not None:
             outputs = {one["name"]: one["datatype"] for one in listed}
-            self.interface = self.interface.model_copy(update={"outputs": outputs})
+            self.interface = self._declared.model_copy(update={"outputs": outputs})
+        elif self.interface is None:
+            self.interface = self._declared
 
     def _get(self, path: str) -> httpx.Response:
         return self._client.get(f"{self._url}{path}")
@@ -301,7 +305,7 @@ class ModelServers:
         }
 
     def find_interface(self, name: str) -> ModelInterface | None:
-        """Return the interface of a revision, if its package has been read."""
+        """Return the interface of a revision, once its server has passed a smoke test."""
         member = self._servers.get(name)
         return member.server.interface if member else None
 

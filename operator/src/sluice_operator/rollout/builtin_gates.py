@@ -11,8 +11,10 @@ from math import floor
 from sluice_operator.api.gate import MAX_GATES
 from sluice_operator.api.v1alpha1 import Comparison, Gate, GateRole, Metric, Spec, StrategyType
 from sluice_operator.api.validation.cross_field import FAMILY_ALPHA, sum_guardrail_alpha
+from sluice_operator.rollout.gates import build_hypotheses
 from sluice_operator.rollout.quality import find_quality_gates
-from sluice_operator.rollout.status import ALL_TRAFFIC
+from sluice_operator.rollout.revision import build_revision
+from sluice_operator.rollout.status import ALL_TRAFFIC, Status
 
 CLASSIFICATION, REGRESSION = "Classification", "Regression"
 ALPHA = 0.002
@@ -32,20 +34,38 @@ _QUALITY = {
 _QUALITY_NAMES = {Comparison.PAIRED: "shadow-quality", Comparison.RELATIVE: "canary-quality"}
 
 
-def add_builtin_gates(spec: Spec, task: str, metrics: Collection[str]) -> Spec:
+def add_builtin_gates(
+    spec: Spec, task: str, metrics: Collection[str], status: Status | None = None
+) -> Spec:
     """Return the spec with the built-in guardrails that its own gates do not replace.
 
     Args:
         spec: Completed by `apply_defaults`.
         task: The candidate's task. Without it, there is no quality guardrail.
         metrics: The metrics that have a source.
+        status: The current status. An attempt from before an upgrade keeps its alphas.
     """
     if not metrics or spec.strategy.type is StrategyType.IMMEDIATE:
         return spec
     names = {gate.name for gate in spec.gates}
     wanted = [_rename(gate, names) for gate in _list_gates(spec, task) if gate.metric in metrics]
+    if status is not None and _would_lose_evidence(spec, status, wanted):
+        return spec
     gates = (*_reserve_alpha(spec.gates), *wanted[: MAX_GATES - len(spec.gates)])
     return spec.model_copy(update={"gates": gates})
+
+
+def _would_lose_evidence(spec: Spec, status: Status, builtin: Collection[Gate]) -> bool:
+    """Return whether the attempt began without built-in gates, which would lower its alphas."""
+    judged = status.judged_revision
+    if judged is None or any(gate.name in status.gates for gate in builtin):
+        return False
+    is_lowered = any(
+        gate.name in status.gates and status.gates[gate.name].test == build_hypotheses(gate)
+        for gate, lowered in zip(spec.gates, _reserve_alpha(spec.gates), strict=True)
+        if gate.alpha != lowered.alpha
+    )
+    return is_lowered and judged.name == build_revision(status.deployment, spec).name
 
 
 def _list_gates(spec: Spec, task: str) -> Iterator[Gate]:

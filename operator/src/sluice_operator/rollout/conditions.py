@@ -12,9 +12,9 @@ from sluice_operator.rollout.gates import (
     find_unproven,
     format_unproven,
 )
+from sluice_operator.rollout.interface_changes import find_unaccepted
 from sluice_operator.rollout.quality import JUDGED_CODES, assess_quality
 from sluice_operator.rollout.revision import build_revision
-from sluice_operator.rollout.rules.compatibility import find_unaccepted
 from sluice_operator.rollout.rules.failover import format_outage
 from sluice_operator.rollout.rules.steps import is_routing_stalled
 from sluice_operator.rollout.status import IDLE_PHASES, Phase, Status

@@ -7,7 +7,10 @@ from collections.abc import Collection, Iterator, Mapping
 from math import inf
 from typing import NamedTuple
 
+from sluice_operator.api.compatibility import Compatibility
+from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.rollout.model_interface import InputInterface, ModelInterface
+from sluice_operator.types import Difference, ModelComparison
 
 RARE = 0.02
 """Share of the training rows below which a value is rare."""
@@ -22,6 +25,12 @@ class Change(NamedTuple):
     """The kind of difference and what it is about, such as `input/visits`."""
     detail: str
     is_breaking: bool = True
+
+
+def find_unaccepted(spec: Spec, comparison: ModelComparison) -> tuple[Difference, ...]:
+    """Return the differences that `spec.compatibility.accept` does not list."""
+    given = spec.compatibility or Compatibility()
+    return tuple(one for one in comparison.differences if not given.accepts(one.name))
 
 
 def find_input_changes(stable: ModelInterface, candidate: ModelInterface) -> Iterator[Change]:
@@ -68,8 +77,11 @@ def _compare_categories(old: InputInterface, new: InputInterface) -> Iterator[Ch
     if new.categories is None:
         return
     name = f"categories/{new.name}"
-    if old.categories is None:  # how common the other values are is unknown
-        yield Change(name, f"it accepts only listed categories of {new.name!r}", is_breaking=False)
+    if old.categories is None:
+        kept = sum(old.shares.get(one, 0) for one in new.categories) + (old.missing or 0)
+        share = 1 - kept if old.shares else None
+        detail = f"it rejects unlisted categories in {new.name!r}{_format_share(share)}"
+        yield Change(name, detail, _is_common(share))
     elif lost := set(old.categories) - set(new.categories):
         share = sum(old.shares.get(one, 0) for one in lost) if old.shares else None
         listed = f"{len(lost)} categories" if old.personal or new.personal else _format_names(lost)

@@ -21,7 +21,7 @@ from sluice_operator.rollout.engine_failure import (
 )
 from sluice_operator.rollout.gates import build_queries
 from sluice_operator.rollout.interfaces import Clients
-from sluice_operator.rollout.status import Phase, Status
+from sluice_operator.rollout.status import ALL_TRAFFIC, Phase, Status
 from sluice_operator.types import Action, GateQuery, ModelComparison, Observation, ServingStatus
 
 JUDGING_PHASES = frozenset({Phase.SHADOWING, Phase.PROGRESSING, Phase.BAKING})
@@ -108,7 +108,8 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
     own, before = apply_defaults(desired.spec), memory.status
     serving = _observe_serving(memory, clients)
     comparison = _compare_models(own, before, serving, clients)
-    spec = add_builtin_gates(own, comparison.task if comparison else "", clients.builtin_metrics)
+    task = comparison.task if comparison else ""
+    spec = add_builtin_gates(own, task, clients.builtin_metrics, before)
     queries = build_queries(spec, before)
     names = {gate.name for gate in own.gates}
     windows = tuple(  # a candidate does not wait for the source of a built-in gate
@@ -140,8 +141,12 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
 def _observe_serving(memory: Memory, clients: Clients) -> ServingStatus:
     stable, candidate = memory.status.stable, memory.status.candidate
     serving = clients.serving.observe(memory.status.deployment)
-    if stable is not None and (outage := clients.find_outage(stable.name)):
-        serving = replace(serving, outages={stable.name: outage})
+    watched = (stable, candidate) if memory.status.weight == ALL_TRAFFIC else (stable,)
+    outages = {
+        one.name: found for one in watched if one and (found := clients.find_outage(one.name))
+    }
+    if outages:
+        serving = replace(serving, outages=outages)
     return add_engine_failure(serving, memory.failure, candidate.name if candidate else "")
 
 
@@ -153,4 +158,7 @@ def _compare_models(
         return None
     if status.phase is Phase.PREPARING and judged.name not in serving.ready:
         return None
-    return clients.compare_models(spec, baseline.name, judged.name)
+    comparison = clients.compare_models(spec, baseline.name, judged.name)
+    if comparison and comparison.unknown and baseline.name in serving.starting:
+        return replace(comparison, is_pending=True)
+    return comparison

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from sluice_operator.api.v1alpha1 import Comparison, Gate, Metric, Spec
 from sluice_operator.judge.update import problem_of, update
@@ -26,6 +26,8 @@ from sluice_operator.types import Cohort, Event, Observation, Verdict, Window
 MIN_MATURED = 20
 """Matured answers of a revision below which nobody can say how many of them get labels: at nine in
 ten, 16 of 20 or more have one in 96 % of all cases."""
+MAX_WINDOW_AGE = timedelta(hours=3)
+"""How long a window may grow. Prometheus is read for at most 6 hours from the cursor."""
 _INSTANT_METRICS = frozenset(
     {Metric.ERROR_RATE, Metric.LATENCY_EXCEEDANCE, Metric.COUNTERS, Metric.REJECTION_RATE}
 )
@@ -83,7 +85,7 @@ def _add_window(spec: Spec, status: Status, window: Window, seen: Observation) -
         state = replace(
             state, cursor=window.cursor, error=error, blind_since=None, seen_at=seen.now
         )
-    elif state.cursor and _lacks_one_revision(gate, status, window):
+    elif _may_grow(state, seen.now) and _lacks_one_revision(gate, status, window):
         state = replace(state, error="", blind_since=None)
     else:
         state = _count_window(state, window, seen)
@@ -110,6 +112,10 @@ def _count_unmatched_labels(gate: Gate, state: GateState, window: Window, seen: 
         return pairs.total if pairs.better + pairs.both_wrong == pairs.total else 0
     stable = window.stable
     return stable.total if stable and stable.bad == stable.total else 0
+
+
+def _may_grow(state: GateState, now: datetime) -> bool:
+    return bool(state.cursor and state.seen_at and now - state.seen_at < MAX_WINDOW_AGE)
 
 
 def _lacks_one_revision(gate: Gate, status: Status, window: Window) -> bool:

@@ -112,3 +112,21 @@ def test_labels_are_counted_once_whatever_their_delay(tmp_path, metric, delay):
     assert [one.error for one in windows if one.error] == []
     cohorts = [one.coverage for one in windows if one.coverage]
     assert [sum(one[arm].labelled for one in cohorts) for arm in (0, 1)] == [30, 10]
+
+
+def test_an_unreachable_prometheus_is_awaited_but_an_older_stable_runtime_is_not():
+    story = Scraped()
+    read = source_on(story.memory).read_interface
+    story.memory.away = True
+    assert compare_models(read, spec(), STABLE, CANDIDATE).is_pending
+    story.memory.away = False
+    story.go(30)
+    assert not compare_models(read, spec(), STABLE, CANDIDATE).is_pending
+
+
+@pytest.mark.parametrize(("maximum", "may_reject_more"), [(120, False), (50, True)])
+def test_only_a_breaking_input_change_explains_rejections(maximum, may_reject_more):
+    age = InputInterface(name="age", type="float", usual=(18, 90))
+    inputs = {STABLE: age, CANDIDATE: age.model_copy(update={"maximum": maximum})}
+    models = {name: ModelInterface(inputs=(one,)) for name, one in inputs.items()}
+    assert compare_models(models.get, spec(), STABLE, CANDIDATE).may_reject_more is may_reject_more

@@ -3,8 +3,9 @@
 from dataclasses import replace
 
 import pytest
+from rich.console import Console
 from sluice_cli.history.outcome import find_outcome
-from sluice_cli.rollout_view import build_view
+from sluice_cli.rollout_view import build_view, render_rollout
 from sluice_cli.rollouts import ROLLED_BACK, exit_code
 from sluice_operator.api.v1alpha1 import Metric
 from sluice_operator.laptop.controller import Controller
@@ -156,3 +157,48 @@ def test_a_model_that_was_rolled_back_earlier_names_retry_and_is_retried(laptop)
     laptop.wants("2").until(Phase.ROLLED_BACK)
     assert_message(laptop.view["message"], uri("2"), f"sluice rollout retry {NAME}")
     assert laptop.home.rollouts.revision_for(NAME, ActionVerb.RETRY) == revision_name("2")
+
+
+@pytest.mark.parametrize("may_reject_more", [True, False])
+def test_a_candidate_that_rejects_all_traffic_is_rolled_back_or_reported(laptop, may_reject_more):
+    laptop.comparison = replace(COMPATIBLE, may_reject_more=may_reject_more)
+    steps = [{"setWeight": 100}, {"pause": {"duration": "10m"}}]
+    laptop.apply(strategy={"type": "Canary", "steps": steps})
+    laptop.failing, laptop.outage = revision_name("2"), Outage(total=23, rejected=23, failed=0)
+    assert (laptop.run(6).status.phase is Phase.ROLLED_BACK) is may_reject_more
+    assert_message(laptop.view["message"], revision_name("2"), "23")
+
+
+def test_invalid_requests_do_not_undo_a_model_with_a_safe_rejection_gate(laptop):
+    laptop.comparison = replace(COMPATIBLE, may_reject_more=True)
+    steps = [{"setWeight": 50}, {"analysis": {"gates": ["refused"]}}]
+    laptop.apply(
+        strategy={"type": "Canary", "steps": steps},
+        gates=[{"name": "refused", "metric": "RejectionRate", "margin": "0.2"}],
+        rollback={"bake": "10m"},
+    ).until(Phase.BAKING)
+    laptop.failing, laptop.outage = revision_name("2"), Outage(total=20, rejected=20, failed=0)
+    assert laptop.run(2).status.phase is Phase.BAKING
+
+
+def test_differences_that_are_found_only_at_the_promotion_are_reported(laptop):
+    def compare(*_):
+        return INCOMPATIBLE if laptop.status.peak_weight else ModelComparison(unknown="not scraped")
+
+    clients = replace(laptop.world.clients, compare_models=compare)
+    laptop.controller = Controller(laptop.home, clients, laptop.hear, clock=lambda: laptop.seconds)
+    laptop.apply(**IMMEDIATE).run(6)
+    (promoted,) = (event for event in laptop.told if event.reason == "Promoted")
+    assert NEW_INPUT.name in promoted.message
+    console = Console(record=True, width=200)
+    console.print(render_rollout(laptop.view))
+    assert NEW_INPUT.name in console.export_text()
+
+
+def test_a_rejected_model_does_not_show_the_checks_of_a_later_one(laptop):
+    laptop.wants("2").run(1).ask(ActionVerb.ABORT, "2")
+    laptop.until(Phase.ROLLED_BACK)
+    laptop.home.apply(wanted("3", **IMMEDIATE | {"rollback": {"bake": "0s"}}))
+    assert laptop.run(8).reason("Compatible") == "Compatible"
+    laptop.wants("2").until(Phase.ROLLED_BACK)
+    assert (laptop.reason("Compatible"), laptop.reason("QualityJudged")) == (None, None)

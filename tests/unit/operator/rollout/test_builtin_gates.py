@@ -1,6 +1,7 @@
 """Which guardrails a spec gains, and how their windows are counted."""
 
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 from sluice_operator.api.defaults import apply_defaults
@@ -8,7 +9,8 @@ from sluice_operator.api.gate import MAX_GATES
 from sluice_operator.api.v1alpha1 import Metric, Spec
 from sluice_operator.api.validation.cross_field import FAMILY_ALPHA, sum_guardrail_alpha
 from sluice_operator.rollout.builtin_gates import CLASSIFICATION, REGRESSION, add_builtin_gates
-from sluice_operator.rollout.gates import build_queries
+from sluice_operator.rollout.gates import build_queries, create_gate_states
+from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status import Phase
 from sluice_operator.rollout.status_update import update_status
 from sluice_operator.types import Arm, ModelComparison, Pairs, Window
@@ -91,3 +93,31 @@ def test_unchecked_classes_that_match_only_the_candidate_prove_nothing(stable_ri
     seen = replace(seen, comparison=ModelComparison(unknown="not scraped"))
     state = update_status(spec(), status(), seen).status.gates["better"]
     assert (state.evidence.verdict, bool(state.error)) == (verdict, not stable_right)
+
+
+def test_a_window_of_rejections_stops_growing_after_three_hours():
+    whole = add_builtin_gates(CANARY, "", ALL)
+    alone = replace(window("rejections", candidate=100), stable=Arm(total=0, bad=0))
+    current, cursors = status(), []
+    for cursor, hours in zip("abc", (0, 2, 3), strict=True):
+        seen = sight(replace(alone, cursor=cursor))
+        seen = replace(seen, now=seen.now + timedelta(hours=hours))
+        current = update_status(whole, current, seen).status
+        cursors.append(current.gates["rejections"].cursor)
+    assert cursors == ["a", "a", "c"]
+    assert current.gates["rejections"].evidence.verdict == "Inconclusive"
+
+
+def test_only_an_attempt_from_before_an_upgrade_keeps_the_full_alpha():
+    gates = [{"name": "errors", "metric": "ErrorRate", "alpha": "0.05"}]
+    own = spec(strategy={"type": "Canary", "steps": [{"setWeight": 10}]}, gates=gates)
+    whole = add_builtin_gates(own, "", ALL)
+    old = status(candidate=build_revision("churn", own), gates=create_gate_states(own))
+    assert add_builtin_gates(own, "", ALL, old) == own != whole
+    for other in (
+        replace(old, gates=create_gate_states(whole)),
+        replace(old, gates={**create_gate_states(whole), **old.gates}),
+        replace(old, candidate=STABLE),
+        replace(old, candidate=None, phase=Phase.ROLLED_BACK),
+    ):
+        assert add_builtin_gates(own, "", ALL, other) == whole

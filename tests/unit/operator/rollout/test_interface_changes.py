@@ -8,7 +8,7 @@ from sluice_operator.rollout.interface_changes import (
     find_output_changes,
     shares_labels,
 )
-from sluice_operator.rollout.model_interface import ModelInterface
+from sluice_operator.rollout.model_interface import InputInterface, ModelInterface
 from sluice_package.contract import Contract
 from sluice_package.interface import describe_interface
 from sluice_package.profile import profile_frame
@@ -101,3 +101,14 @@ def test_only_categories_that_are_not_personal_are_named(personal):
     detail = find_breaking(candidate)["categories/region"]
     assert ("south" in detail) is not personal
     assert "13.5%" in detail
+
+
+@pytest.mark.parametrize(
+    ("shares", "is_breaking"),
+    [({}, True), ({"north": 0.8, "south": 0.1}, True), ({"north": 0.89, "south": 0.01}, False)],
+)
+def test_a_new_list_of_categories_breaks_unless_it_excludes_only_rare_values(shares, is_breaking):
+    old = InputInterface(name="region", type="string", missing=0.1, shares=shares)
+    new = InputInterface(name="region", type="string", categories=("north",))
+    found = find_breaking(ModelInterface(inputs=(new,)), ModelInterface(inputs=(old,)))
+    assert ("categories/region" in found) is is_breaking

@@ -47,7 +47,7 @@ class InterfaceCache:
         try:
             found = parse_interface(self._api.last(selector, self._api.now()))
         except PrometheusError as error:
-            entry.found = UnknownInterface(str(error), is_pending)
+            entry.found = UnknownInterface(str(error), is_pending, is_unreachable=True)
             return entry.found
         entry.due = now + (PENDING_RETRY_SECONDS if is_pending else RETRY_SECONDS)
         entry.found = found or UnknownInterface(

@@ -2,9 +2,10 @@
 
 from dataclasses import replace
 
-from sluice_operator.api.compatibility import Compatibility
-from sluice_operator.api.v1alpha1 import Spec
+from sluice_operator.api.v1alpha1 import Spec, StrategyType
 from sluice_operator.message import Message
+from sluice_operator.rollout.gates import find_missing_sources
+from sluice_operator.rollout.interface_changes import find_unaccepted
 from sluice_operator.rollout.rules.actions import resume_rollout
 from sluice_operator.rollout.rules.result import RuleResult, pause_rollout, stay
 from sluice_operator.rollout.status import PauseReason, Phase, Status
@@ -27,6 +28,9 @@ def hold_incompatible_candidate(spec: Spec, status: Status, seen: Observation) -
         message = format_incompatible(status, differences)
         return pause_rollout(status, seen.now, PauseReason.INCOMPATIBLE, message)
     if comparison.is_pending and status.phase is Phase.PREPARING:
+        is_gated = spec.strategy.type is not StrategyType.IMMEDIATE
+        if is_gated and find_missing_sources(spec, seen.windows):
+            return None  # `prepare_candidate` waits too, and names the gates
         text = f"Waiting to check compatibility: {comparison.unknown}"
         return stay(status, Message("WaitingForInterface", text))
     return None
@@ -44,12 +48,6 @@ def _continue_hold(
         return stay(replace(status, pause=replace(status.pause, message=message)), message)
     accepted = Message("DifferencesAccepted", "The spec accepts the differences of the candidate")
     return resume_rollout(status, seen, accepted)
-
-
-def find_unaccepted(spec: Spec, comparison: ModelComparison) -> tuple[Difference, ...]:
-    """Return the differences that `spec.compatibility.accept` does not list."""
-    given = spec.compatibility or Compatibility()
-    return tuple(one for one in comparison.differences if not given.accepts(one.name))
 
 
 def format_incompatible(status: Status, differences: tuple[Difference, ...]) -> Message:

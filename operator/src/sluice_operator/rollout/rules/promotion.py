@@ -5,6 +5,7 @@ from datetime import datetime, timedelta
 
 from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.message import Message
+from sluice_operator.rollout.interface_changes import find_unaccepted
 from sluice_operator.rollout.quality import assess_quality
 from sluice_operator.rollout.rules.result import (
     RuleResult,
@@ -57,6 +58,8 @@ def finish_promotion(spec: Spec, status: Status, seen: Observation) -> RuleResul
     text = f"{candidate.name} is stable now; {assess_quality(spec, status)}"
     if seen.comparison is not None and seen.comparison.unknown:
         text += "; compatibility was not checked"
+    elif seen.comparison is not None and (unaccepted := find_unaccepted(spec, seen.comparison)):
+        text += f"; the spec does not accept {', '.join(one.name for one in unaccepted)}"
     message = Message("Promoted", text, revision=candidate.name)
     return with_event(over, seen.now, "Promoted", message)
 

@@ -3,9 +3,14 @@
 from dataclasses import replace
 from datetime import timedelta
 
-from sluice_operator.api.v1alpha1 import Spec
+from sluice_operator.api.v1alpha1 import Metric, Spec
 from sluice_operator.message import Message
-from sluice_operator.rollout.gates import find_harmful_gate, format_verdict
+from sluice_operator.rollout.gates import (
+    find_enforced_gates,
+    find_harmful_gate,
+    format_verdict,
+    get_verdict,
+)
 from sluice_operator.rollout.rules.result import (
     RuleResult,
     add_to_history,
@@ -15,8 +20,8 @@ from sluice_operator.rollout.rules.result import (
     undo_promotion,
     with_event,
 )
-from sluice_operator.rollout.status import Outcome, Phase, Status
-from sluice_operator.types import Observation, Revision, Routes
+from sluice_operator.rollout.status import ALL_TRAFFIC, Outcome, Phase, Status
+from sluice_operator.types import Observation, Revision, Routes, Verdict
 
 UNREADY_LIMIT = timedelta(seconds=10)
 """How long a candidate with traffic may be silent before it is taken back."""
@@ -88,15 +93,20 @@ def _find_harm(spec: Spec, status: Status, seen: Observation) -> str | None:
     if judged.name in seen.serving.failed:
         name, why = judged.name, seen.serving.failed[judged.name]
         return Message("CandidateFailed", f"{name} failed: {why}", revision=name, detail=why)
-    return _find_rejections(status, judged, seen) or _find_long_outage(spec, status, judged, seen)
+    rejections = _find_rejections(spec, status, judged, seen)
+    return rejections or _find_long_outage(spec, status, judged, seen)
 
 
-def _find_rejections(status: Status, judged: Revision, seen: Observation) -> str | None:
-    """In a bake there is no stable to compare with, so only an outage counts."""
+def _find_rejections(spec: Spec, status: Status, judged: Revision, seen: Observation) -> str | None:
+    """A revision that has all traffic cannot be compared with stable, so only an outage counts."""
     outage, comparison = seen.serving.outages.get(judged.name), seen.comparison
-    if status.phase is not Phase.BAKING or outage is None or outage.rejected <= outage.failed:
+    has_all_traffic = status.phase is Phase.BAKING or status.weight == ALL_TRAFFIC
+    if not has_all_traffic or outage is None or outage.rejected <= outage.failed:
         return None
     if comparison is None or not comparison.may_reject_more:
+        return None
+    gates = (gate for gate in find_enforced_gates(spec) if gate.metric is Metric.REJECTION_RATE)
+    if any(get_verdict(status, gate.name) is Verdict.SAFE for gate in gates):
         return None
     text = f"{judged.name} rejected {outage.rejected:,} of its last {outage.total:,} requests"
     return Message("RejectsRequests", text, revision=judged.name)

@@ -1,0 +1,32 @@
+"""When a local model server reports its interface."""
+
+from types import SimpleNamespace
+
+import httpx
+from sluice_operator.local.model_servers import ModelServer, ModelServerConfig
+from sluice_package.contract import Contract
+from sluice_package.layout import CONTRACT
+from sluice_package.schema import Column, Schema
+from support.rollout.specs import STABLE
+
+
+def test_the_interface_never_lacks_its_outputs_during_a_start_or_a_restart(tmp_path):
+    contract = Contract(input=Schema(columns=(Column(name="age", type="float"),)), target="y")
+    (tmp_path / CONTRACT).parent.mkdir(exist_ok=True)
+    (tmp_path / CONTRACT).write_text(contract.model_dump_json())
+    pool = SimpleNamespace(acquire=lambda: 1, release=lambda _: None)
+    config = ModelServerConfig(
+        folder=tmp_path, ledger="", spool=tmp_path, runtime=None, resolve=None, pool=pool
+    )
+    server = ModelServer(config, "churn", STABLE)
+    metadata = {"outputs": [{"name": "prediction", "datatype": "FP64"}]}
+    server._client.close()
+    server._client = httpx.Client(
+        transport=httpx.MockTransport(lambda _: httpx.Response(200, json=metadata))
+    )
+    server._read_package(tmp_path)
+    assert server.interface is None
+    assert server.health().ready
+    server._read_package(tmp_path)
+    assert server.interface.outputs == {"prediction": "FP64"}
+    server.close()
