@@ -27,13 +27,17 @@ def hold_incompatible_candidate(spec: Spec, status: Status, seen: Observation) -
     if differences := find_unaccepted(spec, comparison):
         message = format_incompatible(status, differences)
         return pause_rollout(status, seen.now, PauseReason.INCOMPATIBLE, message)
-    if comparison.is_pending and status.phase is Phase.PREPARING:
-        is_gated = spec.strategy.type is not StrategyType.IMMEDIATE
-        if is_gated and find_missing_sources(spec, seen.windows):
-            return None  # `prepare_candidate` waits too, and names the gates
+    is_waiting = comparison.is_pending and status.phase is Phase.PREPARING
+    if is_waiting and not _waits_for_metrics(spec, seen):
         text = f"Waiting to check compatibility: {comparison.unknown}"
         return stay(status, Message("WaitingForInterface", text))
     return None
+
+
+def _waits_for_metrics(spec: Spec, seen: Observation) -> bool:
+    """Return whether `prepare_candidate` holds the candidate anyway, and names the gates."""
+    is_gated = spec.strategy.type is not StrategyType.IMMEDIATE
+    return is_gated and bool(find_missing_sources(spec, seen.windows))
 
 
 def _continue_hold(
