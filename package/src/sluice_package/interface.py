@@ -43,7 +43,10 @@ def _describe_input(column: Column, sketch: NumberSketch | CategorySketch | None
     found = column.model_dump(mode="json", include=_RULES, exclude_defaults=True)
     if sketch and (rows := sketch.count + sketch.missing):
         found["missing"] = round(sketch.missing / rows, 6)
-    if isinstance(sketch, NumberSketch) and sketch.count and not column.personal:
+    if column.personal:  # the description becomes a metric label, so it must not list values
+        found.pop("categories", None)
+        return found
+    if isinstance(sketch, NumberSketch) and sketch.count:
         found["usual"] = [sketch.quantile(TAIL), sketch.quantile(1 - TAIL)]
     if shares := _compute_shares(sketch, column.categories or ()):
         found["shares"] = dict(sorted(shares.items(), key=lambda item: -item[1])[:MAX_VALUES])
