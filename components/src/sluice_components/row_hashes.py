@@ -21,13 +21,13 @@ from sluice_components.project.config import Project
 def dump_row_hashes(project: Project, rows: pd.DataFrame) -> bytes | None:
     """Return the content of the package file, or None if the package must not have one.
 
-    Hashes of personal values could be guessed. With a grouped split they would not help, because
-    other rows of the same group also give a model an advantage.
+    Hashes reveal whether a known row was in the training data. If any column is personal, the rows
+    describe people even when that column is not a feature, and free text may do so too. With a
+    grouped split, hashes would not help: other rows of the same group also favour a model.
     """
-    names = project.features.names
-    if project.owner or any(one.personal and one.name in names for one in project.columns):
+    if project.owner or project.features.text or any(one.personal for one in project.columns):
         return None
-    return np.unique(_hash_rows(rows, names, project.time)).tobytes()
+    return np.unique(_hash_rows(rows, project.features.names, project.time)).tobytes()
 
 
 def find_seen_rows(package: ModelPackage, rows: pd.DataFrame) -> NDArray[np.bool_]:

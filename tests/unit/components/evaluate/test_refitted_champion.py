@@ -109,6 +109,17 @@ def test_a_champion_without_refit_has_no_advantage_on_another_random_holdout(tmp
     assert found.champion_value == pytest.approx(found.value)
 
 
+@pytest.mark.parametrize(
+    ("column", "features"),
+    [({"personal": True}, {"numeric": ["x"]}), ({}, {"numeric": ["x"], "text": ["note"]})],
+)
+def test_rows_with_an_unused_personal_column_or_free_text_are_not_hashed(column, features):
+    rows = OLD.assign(note="some words")
+    schema = [{"name": name, "type": "float"} for name in OLD]
+    schema.append({"name": "note", "type": "string", **column})
+    assert dump_row_hashes(build_project(rows, "y", schema=schema, features=features), rows) is None
+
+
 def test_personal_features_are_not_hashed():
     schema = [{"name": "x", "type": "float", "personal": True}, {"name": "y", "type": "float"}]
     assert dump_row_hashes(build_project(OLD, "y", schema=schema), OLD) is None
