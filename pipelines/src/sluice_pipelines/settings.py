@@ -140,9 +140,12 @@ class ClusterSettings(Section):
         """What holds for a step: what the file says, else its default.
 
         A key that is left out has the default of any step, as in the first release; only `tune`
-        keeps its own, for more trials at a time are no reason to stop after an hour.
+        keeps its own, for more trials at a time are no reason to stop after an hour. Without
+        settings of its own, `refit` uses those of `train`, because it fits the same model.
         """
         given, default = self.steps.get(name), STEPS[name]
+        if given is None and name == "refit":
+            return self.step("train")
         if given is None or name != "tune":
             return given or default
         stated = {key: getattr(given, key) for key in given.model_fields_set}

@@ -168,3 +168,11 @@ def test_a_login_in_the_manifest_to_deploy_is_named_with_its_place(tmp_path) -> 
     with raises(ProjectError, "InlineCredentials", "spec.labels[0].from") as refused:
         read_manifest(settings, tmp_path)
     assert "secret" not in str(refused.value)
+
+
+def test_refit_uses_the_settings_of_train_unless_it_has_its_own():
+    steps = {"train": {"memory_limit": "32Gi"}}
+    assert ClusterSettings(steps=steps).step("refit").memory_limit == "32Gi"
+    steps["refit"] = {"memory_limit": "48Gi"}
+    assert ClusterSettings(steps=steps).step("refit").memory_limit == "48Gi"
+    assert ClusterSettings().step("refit") == STEPS["refit"]
