@@ -82,6 +82,8 @@ class Importance(ReportModel):
     mean: float
     deviation: float
     """Standard deviation over the repeats."""
+    is_measured: bool = Field(default=True, exclude_if=bool)
+    """False if the feature is constant in the hold-out or in training, which always gives 0."""
 
 
 class Score(NamedTuple):
@@ -301,6 +303,8 @@ class Refit(ReportModel):
 
     evaluated_rows: int
     """The training rows of the fit that was evaluated."""
+    mean_predictions: tuple[float, ...] = ()
+    """That fit's mean prediction on the hold-out, or its mean probability of each class."""
 
     def describe(self) -> str:
         """Return the sentences that say which fit the figures belong to."""

@@ -188,7 +188,7 @@ class DriftChecker:
         column, bins = state.columns[part][name], self._tests[part][name].bins
         is_input, known = part is Part.INPUTS, self._reference.importances
         is_ignored = is_input and name in self._spec.ignore_columns
-        importance = known.get(name, 0) if known else 1 / len(self._tests[part])
+        importance = known.get(name, 1 / len(self._tests[part]))
         examples = state.new_categories.get(name, {}) if is_input else {}
         return ColumnStatus(
             name=name,
@@ -238,9 +238,8 @@ class DriftChecker:
             weight = sum(one.importance for one in drifted)
             matters = f"; together {weight:.0%} of the model's feature importance"
             found = judge_drifted_inputs(drifted)
-            return replace(
-                found, message=found.message + matters * bool(self._reference.importances) + note
-            )
+            is_known = all(one.name in self._reference.importances for one in drifted)
+            return replace(found, message=found.message + matters * is_known + note)
         if lacking := ", ".join(sorted(names - ignored - {one.name for one in inputs})):
             message = (
                 f"The profile in the package lacks {lacking}; no other input has drifted. Train the"
@@ -251,7 +250,8 @@ class DriftChecker:
         if harmless := [one for one in inputs if one.informational]:
             message = (
                 f"{format_drift(harmless)}. This is not an alarm, because the model hardly depends"
-                f" on {'them' if harmless[1:] else 'it'} and predictions have hardly changed{note}"
+                f" on {'them' if harmless[1:] else 'it'} and no relevant drift in"
+                f" predictions is proven{note}"
             )
             return Finding(signal=signal, alarm=False, reason=INFORMATIONAL, message=message)
         message = f"None of {len(names - ignored)} inputs has drifted{note}"

@@ -30,7 +30,7 @@ def is_slight(reference: Reference, name: str, change: Change, spec: Monitor) ->
     Many confidences that move from 0.996 to 0.993 are a large share of the rows, but a tiny
     distance. The distance is the area between the two distribution functions (Wasserstein).
     """
-    if reference.performance is None:
+    if reference.performance is None or reference.performance.is_outdated:
         return False
     bins, distance = reference.answers[name], change.size
     if isinstance(bins, NumberBins):

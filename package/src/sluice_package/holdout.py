@@ -128,6 +128,8 @@ class HoldoutPerformance(BaseModel):
     """Independent hours and days of the hold-out, where there are `correlations`."""
     worst_days: tuple[NonNegativeFloat, ...] = ()
     """Of the same scores: how far the mean of one day was from that of all, at most."""
+    is_outdated: bool = Field(default=False, exclude_if=lambda value: not value)
+    """Whether the model was refitted after a shift, so that `loss` overstates its usual error."""
 
     @classmethod
     def from_accuracy(cls, accuracy: float, rows: int, calibration: Calibration | None) -> Self:

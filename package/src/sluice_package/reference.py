@@ -39,7 +39,7 @@ class Reference(BaseModel):
     answers: dict[str, Bins] = Field(default_factory=dict)
     """`PREDICTION` and `CONFIDENCE` on the hold-out, as far as the package has them."""
     importances: dict[str, float] = Field(default_factory=dict)
-    """Share of each input in the permutation importance; empty where that is unknown."""
+    """Share of each input in the permutation importance; unmeasured inputs are left out."""
     time: str = ""
     """The input that holds the event time of a row; empty if there is none, or it is personal."""
     variation: Variation = Variation()
@@ -104,8 +104,12 @@ def _read_time_input(package: ModelPackage) -> str:
 
 def _read_importances(package: ModelPackage) -> dict[str, float]:
     try:
-        lost = {one["feature"]: max(one["mean"], 0) for one in package.metrics["importances"]}
-    except (KeyError, TypeError):
+        lost = {
+            one["feature"]: max(one["mean"], 0)
+            for one in package.metrics["importances"]
+            if one.get("is_measured", True)
+        }
+    except (AttributeError, KeyError, TypeError):
         return {}  # metrics of a package that was sealed by hand have any shape
     total = sum(lost.values())
     return {name: value / total for name, value in lost.items()} if total else {}

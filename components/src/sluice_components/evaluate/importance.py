@@ -39,7 +39,11 @@ def importance_metric(predictions: AnyPredictions) -> AnyMetric:
 
 
 def importances(
-    model: Any, inputs: pd.DataFrame, predictions: AnyPredictions, seed: int
+    model: Any,
+    inputs: pd.DataFrame,
+    predictions: AnyPredictions,
+    seed: int,
+    train: pd.DataFrame | None = None,
 ) -> tuple[Importance, ...]:
     """Every feature, the most important first; equal arguments give equal values."""
     random = np.random.default_rng(seed)
@@ -53,7 +57,14 @@ def importances(
     for feature in inputs.columns:
         losses = [whole - value for value in _shuffled(model, some, known, feature, random, metric)]
         mean, deviation = float(np.mean(losses)), float(np.std(losses))
-        found.append(Importance(feature=str(feature), mean=mean, deviation=deviation))
+        varies = all(
+            frame[feature].nunique(dropna=False) > 1  # noqa: PD101 - handles missing values
+            for frame in (some, train)
+            if frame is not None and feature in frame
+        )
+        found.append(
+            Importance(feature=str(feature), mean=mean, deviation=deviation, is_measured=varies)
+        )
     return tuple(sorted(found, key=lambda one: -one.mean))
 
 

@@ -53,6 +53,14 @@ class Predictions:
             confidence = self.probability[np.arange(self.rows), self.predicted]
         return AnswerProfile.from_classes([self.classes[k] for k in self.predicted], confidence)
 
+    @property
+    def means(self) -> tuple[float, ...]:
+        """The mean probability of each class, or its predicted share without probabilities."""
+        if self.probability is None:
+            counts = np.bincount(self.predicted, minlength=len(self.classes))
+            return tuple((counts / self.rows).tolist())
+        return tuple(self.probability.mean(axis=0).tolist())
+
     def at(self, rows: NDArray[Any]) -> "Predictions":
         """The same for some of the rows, by mask or position."""
         return Predictions(
@@ -89,6 +97,11 @@ class RegressionPredictions:
     def answers(self) -> AnswerProfile:
         """The predicted numbers, as the server will give them."""
         return AnswerProfile.from_numbers(self.predicted)
+
+    @property
+    def means(self) -> tuple[float, ...]:
+        """The mean prediction, as the only element."""
+        return (float(self.predicted.mean()),)
 
     def at(self, rows: NDArray[Any]) -> "RegressionPredictions":
         """The same for some of the rows, by mask or position."""

@@ -129,6 +129,7 @@ def evaluate(
     ruled = [rule.metric.value for rule in config.acceptance]
     metrics = _put_first(ruled, measure_all(predictions, ruled))
     constant = build_constant(_read_truth(train.frame, config.target, model), predictions)
+    refit = Refit(evaluated_rows=len(train.frame), mean_predictions=predictions.means)
     examined = ExaminedModel(
         model=model,
         inputs=inputs,
@@ -136,7 +137,7 @@ def evaluate(
         said=predictions,
         metrics=metrics,
         constant=constant,
-        importances=importances(model, inputs, predictions, config.seed),
+        importances=importances(model, inputs, predictions, config.seed, train.frame),
         numeric=config.numeric,
         groups={name: hide_groups(frame, name) for name in config.protected},
     )
@@ -155,7 +156,7 @@ def evaluate(
         champion=compare_with_champion(champion, config.champion, challenger, config.seed),
         checks=run_checks(examined, config.checks),
         answers=predictions.answers,
-        refit=Refit(evaluated_rows=len(train.frame)) if config.refit else None,
+        refit=refit if config.refit else None,
         output_rule=None if config.output_rule == NO_RULE else config.output_rule,
         performance=measure_performance(predictions, _read_seconds(frame, config.time)),
     )

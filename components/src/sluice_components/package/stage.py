@@ -34,6 +34,7 @@ from sluice_components.errors import ModelError
 from sluice_components.evaluation_report import Evaluation
 from sluice_components.model_file import find_code
 from sluice_components.model_inputs import class_text
+from sluice_components.package.baseline import check_baseline
 from sluice_components.package.card import build_card
 from sluice_components.package.lineage import Origin, build_lineage
 from sluice_components.package.variation import measure_variation
@@ -85,7 +86,12 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
         write_atomically(to / ROW_HASHES, hashes)
     compared = train if inputs.holdout is None else inputs.holdout
     compilation = compile_model(inputs.model, contract, compared, to)
-    found = inputs.found.model_dump(mode="json", exclude={"answers"})
+    performance = inputs.found.performance
+    if inputs.holdout is not None:
+        performance = check_baseline(inputs.found, inputs.model, seen, train, inputs.holdout)
+    found = inputs.found.model_copy(update={"performance": performance}).model_dump(
+        mode="json", exclude={"answers": True, "refit": {"mean_predictions"}}
+    )
     return seal(
         to,
         contract=contract,

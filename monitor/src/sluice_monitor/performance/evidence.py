@@ -117,6 +117,14 @@ class Evidence:
             f"{self._describe_last_point(rows)}, and was {self._format_loss(usual)} on the hold-out"
         )
         growth = float((loss - usual) / (usual or self.holdout.cap / self.holdout.rows))
+        if not shown and self.holdout.is_outdated:
+            message = (
+                f"{said}. Decay cannot be ruled out: the model was refitted after a shift within"
+                " the hold-out, so that baseline is outdated. Train again with newer data."
+            )
+            return Finding(
+                signal=Signal.DECAY, alarm=None, reason="BaselineOutdated", message=message
+            )
         if not shown:
             doubt = "; chance or a bad day may explain that" * (growth > self.spec.min_decay)
             return Finding(

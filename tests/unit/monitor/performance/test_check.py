@@ -367,3 +367,20 @@ def test_nights_that_are_as_bad_as_ever_are_not_unknown(rng):
         watch.play(draw_classes(rng, 2000, flipped=share), 6 * HOUR)
         found.append(list_alarms(watch)[0])
     assert set(found[4:]) == {False}
+
+
+@pytest.mark.parametrize("draw", [draw_classes, draw_numbers])
+def test_an_outdated_baseline_proves_no_health_but_still_proves_decay(rng, draw):
+    reference = build_reference(draw(rng, 20_000))
+    outdated = reference.performance.model_copy(update={"calibration": None, "is_outdated": True})
+    watch = Watch(reference.model_copy(update={"performance": outdated}))
+    for _ in range(10):
+        watch.play(draw(rng, 300))
+    assert [(one.alarm, one.reason) for one in watch.report().findings] == [
+        (None, "BaselineOutdated"),
+        (None, "NoCalibration"),
+    ]
+    for _ in range(30):
+        drawn = draw(rng, 300)
+        watch.play(replace(drawn, truth=rng.permutation(drawn.truth)))
+    assert list_alarms(watch) == (True, None)

@@ -1,0 +1,94 @@
+"""Detects that the hold-out figures of the evaluated fit do not describe the final fit.
+
+After a shift within the hold-out, the evaluated fit is biased there and the final fit has learned
+the new level. The final fit is measured on its own training rows, where its errors are always too
+small. Only bias is therefore compared, never the size of the errors.
+"""
+
+from typing import Any, Final
+
+import numpy as np
+import pandas as pd
+from sluice_package.holdout import OUTCOMES, Calibration, HoldoutPerformance
+from sluice_package.portable.output_rule import NO_RULE
+from sluice_package.shares import Floats
+
+from sluice_components.evaluate.predictions import class_texts, predict_holdout, predict_numbers
+from sluice_components.evaluation_report import Evaluation
+from sluice_components.model_inputs import class_text, select_inputs
+from sluice_components.project.config import Project
+
+MIN_SHARE: Final = 0.1
+"""The smallest difference between two shares that counts as bias."""
+MIN_RELATIVE_SHARE: Final = 0.25
+"""The same limit for a rare class, relative to its share."""
+STANDARD_ERRORS: Final = 3
+MAX_REMAINING: Final = 0.5
+"""The part of the bias that the final fit may keep."""
+
+
+def check_baseline(
+    found: Evaluation, model: Any, project: Project, train: pd.DataFrame, holdout: pd.DataFrame
+) -> HoldoutPerformance | None:
+    """Return the hold-out performance, marked as outdated if the refit removed a clear bias.
+
+    Args:
+        found: The evaluation of the first fit.
+        model: The final fit.
+        project: The project, with only the features that the model has.
+        train: The rows of the final fit, which include the hold-out.
+        holdout: The rows of the evaluation.
+    """
+    known = found.performance
+    if not (known and known.calibration and found.refit and found.refit.mean_predictions):
+        return known
+    inputs, target = select_inputs(holdout, project.features.names), project.target.name
+    means = np.array(found.refit.mean_predictions)
+    if found.classes:
+        classes = list(dict.fromkeys([*found.classes, *map(class_text, model.classes_)]))
+        truth = class_texts(holdout[target].to_numpy())
+        final = np.array(predict_holdout(model, inputs, truth, classes).means[: len(means)])
+        recent, everything = (_count_classes(one[target], found) for one in (holdout, train))
+        is_outdated = _has_learned_shares(means, final, recent, everything - recent)
+    else:
+        truth = holdout[target].to_numpy(dtype=np.float64)
+        predicted = predict_numbers(model, inputs, truth, rule=found.output_rule or NO_RULE)
+        bias = float(truth.mean() - means[0])
+        is_outdated = _has_learned_level(
+            known, known.calibration, bias, truth - predicted.predicted
+        )
+    if not is_outdated:
+        return known
+    return known.model_copy(update={"calibration": None, "is_outdated": True})
+
+
+def _count_classes(labels: pd.Series, found: Evaluation) -> Floats:
+    counts = pd.Series(class_texts(labels.to_numpy())).value_counts()
+    return counts.reindex(found.classes, fill_value=0).to_numpy(dtype=np.float64)
+
+
+def _has_learned_shares(evaluated: Floats, final: Floats, recent: Floats, earlier: Floats) -> bool:
+    """Class weights also bias probabilities, so the share of the class must have moved too."""
+    shares, before = recent / recent.sum(), earlier / max(earlier.sum(), 1)
+    bias, middle = shares - evaluated, (shares + before) / 2
+    limit = np.maximum(
+        np.minimum(MIN_SHARE, MIN_RELATIVE_SHARE * np.minimum(middle, 1 - middle)),
+        STANDARD_ERRORS * np.sqrt(middle * (1 - middle) / recent.sum()),
+    )
+    has_moved = np.sign(bias) * (shares - before) > limit
+    is_removed = np.abs(shares - final) < MAX_REMAINING * np.abs(bias)
+    return bool(((np.abs(bias) > limit) & has_moved & is_removed).any())
+
+
+def _has_learned_level(
+    known: HoldoutPerformance, calibration: Calibration, bias: float, errors: Floats
+) -> bool:
+    """A skewed target also moves the share of positive errors, so the mean must agree with it."""
+    evaluated = sum(sums[OUTCOMES + 1] for sums in calibration.sums.values()) / known.rows
+    final = (1 + np.sign(errors).mean()) / 2  # an exact prediction counts half
+    standard_error = np.sqrt((known.variance + known.capped_loss**2) / known.rows)
+    return bool(
+        np.sign(bias) * (evaluated - final) > MIN_SHARE
+        and abs(bias) > STANDARD_ERRORS * standard_error
+        and abs(errors.mean()) < MAX_REMAINING * abs(bias)
+    )
