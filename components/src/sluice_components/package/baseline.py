@@ -64,7 +64,7 @@ def check_baseline(
 
 def _count_classes(labels: pd.Series, found: Evaluation) -> Floats:
     counts = pd.Series(class_texts(labels.to_numpy())).value_counts()
-    return counts.reindex(found.classes, fill_value=0).to_numpy(dtype=np.float64)
+    return np.asarray(counts.reindex(found.classes, fill_value=0), dtype=np.float64)
 
 
 def _has_learned_shares(evaluated: Floats, final: Floats, recent: Floats, earlier: Floats) -> bool:
