@@ -140,7 +140,8 @@ spec:
                       type: boolean
                     informational:
                       description: Whether it has drifted without an alarm, because only inputs with less
-                        than 1% of the importance are affected and predictions have hardly changed.
+                        than 1% of the importance are affected and no relevant drift in predictions is
+                        proven.
                       type: boolean
                     ignored:
                       description: Whether `ignoreColumns` names it.
@@ -200,7 +201,8 @@ spec:
                       type: boolean
                     informational:
                       description: Whether it has drifted without an alarm, because only inputs with less
-                        than 1% of the importance are affected and predictions have hardly changed.
+                        than 1% of the importance are affected and no relevant drift in predictions is
+                        proven.
                       type: boolean
                     ignored:
                       description: Whether `ignoreColumns` names it.

@@ -47,7 +47,7 @@ class ColumnStatus(StatusModel):
     """Whether it has drifted beyond chance, its usual variation and `minDrift`."""
     informational: bool = False
     """Whether it has drifted without an alarm, because only inputs with less than 1% of the
-    importance are affected and predictions have hardly changed."""
+    importance are affected and no relevant drift in predictions is proven."""
     ignored: bool = False
     """Whether `ignoreColumns` names it."""
     rows: Count = 0

@@ -95,12 +95,11 @@ def test_a_complete_mapping_resolves_renamed_classes_but_labels_still_differ():
     assert not shares_labels(model(), renamed)
 
 
-@pytest.mark.parametrize("personal", [False, True])
-def test_only_categories_that_are_not_personal_are_named(personal):
-    candidate = model(region={"categories": ("north",), "personal": personal})
-    detail = find_breaking(candidate)["categories/region"]
-    assert ("south" in detail) is not personal
+def test_only_categories_that_are_not_personal_are_compared():
+    detail = find_breaking(model(region={"categories": ("north",)}))["categories/region"]
+    assert "south" in detail
     assert "13.5%" in detail
+    assert find_breaking(model(region={"categories": ("north",), "personal": True})) == {}
 
 
 @pytest.mark.parametrize(
