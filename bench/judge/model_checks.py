@@ -18,9 +18,9 @@ from sluice_components.evaluate.fairness import check_fairness
 from sluice_components.evaluate.importance import importances
 from sluice_components.evaluate.leakage_hints import check_leakage
 from sluice_components.evaluate.metrics import measure_all
-from sluice_components.evaluate.predictions import Predictions, predict_holdout
 from sluice_components.evaluate.stability import check_constant, check_stability
 from sluice_components.evaluation_report import CheckResult, CheckState
+from sluice_components.holdout_predictions import Predictions, predict_holdout
 from sluice_components.project.config import (
     BaselineCheck,
     FairnessCheck,

@@ -19,7 +19,7 @@ from typing import Final
 import numpy as np
 from late_flights import Answered, answer_flights
 from results import ROOT, Row, build_parser, publish
-from sluice_components.evaluate.predictions import AnyPredictions
+from sluice_components.holdout_predictions import AnyPredictions
 from sluice_monitor.performance.alarm import MONTH
 from sluice_monitor.performance.evidence import DECAY_SHARE, LABEL_SHIFT_SHARE
 from sluice_monitor.performance.kpi import KpiState, update_kpi

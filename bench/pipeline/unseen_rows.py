@@ -16,7 +16,7 @@ from sluice_components.dataset import read_frame
 from sluice_components.evaluate.champion import ChampionModel
 from sluice_components.evaluate.confidence_interval import paired_interval
 from sluice_components.evaluate.metrics import measure
-from sluice_components.evaluate.predictions import (
+from sluice_components.holdout_predictions import (
     AnyPredictions,
     Predictions,
     RegressionPredictions,

@@ -4,7 +4,7 @@ from typing import Any
 
 import numpy as np
 import pandas as pd
-from sluice_components.evaluate.predictions import Predictions
+from sluice_components.holdout_predictions import Predictions
 from sluice_components.model_inputs import LabelledRows
 from sluice_components.project.config import Estimator, Features, Unseen
 from sluice_components.train.stage import FittedModel, train

@@ -8,9 +8,9 @@ from sklearn.metrics import mean_absolute_error, precision_score, recall_score
 from sklearn.svm import LinearSVC
 from sluice_components.compile.comparison import find_differences
 from sluice_components.errors import ModelError, TargetError
-from sluice_components.evaluate.predictions import predict_holdout
 from sluice_components.export.bundle import Model
 from sluice_components.export.edge import export_edge
+from sluice_components.holdout_predictions import predict_holdout
 from sluice_components.predict.errors import OutputError
 from sluice_components.predict.job import BatchJob, Locations, ModelChoice
 from sluice_components.predict.stage import predict

@@ -11,8 +11,8 @@ from sluice_components.dataset import read_frame, write_frame
 from sluice_components.draft.project import draft_project
 from sluice_components.errors import ModelError
 from sluice_components.evaluate.metrics import measure
-from sluice_components.evaluate.predictions import RegressionPredictions
 from sluice_components.evaluation_report import FeatureChoice, FeatureSelection, pack_report
+from sluice_components.holdout_predictions import RegressionPredictions
 from sluice_components.package.stage import package_plain
 from sluice_components.project.config import RegressionMetric, Source, as_parameter
 from sluice_components.project.load import load_project

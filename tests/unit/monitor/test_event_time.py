@@ -8,7 +8,7 @@ import numpy as np
 import pandas as pd
 import pytest
 from sklearn.dummy import DummyClassifier
-from sluice_components.evaluate.predictions import RegressionPredictions
+from sluice_components.holdout_predictions import RegressionPredictions
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_monitor.event_clock import EventClock
 from sluice_operator.laptop.home import Home

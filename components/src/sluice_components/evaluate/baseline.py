@@ -18,12 +18,12 @@ from sluice_components.evaluate.confidence_interval import (
     paired_interval,
 )
 from sluice_components.evaluate.metrics import measure
-from sluice_components.evaluate.predictions import (
+from sluice_components.evaluation_report import Baseline, CheckResult, CheckState, format_value
+from sluice_components.holdout_predictions import (
     AnyPredictions,
     Predictions,
     RegressionPredictions,
 )
-from sluice_components.evaluation_report import Baseline, CheckResult, CheckState, format_value
 from sluice_components.project.config import (
     AnyMetric,
     BaselineCheck,

@@ -23,13 +23,13 @@ from sluice_package.portable.output_rule import NO_RULE, OutputRule
 
 from sluice_components.evaluate.confidence_interval import Interval, paired_interval
 from sluice_components.evaluate.metrics import LESS_IS_BETTER, measure
-from sluice_components.evaluate.predictions import (
+from sluice_components.evaluation_report import ChampionResult, Comparison
+from sluice_components.holdout_predictions import (
     AnyPredictions,
     find_classes,
     predict_holdout,
     predict_numbers,
 )
-from sluice_components.evaluation_report import ChampionResult, Comparison
 from sluice_components.model_inputs import select_inputs, select_truth
 from sluice_components.project.config import Champion, Rejection
 from sluice_components.row_hashes import find_seen_rows

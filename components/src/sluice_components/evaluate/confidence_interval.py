@@ -18,12 +18,12 @@ from sluice_components.evaluate.metrics import (
     positive_classes,
     rank_rows,
 )
-from sluice_components.evaluate.predictions import (
+from sluice_components.evaluate.regression_metrics import ERRORS, ROW_ERRORS, measure_regression
+from sluice_components.holdout_predictions import (
     AnyPredictions,
     Predictions,
     RegressionPredictions,
 )
-from sluice_components.evaluate.regression_metrics import ERRORS, ROW_ERRORS, measure_regression
 from sluice_components.project.config import AnyMetric, Metric, RegressionMetric
 
 Numbers = NDArray[np.float64]

@@ -12,8 +12,8 @@ from sluice_components.evaluate.metrics import (
     positive_classes,
     rank_rows,
 )
-from sluice_components.evaluate.predictions import Predictions
 from sluice_components.evaluation_report import CalibrationBin, ClassReport, Points, RocCurve
+from sluice_components.holdout_predictions import Predictions
 
 CURVE_POINTS: Final = 200
 """More points than this change no pixel."""

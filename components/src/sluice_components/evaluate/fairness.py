@@ -8,9 +8,9 @@ import pandas as pd
 from numpy.typing import NDArray
 from scipy.stats import norm
 
-from sluice_components.evaluate.predictions import AnyPredictions, RegressionPredictions
 from sluice_components.evaluate.slices import name_groups
 from sluice_components.evaluation_report import CheckResult, CheckState, format_value
+from sluice_components.holdout_predictions import AnyPredictions, RegressionPredictions
 from sluice_components.project.config import FairnessCheck
 
 CONFIDENCE: Final = 0.95

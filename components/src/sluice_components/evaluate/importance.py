@@ -12,14 +12,14 @@ import pandas as pd
 from numpy.typing import NDArray
 
 from sluice_components.evaluate.metrics import measure, positive_classes
-from sluice_components.evaluate.predictions import (
+from sluice_components.evaluation_report import Importance
+from sluice_components.holdout_predictions import (
     AnyPredictions,
     Predictions,
     RegressionPredictions,
     predict_again,
     rank_again,
 )
-from sluice_components.evaluation_report import Importance
 from sluice_components.project.config import AnyMetric, Metric, RegressionMetric
 
 REPEATS: Final = 5

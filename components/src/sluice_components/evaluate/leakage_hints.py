@@ -11,9 +11,9 @@ import pandas as pd
 
 from sluice_components.evaluate.importance import draw_rows, importance_metric
 from sluice_components.evaluate.metrics import measure
-from sluice_components.evaluate.predictions import AnyPredictions, Predictions, predict_again
 from sluice_components.evaluation_report import CheckResult, CheckState, Importance, format_value
 from sluice_components.filled_cells import find_only_class
+from sluice_components.holdout_predictions import AnyPredictions, Predictions, predict_again
 from sluice_components.project.config import AnyMetric, LeakageCheck, Metric
 
 _GOOD: Final = 0.8

@@ -14,12 +14,12 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from sluice_components.evaluate.predictions import (
+from sluice_components.evaluate.regression_metrics import ERRORS, measure_regression
+from sluice_components.holdout_predictions import (
     AnyPredictions,
     Predictions,
     RegressionPredictions,
 )
-from sluice_components.evaluate.regression_metrics import ERRORS, measure_regression
 from sluice_components.project.config import AnyMetric, Metric, RegressionMetric
 
 Numbers = NDArray[np.float64]

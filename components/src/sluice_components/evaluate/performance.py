@@ -17,7 +17,7 @@ from sluice_package.shares import Floats
 from sluice_package.summary import CONFIDENCE_BINS
 from sluice_package.variation import DAY
 
-from sluice_components.evaluate.predictions import (
+from sluice_components.holdout_predictions import (
     AnyPredictions,
     Predictions,
     RegressionPredictions,

@@ -11,7 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 from scipy.stats import spearmanr
 
-from sluice_components.evaluate.predictions import RegressionPredictions
+from sluice_components.holdout_predictions import RegressionPredictions
 from sluice_components.project.config import RegressionMetric
 
 Numbers = NDArray[np.float64]

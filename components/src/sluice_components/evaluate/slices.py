@@ -11,12 +11,12 @@ from numpy.typing import NDArray
 from scipy.stats import t
 
 from sluice_components.evaluate.metrics import measure
-from sluice_components.evaluate.predictions import (
+from sluice_components.evaluation_report import Group, RegressionGroup, Slice
+from sluice_components.holdout_predictions import (
     AnyPredictions,
     Predictions,
     RegressionPredictions,
 )
-from sluice_components.evaluation_report import Group, RegressionGroup, Slice
 from sluice_components.project.config import Metric, RegressionMetric
 
 MOST_GROUPS: Final = 20

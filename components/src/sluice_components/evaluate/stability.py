@@ -8,12 +8,12 @@ import pandas as pd
 from numpy.typing import NDArray
 
 from sluice_components.evaluate.importance import draw_rows
-from sluice_components.evaluate.predictions import (
+from sluice_components.evaluation_report import CheckResult, CheckState
+from sluice_components.holdout_predictions import (
     AnyPredictions,
     RegressionPredictions,
     predict_again,
 )
-from sluice_components.evaluation_report import CheckResult, CheckState
 from sluice_components.project.config import StabilityCheck
 
 _SAME: Final = 1e-9

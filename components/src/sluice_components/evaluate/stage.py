@@ -28,14 +28,6 @@ from sluice_components.evaluate.holdout_check import require_unseen_rows
 from sluice_components.evaluate.importance import importance_metric, importances
 from sluice_components.evaluate.metrics import confusion_table, measure_all
 from sluice_components.evaluate.performance import measure_performance
-from sluice_components.evaluate.predictions import (
-    AnyPredictions,
-    RegressionPredictions,
-    class_texts,
-    find_classes,
-    predict_holdout,
-    predict_numbers,
-)
 from sluice_components.evaluate.report import html_report, markdown_verdict
 from sluice_components.evaluate.slices import slice_by
 from sluice_components.evaluate.text_memory import remember_texts
@@ -46,6 +38,14 @@ from sluice_components.evaluation_report import (
     Search,
     Slice,
     unpack_report,
+)
+from sluice_components.holdout_predictions import (
+    AnyPredictions,
+    RegressionPredictions,
+    class_texts,
+    find_classes,
+    predict_holdout,
+    predict_numbers,
 )
 from sluice_components.model_inputs import (
     LabelledRows,

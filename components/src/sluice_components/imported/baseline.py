@@ -13,14 +13,14 @@ from sluice_package.profile import Profile, profile_frame
 from sluice_components.evaluate.baseline import build_constant, check_baseline
 from sluice_components.evaluate.metrics import measure_all
 from sluice_components.evaluate.performance import measure_performance
-from sluice_components.evaluate.predictions import (
+from sluice_components.evaluation_report import CheckState, round_metrics
+from sluice_components.holdout_predictions import (
     AnyPredictions,
     class_texts,
     find_classes,
     predict_holdout,
     predict_numbers,
 )
-from sluice_components.evaluation_report import CheckState, round_metrics
 from sluice_components.imported.request import ModelImportError
 from sluice_components.imported.sample import format_names
 from sluice_components.model_inputs import class_text

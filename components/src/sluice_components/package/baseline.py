@@ -13,8 +13,8 @@ from sluice_package.holdout import OUTCOMES, Calibration, HoldoutPerformance
 from sluice_package.portable.output_rule import NO_RULE
 from sluice_package.shares import Floats
 
-from sluice_components.evaluate.predictions import class_texts, predict_holdout, predict_numbers
 from sluice_components.evaluation_report import Evaluation
+from sluice_components.holdout_predictions import class_texts, predict_holdout, predict_numbers
 from sluice_components.model_inputs import class_text, select_inputs
 from sluice_components.project.config import Project
 

@@ -23,7 +23,7 @@ from sluice_package.portable.output_rule import NO_RULE, OutputRule
 from sluice_components.dataset import read_frame
 from sluice_components.errors import ComponentError, TrainingError
 from sluice_components.evaluate.metrics import measure
-from sluice_components.evaluate.predictions import (
+from sluice_components.holdout_predictions import (
     class_texts,
     find_classes,
     predict_holdout,

@@ -8,11 +8,11 @@ import pytest
 from sklearn.dummy import DummyClassifier
 from sluice_components.evaluate.baseline import build_constant, check_baseline
 from sluice_components.evaluate.metrics import measure_all
-from sluice_components.evaluate.predictions import RegressionPredictions, predict_holdout
 from sluice_components.evaluate.report import html_report, markdown_verdict
 from sluice_components.evaluate.show import summarize
 from sluice_components.evaluate.stage import EvaluationConfig, evaluate
 from sluice_components.evaluation_report import CheckState, Evaluation, tabulate_metrics
+from sluice_components.holdout_predictions import RegressionPredictions, predict_holdout
 from sluice_components.markdown import escape_markdown
 from sluice_components.project.config import Acceptance, Metric
 from support.data.training_rows import FEATURES, TARGET, answers, estimator, examples, fitted, trips

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 from sluice_components.evaluate.champion import Challenger, ChampionPackage, compare_with_champion
-from sluice_components.evaluate.predictions import class_texts
 from sluice_components.evaluation_report import ChampionResult
+from sluice_components.holdout_predictions import class_texts
 from sluice_components.model_inputs import select_inputs, select_target
 from sluice_components.project.config import Champion, Metric
 from sluice_package.contract import Contract

@@ -10,8 +10,8 @@ from sklearn.naive_bayes import GaussianNB
 from sluice_components.evaluate.curves import roc_curves
 from sluice_components.evaluate.leakage_hints import check_leakage
 from sluice_components.evaluate.plots import confusion_plot, importance_plot, roc_plot
-from sluice_components.evaluate.predictions import predict_again, predict_holdout, rank_again
 from sluice_components.evaluation_report import CheckState, Importance
+from sluice_components.holdout_predictions import predict_again, predict_holdout, rank_again
 from sluice_components.project.config import LeakageCheck
 from support.messages import assert_message
 

@@ -9,11 +9,11 @@ from sluice_components.evaluate.acceptance import check_rule
 from sluice_components.evaluate.champion import Challenger, ChampionModel, _compare, _find_obstacle
 from sluice_components.evaluate.confidence_interval import paired_interval
 from sluice_components.evaluate.metrics import measure, measure_all
-from sluice_components.evaluate.predictions import RegressionPredictions
 from sluice_components.evaluate.report import html_report, markdown_verdict
 from sluice_components.evaluate.show import show_plots
 from sluice_components.evaluate.stage import EvaluationConfig, evaluate
 from sluice_components.evaluation_report import ChampionResult, Evaluation
+from sluice_components.holdout_predictions import RegressionPredictions
 from sluice_components.project.config import Acceptance, Champion, RegressionMetric
 from sluice_package.contract import PredictionInterval
 from support.data.training_rows import FEATURES, estimator, examples, fitted, trips
