@@ -30,7 +30,8 @@ down() { # down [--wipe]: nothing of it runs or is mounted; --wipe forgets what 
   stop containerd
   stop kube-apiserver
   stop etcd
-  unmount_state
+  unmount_below "$STATE"
+  unmount_below "$IMAGES" # buildah 1.28 leaves the stages mounted that a RUN has used
   remove_network
   if [ "${1:-}" = --wipe ]; then
     wipe
@@ -56,8 +57,8 @@ shims() { # the process that containerd keeps beside each pod, known by our sock
   done
 }
 
-unmount_state() { # inner mounts first
-  awk -v state="$STATE/" 'index($2, state) == 1 {print $2}' /proc/mounts | sort -r | xargs -r umount -l
+unmount_below() { # unmount_below FOLDER: inner mounts first
+  awk -v folder="$1/" 'index($2, folder) == 1 {print $2}' /proc/mounts | sort -r | xargs -r umount -l
 }
 
 wipe() {
