@@ -255,7 +255,7 @@ def test_personal_values_stand_nowhere_in_the_package(folder, tmp_path):
 @pytest.mark.parametrize(
     ("function", "code", "names"),
     [
-        (lambda rows: np.random.default_rng().random(len(rows)), "PredictionMismatch", ()),
+        (lambda rows: rows["age"] * 0 + np.random.default_rng().random(), "PredictionMismatch", ()),
         (lambda rows: rows["age"] - rows["age"].mean(), "RowDependentPrediction", ("row 1",)),
         (lambda rows: rows["age"], "UnknownClasses", ("--regression",)),
         (lambda rows: rows["age"] / 0, "PredictionFailed", ("ValueError",)),
