@@ -4,7 +4,7 @@ export PYTHONSAFEPATH := 1
 unexport PYTHONDONTWRITEBYTECODE
 UV := .uv/bin/uv
 RUN := $(UV) run --frozen --no-sync
-SOURCES := package/src ledger/src kube/src operator/src components/src pipelines/src monitor/src cli/src
+SOURCES := package/src ledger/src kube/src core/src operator/src components/src pipelines/src monitor/src client/src sdk/src cli/src
 CORES := $(shell getconf _NPROCESSORS_ONLN)
 PYTEST := $(RUN) pytest --slowest 15 --no-loadscope-reorder $(PYTEST_OPTIONS)
 # without the jobserver, which does not work through timed.sh
@@ -127,7 +127,7 @@ docs: $(UV) ## Build the documentation site in build/site; fails on a broken lin
 oracles: $(UV) ## Check the judge against confseq, savvi, scipy and statsmodels; needs a C++ compiler and libboost-dev
 	@# the first call installs the build dependencies of confseq
 	cd tests/oracles && ../../$(UV) sync --frozen --quiet --no-install-package confseq && ../../$(UV) sync --frozen --quiet
-	cd tests/oracles && PYTHONPATH=../../operator/src:../../kube/src .venv/bin/pytest -q -c pyproject.toml --rootdir .
+	cd tests/oracles && PYTHONPATH=../../operator/src:../../core/src:../../kube/src .venv/bin/pytest -q -c pyproject.toml --rootdir .
 
 e2e: ## Tier 3: wheel, demo, images and the whole stack on the node; needs Debian, Go and root
 	@$(TIMED) 'make e2e' $(SUBMAKE) --jobs 2 e2e-stack e2e-beside

@@ -13,10 +13,13 @@ COPY pyproject.toml uv.lock ./
 COPY package/ package/
 COPY ledger/ ledger/
 COPY kube/ kube/
+COPY core/ core/
 COPY operator/ operator/
 COPY components/ components/
 COPY pipelines/ pipelines/
 COPY monitor/ monitor/
+COPY client/ client/
+COPY sdk/ sdk/
 COPY cli/ cli/
 COPY serving/ serving/
 RUN --mount=type=cache,target=/var/cache/uv \

@@ -10,11 +10,14 @@ UNITS = (
     "package",
     "ledger",
     "kube",
+    "core",
     "operator",
     "components",
     "pipelines",
     "monitor",
     "serving",
+    "client",
+    "sdk",
     "cli",
 )
 LEFT_TO_USERS = ("lightgbm", "xgboost")

@@ -12,6 +12,7 @@ WORKDIR /src
 COPY pyproject.toml uv.lock ./
 COPY ledger/ ledger/
 COPY kube/ kube/
+COPY core/ core/
 COPY operator/ operator/
 RUN --mount=type=cache,target=/var/cache/uv \
     /uv/sync --only-install-workspace --package sluice-operator --extra cluster

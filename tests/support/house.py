@@ -15,11 +15,14 @@ UNITS = (
     "package",
     "ledger",
     "kube",
+    "core",
     "operator",
     "components",
     "pipelines",
     "monitor",
     *OWN_LOCKS,
+    "client",
+    "sdk",
     "cli",
 )
 _FENCE = re.compile(r"^ *```(\w*)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)

@@ -25,7 +25,7 @@ def test_the_standard_library_wins_over_our_folders_in_the_root() -> None:
 def test_each_unit_is_a_self_contained_package(unit: str) -> None:
     described = tomllib.loads((ROOT / unit / "pyproject.toml").read_text())["project"]
     assert described["name"] == f"sluice-{unit}"
-    imported = f"sluice_{unit.replace('-', '_')}"
+    imported = "sluice" if unit == "sdk" else f"sluice_{unit.replace('-', '_')}"
     assert (ROOT / unit / "src" / imported / "__init__.py").exists()
     assert (ROOT / unit / "src" / imported / "py.typed").exists()
     assert (ROOT / unit / "README.md").read_text().count("\n") > 10

@@ -1,0 +1,1 @@
+"""A small client that requests predictions from a Sluice deployment."""

@@ -1,0 +1,1 @@
+"""API types and controller helpers that the operator and the monitor share."""
