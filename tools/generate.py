@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 from types import MappingProxyType
 
-from sluice_operator.api.crd import RESOURCES
+from sluice_core.api.crd import RESOURCES
 
 ROOT = Path(__file__).resolve().parents[1]
 sys.path.append(str(ROOT))  # last, so that `operator/` does not shadow the stdlib module

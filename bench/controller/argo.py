@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 
 from child import SUPPORT, program, world
+from sluice_core.local.process import Process
 from sluice_kube.resources import CRD, VIRTUAL_SERVICE, Kind
-from sluice_operator.local.process import Process
 from subject import BAD_SHARE, HELD_PERCENT, NAMESPACE, Body, Ground
 
 GROUP, VERSION = "argoproj.io", "v1alpha1"

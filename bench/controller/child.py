@@ -8,7 +8,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from sluice_operator.local.process import Process
+from sluice_core.local.process import Process
 
 HERE = Path(__file__).resolve().parent
 SUPPORT = HERE.parents[1] / "tests" / "support"

@@ -20,8 +20,8 @@ from account import RequestLog, Usage, usage_of
 from child import world
 from recorder import Recorder
 from rest import client_of, create, patch, path_of
+from sluice_core.local.process import Process
 from sluice_kube.resources import CRD, Kind
-from sluice_operator.local.process import Process
 from subject import NAMESPACE, Body, Ground, Subject
 from support.eventually import eventually  # type: ignore[import-not-found]
 from support.kube.control_plane import ControlPlane  # type: ignore[import-not-found]

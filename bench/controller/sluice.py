@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Any
 
 from child import python, world
+from sluice_core.api.load import parse
+from sluice_core.local.process import Process
 from sluice_kube.resources import MODEL_DEPLOYMENT, SELDON_EXPERIMENT, Kind
-from sluice_operator.api.load import parse
-from sluice_operator.local.process import Process
 from sluice_operator.rollout.revision import build_revision
 from subject import BAD_SHARE, BURST, HELD_PERCENT, NAMESPACE, Body, Ground
 

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Protocol
 
+from sluice_core.local.process import Process
 from sluice_kube.resources import Kind
-from sluice_operator.local.process import Process
 
 NAMESPACE = "bench"
 HELD_PERCENT = 10

@@ -29,10 +29,10 @@ from pathlib import Path
 from typing import Any
 
 from sluice_cli.local import child_server
-from sluice_operator.api.load import parse
+from sluice_core.api.load import parse
+from sluice_core.types import Routes
 from sluice_operator.local.envoy_admin import EnvoyAdmin
 from sluice_operator.rollout.revision import build_revision
-from sluice_operator.types import Routes
 from trial import admin_of
 
 ROOT = Path(__file__).parents[2]

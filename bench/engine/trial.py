@@ -13,10 +13,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from sluice_operator.api.load import parse
+from sluice_core.api.load import parse
+from sluice_core.types import Routes
 from sluice_operator.local.envoy_admin import EnvoyAdmin
 from sluice_operator.rollout.revision import build_revision
-from sluice_operator.types import Routes
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "tests"))
 

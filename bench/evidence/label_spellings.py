@@ -20,13 +20,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import numpy as np
+from sluice_core.types import GateQuery
 from sluice_ledger.records import Label, Prediction, Target
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import update
-from sluice_operator.types import GateQuery
 
 ROOT = Path(__file__).resolve().parents[2]
 RESULT = ROOT / "build" / "bench" / "label_spellings.json"

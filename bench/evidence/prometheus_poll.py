@@ -25,12 +25,12 @@ from datetime import timedelta
 from pathlib import Path
 
 from fleet import CODES, INTERVAL_MS, scrape_before
+from sluice_core.types import GateQuery
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.increase import Cursor
 from sluice_operator.evidence.prometheus.metric_names import SELDON_V2
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
-from sluice_operator.types import GateQuery
 
 FOLDER = Path(__file__).resolve().parent
 RECORD = FOLDER.parents[1] / "build" / "bench" / "prometheus_poll.json"

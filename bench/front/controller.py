@@ -23,9 +23,9 @@ from mlflow import MlflowClient
 from sluice_cli.doctor.checks import run_checks_with_login
 from sluice_cli.doctor.group import Group
 from sluice_cli.doctor.suggested_commands import SuggestedCommands
+from sluice_core.local.process import Process
 from sluice_ledger.http_client import HttpLedger
 from sluice_ledger.records import Label
-from sluice_operator.local.process import Process
 
 ROOT = Path(__file__).resolve().parents[2]
 RESULT = ROOT / "build" / "bench" / "front-controller.json"

@@ -18,7 +18,7 @@ import pandas as pd
 from candidates import CANDIDATES, Candidate, Truth
 from datasets import SCRATCH, Dataset
 from shadow import Population, get_columns, read_gates, run_shadow
-from sluice_operator.types import Verdict
+from sluice_core.types import Verdict
 from truth import find_quality_gate
 from workspace import Workspace, add_options
 

@@ -7,16 +7,9 @@ from typing import Final
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
-from sluice_operator.api.load import load
-from sluice_operator.api.v1alpha1 import Comparison, Gate, Metric
-from sluice_operator.judge.evidence import Evidence
-from sluice_operator.judge.segment_evidence import ColumnEvidence
-from sluice_operator.judge.update import update
-from sluice_operator.rollout.gates import build_hypotheses
-from sluice_operator.rollout.reconcile import DesiredState, Memory, reconcile
-from sluice_operator.rollout.status import Status
-from sluice_operator.simulation.world import World
-from sluice_operator.types import (
+from sluice_core.api.load import load
+from sluice_core.api.v1alpha1 import Comparison, Gate, Metric
+from sluice_core.types import (
     Arm,
     ColumnCounts,
     KpiSums,
@@ -26,6 +19,13 @@ from sluice_operator.types import (
     Verdict,
     Window,
 )
+from sluice_operator.judge.evidence import Evidence
+from sluice_operator.judge.segment_evidence import ColumnEvidence
+from sluice_operator.judge.update import update
+from sluice_operator.rollout.gates import build_hypotheses
+from sluice_operator.rollout.reconcile import DesiredState, Memory, reconcile
+from sluice_operator.rollout.status import Status
+from sluice_operator.simulation.world import World
 
 MAX_REQUESTS: Final = 20_000
 MIN_WINDOW, WINDOW_SHARE = 100, 0.05

@@ -2,8 +2,8 @@
 
 import pandas as pd
 from candidates import Candidate, Truth
-from sluice_operator.api.load import load
-from sluice_operator.api.v1alpha1 import Gate
+from sluice_core.api.load import load
+from sluice_core.api.v1alpha1 import Gate
 from sluice_operator.rollout.gates import LABEL_METRICS
 from workspace import Workspace
 

@@ -11,14 +11,7 @@ from dataclasses import asdict, dataclass, replace
 
 import numpy as np
 from record import Claim, Options, Report, kept, options, show
-from sluice_operator.judge.e_values import FloatArray
-from sluice_operator.judge.evidence import Evidence
-from sluice_operator.judge.hypothesis import ACCURACY, ERROR, PAIRED, RELATIVE, GateHypotheses
-from sluice_operator.judge.segment_e_values import compute_limits
-from sluice_operator.judge.segment_evidence import ColumnEvidence
-from sluice_operator.judge.segment_findings import find_harmed_segment
-from sluice_operator.judge.update import update
-from sluice_operator.types import (
+from sluice_core.types import (
     Arm,
     ColumnCounts,
     KpiSums,
@@ -28,6 +21,13 @@ from sluice_operator.types import (
     Verdict,
     Window,
 )
+from sluice_operator.judge.e_values import FloatArray
+from sluice_operator.judge.evidence import Evidence
+from sluice_operator.judge.hypothesis import ACCURACY, ERROR, PAIRED, RELATIVE, GateHypotheses
+from sluice_operator.judge.segment_e_values import compute_limits
+from sluice_operator.judge.segment_evidence import ColumnEvidence
+from sluice_operator.judge.segment_findings import find_harmed_segment
+from sluice_operator.judge.update import update
 
 WRONG = 0.1
 SHARED = 0.6

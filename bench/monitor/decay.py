@@ -21,11 +21,11 @@ import numpy as np
 from late_flights import Answered, answer_flights
 from results import ROOT, Row, build_parser, publish
 from sluice_components.holdout_predictions import AnyPredictions
+from sluice_core.api.monitor import MonitoredKpi
 from sluice_monitor.performance.alarm import MONTH
 from sluice_monitor.performance.evidence import DECAY_SHARE, LABEL_SHIFT_SHARE
 from sluice_monitor.performance.kpi import KpiState, update_kpi
 from sluice_monitor.tracker import KPI_SHARE
-from sluice_operator.api.monitor import MonitoredKpi
 from sluice_package.shares import Floats
 from sluice_package.variation import DAY, HOUR
 

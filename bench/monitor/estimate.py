@@ -18,11 +18,11 @@ import numpy as np
 import pandas as pd
 from late_flights import Answered, answer_flights
 from results import FOLDER, ROOT, Row, build_parser, publish
+from sluice_core.api.monitor import Monitor
 from sluice_monitor.performance.evidence import Evidence
 from sluice_monitor.performance.figure import list_estimated
 from sluice_monitor.performance.history import INTERVAL_ERRORS, History
 from sluice_monitor.performance.scores import find_calibration
-from sluice_operator.api.monitor import Monitor
 from sluice_package.reference import Reference
 from sluice_package.shares import Floats
 from sluice_package.variation import DAY

@@ -22,15 +22,15 @@ from sklearn.ensemble import HistGradientBoostingClassifier
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import OrdinalEncoder
 from sluice_components.package.variation import measure_variation
+from sluice_core.api.incident import Incident
+from sluice_core.api.monitor import Monitor
+from sluice_core.api.status import RevisionStatus
 from sluice_kube.resources import INCIDENT
 from sluice_monitor.assessment import Assessment
 from sluice_monitor.deployment import Deployment
 from sluice_monitor.drift import DriftChecker, DriftState
 from sluice_monitor.incident import Observation, advance, list_uncovered
 from sluice_monitor.silence import Pauses, judge_silence
-from sluice_operator.api.incident import Incident
-from sluice_operator.api.monitor import Monitor
-from sluice_operator.api.status import RevisionStatus
 from sluice_package.answer_profile import AnswerProfile
 from sluice_package.profile import profile_frame
 from sluice_package.reference import Reference

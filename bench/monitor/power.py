@@ -14,8 +14,8 @@ import pandas as pd
 from numpy.typing import NDArray
 from results import Row, build_parser, publish
 from rich.progress import track
+from sluice_core.api.monitor import Monitor
 from sluice_monitor.drift import DriftChecker, Part, check_batch
-from sluice_operator.api.monitor import Monitor
 from sluice_package.reference import Reference
 from sluice_package.summary import Summary, summarize
 from tables import build_reference, draw_wide

@@ -31,9 +31,9 @@ from typing import Any
 import numpy as np
 from sluice_components.compile import compile_model
 from sluice_components.serving_test.runtime import find_serving_python
+from sluice_core.types import DesiredTraffic, Revision
 from sluice_ledger.url import sqlite_url
 from sluice_operator.local.mlserver import MlServerRuntime
-from sluice_operator.types import DesiredTraffic, Revision
 
 ROOT = Path(__file__).parents[2]
 sys.path.insert(0, str(ROOT / "tests"))

@@ -25,8 +25,8 @@ from typing import Any
 
 import cloudpickle  # type: ignore[import-untyped]
 import httpx
+from sluice_core.types import GateQuery
 from sluice_operator.evidence.envoy import EnvoyEvidence
-from sluice_operator.types import GateQuery
 
 ROOT = Path(__file__).parents[2]
 sys.path.insert(0, str(ROOT / "tests"))

@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 from rich.console import Console
 from rich.table import Table
-from sluice_operator.api.v1alpha1 import Spec
+from sluice_core.api.v1alpha1 import Spec
 from sluice_operator.rollout.reconcile import DesiredState
 from sluice_operator.rollout.status import Status
 from sluice_operator.simulation.behaviour import Behaviour, Traffic

@@ -2,8 +2,8 @@
 
 from sluice_cli.cluster.objects import ClusterObjects
 from sluice_cli.commands.options import Target
+from sluice_core.api.load import load, parse
 from sluice_kube.resources import FIELD_MANAGER, MODEL_DEPLOYMENT
-from sluice_operator.api.load import load, parse
 from sluice_operator.controller.desired_spec import document_of
 from support.cli.command_line import sluice
 from support.house import ROOT

@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from sluice_core.controller.leader_election import LeaderElector
 from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.error_response import OPERATOR_ROLE
 from sluice_kube.errors import (
@@ -21,7 +22,6 @@ from sluice_kube.interface import KubernetesApi, Plain
 from sluice_kube.login import login
 from sluice_kube.resources import CRD, EVENT, FIELD_MANAGER, LEASE, SELDON_EXPERIMENT, Kind
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.kube.leader_election import LeaderElector
 from sluice_operator.kube.rbac import cluster_role, lease_role, missing_permissions
 from sluice_operator.seldon.object_writer import ObjectWriter
 from sluice_operator.seldon.objects import DesiredObject

@@ -6,9 +6,9 @@ from copy import deepcopy
 import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
-from sluice_operator.api.crd import MODEL_DEPLOYMENT, build_schema
-from sluice_operator.api.load import parse
-from sluice_operator.errors import SpecError
+from sluice_core.api.crd import MODEL_DEPLOYMENT, build_schema
+from sluice_core.api.load import parse
+from sluice_core.errors import SpecError
 from support.admission.corpus import CASES
 from support.admission.objects import (
     BEST,

@@ -1,10 +1,10 @@
 """No gated rollout with a fallback relies on a comparison with stable alone."""
 
 import pytest
-from sluice_operator.api.gate_templates import index_templates, resolve_spec
-from sluice_operator.api.v1alpha1 import GateTemplate, Spec
-from sluice_operator.api.validation.validate import RULES, validate_spec
-from sluice_operator.errors import SpecError
+from sluice_core.api.gate_templates import index_templates, resolve_spec
+from sluice_core.api.v1alpha1 import GateTemplate, Spec
+from sluice_core.api.validation.validate import RULES, validate_spec
+from sluice_core.errors import SpecError
 from support.admission.objects import BEST, ERRORS, EXPERIMENT, FAST, SLO, deployment, template
 from support.kube.sluice_kinds import Admission, install_kinds
 

@@ -8,9 +8,9 @@ from pathlib import Path
 import httpx
 import pytest
 import yaml
-from sluice_operator.api.crd import RESOURCES, Resource, build_schema
-from sluice_operator.api.load import parse, parse_template
-from sluice_operator.api.status import (
+from sluice_core.api.crd import RESOURCES, Resource, build_schema
+from sluice_core.api.load import parse, parse_template
+from sluice_core.api.status import (
     ConditionStatus,
     GateStatus,
     ModelDeploymentStatus,
@@ -18,7 +18,7 @@ from sluice_operator.api.status import (
     StepStatus,
     TrafficStatus,
 )
-from sluice_operator.api.v1alpha1 import Spec
+from sluice_core.api.v1alpha1 import Spec
 from support.admission.objects import action, deployment, run
 from support.house import Snippet, snippets
 from support.kube.control_plane import ControlPlane

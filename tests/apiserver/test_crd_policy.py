@@ -4,12 +4,12 @@ from collections.abc import Callable, Iterator
 
 import httpx
 import pytest
+from sluice_core.api.access_policy import get_rbac_verb
+from sluice_core.api.validation.validate import RULES
+from sluice_core.types import ActionVerb
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import ROLLOUT_ACTION, TRAINING_RUN
-from sluice_operator.api.access_policy import get_rbac_verb
-from sluice_operator.api.validation.validate import RULES
-from sluice_operator.types import ActionVerb
 from support.admission.objects import action, incident, training_run
 from support.eventually import eventually
 from support.kube.control_plane import ControlPlane

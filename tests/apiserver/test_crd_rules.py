@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 import pytest
-from sluice_operator.api.validation.validate import RULES
+from sluice_core.api.validation.validate import RULES
 from support.admission.corpus import CASES, Case
 from support.admission.objects import Document, deployment
 from support.eventually import eventually

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 
 import pytest
-from sluice_operator.api.validation.rule import WITH_GATES
-from sluice_operator.api.validation.validate import RULES
+from sluice_core.api.validation.rule import WITH_GATES
+from sluice_core.api.validation.validate import RULES
 from support.admission.corpus import CASES, Case
 from support.admission.objects import ERRORS, PAIRS, deployment, template
 from support.kube.control_plane import ControlPlane

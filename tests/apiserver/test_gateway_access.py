@@ -19,6 +19,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from sluice_cli.doctor.checks import run_checks_with_login
 from sluice_cli.doctor.result import Group
 from sluice_cli.doctor.suggested_commands import SuggestedCommands
+from sluice_core.local.process import Process
 from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import MODEL_DEPLOYMENT, SECRET, SELDON_MODEL, SELDON_SERVER, name_of
@@ -30,7 +31,6 @@ from sluice_operator.gateway.token_file import build_token
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import GATEWAY_SECRET
 from sluice_operator.local.free_ports import PortPool
-from sluice_operator.local.process import Process
 from support.charts.helm import alone, rendered
 from support.cli.printed import find_line, find_numbers
 from support.eventually import eventually

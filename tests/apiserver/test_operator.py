@@ -17,6 +17,7 @@ import httpx
 import pytest
 import yaml
 from sluice_cli.history.command import ALL_EQUAL
+from sluice_core.api.status import ModelDeploymentStatus
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import (
@@ -28,7 +29,6 @@ from sluice_kube.resources import (
     SELDON_EXPERIMENT,
     name_of,
 )
-from sluice_operator.api.status import ModelDeploymentStatus
 from sluice_operator.controller.manager import STOPPED
 from sluice_operator.controller.monitor_states import MonitorState, MonitorStates, MonitorWatch
 from support.cli.command_line import sluice

@@ -15,6 +15,7 @@ from wsgiref.simple_server import WSGIRequestHandler, make_server
 
 import httpx
 import pytest
+from sluice_core.api.v1alpha1 import Spec
 from sluice_kube.resources import (
     EVENT,
     MODEL_DEPLOYMENT,
@@ -25,7 +26,6 @@ from sluice_kube.resources import (
     name_of,
     resource_version,
 )
-from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.rollout.revision import build_revision
 from support.charts.gitops_tools import (
     ARGO,

@@ -12,6 +12,8 @@ from pathlib import Path
 
 import pytest
 import yaml
+from sluice_core.api.retraining import Retraining
+from sluice_core.api.trainingrun import Fingerprints, TrainingState
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import MODEL_DEPLOYMENT, POD, TRAINING_RUN, Kind
@@ -24,8 +26,6 @@ from sluice_monitor.retraining.job import (
 )
 from sluice_monitor.retraining.launcher import LaunchError, Report, Request, Task
 from sluice_monitor.retraining.process import ProcessLauncher
-from sluice_operator.api.retraining import Retraining
-from sluice_operator.api.trainingrun import Fingerprints, TrainingState
 from sluice_operator.laptop.home import Home
 from support.cli.printed import find_line
 from support.eventually import eventually

@@ -10,9 +10,8 @@ from typing import Any
 
 import pytest
 import yaml
-from sluice_operator.controller.status import DEGRADED
-from sluice_operator.rollout.status import Phase
-from sluice_operator.types import Verdict
+from sluice_core.phase import DEGRADED, Phase
+from sluice_core.types import Verdict
 from support.charts.helm import CHARTS
 from support.prometheus.alert_cases import CASES
 from support.prometheus.alerting import FILES

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 import yaml
+from sluice_core.api.modelmonitor import Signal
+from sluice_core.controller.settings import read_settings
 from sluice_monitor.server.settings import Settings
-from sluice_operator.api.modelmonitor import Signal
-from sluice_operator.controller.settings import read_settings
 from support.charts.helm import ChartValues, HelmError, Object, alone, named, profile, rendered
 from support.house import ROOT
 from support.prometheus.server import programs

@@ -15,8 +15,8 @@ import yaml
 from sluice_cli.doctor.checks import run_checks_with_login
 from sluice_cli.doctor.result import CheckResult, CheckStatus, Group
 from sluice_cli.doctor.suggested_commands import SuggestedCommands
+from sluice_core.local.process import Process
 from sluice_ledger.url import sqlite_url
-from sluice_operator.local.process import Process
 from support.charts.helm import alone, named, rendered
 from support.cli.printed import find_line, find_numbers
 from support.eventually import eventually

@@ -7,19 +7,20 @@ from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 import pytest
+from sluice_core.api.v1alpha1 import Comparison, Metric, Spec
+from sluice_core.controller.settings import read_settings
+from sluice_core.types import GateQuery
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_ledger.http_client import HttpLedger
 from sluice_ledger.records import Label, Prediction
 from sluice_monitor.server.settings import Settings as MonitorSettings
-from sluice_operator.api.v1alpha1 import Comparison, Metric, Spec
 from sluice_operator.controller.factory import dependencies_factory
 from sluice_operator.controller.pending_actions import PendingActions
-from sluice_operator.controller.settings import read_settings, settings_of
+from sluice_operator.controller.settings import settings_of
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import missing_permissions
-from sluice_operator.types import GateQuery
 from support.charts.helm import CHARTS, ChartValues, HelmError, alone, named, rendered, run
 from support.charts.team_cluster import (
     PAGE,

@@ -8,6 +8,7 @@ from confseq.betting import betting_mart
 from confseq.boundaries import bernoulli_confidence_interval, normal_log_mixture
 from savvi.multinomial import Multinomial
 from scipy.stats import beta, binom, hypergeom
+from sluice_core.types import Arm, Pairs, Window
 from sluice_operator.judge.e_values import BETS, HARM_TILTS, log_e_value
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
@@ -16,7 +17,6 @@ from sluice_operator.judge.ratio import ratio_factors
 from sluice_operator.judge.unbounded_mean import TUNED, log_mixture
 from sluice_operator.judge.update import update
 from sluice_operator.judge.verdict import estimate_effect
-from sluice_operator.types import Arm, Pairs, Window
 from statsmodels.stats.contingency_tables import StratifiedTable
 from statsmodels.stats.proportion import proportion_confint
 

@@ -4,12 +4,12 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from sluice_operator.api.access_policy import build_policy, build_roles
-from sluice_operator.api.crd import Resource, build_definition
+from sluice_core.api.access_policy import build_policy, build_roles
+from sluice_core.api.crd import Resource, build_definition
 
 from tools.page.mark import marked_yaml
 
-API = "operator/src/sluice_operator/api/"
+API = "core/src/sluice_core/api/"
 KEEP = {"helm.sh/resource-policy": "keep"}
 """Keep a CRD on `helm uninstall`, because deleting it would delete all of its objects."""
 

@@ -5,7 +5,7 @@ from functools import partial
 from types import MappingProxyType
 
 from pydantic import BaseModel
-from sluice_operator.api.crd import RESOURCES
+from sluice_core.api.crd import RESOURCES
 
 from tools.chart import dashboard, definition, gateway, right
 from tools.chart.readme import readme, umbrella_readme

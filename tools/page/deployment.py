@@ -5,8 +5,8 @@ from enum import StrEnum
 from typing import Any
 
 from pydantic import BaseModel
-from sluice_operator import types
-from sluice_operator.api import (
+from sluice_core import types
+from sluice_core.api import (
     fallback,
     incident,
     monitor,
@@ -16,17 +16,17 @@ from sluice_operator.api import (
     trainingrun,
     v1alpha1,
 )
-from sluice_operator.api.modelmonitor import ModelMonitor
-from sluice_operator.api.rolloutaction import RolloutAction
-from sluice_operator.api.rolloutrun import RolloutRun
-from sluice_operator.api.status import ModelDeploymentStatus
-from sluice_operator.api.v1alpha1 import ClusterGateTemplate, GateTemplate, ModelDeployment
+from sluice_core.api.modelmonitor import ModelMonitor
+from sluice_core.api.rolloutaction import RolloutAction
+from sluice_core.api.rolloutrun import RolloutRun
+from sluice_core.api.status import ModelDeploymentStatus
+from sluice_core.api.v1alpha1 import ClusterGateTemplate, GateTemplate, ModelDeployment
 
 from tools.page.code import sentences_of
 from tools.page.mark import marked_json, marked_page
 
-SOURCE = "operator/src/sluice_operator/api/{v1alpha1,gate,metric,monitor,retraining}.py"
-RECORDS_SOURCE = "operator/src/sluice_operator/api/"
+SOURCE = "core/src/sluice_core/api/{v1alpha1,gate,metric,monitor,retraining}.py"
+RECORDS_SOURCE = "core/src/sluice_core/api/"
 Node = dict[str, Any]
 
 HEAD = """\

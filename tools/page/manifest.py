@@ -1,11 +1,11 @@
 """The manifests to apply before the operator runs: CRDs, admission policies and roles."""
 
-from sluice_operator.api.access_policy import build_policy, build_roles
-from sluice_operator.api.crd import Resource, build_definition
+from sluice_core.api.access_policy import build_policy, build_roles
+from sluice_core.api.crd import Resource, build_definition
 
 from tools.page.mark import marked_yaml
 
-API = "operator/src/sluice_operator/api/"
+API = "core/src/sluice_core/api/"
 
 
 def policy() -> str:

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
-from sluice_operator.api.validation.cross_field import FAMILY_ALPHA
-from sluice_operator.api.validation.rule import Rule
-from sluice_operator.api.validation.validate import RULES as ADMISSION
+from sluice_core.api.validation.cross_field import FAMILY_ALPHA
+from sluice_core.api.validation.rule import Rule
+from sluice_core.api.validation.validate import RULES as ADMISSION
 from sluice_operator.rollout.decide import RULES
 from sluice_operator.rollout.rules import NAMES_IN_JSON
 

@@ -1,6 +1,7 @@
 """The reference for the operator's settings, generated from their docstrings."""
 
-from sluice_operator.controller.settings import PREFIX, Settings
+from sluice_core.controller.settings import PREFIX
+from sluice_operator.controller.settings import Settings
 
 from tools.page.mark import marked_page
 

@@ -1,10 +1,11 @@
 """Describes the result of a rollout action, and what to do if it had no effect."""
 
+from sluice_core.errors import SpecError
+from sluice_core.phase import IDLE_PHASES, Outcome, Phase
+from sluice_core.types import ActionVerb, Revision
 from sluice_operator.controller.model_names import name_model
-from sluice_operator.errors import SpecError
 from sluice_operator.rollout.rules.actions import find_previous_stable
-from sluice_operator.rollout.status import IDLE_PHASES, Outcome, Phase, Status
-from sluice_operator.types import ActionVerb, Revision
+from sluice_operator.rollout.status import Status
 
 from sluice_cli.commands.options import Target
 from sluice_cli.output import format_hint

@@ -7,9 +7,9 @@ from dataclasses import dataclass, replace
 from math import sqrt
 
 import yaml
-from sluice_operator.api.gate import MAX_SEGMENT_COLUMNS
+from sluice_core.api.gate import MAX_SEGMENT_COLUMNS
+from sluice_core.text import to_one_line
 from sluice_operator.judge.segments import MIN_COVERED
-from sluice_operator.text import to_one_line
 from sluice_package.category_sketch import CategorySketch
 from sluice_package.holdout import HoldoutPerformance, read_holdout_performance
 from sluice_package.package import ModelPackage

@@ -7,9 +7,9 @@ from typing import Final
 
 from sluice_components.errors import ProjectError
 from sluice_components.registry import newest_version
-from sluice_operator.api.load import load
-from sluice_operator.api.v1alpha1 import Model
-from sluice_operator.errors import ModelNotFoundError, SpecError
+from sluice_core.api.load import load
+from sluice_core.api.v1alpha1 import Model
+from sluice_core.errors import ModelNotFoundError, SpecError
 from sluice_package.segments import read_segments
 
 from sluice_cli.commands.options import Target

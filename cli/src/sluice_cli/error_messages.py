@@ -6,9 +6,9 @@ import shutil
 
 from rich.markup import escape
 from sluice_components.errors import ComponentError
+from sluice_core.text import hide_passwords
 from sluice_kube.errors import SluiceError
 from sluice_ledger.errors import LedgerError
-from sluice_operator.text import hide_passwords
 from sluice_package.errors import PackageError
 from sluice_pipelines.errors import PipelineError
 

@@ -1,6 +1,6 @@
 """States in plain words what a gate tests. Harm and safety have different limits."""
 
-from sluice_operator.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric
+from sluice_core.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric
 from sluice_operator.judge.segment_e_values import THIN_SHARE, compute_limits
 from sluice_operator.judge.segment_findings import SegmentFinding, format_figures, format_limit
 from sluice_operator.rollout.gates import build_hypotheses

@@ -7,9 +7,7 @@ from typing import Any
 
 from rich.console import RenderableType
 from rich.text import Text
-from sluice_kube.errors import ConflictError, ForbiddenError
-from sluice_kube.resources import DEPLOYMENT_LABEL, INCIDENT, Object
-from sluice_operator.api.incident import (
+from sluice_core.api.incident import (
     MAX_ACTIONS,
     MAX_REASON,
     Incident,
@@ -17,8 +15,10 @@ from sluice_operator.api.incident import (
     IncidentState,
     IncidentVerb,
 )
+from sluice_core.errors import DamagedError, SpecError
+from sluice_kube.errors import ConflictError, ForbiddenError
+from sluice_kube.resources import DEPLOYMENT_LABEL, INCIDENT, Object
 from sluice_operator.controller.rollouts import Rollouts
-from sluice_operator.errors import DamagedError, SpecError
 
 from sluice_cli.commands.options import Output, Target
 from sluice_cli.monitor.objects import list_objects, parse_object, suggest_names

@@ -14,20 +14,20 @@ from ipaddress import ip_address
 from pathlib import Path
 
 from rich.markup import escape
+from sluice_core.api.access import Access
+from sluice_core.api.load import Documents, load_documents
+from sluice_core.api.v1alpha1 import ModelDeployment
+from sluice_core.api.validation.deployment import find_invalid_names
+from sluice_core.errors import SpecError
+from sluice_core.local.process import Process
 from sluice_kube.errors import ExternalError
 from sluice_kube.resources import MODEL_DEPLOYMENT, name_of
-from sluice_operator.api.access import Access
-from sluice_operator.api.load import Documents, load_documents
-from sluice_operator.api.v1alpha1 import ModelDeployment
-from sluice_operator.api.validation.deployment import find_invalid_names
 from sluice_operator.controller.restore import StatusFormatError, parse_status
 from sluice_operator.controller.status import format_earlier_rejection
-from sluice_operator.errors import SpecError
 from sluice_operator.gateway.policy import ACCESS_ENFORCED, UNDECLARED, normalize_oidc
 from sluice_operator.laptop.home import Home, read_json
 from sluice_operator.laptop.lock import already_running_error, lock_owner_pid
 from sluice_operator.local.free_ports import LOOPBACK, format_url
-from sluice_operator.local.process import Process
 
 from sluice_cli.home import open_home
 from sluice_cli.object_names import DEPLOYMENT, parse_object_name

@@ -11,6 +11,7 @@ from threading import Event
 
 from sluice_components.serving_test.runtime import find_serving_python
 from sluice_components.workspace import make_workspace
+from sluice_core.text import LineFormatter
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.url import open_ledger
 from sluice_operator.controller.clock import SteadyClock
@@ -26,7 +27,7 @@ from sluice_operator.evidence.prometheus.metric_names import RUNTIME
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from sluice_operator.laptop.controller import Controller
 from sluice_operator.laptop.gateway_sync import GatewaySync
-from sluice_operator.laptop.home import Home, write_text_atomically
+from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
 from sluice_operator.laptop.migration import migrate
 from sluice_operator.local.engine import LocalEngine, LocalEngineConfig
@@ -34,7 +35,7 @@ from sluice_operator.local.free_ports import LOOPBACK
 from sluice_operator.local.mlserver import MlServerRuntime
 from sluice_operator.rollout.interfaces import Clients, EvidenceSource
 from sluice_operator.rollout.model_interface import ModelInterface
-from sluice_operator.text import LineFormatter
+from sluice_package.atomic_write import write_text_atomically
 
 from sluice_cli.local_monitor import run_monitor
 from sluice_cli.model_registry import WorkspaceRegistry, build_resolver, tracking_uri

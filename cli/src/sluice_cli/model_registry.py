@@ -16,7 +16,8 @@ from sluice_components.registry import (
     version_by_number,
 )
 from sluice_components.registry_address import sqlite_uri
-from sluice_operator.errors import ModelNotFoundError
+from sluice_core.errors import ModelNotFoundError
+from sluice_core.types import REGISTRY_PREFIX, Revision
 from sluice_operator.local.model_servers import Resolve, resolve_path
 from sluice_operator.registry.interface import (
     NOT_FOUND_CODES,
@@ -27,7 +28,6 @@ from sluice_operator.registry.interface import (
     RegistryRefusedError,
 )
 from sluice_operator.registry.uri import parse_version
-from sluice_operator.types import REGISTRY_PREFIX, Revision
 from sluice_package.errors import PackageError
 from sluice_package.package import ModelPackage
 

@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from sluice_operator.api.v1alpha1 import TemplateKind
-from sluice_operator.errors import SpecError
+from sluice_core.api.v1alpha1 import TemplateKind
+from sluice_core.errors import SpecError
 
 DEPLOYMENT: Final = "modeldeployment"
 _TEMPLATES: Final = {kind.lower(): kind for kind in TemplateKind}

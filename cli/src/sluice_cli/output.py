@@ -20,7 +20,7 @@ from rich.markup import escape
 from rich.panel import Panel
 from rich.segment import Segment
 from rich.text import Text
-from sluice_operator.text import escape_controls
+from sluice_core.text import escape_controls
 from typing_extensions import override
 
 from sluice_cli.commands.options import Target

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any
 from rich.console import RenderableType
 from rich.table import Table
 from rich.text import Text
-from sluice_operator.api.defaults import DEFAULTS
-from sluice_operator.api.load import load_documents
-from sluice_operator.api.scalars import format_duration
-from sluice_operator.api.v1alpha1 import (
+from sluice_core.api.defaults import DEFAULTS
+from sluice_core.api.load import load_documents
+from sluice_core.api.scalars import format_duration
+from sluice_core.api.v1alpha1 import (
     Gate,
     GateRole,
     Metric,
@@ -20,9 +20,9 @@ from sluice_operator.api.v1alpha1 import (
     Step,
     StrategyType,
 )
-from sluice_operator.api.validation.cross_field import FAMILY_ALPHA, sum_guardrail_alpha
-from sluice_operator.api.validation.deployment import find_invalid_names
-from sluice_operator.errors import SpecError
+from sluice_core.api.validation.cross_field import FAMILY_ALPHA, sum_guardrail_alpha
+from sluice_core.api.validation.deployment import find_invalid_names
+from sluice_core.errors import SpecError
 from sluice_operator.laptop.home import Home
 from sluice_operator.rollout.builtin_gates import CLASSIFICATION, add_builtin_gates
 from sluice_operator.rollout.gate_defaults import fill_gate

@@ -17,9 +17,9 @@ from sluice_components.registry import (
     version_by_number,
 )
 from sluice_components.registry_address import REGISTRY_URI, find_default_uri, refuse_catalog
-from sluice_operator.errors import ModelNotFoundError
-from sluice_operator.text import hide_passwords
-from sluice_operator.types import Revision
+from sluice_core.errors import ModelNotFoundError
+from sluice_core.text import hide_passwords
+from sluice_core.types import Revision
 from sluice_package.package import ModelPackage
 
 from sluice_cli.commands.options import Target

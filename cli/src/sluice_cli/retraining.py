@@ -11,13 +11,13 @@ import typer
 from pydantic import ValidationError
 from rich.table import Table
 from rich.text import Text
+from sluice_core.api.scalars import parse_duration
+from sluice_core.api.trainingrun import TrainingRunSpec, TrainingState
+from sluice_core.errors import SpecError
 from sluice_kube.errors import AlreadyExistsError, UnavailableError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import MODEL_DEPLOYMENT, TRAINING_RUN, Object, namespace_of
 from sluice_monitor.retraining.runs import Run, create_run, list_runs
-from sluice_operator.api.scalars import parse_duration
-from sluice_operator.api.trainingrun import TrainingRunSpec, TrainingState
-from sluice_operator.errors import SpecError
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid
 

@@ -7,10 +7,11 @@ from typing import Any
 from rich.console import RenderableType
 from rich.table import Table
 from rich.text import Text
+from sluice_core.model_name import format_model
+from sluice_core.phase import TRIAL_PHASES
 from sluice_kube.resources import Object, name_of
-from sluice_operator.controller.model_names import add_model_names, format_model
+from sluice_operator.controller.model_names import add_model_names
 from sluice_operator.registry.uri import parse_version
-from sluice_operator.rollout.status import TRIAL_PHASES
 
 from sluice_cli.output import TitledPanel
 

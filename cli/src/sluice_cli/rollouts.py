@@ -9,19 +9,19 @@ from rich.live import Live
 from rich.markup import escape
 from rich.table import Table
 from rich.text import Text
+from sluice_core.api.rolloutaction import ActionState
+from sluice_core.api.scalars import parse_duration
+from sluice_core.errors import SpecError
+from sluice_core.phase import DEGRADED, IDLE_PHASES
+from sluice_core.types import Action, ActionVerb
 from sluice_kube.errors import ClusterError, ExternalError, SluiceError
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of
-from sluice_operator.api.rolloutaction import ActionState
-from sluice_operator.api.scalars import parse_duration
 from sluice_operator.controller.model_names import add_model_names
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.rollouts import Rollouts
-from sluice_operator.controller.status import DEGRADED
-from sluice_operator.errors import SpecError
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid
-from sluice_operator.rollout.status import IDLE_PHASES, Status
-from sluice_operator.types import Action, ActionVerb
+from sluice_operator.rollout.status import Status
 
 from sluice_cli.action_result import (
     explain_ignored,

@@ -18,8 +18,8 @@ from sluice_components.register.run_history import (
     read_versions,
 )
 from sluice_components.registry import sqlite_file
-from sluice_operator.text import format_count
-from sluice_operator.types import REGISTRY_PREFIX
+from sluice_core.text import format_count
+from sluice_core.types import REGISTRY_PREFIX
 
 from sluice_cli.commands.options import Output, Target
 from sluice_cli.model_registry import tracking_uri

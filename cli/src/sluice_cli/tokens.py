@@ -5,10 +5,10 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 
 from rich.table import Table
+from sluice_core.api.access import TokenSource
+from sluice_core.errors import SpecError
 from sluice_kube.errors import SluiceError
 from sluice_kube.resources import MODEL_DEPLOYMENT
-from sluice_operator.api.access import TokenSource
-from sluice_operator.errors import SpecError
 from sluice_operator.gateway import token_file
 from sluice_operator.gateway.token_file import TokenRecord
 from sluice_operator.laptop.home import Home

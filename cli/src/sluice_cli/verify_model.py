@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 from rich.markup import escape
 from sluice_components.predict.job import LEDGER_URL
-from sluice_operator.text import hide_passwords
-from sluice_operator.types import REGISTRY_PREFIX
+from sluice_core.text import hide_passwords
+from sluice_core.types import REGISTRY_PREFIX
 from sluice_package.package import ModelPackage
 from sluice_pipelines.module_runner import PATIENT_THREADS, import_kfp_without_client
 from sluice_pipelines.progress import show_progress

@@ -4,15 +4,15 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Final
 
-from sluice_operator.api.modelmonitor import (
+from sluice_core.api.modelmonitor import (
     MAX_COLUMNS,
     ColumnStatus,
     FigureStatus,
     MonitoredSegment,
     Signal,
 )
-from sluice_operator.api.monitor import Monitor
-from sluice_operator.api.scalars import format_duration
+from sluice_core.api.monitor import Monitor
+from sluice_core.api.scalars import format_duration
 from sluice_package.reference import Reference
 
 from sluice_monitor.drift import DriftReport

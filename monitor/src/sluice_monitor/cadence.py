@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Final
 
-from sluice_operator.api.monitor import Monitor
+from sluice_core.api.monitor import Monitor
 
 from sluice_monitor.assessment import Assessment
 from sluice_monitor.column_drift import MIN_ROWS

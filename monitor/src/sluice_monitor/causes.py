@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from sluice_operator.api.incident import MAX_CAUSES, Cause
-from sluice_operator.api.modelmonitor import Signal
+from sluice_core.api.incident import MAX_CAUSES, Cause
+from sluice_core.api.modelmonitor import Signal
 
 from sluice_monitor.assessment import Assessment
 from sluice_monitor.drift import judge_drifted_inputs

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final
 
+from sluice_core.controller.metadata import is_deleted, is_restoring
 from sluice_kube.errors import AlreadyExistsError, ConflictError, SluiceError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import (
@@ -21,7 +22,6 @@ from sluice_kube.resources import (
 )
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
-from sluice_operator.controller.metadata import is_deleted, is_restoring
 
 from sluice_monitor.deployment import list_ledger_revisions
 from sluice_monitor.reconciler import Reconciler, Watched

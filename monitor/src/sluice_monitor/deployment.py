@@ -5,6 +5,9 @@ from datetime import datetime
 from typing import Self
 
 from sluice_components.predict.batch_revision import name_batch_revision
+from sluice_core.api.monitor import Monitor
+from sluice_core.api.status import ModelDeploymentStatus, RevisionStatus
+from sluice_core.model_name import format_model
 from sluice_kube.interface import Plain
 from sluice_kube.resources import (
     DEPLOYMENT_LABEL,
@@ -15,9 +18,6 @@ from sluice_kube.resources import (
     name_of,
     namespace_of,
 )
-from sluice_operator.api.monitor import Monitor
-from sluice_operator.api.status import ModelDeploymentStatus, RevisionStatus
-from sluice_operator.controller.model_names import format_model
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7,8 +7,8 @@ from typing import Final, TypeAlias
 
 import numpy as np
 from pydantic import BaseModel, ConfigDict, Field
-from sluice_operator.api.modelmonitor import INFORMATIONAL, ColumnStatus, Signal, rank_column
-from sluice_operator.api.monitor import Monitor
+from sluice_core.api.modelmonitor import INFORMATIONAL, ColumnStatus, Signal, rank_column
+from sluice_core.api.monitor import Monitor
 from sluice_package.bins import CategoryBins
 from sluice_package.reference import Reference
 from sluice_package.summary import Summary

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from sluice_operator.api.modelmonitor import ColumnStatus
+from sluice_core.api.modelmonitor import ColumnStatus
 from sluice_package.bins import MISSING
 from sluice_package.shares import NEW_CATEGORIES
 

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from sluice_operator.api.modelmonitor import NOT_PROVEN, Signal
+from sluice_core.api.modelmonitor import NOT_PROVEN, Signal
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

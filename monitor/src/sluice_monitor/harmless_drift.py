@@ -4,8 +4,8 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 import numpy as np
-from sluice_operator.api.modelmonitor import ColumnStatus, rank_column
-from sluice_operator.api.monitor import Monitor
+from sluice_core.api.modelmonitor import ColumnStatus, rank_column
+from sluice_core.api.monitor import Monitor
 from sluice_package.bins import MISSING, NumberBins
 from sluice_package.reference import CONFIDENCE, Reference
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Final
 
-from sluice_operator.api.incident import (
+from sluice_core.api.incident import (
     MAX_ENTRIES,
     MAX_EVIDENCE,
     Incident,
@@ -14,8 +14,8 @@ from sluice_operator.api.incident import (
     IncidentVerb,
     TimelineEntry,
 )
-from sluice_operator.api.modelmonitor import Signal
-from sluice_operator.text import format_message
+from sluice_core.api.modelmonitor import Signal
+from sluice_core.text import format_message
 
 from sluice_monitor.assessment import Assessment
 from sluice_monitor.causes import drop_ended, hide_known, list_causes, merge_causes

@@ -7,9 +7,9 @@ import logging
 from dataclasses import replace
 from typing import Final
 
+from sluice_core.api.incident import Incident, IncidentState, IncidentStatus
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import DEPLOYMENT_LABEL, INCIDENT, Object
-from sluice_operator.api.incident import Incident, IncidentState, IncidentStatus
 
 from sluice_monitor.deployment import Deployment
 from sluice_monitor.incident import Observation, advance, list_uncovered, settle

@@ -4,13 +4,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from sluice_core.api.incident import Incident
+from sluice_core.api.modelmonitor import MonitorStatus
+from sluice_core.api.monitor import Monitor
 from sluice_kube.errors import AlreadyExistsError, ConflictError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import MODEL_MONITOR, Object, name_of, namespace_of
 from sluice_ledger.interface import Ledger
-from sluice_operator.api.incident import Incident
-from sluice_operator.api.modelmonitor import MonitorStatus
-from sluice_operator.api.monitor import Monitor
 
 from sluice_monitor.assessment import Assessment
 from sluice_monitor.deployment import Deployment

@@ -4,9 +4,9 @@ from datetime import timedelta
 from typing import Final
 
 from pydantic import BaseModel, ConfigDict
-from sluice_operator.api.modelmonitor import Signal
-from sluice_operator.api.monitor import Monitor
-from sluice_operator.api.scalars import format_duration
+from sluice_core.api.modelmonitor import Signal
+from sluice_core.api.monitor import Monitor
+from sluice_core.api.scalars import format_duration
 from sluice_package.variation import DAY, HOUR
 
 from sluice_monitor.column_drift import LEARNING_SECONDS

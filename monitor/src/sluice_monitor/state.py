@@ -7,7 +7,7 @@ checkpoint written by any other, and no row is counted twice.
 from datetime import datetime
 
 from pydantic import BaseModel, Field
-from sluice_operator.api.modelmonitor import MAX_POINTS, DriftPoint
+from sluice_core.api.modelmonitor import MAX_POINTS, DriftPoint
 
 from sluice_monitor.drift import DriftState
 from sluice_monitor.event_clock import EventClock

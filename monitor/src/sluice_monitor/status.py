@@ -4,9 +4,9 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Final, Literal
 
-from sluice_operator.api.modelmonitor import MAX_SEGMENTS, MonitorStatus, SegmentState, Signal
-from sluice_operator.api.status import ConditionStatus
-from sluice_operator.text import format_message
+from sluice_core.api.modelmonitor import MAX_SEGMENTS, MonitorStatus, SegmentState, Signal
+from sluice_core.api.status import ConditionStatus
+from sluice_core.text import format_message
 
 from sluice_monitor.assessment import Assessment
 from sluice_monitor.deployment import Deployment

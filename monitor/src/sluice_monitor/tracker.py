@@ -7,11 +7,11 @@ from datetime import UTC, datetime
 from typing import Final
 
 from pydantic import ValidationError
+from sluice_core.api.modelmonitor import DriftPoint
+from sluice_core.api.monitor import MonitoredKpi
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.records import KpiDefinition, MaturityQuery, WorthOutcomes
-from sluice_operator.api.modelmonitor import DriftPoint
-from sluice_operator.api.monitor import MonitoredKpi
 from sluice_package.reference import Reference
 from sluice_package.review_policy import ReviewPolicy
 from sluice_package.summary import Summary

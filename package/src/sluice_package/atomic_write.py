@@ -20,3 +20,12 @@ def write_atomically(path: Path, content: bytes) -> None:
         fresh.replace(path)
     finally:
         fresh.unlink(missing_ok=True)
+
+
+def write_text_atomically(path: Path, text: str) -> None:
+    """Replace a file atomically, so that it holds the old or the new text even after a crash.
+
+    Raises:
+        OSError: The file cannot be written. It keeps the old text.
+    """
+    write_atomically(path, text.encode())

@@ -4,7 +4,7 @@ import json
 
 import httpx
 import pytest
-from sluice_operator.types import DesiredTraffic
+from sluice_core.types import DesiredTraffic
 from support.eventually import eventually
 from support.gateway.access_world import AccessWorld, bearer
 from support.gateway.identity_provider import ALGORITHMS, IdentityProvider

@@ -4,8 +4,8 @@ import os
 import signal
 
 import pytest
+from sluice_core.types import Arm, GateQuery, Window
 from sluice_operator.evidence.envoy import EnvoyEvidence
-from sluice_operator.types import Arm, GateQuery, Window
 from support.eventually import eventually
 from support.local.engine_world import DEPLOYMENT, EngineWorld, standin_world
 from support.local.standin_runtime import behave

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import httpx
 import pytest
-from sluice_operator.errors import PortTakenError, ServingEngineError
+from sluice_core.errors import PortTakenError, ServingEngineError
+from sluice_core.types import DesiredTraffic, Revision, Routes
 from sluice_operator.local.engine import LocalEngine, LocalEngineConfig
 from sluice_operator.local.free_ports import PortPool
-from sluice_operator.types import DesiredTraffic, Revision, Routes
 from support.eventually import eventually
 from support.local.engine_world import DEPLOYMENT, EngineWorld, local_engine, standin_world
 from support.local.standin_runtime import StandInRuntime, behave, received, standin

@@ -5,8 +5,8 @@ import time
 
 import httpx
 import pytest
-from sluice_operator.errors import UnsupportedRoutingError
-from sluice_operator.types import DesiredTraffic, Revision, Routes, ServingStatus
+from sluice_core.errors import UnsupportedRoutingError
+from sluice_core.types import DesiredTraffic, Revision, Routes, ServingStatus
 from support.eventually import eventually
 from support.local.engine_world import DEPLOYMENT, EngineWorld
 from support.messages import raises

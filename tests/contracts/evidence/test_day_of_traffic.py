@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 from sluice_cli.rehearse.prometheus_baseline import measure_baseline
-from sluice_operator.api.load import parse
-from sluice_operator.errors import SpecError
+from sluice_core.api.load import parse
+from sluice_core.errors import SpecError
 from support.messages import raises
 from support.prometheus.server import PrometheusServer, prometheus
 

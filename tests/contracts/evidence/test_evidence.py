@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 
+from sluice_core.types import Arm, Verdict, Window
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import update
-from sluice_operator.types import Arm, Verdict, Window
 from support.eventually import eventually
 from support.rollout.evidence_world import Ledgered
 

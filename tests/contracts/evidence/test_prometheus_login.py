@@ -7,15 +7,15 @@ from pathlib import Path
 import pytest
 from sluice_cli.local_server import build_prometheus_sources
 from sluice_cli.rehearse.prometheus_baseline import measure_baseline
-from sluice_operator.api.load import parse
-from sluice_operator.api.v1alpha1 import Metric
+from sluice_core.api.load import parse
+from sluice_core.api.v1alpha1 import Metric
+from sluice_core.errors import SpecError
+from sluice_core.types import Counters
 from sluice_operator.controller.settings import settings_of
-from sluice_operator.errors import SpecError
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.metric_names import SELDON_V2
 from sluice_operator.evidence.prometheus.response import PrometheusError
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
-from sluice_operator.types import Counters
 from support.eventually import eventually
 from support.kube.control_plane_identity import Authority
 from support.messages import assert_message, raises

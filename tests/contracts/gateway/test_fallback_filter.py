@@ -9,8 +9,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import httpx
 import pytest
-from sluice_operator.api.fallback import Fallback
-from sluice_operator.api.outputs import Outputs
+from sluice_core.api.fallback import Fallback
+from sluice_core.api.outputs import Outputs
 from sluice_operator.gateway.fallback import STATS_TAGS, build_filters, build_route_config
 from sluice_operator.local.envoy_admin import EnvoyAdmin
 from sluice_operator.local.free_ports import PortPool

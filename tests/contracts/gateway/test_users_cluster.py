@@ -9,7 +9,7 @@ from itertools import cycle
 
 import httpx
 import pytest
-from sluice_operator.api.fallback import Fallback
+from sluice_core.api.fallback import Fallback
 from sluice_operator.controller.gateway.delivery import parse_named_rollouts
 from sluice_operator.gateway.cluster_config import build_config
 from sluice_operator.gateway.cluster_routes import HostSettings

@@ -11,7 +11,8 @@ from itertools import count
 
 import httpx
 import pytest
-from sluice_operator.api.fallback import Fallback
+from sluice_core.api.fallback import Fallback
+from sluice_core.types import Arm, GateQuery, Routes, UserTraffic
 from sluice_operator.evidence.by_user import EvidenceByUser
 from sluice_operator.evidence.envoy import EnvoyEvidence
 from sluice_operator.evidence.envoy_users import EnvoyUserCounters
@@ -20,7 +21,6 @@ from sluice_operator.local.envoy import Envoy
 from sluice_operator.local.envoy_config import EnvoyLayout, GatewaySettings
 from sluice_operator.local.free_ports import PortPool
 from sluice_operator.rollout.users import format_rollout_id
-from sluice_operator.types import Arm, GateQuery, Routes, UserTraffic
 from support.eventually import eventually
 from support.gateway.scripted_server import ScriptedServer
 

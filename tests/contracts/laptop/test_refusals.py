@@ -1,7 +1,7 @@
 """User errors give exit status 1, a message that names the error, and no traceback."""
 
 import pytest
-from sluice_operator.api.load import parse
+from sluice_core.api.load import parse
 from support.cli.printed import assert_error
 from support.local.world import ERRORS, Laptop, canary
 from support.messages import assert_message

@@ -8,13 +8,13 @@ from typing import Any
 import httpx
 import psycopg
 import pytest
+from sluice_core.types import GateQuery
 from sluice_ledger.errors import LedgerError, RefusedError, StoreError
 from sluice_ledger.http_client import HttpLedger, split_into_requests, token_reader
 from sluice_ledger.shipper import Shipper
 from sluice_ledger.spool import Spool
 from sluice_ledger.url import open_ledger
 from sluice_operator.evidence.ledger import LedgerEvidence
-from sluice_operator.types import GateQuery
 from support.eventually import eventually
 from support.ledger.rows import answered, truth
 from support.ledger.service import Address, service, token_of

@@ -7,16 +7,16 @@ import pytest
 from sluice_cli.model_registry import WorkspaceRegistry
 from sluice_cli.rollout_view import build_view
 from sluice_cli.rollouts import PROMOTED, UNDECIDED, exit_code
+from sluice_core.api.trainingrun import TrainingRunSpec
+from sluice_core.phase import Phase
+from sluice_core.types import ActionVerb
 from sluice_monitor.retraining.launcher import Report
 from sluice_monitor.retraining.retrainer import Retrainer
 from sluice_monitor.retraining.runs import create_run, list_runs
-from sluice_operator.api.trainingrun import TrainingRunSpec
 from sluice_operator.laptop.home import Home
 from sluice_operator.registry.alias_poller import MAX_SINGLE_LOOKUPS, AliasPoller, Subscription
 from sluice_operator.registry.interface import MAX_FAILURES
 from sluice_operator.registry.uri import RegisteredModel
-from sluice_operator.rollout.status import Phase
-from sluice_operator.types import ActionVerb
 from support.local.simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, uri, wanted
 from support.messages import assert_message
 from support.models.mlflow_app import digest_of

@@ -4,8 +4,8 @@ from dataclasses import dataclass
 
 import httpx
 import pytest
-from sluice_operator.api.status import RegistryStatus
-from sluice_operator.api.v1alpha1 import BackendType
+from sluice_core.api.status import RegistryStatus
+from sluice_core.api.v1alpha1 import BackendType
 from sluice_operator.controller.factory import SharedClients
 from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.reconciler import Dependencies, Reconciler

@@ -3,10 +3,10 @@
 from collections.abc import Callable, Iterator
 
 import pytest
+from sluice_core.api.v1alpha1 import Backend, Isolation
+from sluice_core.types import DesiredTraffic, Routes
 from sluice_kube.errors import ConflictError
 from sluice_kube.resources import SELDON_EXPERIMENT, SELDON_MODEL, SELDON_SERVER
-from sluice_operator.api.v1alpha1 import Backend, Isolation
-from sluice_operator.types import DesiredTraffic, Routes
 from support.eventually import eventually
 from support.messages import assert_message
 from support.seldon.double_engine import Driven

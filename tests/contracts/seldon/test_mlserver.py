@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 
 import pytest
+from sluice_core.types import DesiredTraffic, Revision
 from sluice_kube.resources import SELDON_SERVER
-from sluice_operator.types import DesiredTraffic, Revision
 from support.eventually import eventually
 from support.local.engine_world import LOAN
 from support.models.packages import loan_package

@@ -4,10 +4,10 @@ from collections import Counter
 from contextlib import closing, suppress
 
 import httpx
+from sluice_core.types import DesiredTraffic
 from sluice_operator.gateway.cluster_config import build_config
 from sluice_operator.gateway.cluster_routes import HostSettings
 from sluice_operator.gateway.users import UserSplit
-from sluice_operator.types import DesiredTraffic
 from support.eventually import eventually
 from support.gateway.pod import GatewayProcess
 from support.local.engine_world import LOAN

@@ -1,8 +1,8 @@
 """When Seldon Core 1 moves traffic, and which changes make it restart Pods."""
 
 import pytest
+from sluice_core.types import Routes
 from sluice_kube.resources import SELDON_DEPLOYMENT
-from sluice_operator.types import Routes
 from support.seldon_one.world import DEPLOYMENT, TEMPLATE, World, predictor
 
 ONE, TWO = "churn-aaaaaaaa", "churn-bbbbbbbb"

@@ -5,9 +5,9 @@ from dataclasses import dataclass, field
 
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
+from sluice_core.types import Window
 from sluice_operator.evidence.prometheus.increase import Cursor
 from sluice_operator.evidence.prometheus.source import PrometheusEvidence
-from sluice_operator.types import Window
 from support.prometheus.asking import ask, source_on
 from support.prometheus.fleet import CANDIDATE, STABLE, Fleet
 

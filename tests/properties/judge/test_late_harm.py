@@ -5,6 +5,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 from scipy.stats import binom
+from sluice_core.types import Arm, KpiSums, Pairs, Verdict, Window
 from sluice_operator.judge.e_values import POINTS
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
@@ -12,7 +13,6 @@ from sluice_operator.judge.late_harm import add_late_bets, log_late_e_value
 from sluice_operator.judge.update import update
 from sluice_operator.judge.verdict import find_warning
 from sluice_operator.message import get_code
-from sluice_operator.types import Arm, KpiSums, Pairs, Verdict, Window
 
 
 def draw_arms(rng, ratio):

@@ -6,11 +6,11 @@ from datetime import timedelta
 from functools import partial
 
 import pytest
+from sluice_core.api.trainingrun import Cause, Fingerprints, TrainingState
 from sluice_kube.errors import UnavailableError
 from sluice_monitor.retraining.launcher import Report, Task
 from sluice_monitor.retraining.retrainer import Retrainer
 from sluice_monitor.retraining.runs import Run
-from sluice_operator.api.trainingrun import Cause, Fingerprints, TrainingState
 from support.kube.memory_api_server import BEGINNING, MemoryApiServer
 from support.monitor.retraining_world import Deployed, ScriptedLauncher
 

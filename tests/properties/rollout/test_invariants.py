@@ -10,11 +10,12 @@ from datetime import timedelta
 
 from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
+from sluice_core.phase import IDLE_PHASES, TRIAL_PHASES, Outcome, Phase
+from sluice_core.types import ActionVerb, Routes, Verdict
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.reconcile import Reconciliation
 from sluice_operator.rollout.replay import status_from_json, status_to_json
-from sluice_operator.rollout.status import IDLE_PHASES, TRIAL_PHASES, Outcome, Phase, Status
-from sluice_operator.types import ActionVerb, Routes, Verdict
+from sluice_operator.rollout.status import Status
 from support.rollout.life import PLANS, TRIAL, Happening, Life, a_life, lives, spec_of, trials
 
 UNREMEMBERED = [Happening(kind="ask", value=(ActionVerb.PAUSE, "v1"))] * 2

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
+from sluice_core.types import DesiredTraffic
 from sluice_operator.seldon.version import V1
-from sluice_operator.types import DesiredTraffic
 from support.seldon.states import Manner
 from support.seldon.world import NAMESPACE, ONE, TWO, SeldonWorld, only
 

@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
-from sluice_operator.api.v1alpha1 import Spec
+from sluice_core.api.v1alpha1 import Spec
 from sluice_operator.rollout.reconcile import DesiredState
 from sluice_operator.rollout.status import Status
 from sluice_operator.simulation.behaviour import Behaviour, Incident, Traffic

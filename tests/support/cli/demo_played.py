@@ -6,7 +6,7 @@ from pathlib import Path
 from sluice_cli.demo.load_generator import ResponseSeen
 from sluice_cli.demo.rollout import FinishedRollout
 from sluice_cli.demo.scenario import ScenarioRollout
-from sluice_operator.rollout.status import Phase
+from sluice_core.phase import Phase
 
 from support.local.simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, revision_name
 

@@ -11,12 +11,12 @@ from itertools import product
 from pathlib import Path
 from typing import Any
 
+from sluice_core.types import DesiredTraffic
 from sluice_operator.gateway.token_file import build_token
 from sluice_operator.laptop.gateway_sync import SETTLE_POLLS, GatewaySync
 from sluice_operator.laptop.home import Home
 from sluice_operator.local.engine import LocalEngine
 from sluice_operator.rollout.conditions import Condition
-from sluice_operator.types import DesiredTraffic
 
 from support.eventually import eventually
 from support.gateway.identity_provider import IdentityProvider, encode

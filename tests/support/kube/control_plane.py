@@ -18,8 +18,8 @@ from typing import Any, Self
 from urllib.parse import quote
 
 import httpx
+from sluice_core.local.process import Process
 from sluice_operator.local.free_ports import PortPool
-from sluice_operator.local.process import Process
 
 from support.eventually import eventually
 from support.kube.control_plane_identity import Authority, kubeconfig, signing_key

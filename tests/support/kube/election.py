@@ -10,9 +10,9 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Any, TypeVar
 
+from sluice_core.controller.leader_election import LeaderElector
 from sluice_kube.errors import ClusterError, UnavailableError
 from sluice_kube.resources import LEASE, Kind, Object
-from sluice_operator.kube.leader_election import LeaderElector
 
 from support.kube.memory_api_server import MemoryApiServer
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import httpx
-from sluice_operator.api.crd import RESOURCES
+from sluice_core.api.crd import RESOURCES
 
 from support.eventually import eventually
 from support.kube.control_plane import ControlPlane

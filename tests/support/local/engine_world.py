@@ -15,12 +15,12 @@ from pathlib import Path
 from typing import Any
 
 import httpx
+from sluice_core.types import DesiredTraffic, Revision, ServingStatus
 from sluice_ledger.url import sqlite_url
 from sluice_operator.local.engine import LocalEngine, LocalEngineConfig
 from sluice_operator.local.free_ports import PortPool
 from sluice_operator.local.mlserver import MlServerRuntime, Runtime
 from sluice_operator.rollout.interfaces import ServingEngine
-from sluice_operator.types import DesiredTraffic, Revision, ServingStatus
 
 from support.eventually import eventually
 from support.local.standin_runtime import StandInRuntime, received, standin

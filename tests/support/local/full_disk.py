@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from sluice_operator.rollout.status import Phase
+from sluice_core.phase import Phase
 
 from support.local.simulated import FAILING, HEALTHY, NAME, SimulatedLaptop
 

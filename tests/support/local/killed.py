@@ -8,10 +8,10 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any, Never
 
+from sluice_core.phase import Outcome, Phase
 from sluice_kube.resources import Kind, Object
 from sluice_operator.kube.folder import FolderApiServer
 from sluice_operator.laptop.home import KINDS, Home
-from sluice_operator.rollout.status import Outcome, Phase
 from sluice_operator.simulation.behaviour import Traffic
 from sluice_operator.simulation.world import World
 

@@ -5,17 +5,18 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any, Self
 
+from sluice_core.api.load import parse
+from sluice_core.api.v1alpha1 import ModelDeployment
+from sluice_core.phase import Phase
+from sluice_core.types import ActionVerb, Event
 from sluice_kube.resources import ROLLOUT_ACTION, Object
-from sluice_operator.api.load import parse
-from sluice_operator.api.v1alpha1 import ModelDeployment
 from sluice_operator.laptop.controller import Controller
 from sluice_operator.laptop.home import NAMESPACE, Home
 from sluice_operator.registry.interface import ModelRegistry
 from sluice_operator.rollout.revision import build_revision
-from sluice_operator.rollout.status import Phase, Status
+from sluice_operator.rollout.status import Status
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import World
-from sluice_operator.types import ActionVerb, Event
 
 NAME = "churn"
 TICK = timedelta(milliseconds=500)

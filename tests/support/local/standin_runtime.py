@@ -5,8 +5,8 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from sluice_core.types import Revision
 from sluice_operator.local.mlserver import MlServerRuntime, ModelServerSpec
-from sluice_operator.types import Revision
 
 from support.local import standin_server
 

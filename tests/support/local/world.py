@@ -13,7 +13,7 @@ from typing import Any
 import httpx
 import yaml
 from sluice_cli.rollouts import read_view
-from sluice_operator.api.load import parse
+from sluice_core.api.load import parse
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid
 from sluice_operator.local.free_ports import PortPool

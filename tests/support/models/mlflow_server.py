@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import httpx
-from sluice_operator.local.process import Process
+from sluice_core.local.process import Process
 
 from support.eventually import eventually
 from support.serving.process import free_ports

@@ -10,6 +10,7 @@ from sluice_components.holdout_predictions import (
     Predictions,
     RegressionPredictions,
 )
+from sluice_core.api.monitor import Monitor
 from sluice_ledger.monitoring import LabelledAnswer
 from sluice_ledger.records import WorthOutcomes
 from sluice_monitor.performance.check import (
@@ -18,7 +19,6 @@ from sluice_monitor.performance.check import (
     report_performance,
     update_performance,
 )
-from sluice_operator.api.monitor import Monitor
 from sluice_package.contract import Contract
 from sluice_package.reference import CONFIDENCE, PREDICTION, Reference, build_bins
 from sluice_package.schema import Column, ColumnType, Schema

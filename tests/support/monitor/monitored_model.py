@@ -6,11 +6,11 @@ from uuid import uuid4
 
 import numpy as np
 import pandas as pd
+from sluice_core.api.incident import Incident
+from sluice_core.api.modelmonitor import ModelMonitor
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, MODEL_MONITOR
 from sluice_ledger.monitoring import DocumentKey, DocumentKind, SummaryRecord
 from sluice_monitor.controller import ControllerSettings, MonitorController
-from sluice_operator.api.incident import Incident
-from sluice_operator.api.modelmonitor import ModelMonitor
 from sluice_package.answer_profile import AnswerProfile
 from sluice_package.contract import Contract
 from sluice_package.profile import profile_frame

@@ -3,10 +3,10 @@
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
+from sluice_core.api.incident import IncidentStatus
+from sluice_core.api.modelmonitor import MonitorStatus
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import DEPLOYMENT_LABEL, INCIDENT, MODEL_MONITOR, Kind
-from sluice_operator.api.incident import IncidentStatus
-from sluice_operator.api.modelmonitor import MonitorStatus
 
 PLAN = {
     "name": "plan",

@@ -3,13 +3,13 @@
 from datetime import timedelta
 from typing import Any
 
+from sluice_core.api.incident import Incident
+from sluice_core.api.trainingrun import Fingerprints, TrainingState
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import MODEL_DEPLOYMENT, TRAINING_RUN, Object
 from sluice_monitor.retraining.launcher import Report, Task
 from sluice_monitor.retraining.retrainer import Retrainer, RetrainingView
 from sluice_monitor.retraining.runs import Run, list_runs
-from sluice_operator.api.incident import Incident
-from sluice_operator.api.trainingrun import Fingerprints, TrainingState
 
 from support.kube.memory_api_server import BEGINNING, MemoryApiServer
 

@@ -1,6 +1,6 @@
 """Builders of labels by segment."""
 
-from sluice_operator.types import ColumnCounts, LabelSums, Pairs, SegmentCounts, Window
+from sluice_core.types import ColumnCounts, LabelSums, Pairs, SegmentCounts, Window
 
 
 def pairs(

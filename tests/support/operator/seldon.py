@@ -4,6 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
+from sluice_core.types import Routes
 from sluice_kube.resources import (
     SELDON_DEPLOYMENT,
     SELDON_EXPERIMENT,
@@ -19,7 +20,6 @@ from sluice_operator.seldon.errors import RouterError
 from sluice_operator.seldon.istio import VirtualServiceRoutes
 from sluice_operator.seldon.target import DeploymentTarget
 from sluice_operator.seldon.version import V1, V2, SeldonVersion
-from sluice_operator.types import Routes
 
 from support.kube.memory_api_server import MemoryApiServer
 from support.seldon.painter import SeldonPainter

@@ -10,6 +10,10 @@ from datetime import datetime, timedelta
 from itertools import count
 from typing import Any
 
+from sluice_core.api.rolloutrun import RunStatus
+from sluice_core.api.status import ModelDeploymentStatus
+from sluice_core.api.v1alpha1 import BackendType, Spec
+from sluice_core.types import GateQuery, Routes
 from sluice_kube.resources import (
     MODEL_DEPLOYMENT,
     ROLLOUT_ACTION,
@@ -18,9 +22,6 @@ from sluice_kube.resources import (
     Object,
     name_of,
 )
-from sluice_operator.api.rolloutrun import RunStatus
-from sluice_operator.api.status import ModelDeploymentStatus
-from sluice_operator.api.v1alpha1 import BackendType, Spec
 from sluice_operator.controller.event_handler import EventHandler
 from sluice_operator.controller.factory import SharedClients
 from sluice_operator.controller.intervals import PollIntervals
@@ -36,7 +37,6 @@ from sluice_operator.seldon.model_uri import ModelUriResolver
 from sluice_operator.seldon.target import DeploymentTarget
 from sluice_operator.simulation.behaviour import Behaviour
 from sluice_operator.simulation.world import START, World
-from sluice_operator.types import GateQuery, Routes
 from typing_extensions import override
 
 from support.kube.memory_api_server import MemoryApiServer

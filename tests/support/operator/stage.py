@@ -19,6 +19,8 @@ from urllib.parse import parse_qs, urlsplit
 
 import httpx
 import yaml
+from sluice_core.local.process import Process
+from sluice_core.types import Routes
 from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.errors import ClusterError, UnavailableError
 from sluice_kube.login import login
@@ -33,9 +35,7 @@ from sluice_kube.resources import (
     name_of,
 )
 from sluice_operator.kube.rbac import ROLE_NAME, cluster_role, lease_role, missing_permissions
-from sluice_operator.local.process import Process
 from sluice_operator.seldon.target import DeploymentTarget
-from sluice_operator.types import Routes
 
 from support.eventually import eventually
 from support.kube.control_plane import ControlPlane, Request

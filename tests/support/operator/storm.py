@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import Any
 
+from sluice_core.types import Routes
 from sluice_kube.errors import ClusterError
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION, VIRTUAL_SERVICE, Kind, Object
 from sluice_operator.controller.event_handler import EventHandler
@@ -25,7 +26,6 @@ from sluice_operator.seldon.istio import parse_routes
 from sluice_operator.seldon.target import build_target
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import START, World
-from sluice_operator.types import Routes
 
 from support.kube.faults import FaultPlan, FaultyCluster, Killed
 from support.kube.memory_api_server import MemoryApiServer

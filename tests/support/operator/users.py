@@ -11,9 +11,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from prometheus_client import CollectorRegistry, Histogram, start_http_server
+from sluice_core.types import Routes
 from sluice_ledger.records import Label, Prediction
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.types import Routes
 
 from support.prometheus.exporter import Exporter
 

@@ -3,11 +3,11 @@
 from collections.abc import Mapping
 from typing import Any
 
+from sluice_core.types import GateQuery, Window
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.metric_names import SELDON_V2, MetricNames
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
-from sluice_operator.types import GateQuery, Window
 
 from support.prometheus.fleet import CANDIDATE, STABLE
 from support.prometheus.memory import MemoryPrometheus

@@ -12,7 +12,7 @@ from typing import Any
 
 import httpx
 import yaml
-from sluice_operator.local.process import Process
+from sluice_core.local.process import Process
 
 from support.eventually import eventually
 from support.kube.control_plane import node_programs

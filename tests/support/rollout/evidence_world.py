@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 import httpx
+from sluice_core.types import Arm, GateQuery, Routes, Window
 from sluice_operator.evidence.envoy import EnvoyEvidence
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.metric_names import SELDON_V2
@@ -24,7 +25,6 @@ from sluice_operator.evidence.prometheus.source import PrometheusCache, Promethe
 from sluice_operator.rollout.interfaces import EvidenceSource
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import World
-from sluice_operator.types import Arm, GateQuery, Routes, Window
 
 from support.eventually import eventually
 from support.local.engine_world import ROUTE, EngineWorld, standin_world

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from hypothesis import strategies as st
-from sluice_operator.types import Arm, CategoryCounts, Cohort, KpiSums, Pairs, Window
+from sluice_core.types import Arm, CategoryCounts, Cohort, KpiSums, Pairs, Window
 
 Slow = tuple[tuple[int, ...], int]
 """Slow responses by edge, and the total."""

@@ -9,8 +9,9 @@ from typing import Any
 
 import pytest
 from hypothesis import strategies as st
-from sluice_operator.api.load import parse
-from sluice_operator.api.v1alpha1 import Spec
+from sluice_core.api.load import parse
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.types import Action, ActionVerb
 from sluice_operator.rollout.reconcile import (
     DesiredState,
     Memory,
@@ -22,7 +23,6 @@ from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status import Status
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import World
-from sluice_operator.types import Action, ActionVerb
 
 PLANS: tuple[dict[str, Any], ...] = (
     {

@@ -20,9 +20,10 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from sluice_operator.api.load import parse
-from sluice_operator.api.scalars import parse_duration
-from sluice_operator.api.v1alpha1 import Spec
+from sluice_core.api.load import parse
+from sluice_core.api.scalars import parse_duration
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.types import Action, ActionVerb, Revision
 from sluice_operator.rollout.reconcile import DesiredState, Reconciliation
 from sluice_operator.rollout.replay import status_from_json, status_to_json
 from sluice_operator.rollout.revision import build_revision
@@ -30,7 +31,6 @@ from sluice_operator.rollout.status import Status
 from sluice_operator.simulation.behaviour import Behaviour
 from sluice_operator.simulation.run import run
 from sluice_operator.simulation.world import START, World
-from sluice_operator.types import Action, ActionVerb, Revision
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

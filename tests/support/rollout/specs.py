@@ -4,12 +4,13 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from sluice_operator.api.load import parse
-from sluice_operator.api.v1alpha1 import Spec
+from sluice_core.api.load import parse
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.phase import Phase
+from sluice_core.types import Arm, Observation, Revision, Routes, ServingStatus, Window
 from sluice_operator.rollout.gates import create_gate_states
 from sluice_operator.rollout.revision import build_revision
-from sluice_operator.rollout.status import Phase, Status
-from sluice_operator.types import Arm, Observation, Revision, Routes, ServingStatus, Window
+from sluice_operator.rollout.status import Status
 
 NOW = datetime(2026, 3, 1, 12, 0, tzinfo=UTC)
 STABLE = Revision(name="churn-one", uri="models:/churn/1")

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
+from sluice_core.types import Routes
 from sluice_kube.errors import AlreadyExistsError, ConflictError, NotFoundError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import (
@@ -27,7 +28,6 @@ from sluice_kube.resources import (
 from sluice_operator.seldon.errors import RouterError
 from sluice_operator.seldon.istio import parse_routes
 from sluice_operator.seldon.target import DeploymentTarget
-from sluice_operator.types import Routes
 
 from support.seldon.states import (
     Manner,

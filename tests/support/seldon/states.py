@@ -8,8 +8,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from sluice_core.types import Routes
 from sluice_kube.resources import Object
-from sluice_operator.types import Routes
 
 Plain = dict[str, Any]
 EPOCH_OF_TIME = "2025-12-31T00:00:00Z"

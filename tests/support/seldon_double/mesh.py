@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any, Self
 
 import httpx
+from sluice_core.local.process import Process
 from sluice_operator.local.envoy_admin import parse_clusters
 from sluice_operator.local.free_ports import LOOPBACK, PortPool
-from sluice_operator.local.process import Process
 from sluice_operator.local.watched_file import write_watched_json
 
 from support.eventually import eventually

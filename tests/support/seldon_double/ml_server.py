@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import aiohttp
+from sluice_core.local.process import Process
 from sluice_operator.local.free_ports import LOOPBACK, PortPool
-from sluice_operator.local.process import Process
 
 from support.seldon_double.backend import Answer, LoadError, Request
 

@@ -12,11 +12,11 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+from sluice_core.local.process import Process
 from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.login import login
 from sluice_kube.resources import VIRTUAL_SERVICE, Kind, Object
-from sluice_operator.local.process import Process
 from sluice_operator.local.watched_file import write_watched_json
 
 Json = dict[str, Any]

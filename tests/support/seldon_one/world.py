@@ -12,6 +12,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Any
 
+from sluice_core.types import Routes
 from sluice_kube.errors import ConflictError, NotFoundError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import (
@@ -24,7 +25,6 @@ from sluice_kube.resources import (
 )
 from sluice_operator.seldon.istio import parse_routes
 from sluice_operator.seldon.v1_workloads import CONTAINER
-from sluice_operator.types import Routes
 
 from support.eventually import eventually
 from support.seldon_one.ground import Found, Plain, Wanted

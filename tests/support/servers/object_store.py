@@ -7,7 +7,7 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from sluice_operator.local.process import Process
+from sluice_core.local.process import Process
 
 from support.eventually import eventually
 from support.serving.process import free_ports

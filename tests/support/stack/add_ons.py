@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
-from sluice_operator.local.process import Process
+from sluice_core.local.process import Process
 
 from support.eventually import eventually
 from support.house import ROOT

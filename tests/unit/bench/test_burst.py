@@ -2,10 +2,10 @@
 
 import pytest
 from sluice import GATES, REQUESTS_PER_SECOND
+from sluice_core.types import Arm, Verdict, Window
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import update
-from sluice_operator.types import Arm, Verdict, Window
 from subject import BURST
 
 ERROR_GATES = [g for g in GATES if g["metric"] == "ErrorRate" and g.get("role") != "Observe"]

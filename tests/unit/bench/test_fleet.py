@@ -4,10 +4,10 @@ import numpy as np
 import pytest
 from default_gate import find_first_proof
 from fleet import EdgeFleet, ShiftFleet
+from sluice_core.types import Arm, Verdict, Window
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import update
-from sluice_operator.types import Arm, Verdict, Window
 from support.rollout.gate_windows import edges, table
 
 SHIFT = GateHypotheses(metric="PredictionShift", margin=1.25)

@@ -7,11 +7,11 @@ from urllib.parse import parse_qs
 import httpx
 import pytest
 from metric_store import Agent, QueryError, Revision, Store
+from sluice_core.types import Arm, GateQuery
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.metric_names import SELDON_V2
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
-from sluice_operator.types import Arm, GateQuery
 
 START = 1_800_000_000.0
 STABLE, CANDIDATE = "churn-0000000a", "churn-0000000b"

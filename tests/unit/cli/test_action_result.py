@@ -6,9 +6,9 @@ import pytest
 from sluice_cli.action_result import reject_repeated_undo
 from sluice_cli.commands.options import Target
 from sluice_cli.rollouts import CARRIED_OUT, IGNORED, report_result
-from sluice_operator.errors import SpecError
-from sluice_operator.rollout.status import Phase
-from sluice_operator.types import ActionVerb
+from sluice_core.errors import SpecError
+from sluice_core.phase import Phase
+from sluice_core.types import ActionVerb
 from support.cli.command_line import sluice
 from support.cli.printed import find_line
 from support.local.simulated import NAME, SimulatedLaptop, revision_name, wanted

@@ -18,6 +18,7 @@ from sluice_cli.commands.open_ui import PORTS, Component
 from sluice_cli.commands.options import Target
 from sluice_components.register.stage import RegistryLocation, register
 from sluice_components.registry_address import Addresses, find_addresses
+from sluice_core.api.load import load
 from sluice_kube.resources import (
     CONFIG_MAP,
     DEPLOYMENT,
@@ -27,7 +28,6 @@ from sluice_kube.resources import (
     SERVICE,
 )
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.api.load import load
 from sluice_pipelines.verification import Verification
 from support.cli.forwarded_installation import (
     NAMESPACE,

@@ -15,12 +15,12 @@ from sluice_cli.history.counterfactual import (
     smallest_change,
 )
 from sluice_cli.history.source import load_attempt
+from sluice_core.api.v1alpha1 import Gate
+from sluice_core.types import Arm, CategoryCounts, Window
 from sluice_kube.resources import ROLLOUT_RUN
-from sluice_operator.api.v1alpha1 import Gate
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import World
-from sluice_operator.types import Arm, CategoryCounts, Window
 from support.messages import assert_message
 from support.operator.world import CANARY, OperatorWorld
 

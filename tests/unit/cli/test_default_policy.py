@@ -7,14 +7,14 @@ import pytest
 import yaml
 from sluice_cli.default_policy import add_segments, build_prediction_gate, build_quality_gate
 from sluice_cli.hypotheses import describe_harm, describe_safety
-from sluice_operator.api.metric import COMPARISONS
-from sluice_operator.api.v1alpha1 import Gate
-from sluice_operator.api.validation.validate import validate_gates
+from sluice_core.api.metric import COMPARISONS
+from sluice_core.api.v1alpha1 import Gate
+from sluice_core.api.validation.validate import validate_gates
+from sluice_core.types import Pairs, Verdict, Window
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.update import update_all
 from sluice_operator.rollout.gates import build_hypotheses
 from sluice_operator.simulation.labels_needed import DISAGREEMENTS, estimate_labels
-from sluice_operator.types import Pairs, Verdict, Window
 from sluice_package.category_sketch import CategorySketch
 from sluice_package.segments import SegmentColumn, SegmentPerformance
 from support.messages import assert_message

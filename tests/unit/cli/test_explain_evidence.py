@@ -6,13 +6,13 @@ from sluice_cli.demo.time_series import AttemptTimeSeries, GateTimeSeries
 from sluice_cli.history.explain import format_counts
 from sluice_cli.history.outcome import describe_proven_harm, describe_proven_safety
 from sluice_cli.hypotheses import describe_harm, describe_safety
-from sluice_operator.api.v1alpha1 import Gate, Spec
+from sluice_core.api.v1alpha1 import Gate, Spec
+from sluice_core.types import Arm, KpiSums, Window
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.segment_evidence import ColumnEvidence
 from sluice_operator.judge.update import update
 from sluice_operator.rollout.gates import build_hypotheses
 from sluice_operator.rollout.status import GateState
-from sluice_operator.types import Arm, KpiSums, Window
 from support.cli.printed import find_numbers
 from support.operator.segments import paired_window, pairs
 

@@ -5,8 +5,8 @@ import re
 
 import pytest
 from sluice_cli.incidents import append_action
+from sluice_core.api.incident import MAX_ACTIONS, IncidentAction, IncidentVerb
 from sluice_kube.resources import INCIDENT
-from sluice_operator.api.incident import MAX_ACTIONS, IncidentAction, IncidentVerb
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.kube.folder import FolderApiServer
 from sluice_operator.laptop.home import Home

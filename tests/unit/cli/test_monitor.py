@@ -10,13 +10,13 @@ from sluice_cli.monitor.command import follow_changes
 from sluice_cli.monitor.screen import render_state
 from sluice_cli.monitor.view import MonitorView
 from sluice_cli.monitor.wording import COLUMN_HEAD, format_inputs
+from sluice_core.api.modelmonitor import ColumnStatus
+from sluice_core.phase import Phase
 from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import MODEL_MONITOR
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.api.modelmonitor import ColumnStatus
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
-from sluice_operator.rollout.status import Phase
 from support.cli.command_line import sluice
 from support.cli.printed import assert_error, assert_line
 from support.cli.terminal import Screen

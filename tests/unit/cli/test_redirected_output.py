@@ -11,7 +11,7 @@ from sluice_cli.demo.scenario import DemoScenario
 from sluice_cli.demo.workspace import prepare_data
 from sluice_cli.output import PlainConsole, TitledPanel, err_console, print_heading
 from sluice_cli.rehearse.progress import LOG_LINES, show_count
-from sluice_operator.rollout.status import Phase
+from sluice_core.phase import Phase
 from sluice_pipelines.progress import Step, StepState, show_progress
 from support.cli.demo_played import act, answer
 from support.cli.plain_log import assert_plain_log

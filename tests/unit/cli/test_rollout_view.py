@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 from rich.console import Console
 from sluice_cli.rollout_view import build_view, render_rollout
-from sluice_operator.rollout.status import Phase
+from sluice_core.phase import Phase
 from sluice_operator.simulation.behaviour import Behaviour
 from support.local.simulated import NAME, SimulatedLaptop, revision_name, uri
 from support.messages import assert_message

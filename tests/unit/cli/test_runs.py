@@ -13,7 +13,7 @@ from sluice_components.evaluation_report import Search, Trial
 from sluice_components.package.stage import package
 from sluice_components.register import run_history
 from sluice_components.register.stage import RegistryLocation, register
-from sluice_operator.api.load import load
+from sluice_core.api.load import load
 from support.messages import assert_message
 from support.models.package_making import made, trip_project
 from typer.testing import CliRunner

@@ -3,8 +3,8 @@
 import pytest
 from sluice_cli.rollout_view import build_view
 from sluice_cli.rollouts import is_over, read_view, show_changes
+from sluice_core.phase import Phase
 from sluice_operator.laptop.lock import hold_lock
-from sluice_operator.rollout.status import Phase
 from support.local.simulated import NAME, SimulatedLaptop, revision_name, wanted
 
 

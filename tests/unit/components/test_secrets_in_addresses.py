@@ -4,7 +4,7 @@ import time
 
 import pytest
 from sluice_components.credentials import has_password, hide_passwords, shows_secret, strip_login
-from sluice_operator import text
+from sluice_core import text
 
 KEY = "Zx81Qw7Tide93"
 

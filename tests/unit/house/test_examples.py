@@ -13,7 +13,7 @@ from sluice_components.project.config import Features, Project, Quality, Source
 from sluice_components.project.load import load_project
 from sluice_components.project.template import commented_template
 from sluice_components.validate.stage import validate
-from sluice_operator.api.load import load, parse, parse_template
+from sluice_core.api.load import load, parse, parse_template
 from sluice_operator.seldon.v1 import IMPLEMENTATION
 from sluice_operator.seldon.v1_workloads import CONTAINER
 from sluice_package.schema import Schema

@@ -5,8 +5,8 @@ from sluice_cli.demo.scenario import DemoScenario
 from sluice_cli.history.source import _read_runs
 from sluice_components.errors import ProjectError
 from sluice_components.project.load import load_project
-from sluice_operator.api.load import load_documents
-from sluice_operator.errors import SpecError
+from sluice_core.api.load import load_documents
+from sluice_core.errors import SpecError
 from sluice_package.yaml_loader import YamlLimitError
 from sluice_pipelines.settings import ClusterSettings, Deployment, load_settings, read_manifest
 

@@ -161,7 +161,7 @@ def test_no_secret_and_no_build_output_gets_into_a_context() -> None:
     assert not any(is_in_context(name) for name in inside if name.startswith(("tests/", "docs/")))
     assert not is_in_context("serving/.venv/bin/python")
     assert not is_in_context("operator/src/sluice_operator/__pycache__/model.pyc")
-    assert is_in_context("operator/src/sluice_operator/types.py")
+    assert is_in_context("core/src/sluice_core/types.py")
 
 
 def test_the_build_script_names_an_unknown_image_or_unusable_builder() -> None:

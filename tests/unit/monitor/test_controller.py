@@ -4,11 +4,11 @@ from datetime import timedelta
 
 import numpy as np
 import pytest
+from sluice_core.controller.metadata import RESTORING_ANNOTATION
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, MODEL_MONITOR
 from sluice_ledger.monitoring import DocumentKind
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_monitor.incident_log import KEPT_INCIDENTS
-from sluice_operator.controller.metadata import RESTORING_ANNOTATION
 from sluice_operator.laptop.home import Home
 from sluice_package.summary import summarize
 from support.messages import assert_message

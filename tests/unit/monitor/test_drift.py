@@ -2,8 +2,8 @@
 
 import numpy as np
 import pytest
+from sluice_core.api.monitor import Monitor
 from sluice_monitor.drift import DriftChecker, check_batch
-from sluice_operator.api.monitor import Monitor
 from sluice_package.schema import Column, Schema
 from sluice_package.summary import summarize
 from sluice_package.variation import HOUR

@@ -6,11 +6,11 @@ from datetime import UTC, datetime
 
 import httpx
 from prometheus_client.parser import text_string_to_metric_families
+from sluice_core.api.incident import Incident
+from sluice_core.api.modelmonitor import MonitorStatus
+from sluice_core.api.monitor import Monitor
 from sluice_monitor.controller import Watched
 from sluice_monitor.server.metrics import serve_metrics
-from sluice_operator.api.incident import Incident
-from sluice_operator.api.modelmonitor import MonitorStatus
-from sluice_operator.api.monitor import Monitor
 
 NOW = datetime(2026, 3, 1, 9, 17, tzinfo=UTC)
 STATUS = {

@@ -5,8 +5,8 @@ import pandas as pd
 import pytest
 from sklearn.ensemble import ExtraTreesClassifier, ExtraTreesRegressor
 from sluice_components.package.variation import measure_variation
+from sluice_core.api.monitor import Monitor
 from sluice_monitor.drift import DriftChecker, check_batch
-from sluice_operator.api.monitor import Monitor
 from sluice_package.answer_profile import AnswerProfile
 from sluice_package.contract import Contract
 from sluice_package.profile import profile_frame

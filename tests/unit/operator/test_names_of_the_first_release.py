@@ -3,7 +3,8 @@
 from pathlib import Path
 
 import pytest
-from sluice_operator import model, types
+from sluice_core import types
+from sluice_operator import model
 from sluice_operator.api.load import load
 from sluice_operator.judge.update import problem_of, reset_safety, restart_safe, update_all
 from sluice_operator.rollout.action import obey_people

@@ -1,7 +1,7 @@
 """Displayed text contains no passwords and no terminal control characters."""
 
 import pytest
-from sluice_operator.text import escape_controls, hide_passwords, to_one_line, truncate_bytes
+from sluice_core.text import escape_controls, hide_passwords, to_one_line, truncate_bytes
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from collections import Counter
 import numpy as np
 import pandas as pd
 import pytest
-from sluice_operator.api.monitor import Review
+from sluice_core.api.monitor import Review
 from sluice_package.answer_profile import AnswerProfile
 from sluice_package.contract import Contract
 from sluice_package.profile import profile_frame

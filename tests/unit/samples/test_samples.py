@@ -8,15 +8,16 @@ from pathlib import Path
 from typing import Self
 
 import pytest
-from sluice_operator.api.gate_templates import resolve_spec
-from sluice_operator.api.load import load_documents
-from sluice_operator.api.v1alpha1 import ModelDeployment, Spec
+from sluice_core.api.gate_templates import resolve_spec
+from sluice_core.api.load import load_documents
+from sluice_core.api.v1alpha1 import ModelDeployment, Spec
+from sluice_core.phase import IDLE_PHASES, Outcome
+from sluice_core.types import Action, ActionVerb
 from sluice_operator.rollout.reconcile import DesiredState
-from sluice_operator.rollout.status import IDLE_PHASES, Attempt, Outcome, Status
+from sluice_operator.rollout.status import Attempt, Status
 from sluice_operator.simulation.behaviour import Behaviour
 from sluice_operator.simulation.run import run
 from sluice_operator.simulation.world import World
-from sluice_operator.types import Action, ActionVerb
 from support.messages import assert_message
 
 FOLDER = Path(__file__).parents[3] / "manifests" / "samples"

@@ -5,7 +5,7 @@ import tarfile
 from collections.abc import Iterator
 from typing import IO, Any, Final
 
-from sluice_operator.text import format_count
+from sluice_core.text import format_count
 
 from sluice_cli.backup.catalog import Backup
 from sluice_cli.backup.errors import LiveDataError, MissingError

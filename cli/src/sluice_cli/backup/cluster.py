@@ -13,6 +13,7 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import IO, Final
 
+from sluice_core.controller.metadata import RESTORING_ANNOTATION, is_restoring
 from sluice_kube.client import KubernetesClient
 from sluice_kube.error_response import RequestInfo
 from sluice_kube.errors import InvalidError, NotFoundError
@@ -27,7 +28,6 @@ from sluice_kube.resources import (
     namespace_of,
 )
 from sluice_monitor.retraining.runs import OWNER_ANNOTATION
-from sluice_operator.controller.metadata import RESTORING_ANNOTATION, is_restoring
 
 from sluice_cli.backup.catalog import Backup
 from sluice_cli.backup.errors import BackupError, LiveDataError

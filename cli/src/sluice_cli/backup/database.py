@@ -16,8 +16,8 @@ from typing import IO, Any, Final
 import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from psycopg.sql import SQL, Composed, Identifier, Literal
+from sluice_core.text import format_count
 from sluice_ledger.postgres.migrate import migrations
-from sluice_operator.text import format_count
 
 from sluice_cli.backup import database_objects, postgres_tools
 from sluice_cli.backup.archive import Archive

@@ -7,9 +7,9 @@ An unfinished rollout is therefore restored as a rollback in progress, which the
 from collections.abc import Mapping
 from typing import Any, Final
 
+from sluice_core.api.trainingrun import TrainingState
+from sluice_core.phase import TRIAL_PHASES, Outcome, Phase
 from sluice_kube.interface import Plain
-from sluice_operator.api.trainingrun import TrainingState
-from sluice_operator.rollout.status import TRIAL_PHASES, Outcome, Phase
 
 DURING_ROLLOUT: Final = "Restored from backup {backup}, which was made during this rollout"
 DURING_BAKE: Final = "Restored from backup {backup}, which was made during the bake"

@@ -5,6 +5,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from http import HTTPStatus
 from typing import Final
 
+from sluice_core.api.access import TokenSource
+from sluice_core.controller.metadata import is_deleted, is_restoring
 from sluice_kube.client import KubernetesClient, build_path
 from sluice_kube.error_response import RequestInfo, error_from_response
 from sluice_kube.interface import Plain
@@ -21,8 +23,6 @@ from sluice_kube.resources import (
     name_of,
     namespace_of,
 )
-from sluice_operator.api.access import TokenSource
-from sluice_operator.controller.metadata import is_deleted, is_restoring
 
 from sluice_cli.backup.errors import BackupError
 

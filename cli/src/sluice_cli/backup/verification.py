@@ -9,7 +9,7 @@ from gzip import BadGzipFile
 from typing import Final
 
 import psycopg
-from sluice_operator.text import format_count
+from sluice_core.text import format_count
 
 from sluice_cli.backup import buckets, cluster
 from sluice_cli.backup.catalog import Backup

@@ -4,12 +4,12 @@ from dataclasses import replace
 from pathlib import Path
 
 from rich.markup import escape
+from sluice_core.api.gate_templates import Template
+from sluice_core.api.load import load_documents
+from sluice_core.api.v1alpha1 import ModelDeployment, TemplateKind
+from sluice_core.errors import SpecError
 from sluice_kube.resources import CLUSTER_GATE_TEMPLATE, MODEL_DEPLOYMENT, name_of, namespace_of
-from sluice_operator.api.gate_templates import Template
-from sluice_operator.api.load import load_documents
-from sluice_operator.api.v1alpha1 import ModelDeployment, TemplateKind
 from sluice_operator.controller.rollouts import Rollouts
-from sluice_operator.errors import SpecError
 from sluice_operator.laptop.home import TEMPLATES
 
 from sluice_cli.cluster.objects import ClusterObjects

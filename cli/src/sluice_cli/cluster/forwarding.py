@@ -7,8 +7,8 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from rich.markup import escape
+from sluice_core.text import hide_passwords
 from sluice_kube.errors import ClusterError
-from sluice_operator.text import hide_passwords
 
 from sluice_cli.cluster.installation import ClusterInstallation, connect
 from sluice_cli.commands.open_ui import PORTS, Component

@@ -7,11 +7,11 @@ from typing import Any
 
 from sluice_components.predict.model import REGISTRY_PREFIX, choose_stable, open_model
 from sluice_components.registry_address import find_default_uri
+from sluice_core.api.v1alpha1 import BackendType
+from sluice_core.phase import Phase
 from sluice_kube.errors import ClusterError
 from sluice_kube.resources import Object, name_of
-from sluice_operator.api.v1alpha1 import BackendType
 from sluice_operator.controller.rollouts import Rollouts
-from sluice_operator.rollout.status import Phase
 from sluice_package.example_requests import build_example_inputs
 
 from sluice_cli.cluster.installation import ClusterInstallation, connect

@@ -4,13 +4,13 @@ import json
 from contextlib import suppress
 from typing import Any, Final
 
+from sluice_core.api.gate_templates import Templates, index_templates, resolve_spec
+from sluice_core.api.load import parse_template
+from sluice_core.api.v1alpha1 import Spec, TemplateKind
+from sluice_core.errors import SpecError
 from sluice_kube.errors import AlreadyExistsError, ConflictError
 from sluice_kube.resources import MODEL_DEPLOYMENT, Kind, Object, name_of
-from sluice_operator.api.gate_templates import Templates, index_templates, resolve_spec
-from sluice_operator.api.load import parse_template
-from sluice_operator.api.v1alpha1 import Spec, TemplateKind
 from sluice_operator.controller.desired_spec import document_of
-from sluice_operator.errors import SpecError
 from sluice_operator.laptop.home import TEMPLATES
 
 from sluice_cli.cluster.installation import log_in

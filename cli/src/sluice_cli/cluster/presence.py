@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from typing import TYPE_CHECKING
 
+from sluice_core.errors import SpecError
 from sluice_kube.errors import ClusterError
-from sluice_operator.errors import SpecError
 
 from sluice_cli.commands.options import Target
 from sluice_cli.output import print_warning

@@ -55,7 +55,7 @@ def doctor(  # noqa: PLR0913, PLR0917 - each is an option of the command
 
 
 def _parse_seconds(duration: str) -> float:
-    from sluice_operator.api.scalars import parse_duration
+    from sluice_core.api.scalars import parse_duration
 
     try:
         return parse_duration(duration).total_seconds()

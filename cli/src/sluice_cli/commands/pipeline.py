@@ -150,7 +150,7 @@ def unschedule_pipeline(
     host: HostOption = "",
 ) -> None:
     """Delete the project's schedules. Active runs continue."""
-    from sluice_operator.text import format_count
+    from sluice_core.text import format_count
 
     from sluice_cli.cluster.training import resolve_options
     from sluice_cli.output import print_line

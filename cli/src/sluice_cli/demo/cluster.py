@@ -7,9 +7,9 @@ from typing import Any
 
 import httpx
 from rich.markup import escape
+from sluice_core.api.load import load
 from sluice_kube.errors import ExternalError
 from sluice_ledger.url import open_ledger
-from sluice_operator.api.load import load
 from sluice_operator.controller.rollouts import Rollouts
 
 from sluice_cli.cluster.installation import ClusterInstallation

@@ -12,7 +12,8 @@ from rich.markup import escape
 from rich.table import Table
 from sluice_kube.errors import ExternalError
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.laptop.home import Home, write_text_atomically
+from sluice_operator.laptop.home import Home
+from sluice_package.atomic_write import write_text_atomically
 
 from sluice_cli.commands.options import Target
 from sluice_cli.demo.live_view import log_rollout, render_screen

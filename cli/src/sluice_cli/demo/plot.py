@@ -5,8 +5,8 @@ from functools import partial
 
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
-from sluice_operator.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric, Spec
-from sluice_operator.types import Verdict
+from sluice_core.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric, Spec
+from sluice_core.types import Verdict
 
 from sluice_cli.demo.time_series import AttemptTimeSeries, GateTimeSeries, compute_error_rates
 from sluice_cli.svg import CANDIDATE, HARM, SAFE, SEGMENT_HARM, STABLE, to_svg

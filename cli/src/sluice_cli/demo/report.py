@@ -7,8 +7,8 @@ from typing import Any
 
 from jinja2 import Environment, StrictUndefined
 from markupsafe import Markup
-from sluice_operator.api.load import load
-from sluice_operator.laptop.home import write_text_atomically
+from sluice_core.api.load import load
+from sluice_package.atomic_write import write_text_atomically
 
 from sluice_cli.demo.plot import plot_timeline
 from sluice_cli.demo.rollout import FinishedRollout

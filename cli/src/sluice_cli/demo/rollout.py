@@ -5,11 +5,12 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from sluice_core.api.load import load
+from sluice_core.phase import IDLE_PHASES
 from sluice_kube.errors import ExternalError
-from sluice_operator.api.load import load
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.revision import build_revision
-from sluice_operator.rollout.status import IDLE_PHASES, Attempt
+from sluice_operator.rollout.status import Attempt
 
 from sluice_cli.demo.scenario import ScenarioRollout
 from sluice_cli.demo.site import Site, locate_logs

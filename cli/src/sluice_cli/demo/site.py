@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from sluice_core.api.v1alpha1 import ModelDeployment
 from sluice_kube.errors import ExternalError
 from sluice_kube.resources import MODEL_DEPLOYMENT
-from sluice_operator.api.v1alpha1 import ModelDeployment
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.laptop.home import Home
 from sluice_operator.rollout.replay import ReplayedDecision

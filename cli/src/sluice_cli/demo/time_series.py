@@ -3,11 +3,11 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from sluice_core.types import Event, Verdict, Window
 from sluice_operator.judge.segments import get_overall_test, get_segment_alpha, list_columns
 from sluice_operator.judge.verdict import estimate_effect
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.status import GateState
-from sluice_operator.types import Event, Verdict, Window
 
 
 @dataclass(slots=True, kw_only=True)

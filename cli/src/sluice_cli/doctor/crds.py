@@ -5,8 +5,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
+from sluice_core.api.crd import RESOURCES, VERSION, build_definition
 from sluice_kube.resources import SELDON_DEPLOYMENT, SELDON_EXPERIMENT, SELDON_MODEL, SELDON_SERVER
-from sluice_operator.api.crd import RESOURCES, VERSION, build_definition
 
 from sluice_cli.doctor.group import Group
 from sluice_cli.doctor.installation import Installation, collection_path

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
+from sluice_core.text import format_count
 from sluice_kube.resources import MODEL_DEPLOYMENT, name_of, namespace_of
 from sluice_operator.gateway.policy import ACCESS_ENFORCED
-from sluice_operator.text import format_count
 
 from sluice_cli.doctor.group import Group
 from sluice_cli.doctor.installation import CHART_NAME, Installation

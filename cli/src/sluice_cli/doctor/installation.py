@@ -7,8 +7,9 @@ from functools import cached_property
 from typing import Any
 
 from pydantic import BaseModel
+from sluice_core.controller.settings import FILE, MAY_HOLD_PASSWORDS, PREFIX
 from sluice_kube.resources import SELDON_SERVER, Kind
-from sluice_operator.controller.settings import FILE, MAY_HOLD_PASSWORDS, PREFIX, Settings
+from sluice_operator.controller.settings import Settings
 
 from sluice_cli.doctor.images import build_reset_options, find_unpulled, is_of_another_version
 from sluice_cli.doctor.reader import Answer, Plain, Reader, Unknown

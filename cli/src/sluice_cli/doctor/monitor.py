@@ -5,10 +5,10 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime, timedelta
 
+from sluice_core.controller.permission import Permission
+from sluice_core.text import format_count
 from sluice_kube.resources import LEASE, MODEL_DEPLOYMENT, MODEL_MONITOR, namespace_of
 from sluice_monitor.server.rbac import PERMISSIONS, RETRAINING_PERMISSIONS
-from sluice_operator.kube.rbac import Permission
-from sluice_operator.text import format_count
 
 from sluice_cli.doctor.group import Group
 from sluice_cli.doctor.installation import Installation, OperatorSettings

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 
+from sluice_core.text import format_count
 from sluice_kube.resources import LEASE, MODEL_DEPLOYMENT
-from sluice_operator.text import format_count
 
 from sluice_cli.doctor.group import Group
 from sluice_cli.doctor.installation import Installation, Listed, OperatorSettings

@@ -9,8 +9,9 @@ from dataclasses import dataclass
 
 from sluice_components import rbac
 from sluice_components.rbac import ROLE_NAME, SERVICE_ACCOUNT
-from sluice_operator.kube.rbac import PERMISSIONS, Permission
-from sluice_operator.text import format_count
+from sluice_core.controller.permission import Permission
+from sluice_core.text import format_count
+from sluice_operator.kube.rbac import PERMISSIONS
 
 from sluice_cli.doctor.group import Group
 from sluice_cli.doctor.installation import Installation, OperatorSettings

@@ -5,8 +5,9 @@ from collections.abc import Iterator, Mapping
 from http import HTTPStatus
 from typing import Any
 
-from sluice_operator.controller.settings import PREFIX, Settings, prometheus_settings
-from sluice_operator.errors import SpecError
+from sluice_core.controller.settings import PREFIX
+from sluice_core.errors import SpecError
+from sluice_operator.controller.settings import Settings, prometheus_settings
 from sluice_operator.evidence.prometheus.metric_names import (
     AGENT_REQUESTS,
     EXECUTOR_REQUESTS,

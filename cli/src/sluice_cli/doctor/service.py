@@ -5,8 +5,9 @@ from dataclasses import dataclass, field
 from http import HTTPStatus
 from urllib.parse import urlsplit
 
-from sluice_operator.controller.settings import FILE, NAMESPACE
-from sluice_operator.text import hide_passwords
+from sluice_core.controller.settings import FILE
+from sluice_core.text import hide_passwords
+from sluice_operator.controller.settings import NAMESPACE
 
 from sluice_cli.doctor.group import Group
 from sluice_cli.doctor.installation import (

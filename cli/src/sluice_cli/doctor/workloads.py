@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from sluice_operator.text import format_count
+from sluice_core.text import format_count
 
 from sluice_cli.doctor.group import Group
 from sluice_cli.doctor.images import PULL_ERRORS

@@ -3,9 +3,9 @@
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
+from sluice_core.errors import SpecError
 from sluice_kube.errors import ForbiddenError, UnavailableError
 from sluice_kube.resources import DEPLOYMENT_LABEL, ROLLOUT_RUN, Object
-from sluice_operator.errors import SpecError
 
 from sluice_cli.cluster.installation import log_in
 from sluice_cli.commands.options import Target

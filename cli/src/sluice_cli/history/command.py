@@ -4,7 +4,7 @@ from pathlib import Path
 
 import typer
 from rich.markup import escape
-from sluice_operator.errors import SpecError
+from sluice_core.errors import SpecError
 
 from sluice_cli.commands.options import Output, Target
 from sluice_cli.history.explain import decisions_to_dict, print_decisions, select_decisions

@@ -11,12 +11,12 @@ from functools import partial
 from itertools import accumulate
 from math import sqrt
 
-from sluice_operator.api.metric import Metric
-from sluice_operator.api.v1alpha1 import Gate
+from sluice_core.api.metric import Metric
+from sluice_core.api.v1alpha1 import Gate
+from sluice_core.types import Arm, CategoryCounts, Window
 from sluice_operator.rollout.decide import Decision, decide
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.status import Status
-from sluice_operator.types import Arm, CategoryCounts, Window
 
 MAX_CHANGE = 1_000_000
 """The search limit. Larger changes to a count are not reported."""

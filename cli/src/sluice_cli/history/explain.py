@@ -7,10 +7,12 @@ from typing import Any
 
 from rich.console import Console
 from rich.markup import escape
-from sluice_operator.api.defaults import apply_defaults
-from sluice_operator.api.v1alpha1 import Gate
+from sluice_core.api.defaults import apply_defaults
+from sluice_core.api.v1alpha1 import Gate
+from sluice_core.errors import SpecError
+from sluice_core.text import escape_controls
+from sluice_core.types import GateQuery, KpiSums, Pairs, Verdict, Window
 from sluice_operator.controller.status import segments_to_dict
-from sluice_operator.errors import SpecError
 from sluice_operator.judge.bursts import find_burst_size
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.segment_findings import format_figures, format_limit, list_findings
@@ -24,8 +26,6 @@ from sluice_operator.rollout.rules import NAMES_IN_JSON
 from sluice_operator.rollout.status import GateState
 from sluice_operator.rollout.status_update import update_status
 from sluice_operator.rollout.users import explain_gate
-from sluice_operator.text import escape_controls
-from sluice_operator.types import GateQuery, KpiSums, Pairs, Verdict, Window
 
 from sluice_cli.history.counterfactual import changed_anything, find_counterfactuals
 from sluice_cli.history.outcome import find_outcome

@@ -3,8 +3,11 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from sluice_operator.api.defaults import apply_defaults
-from sluice_operator.api.v1alpha1 import Gate, GateRole, Spec
+from sluice_core.api.defaults import apply_defaults
+from sluice_core.api.v1alpha1 import Gate, GateRole, Spec
+from sluice_core.phase import Outcome
+from sluice_core.text import format_count, hide_passwords
+from sluice_core.types import Verdict
 from sluice_operator.judge.registry import choose_test
 from sluice_operator.judge.segment_findings import (
     describe_gaps,
@@ -17,9 +20,7 @@ from sluice_operator.message import get_code
 from sluice_operator.rollout.gates import find_enforced_gates, find_harmful_gate, get_verdict
 from sluice_operator.rollout.quality import JUDGED_CODES, assess_quality, find_quality_gates
 from sluice_operator.rollout.replay import ReplayedDecision
-from sluice_operator.rollout.status import GateState, Outcome, Status
-from sluice_operator.text import format_count, hide_passwords
-from sluice_operator.types import Verdict
+from sluice_operator.rollout.status import GateState, Status
 
 from sluice_cli.hypotheses import describe_harm, describe_safety, describe_segment_harm
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from jinja2 import Environment, StrictUndefined
 from markupsafe import Markup
-from sluice_operator.laptop.home import write_text_atomically
+from sluice_package.atomic_write import write_text_atomically
 
 from sluice_cli.demo.plot import plot_timeline
 from sluice_cli.demo.time_series import build_time_series

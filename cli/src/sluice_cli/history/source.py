@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 import yaml
+from sluice_core.errors import SpecError
 from sluice_operator.controller.journal import entries_of
-from sluice_operator.errors import SpecError
 from sluice_operator.laptop.home import Home
 from sluice_operator.rollout.replay import ReplayedDecision, replay_entries
 from sluice_package.yaml_loader import MACHINE_FILE_LIMITS, load_yaml_documents

@@ -6,9 +6,9 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
+from sluice_core.errors import SpecError
 from sluice_operator.controller.reconcile_result import ReconcileResult, decision_to_dict
 from sluice_operator.controller.status import parse_time
-from sluice_operator.errors import SpecError
 from sluice_operator.rollout.decide import Decision
 from sluice_operator.rollout.frozen_texts import WORDINGS, Wording
 from sluice_operator.rollout.replay import ReplayedDecision

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from sluice_components.project.config import Project
-from sluice_operator.api.retraining import Trigger
+from sluice_core.api.retraining import Trigger
 
 from sluice_cli.impact.graph import StepImpact
 from sluice_cli.impact.inventory import ProjectFile

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from sluice_components.ingest.reader import column_names
 from sluice_components.project.comparison import parse_comparison
 from sluice_components.project.config import Project, Quality
-from sluice_operator.api.retraining import Trigger
+from sluice_core.api.retraining import Trigger
 
 from sluice_cli.impact.change import Use
 from sluice_cli.impact.graph import find_readers, spread_change

@@ -6,7 +6,7 @@ from typing import Any
 
 from sluice_components.errors import ProjectError
 from sluice_components.project.load import load_project
-from sluice_operator.text import hide_passwords
+from sluice_core.text import hide_passwords
 
 from sluice_cli.commands.impact import ChangeKind
 from sluice_cli.commands.options import Output

@@ -8,7 +8,7 @@ from sluice_components.credentials import strip_login
 from sluice_components.ingest.folder_tree import would_read
 from sluice_components.ingest.source_file import join_address
 from sluice_components.project.config import Project, as_parameter
-from sluice_operator.api.retraining import Trigger
+from sluice_core.api.retraining import Trigger
 
 from sluice_cli.impact.change import Use
 from sluice_cli.impact.graph import (

@@ -9,13 +9,13 @@ from pathlib import Path
 from sluice_components.project.config import Project
 from sluice_components.project.load import load_project
 from sluice_components.registry_address import find_default_uri, sqlite_file
+from sluice_core.api.base import ObjectMeta, StatusModel
+from sluice_core.api.status import ModelDeploymentStatus, RevisionStatus
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.errors import DamagedError
+from sluice_core.text import hide_passwords
 from sluice_kube.errors import ClusterError
 from sluice_kube.resources import MODEL_DEPLOYMENT
-from sluice_operator.api.base import ObjectMeta, StatusModel
-from sluice_operator.api.status import ModelDeploymentStatus, RevisionStatus
-from sluice_operator.api.v1alpha1 import Spec
-from sluice_operator.errors import DamagedError
-from sluice_operator.text import hide_passwords
 from sluice_pipelines.train import ClusterTarget
 
 from sluice_cli.commands.options import Target

@@ -10,7 +10,7 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 from sluice_components.environment import NEEDED_TO_PREDICT, find_packages
 from sluice_components.project.config import Project
-from sluice_operator.api.retraining import Trigger
+from sluice_core.api.retraining import Trigger
 from sluice_package.model_code import list_imports
 
 from sluice_cli.impact.change import Use

@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass, field
 
 from sluice_components.project.config import Project
-from sluice_operator.api.retraining import Trigger
+from sluice_core.api.retraining import Trigger
 
 from sluice_cli.impact.change import Use
 from sluice_cli.impact.graph import Graph, build_graph, spread_change

@@ -5,9 +5,9 @@ from difflib import get_close_matches
 from typing import TypeVar
 
 from pydantic import BaseModel, ValidationError
+from sluice_core.errors import DamagedError
 from sluice_kube.resources import Kind, Object, name_of
 from sluice_operator.controller.rollouts import Rollouts
-from sluice_operator.errors import DamagedError
 from sluice_operator.kube.folder import FolderApiServer
 from sluice_operator.kube.server_side_apply import matches_selector
 

@@ -11,15 +11,15 @@ from matplotlib.axes import Axes
 from matplotlib.dates import AutoDateLocator, ConciseDateFormatter, date2num
 from matplotlib.figure import Figure
 from matplotlib.ticker import PercentFormatter, StrMethodFormatter
-from sluice_operator.api.incident import Incident
-from sluice_operator.api.modelmonitor import (
+from sluice_core.api.incident import Incident
+from sluice_core.api.modelmonitor import (
     ColumnStatus,
     DriftPoint,
     FigureStatus,
     Measurement,
     MonitorStatus,
 )
-from sluice_operator.text import to_one_line
+from sluice_core.text import to_one_line
 
 from sluice_cli.svg import CANDIDATE, HARM, REST, STABLE, to_svg
 

@@ -5,8 +5,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
-from sluice_operator.api.modelmonitor import ColumnStatus, MonitorStatus
-from sluice_operator.text import hide_passwords, to_one_line
+from sluice_core.api.modelmonitor import ColumnStatus, MonitorStatus
+from sluice_core.text import hide_passwords, to_one_line
 
 from sluice_cli.monitor import wording
 from sluice_cli.monitor.view import OUTDATED, MonitorView

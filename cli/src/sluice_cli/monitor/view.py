@@ -6,10 +6,10 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
 
+from sluice_core.api.modelmonitor import ModelMonitor, MonitorStatus
+from sluice_core.errors import DamagedError, SpecError
 from sluice_kube.resources import MODEL_DEPLOYMENT, MODEL_MONITOR, Object
-from sluice_operator.api.modelmonitor import ModelMonitor, MonitorStatus
 from sluice_operator.controller.rollouts import Rollouts
-from sluice_operator.errors import DamagedError, SpecError
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid
 

@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 
-from sluice_operator.api.incident import Incident
-from sluice_operator.api.modelmonitor import (
+from sluice_core.api.incident import Incident
+from sluice_core.api.modelmonitor import (
     INFORMATIONAL,
     NOT_PROVEN,
     ColumnStatus,
@@ -14,7 +14,7 @@ from sluice_operator.api.modelmonitor import (
     Signal,
     rank_column,
 )
-from sluice_operator.text import format_count
+from sluice_core.text import format_count
 
 Row = tuple[str, ...]
 ALARM, SUSPECTED, INFO, OK, UNKNOWN = "alarm", "suspected", "info", "ok", "unknown"

@@ -10,9 +10,9 @@ from sluice_components.predict.model import choose_stable
 from sluice_components.predict.progress import OnRows, ProgressLog, format_progress
 from sluice_components.predict.stage import predict
 from sluice_components.registry_address import find_default_uri
+from sluice_core.api.monitor import Monitor
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.url import find_sqlite_file
-from sluice_operator.api.monitor import Monitor
 from sluice_operator.laptop.home import Home
 
 from sluice_cli.model_registry import tracking_uri

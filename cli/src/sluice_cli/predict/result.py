@@ -6,9 +6,9 @@ from typing import Any, Final
 from rich.markup import escape
 from sluice_components.predict.full_disk import name_full_disk
 from sluice_components.predict.job import BatchReport
+from sluice_core.api.monitor import Monitor
+from sluice_core.text import format_count
 from sluice_monitor.drift import DriftReport, check_batch
-from sluice_operator.api.monitor import Monitor
-from sluice_operator.text import format_count
 
 from sluice_cli.monitor.screen import render_columns
 from sluice_cli.monitor.wording import STATES_BY_REASON

@@ -3,9 +3,9 @@
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
 
+from sluice_core.text import format_count
 from sluice_operator.simulation.time_to_verdict import StepFeasibility, TimeToVerdict
 from sluice_operator.simulation.trial import TrialOutcome, Users
-from sluice_operator.text import format_count
 
 from sluice_cli.output import format_seconds
 from sluice_cli.rehearse.statistics import TrialStatistics

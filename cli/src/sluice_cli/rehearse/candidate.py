@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from math import inf
 from typing import Any
 
-from sluice_operator.errors import SpecError
+from sluice_core.errors import SpecError
 from sluice_operator.simulation.behaviour import Behaviour
 
 _FORMATS = "equal, errors=TIMES, slow=TIMES, accuracy=POINTS, mean-error=TIMES"

@@ -2,9 +2,9 @@
 
 import os
 
-from sluice_operator.api.v1alpha1 import ModelDeployment
+from sluice_core.api.v1alpha1 import ModelDeployment
+from sluice_core.errors import SpecError
 from sluice_operator.controller.settings import NO_LABEL
-from sluice_operator.errors import SpecError
 
 from sluice_cli.cluster.installation import connect
 from sluice_cli.commands.options import Target

@@ -7,12 +7,12 @@ from pathlib import Path
 from typing import Any
 
 import typer
-from sluice_operator.api.gate_templates import Templates, resolve_spec
-from sluice_operator.api.load import load, load_documents
-from sluice_operator.api.metric import Metric
-from sluice_operator.api.scalars import parse_duration
-from sluice_operator.api.v1alpha1 import ModelDeployment, Spec
-from sluice_operator.errors import SpecError
+from sluice_core.api.gate_templates import Templates, resolve_spec
+from sluice_core.api.load import load, load_documents
+from sluice_core.api.metric import Metric
+from sluice_core.api.scalars import parse_duration
+from sluice_core.api.v1alpha1 import ModelDeployment, Spec
+from sluice_core.errors import SpecError
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.profile import Profile
 from sluice_operator.simulation.time_to_verdict import StepFeasibility, check_feasibility

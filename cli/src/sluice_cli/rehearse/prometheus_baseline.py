@@ -6,9 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
 
-from sluice_operator.api.v1alpha1 import BackendType, Comparison, Metric, ModelDeployment
+from sluice_core.api.v1alpha1 import BackendType, Comparison, Metric, ModelDeployment
+from sluice_core.errors import SpecError
+from sluice_core.types import Arm, GateQuery
 from sluice_operator.controller.settings import prometheus_settings
-from sluice_operator.errors import SpecError
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.metric_names import (
     RUNTIME,
@@ -17,7 +18,6 @@ from sluice_operator.evidence.prometheus.metric_names import (
     MetricNames,
 )
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
-from sluice_operator.types import Arm, GateQuery
 
 PERIODS = (timedelta(days=1), timedelta(hours=6), timedelta(hours=1))
 """The lookback periods. Shorter ones are tried if Prometheus has less history."""

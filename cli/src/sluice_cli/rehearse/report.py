@@ -8,8 +8,8 @@ from pathlib import Path
 
 from jinja2 import Environment, StrictUndefined
 from markupsafe import Markup
-from sluice_operator.laptop.home import write_text_atomically
 from sluice_operator.simulation.time_to_verdict import StepFeasibility
+from sluice_package.atomic_write import write_text_atomically
 
 from sluice_cli.output import format_seconds
 from sluice_cli.rehearse.plot import plot_lost_answers, plot_outcomes, plot_times

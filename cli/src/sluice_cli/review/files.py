@@ -7,12 +7,12 @@ from pathlib import Path
 
 from rich.markup import escape
 from sluice_components.predict.full_disk import name_full_disk
+from sluice_core.text import format_count
 from sluice_ledger.batch import BatchResult
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.label_parser import labels_agree
 from sluice_ledger.monitoring import ReviewRow
 from sluice_ledger.records import Label
-from sluice_operator.text import format_count
 from sluice_package.atomic_write import write_atomically
 
 from sluice_cli.ledger import LocatedRecord, submit_records

@@ -8,8 +8,8 @@ from datetime import UTC, datetime
 from rich.markup import escape
 from rich.table import Table
 from rich.text import Text
+from sluice_core.text import format_count
 from sluice_ledger.monitoring import ReviewRow
-from sluice_operator.text import format_count
 
 from sluice_cli.commands.options import Output
 from sluice_cli.output import console, print_json, print_line

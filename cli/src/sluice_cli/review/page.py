@@ -14,8 +14,8 @@ from typing import Any, Final
 from urllib.parse import parse_qs
 
 from jinja2 import Environment, PackageLoader
+from sluice_core.text import format_count
 from sluice_ledger.errors import LedgerError
-from sluice_operator.text import format_count
 from typing_extensions import override
 
 from sluice_cli.output import print_line

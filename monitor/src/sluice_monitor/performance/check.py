@@ -8,9 +8,9 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from pydantic import BaseModel, ConfigDict
+from sluice_core.api.modelmonitor import FigureStatus, MonitoredSegment, Signal
+from sluice_core.api.monitor import Monitor
 from sluice_ledger.monitoring import LabelledAnswer
-from sluice_operator.api.modelmonitor import FigureStatus, MonitoredSegment, Signal
-from sluice_operator.api.monitor import Monitor
 from sluice_package.reference import Reference
 from sluice_package.summary import Summary
 

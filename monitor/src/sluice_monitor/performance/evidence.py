@@ -6,8 +6,8 @@ from typing import Final
 
 import numpy as np
 from scipy.special import ndtri
-from sluice_operator.api.modelmonitor import NOT_PROVEN, Signal
-from sluice_operator.api.monitor import Monitor
+from sluice_core.api.modelmonitor import NOT_PROVEN, Signal
+from sluice_core.api.monitor import Monitor
 from sluice_package.correlation import MEMORY_EXPONENT, PERIODS
 from sluice_package.holdout import Calibration, HoldoutPerformance, Places
 from sluice_package.shares import Floats

@@ -1,7 +1,7 @@
 """Measured and estimated accuracy or mean absolute error over time."""
 
 import numpy as np
-from sluice_operator.api.modelmonitor import Measurement
+from sluice_core.api.modelmonitor import Measurement
 from sluice_package.shares import Floats
 
 from sluice_monitor.performance.estimate import UNCERTAINTY, estimate_losses

@@ -10,7 +10,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 from pydantic import BaseModel, ConfigDict
-from sluice_operator.api.modelmonitor import MAX_POINTS, Measurement
+from sluice_core.api.modelmonitor import MAX_POINTS, Measurement
 from sluice_package.correlation import PERIODS, count_periods, find_starts, measure_correlation
 from sluice_package.shares import Floats
 from sluice_package.variation import DAY, HOUR

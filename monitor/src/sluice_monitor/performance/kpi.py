@@ -6,9 +6,9 @@ from typing import Final
 
 import numpy as np
 from pydantic import BaseModel, ConfigDict
+from sluice_core.api.modelmonitor import NOT_PROVEN, FigureStatus, Signal
+from sluice_core.api.monitor import Direction, Monitor, MonitoredKpi
 from sluice_ledger.records import WorthOutcomes
-from sluice_operator.api.modelmonitor import NOT_PROVEN, FigureStatus, Signal
-from sluice_operator.api.monitor import Direction, Monitor, MonitoredKpi
 from sluice_package.shares import Floats
 from sluice_package.variation import DAY
 

@@ -5,8 +5,8 @@ from typing import Final, NamedTuple
 
 import numpy as np
 from pydantic import BaseModel, ConfigDict
+from sluice_core.api.monitor import Monitor
 from sluice_ledger.monitoring import LabelledAnswer
-from sluice_operator.api.monitor import Monitor
 from sluice_package.reference import Reference
 from sluice_package.shares import Floats
 from sluice_package.variation import DAY, HOUR

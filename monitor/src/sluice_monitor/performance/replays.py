@@ -5,7 +5,7 @@ from typing import Final
 
 import numpy as np
 from pydantic import BaseModel, ConfigDict
-from sluice_operator.api.modelmonitor import Measurement
+from sluice_core.api.modelmonitor import Measurement
 from sluice_package.event_times import find_event_period
 from sluice_package.shares import Floats
 from sluice_package.summary import Summary

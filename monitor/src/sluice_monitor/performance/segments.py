@@ -12,9 +12,9 @@ from typing import Final, NamedTuple
 import numpy as np
 from pydantic import BaseModel, ConfigDict, Field
 from scipy.special import betaincinv, ndtr, ndtri, stdtrit
+from sluice_core.api.modelmonitor import NOT_PROVEN, MonitoredSegment, SegmentState, Signal
 from sluice_ledger.monitoring import LabelledAnswer
 from sluice_ledger.segments import ABSENT, MISSING, OTHER, build_segment_key
-from sluice_operator.api.modelmonitor import NOT_PROVEN, MonitoredSegment, SegmentState, Signal
 from sluice_package.reference import Reference
 from sluice_package.segments import SegmentPerformance
 

@@ -4,10 +4,10 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final
 
+from sluice_core.api.retraining import Retraining
+from sluice_core.api.trainingrun import TrainingState
 from sluice_kube.errors import ClusterError
 from sluice_kube.resources import Object, name_of, namespace_of
-from sluice_operator.api.retraining import Retraining
-from sluice_operator.api.trainingrun import TrainingState
 
 from sluice_monitor.retraining.launcher import (
     Launcher,

@@ -6,7 +6,7 @@ from sluice_components.environment import digest_json, environment, source_diges
 from sluice_components.ingest.open_source import open_files
 from sluice_components.project.config import Project, as_parameter
 from sluice_components.reviews.ledger import digest_reviews
-from sluice_operator.api.trainingrun import Fingerprints
+from sluice_core.api.trainingrun import Fingerprints
 
 
 def take_fingerprints(project: Project, base: Path | str, image: str = "") -> Fingerprints:

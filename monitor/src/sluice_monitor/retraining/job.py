@@ -12,6 +12,7 @@ from contextlib import suppress
 from datetime import timedelta
 from typing import Final
 
+from sluice_core.api.trainingrun import TrainingState
 from sluice_kube.errors import AlreadyExistsError, ForbiddenError, InvalidError
 from sluice_kube.interface import KubernetesApi, Plain
 from sluice_kube.resources import (
@@ -25,7 +26,6 @@ from sluice_kube.resources import (
     name_of,
     namespace_of,
 )
-from sluice_operator.api.trainingrun import TrainingState
 
 from sluice_monitor.retraining.launcher import (
     REQUEST_VARIABLE,

@@ -6,13 +6,13 @@ from datetime import timedelta
 from typing import Final, Protocol
 
 from pydantic import ValidationError
+from sluice_core.api.base import StatusModel
+from sluice_core.api.retraining import Retraining
+from sluice_core.api.scalars import format_duration
+from sluice_core.api.status import Line, Text
+from sluice_core.api.trainingrun import Fingerprints, TrainingState
 from sluice_kube.errors import SluiceError
 from sluice_kube.resources import Object
-from sluice_operator.api.base import StatusModel
-from sluice_operator.api.retraining import Retraining
-from sluice_operator.api.scalars import format_duration
-from sluice_operator.api.status import Line, Text
-from sluice_operator.api.trainingrun import Fingerprints, TrainingState
 
 REQUEST_VARIABLE: Final = "SLUICE_RETRAINING_REQUEST"
 """Environment variable in which the worker finds its `Request`."""

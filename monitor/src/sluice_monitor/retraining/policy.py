@@ -8,12 +8,12 @@ from itertools import takewhile
 from typing import Final
 
 from sluice_components.errors import ProjectError
-from sluice_operator.api.incident import Incident
-from sluice_operator.api.modelmonitor import Signal
-from sluice_operator.api.retraining import Retraining, Trigger
-from sluice_operator.api.status import ModelDeploymentStatus
-from sluice_operator.api.trainingrun import Cause, Fingerprints, TrainingRunSpec, TrainingState
-from sluice_operator.rollout.status import Outcome
+from sluice_core.api.incident import Incident
+from sluice_core.api.modelmonitor import Signal
+from sluice_core.api.retraining import Retraining, Trigger
+from sluice_core.api.status import ModelDeploymentStatus
+from sluice_core.api.trainingrun import Cause, Fingerprints, TrainingRunSpec, TrainingState
+from sluice_core.phase import Outcome
 from sluice_pipelines.kubeflow.cron import find_next_time
 
 from sluice_monitor.retraining.runs import ACTIVE_STATES, Run

@@ -8,13 +8,14 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from threading import Event, Thread
-from typing import Final
+from typing import Final, Protocol
 
+from sluice_core.api.trainingrun import TrainingState
+from sluice_core.local.process import PYTHON_VARIABLES, Process
 from sluice_kube.errors import SluiceError
+from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import MODEL_DEPLOYMENT, TRAINING_RUN, name_of, namespace_of
-from sluice_operator.api.trainingrun import TrainingState
-from sluice_operator.laptop.home import Home, write_text_atomically
-from sluice_operator.local.process import PYTHON_VARIABLES, Process
+from sluice_package.atomic_write import write_text_atomically
 
 from sluice_monitor.retraining.launcher import (
     REQUEST_VARIABLE,
@@ -29,6 +30,22 @@ from sluice_monitor.retraining.retrainer import Retrainer
 WORKER: Final = (sys.executable, "-P", "-m", "sluice_monitor.retraining.worker")
 _POLL_SECONDS, _GRACE_SECONDS = 0.25, 2.0
 _LOG, _REPORT, _SCRATCH, _CHECK_MARK = "worker.log", "report.json", "tmp", "check"
+
+
+class Home(Protocol):
+    """The parts of the state directory that retraining uses."""
+
+    @property
+    def root(self) -> Path:
+        """The path of the directory."""
+
+    @property
+    def ledger_url(self) -> str:
+        """The URL of the local ledger."""
+
+    @property
+    def objects(self) -> KubernetesApi:
+        """The store of deployments and TrainingRuns."""
 
 
 def build_local_retrainer(home: Home, workspace: Path) -> Retrainer:

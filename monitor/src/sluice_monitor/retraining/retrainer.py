@@ -12,14 +12,14 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Final
 
+from sluice_core.api.incident import Incident, TimelineEntry
+from sluice_core.api.retraining import Retraining
+from sluice_core.api.status import ModelDeploymentStatus
+from sluice_core.api.trainingrun import TrainingState
+from sluice_core.controller.metadata import generation, is_deleted
 from sluice_kube.errors import AlreadyExistsError, ConflictError, NotFoundError, SluiceError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import MODEL_DEPLOYMENT, TRAINING_RUN, Object, name_of, namespace_of
-from sluice_operator.api.incident import Incident, TimelineEntry
-from sluice_operator.api.retraining import Retraining
-from sluice_operator.api.status import ModelDeploymentStatus
-from sluice_operator.api.trainingrun import TrainingState
-from sluice_operator.controller.metadata import generation, is_deleted
 
 from sluice_monitor.retraining import policy
 from sluice_monitor.retraining.checks import InputChecks

@@ -6,6 +6,14 @@ from datetime import datetime
 from typing import Any, Final, Self
 
 from pydantic import ValidationError
+from sluice_core.api.trainingrun import (
+    Fingerprints,
+    TrainingRunSpec,
+    TrainingRunStatus,
+    TrainingState,
+)
+from sluice_core.errors import SpecError
+from sluice_core.phase import Outcome
 from sluice_kube.errors import AlreadyExistsError
 from sluice_kube.interface import KubernetesApi, Plain
 from sluice_kube.resources import (
@@ -17,14 +25,6 @@ from sluice_kube.resources import (
     name_of,
     namespace_of,
 )
-from sluice_operator.api.trainingrun import (
-    Fingerprints,
-    TrainingRunSpec,
-    TrainingRunStatus,
-    TrainingState,
-)
-from sluice_operator.errors import SpecError
-from sluice_operator.rollout.status import Outcome
 
 ACTIVE_STATES: Final = frozenset({TrainingState.STARTING, TrainingState.RUNNING})
 OWNER_ANNOTATION: Final = "sluice.dev/deployment-uid"

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from sluice_operator.api.incident import TimelineEntry
+from sluice_core.api.incident import TimelineEntry
 
 from sluice_monitor.retraining import policy
 from sluice_monitor.retraining.policy import Observation

@@ -25,7 +25,7 @@ from sluice_components.register.cause import read_row_counts, tag_refused_run, t
 from sluice_components.registry import connect, version_by_alias
 from sluice_components.registry_address import TRACKING_URI, find_default_uri
 from sluice_components.retry import retry
-from sluice_operator.api.trainingrun import TrainingState
+from sluice_core.api.trainingrun import TrainingState
 from sluice_pipelines.errors import (
     KubeflowAccessError,
     KubeflowUnavailableError,

@@ -3,10 +3,9 @@
 from datetime import datetime, timedelta
 from typing import Final
 
-from sluice_operator.api.status import ModelDeploymentStatus, RevisionStatus
-from sluice_operator.api.trainingrun import TrainingRunStatus
-from sluice_operator.controller.status import DEGRADED
-from sluice_operator.rollout.status import IDLE_PHASES, Outcome, Phase
+from sluice_core.api.status import ModelDeploymentStatus, RevisionStatus
+from sluice_core.api.trainingrun import TrainingRunStatus
+from sluice_core.phase import DEGRADED, IDLE_PHASES, Outcome, Phase
 
 NOT_ROLLED_OUT: Final = "NotRolledOut"
 PICKUP_LIMIT: Final = timedelta(minutes=15)

@@ -10,7 +10,7 @@ from pathlib import Path
 from tempfile import gettempdir
 
 from sluice_components.credentials import hide_passwords
-from sluice_operator.api.trainingrun import TrainingState
+from sluice_core.api.trainingrun import TrainingState
 from sluice_pipelines.module_runner import fork_module_runner
 
 from sluice_monitor.retraining.launcher import (

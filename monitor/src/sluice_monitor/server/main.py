@@ -7,18 +7,18 @@ import sys
 import threading
 from contextlib import ExitStack, closing
 
+from sluice_core.controller.health import HealthServer, MetricsServer
+from sluice_core.controller.leader_election import MAX_UNSEEN_SECONDS, LeaderElector
+from sluice_core.controller.log import configure_logging
+from sluice_core.controller.settings import read_settings
+from sluice_core.errors import SpecError
+from sluice_core.text import format_message
 from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.errors import SluiceError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.login import login
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.url import open_ledger
-from sluice_operator.controller.health import HealthServer, MetricsServer
-from sluice_operator.controller.log import configure_logging
-from sluice_operator.controller.settings import read_settings
-from sluice_operator.errors import SpecError
-from sluice_operator.kube.leader_election import MAX_UNSEEN_SECONDS, LeaderElector
-from sluice_operator.text import format_message
 
 from sluice_monitor.controller import ControllerSettings, MonitorController
 from sluice_monitor.retraining.job import build_cluster_retrainer

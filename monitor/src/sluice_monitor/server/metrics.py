@@ -12,11 +12,10 @@ from typing import Final, Protocol
 from prometheus_client import CollectorRegistry, Metric
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
-from sluice_operator.api.incident import Incident
-from sluice_operator.api.modelmonitor import NOT_PROVEN
-from sluice_operator.controller.health import MetricsServer
-from sluice_operator.controller.metrics import MOST_DEPLOYMENTS
-from sluice_operator.text import format_message, to_one_line
+from sluice_core.api.incident import Incident
+from sluice_core.api.modelmonitor import NOT_PROVEN
+from sluice_core.controller.health import MOST_DEPLOYMENTS, MetricsServer
+from sluice_core.text import format_message, to_one_line
 from typing_extensions import override
 
 from sluice_monitor.controller import Watched

@@ -5,6 +5,7 @@ Objects are created with server-side apply, so `create` also requires `patch`.
 
 from typing import Final
 
+from sluice_core.controller.permission import Permission
 from sluice_kube.resources import (
     INCIDENT,
     JOB,
@@ -14,7 +15,6 @@ from sluice_kube.resources import (
     POD,
     TRAINING_RUN,
 )
-from sluice_operator.kube.rbac import Permission
 
 from sluice_monitor.retraining.job import CRON_JOB
 

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from sluice_core.controller.leader_election import LeaderElector
+from sluice_core.controller.leader_only_client import LeaderOnlyClient
 from sluice_kube.interface import KubernetesApi
-from sluice_operator.controller.leader_only_client import LeaderOnlyClient
-from sluice_operator.kube.leader_election import LeaderElector
 
 from sluice_monitor.controller import MonitorController
 

@@ -5,8 +5,7 @@ from pathlib import Path
 from typing import Annotated, Final, Literal
 
 from pydantic import BaseModel, ConfigDict, Field
-from sluice_operator.controller.settings import Port
-from sluice_operator.evidence.prometheus.settings import StringList
+from sluice_core.controller.settings import Port, StringList
 
 RUNBOOK: Final = "docs/operations/runbook.md"
 

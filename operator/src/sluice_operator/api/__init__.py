@@ -1,1 +1,1 @@
-"""The API types of `sluice.dev`. No other module names an API version."""
+"""Aliases for released names. The API types are in `sluice_core.api`."""

@@ -4,6 +4,10 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from sluice_core.api.gate_templates import Template, Templates, index_templates, resolve_spec
+from sluice_core.api.load import parse, parse_template
+from sluice_core.api.v1alpha1 import Spec, TemplateKind
+from sluice_core.errors import SpecError
 from sluice_kube.resources import (
     CLUSTER_GATE_TEMPLATE,
     GATE_TEMPLATE,
@@ -13,10 +17,6 @@ from sluice_kube.resources import (
     namespace_of,
 )
 
-from sluice_operator.api.gate_templates import Template, Templates, index_templates, resolve_spec
-from sluice_operator.api.load import parse, parse_template
-from sluice_operator.api.v1alpha1 import Spec, TemplateKind
-from sluice_operator.errors import SpecError
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.rollout.status import Status
 

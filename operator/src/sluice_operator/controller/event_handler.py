@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from sluice_core.controller.metadata import is_restoring
 from sluice_kube.errors import KindNotInstalledError
 from sluice_kube.interface import KubernetesApi, ObjectList
 from sluice_kube.resources import (
@@ -21,7 +22,6 @@ from sluice_kube.resources import (
 )
 
 from sluice_operator.controller.desired_spec import uses_template
-from sluice_operator.controller.metadata import is_restoring
 from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.kube.cache import ObjectCache

@@ -9,6 +9,11 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import partial
 
+from sluice_core.api.v1alpha1 import BackendType, Spec
+from sluice_core.controller.leader_election import LeaderElector
+from sluice_core.controller.log import configure_logging
+from sluice_core.text import escape_controls, hide_passwords
+from sluice_core.types import Revision
 from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.errors import SluiceError
 from sluice_kube.interface import KubernetesApi
@@ -16,10 +21,8 @@ from sluice_kube.login import login
 from sluice_kube.resources import EVENT, Object, name_of, namespace_of
 from sluice_ledger.url import open_ledger
 
-from sluice_operator.api.v1alpha1 import BackendType, Spec
 from sluice_operator.controller.clock import SteadyClock
 from sluice_operator.controller.ledger_login import open_with_secret
-from sluice_operator.controller.log import configure_logging
 from sluice_operator.controller.manager import Operator
 from sluice_operator.controller.monitor_states import WATCH_SECONDS
 from sluice_operator.controller.pending_actions import PendingActions
@@ -41,7 +44,6 @@ from sluice_operator.evidence.prometheus.metric_names import (
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from sluice_operator.evidence.prometheus.users import PrometheusUserCounters
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.kube.leader_election import LeaderElector
 from sluice_operator.registry.sync import RegistrySync
 from sluice_operator.rollout.interfaces import Clients, EvidenceSource, ServingEngine
 from sluice_operator.seldon.engine import RouterReport, SeldonClients, SeldonEngine
@@ -50,8 +52,6 @@ from sluice_operator.seldon.istio import VirtualServiceRoutes
 from sluice_operator.seldon.model_uri import ModelUriResolver
 from sluice_operator.seldon.target import LedgerToken, build_target
 from sluice_operator.seldon.version import version_for
-from sluice_operator.text import escape_controls, hide_passwords
-from sluice_operator.types import Revision
 
 LEASE_READ_SECONDS = 2.0
 """Read timeout of the Lease client. It must leave time for retries before the renew deadline."""

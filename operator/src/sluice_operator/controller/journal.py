@@ -15,13 +15,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.types import Observation
 from sluice_kube.errors import SluiceError
 
-from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.rollout.digest import compute_digest
 from sluice_operator.rollout.replay import Entry, entry_from_dict, entry_to_dict
 from sluice_operator.rollout.status import Status
-from sluice_operator.types import Observation
 
 DIGEST_DIGITS = 12
 """Hexadecimal digits of SHA-256 to keep. Two different decisions collide once in 10^14."""

@@ -10,15 +10,15 @@ from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import Protocol
 
+from sluice_core.controller.health import HealthServer, MetricsServer
+from sluice_core.controller.leader_only_client import LeaderOnlyClient
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import ClusterError
 from sluice_kube.interface import KubernetesApi
 
 from sluice_operator.controller.event_handler import EventHandler
 from sluice_operator.controller.gateway.gateways import Gateways
-from sluice_operator.controller.health import HealthServer, MetricsServer
 from sluice_operator.controller.intervals import PollIntervals
-from sluice_operator.controller.leader_only_client import LeaderOnlyClient
 from sluice_operator.controller.metrics import Metrics
 from sluice_operator.controller.monitor_states import MonitorWatch
 from sluice_operator.controller.namesakes import Namesakes

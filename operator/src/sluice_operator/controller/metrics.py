@@ -8,20 +8,19 @@ from itertools import islice
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, Info, Metric
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
+from sluice_core.controller.health import MOST_DEPLOYMENTS
+from sluice_core.phase import DEGRADED, Phase
+from sluice_core.types import Revision
 from typing_extensions import override
 
 from sluice_operator.controller.model_names import name_model
 from sluice_operator.controller.settings import Settings, settings_shown
 from sluice_operator.controller.state import DeploymentState
-from sluice_operator.controller.status import DEGRADED
 from sluice_operator.controller.workqueue import Key
-from sluice_operator.rollout.status import Phase, Status
+from sluice_operator.rollout.status import Status
 from sluice_operator.seldon.autoscaling_metrics import collect_autoscaling
-from sluice_operator.types import Revision
 
 PASS_BUCKETS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0)
-MOST_DEPLOYMENTS = 5_000
-"""How many deployments get their own series, in name order. `sluice_deployments` counts all."""
 _WHO = ("namespace", "deployment")
 
 

@@ -5,13 +5,13 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
+from sluice_core.phase import Phase
 from sluice_kube.resources import MODEL_DEPLOYMENT, Kind, Object, name_of, namespace_of
 
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.registry.uri import parse_alias, parse_version
 from sluice_operator.rollout.conditions import Condition
-from sluice_operator.rollout.status import Phase
 
 NAME_UNIQUE = "NameUnique"
 NAME_TAKEN = "NameTaken"

@@ -9,6 +9,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 
+from sluice_core.controller.metadata import generation
+from sluice_core.phase import Phase
+from sluice_core.types import DesiredTraffic, GateQuery, ServingStatus
 from sluice_kube.errors import ClusterError, ConflictError, NotFoundError
 from sluice_kube.interface import KubernetesApi, Plain
 from sluice_kube.resources import (
@@ -28,15 +31,12 @@ from typing_extensions import override
 
 from sluice_operator.controller.correction import Specs, collect_specs
 from sluice_operator.controller.intervals import PollIntervals
-from sluice_operator.controller.metadata import generation
 from sluice_operator.controller.reconcile_result import ReconcileResult
 from sluice_operator.controller.state import DeploymentState, jitter, persistent_part
 from sluice_operator.controller.status import observed_weight, phase_shown
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.rollout.reconcile import Memory, Reconciliation
-from sluice_operator.rollout.status import Phase
 from sluice_operator.seldon.server_capacity import read_sizes
-from sluice_operator.types import DesiredTraffic, GateQuery, ServingStatus
 
 TRAFFIC_KINDS = (SELDON_EXPERIMENT, SELDON_MODEL, SELDON_SERVER, SELDON_DEPLOYMENT, AUTOSCALER)
 

@@ -3,11 +3,11 @@
 import threading
 from collections import defaultdict
 
+from sluice_core.types import Action, ActionVerb
 from sluice_kube.interface import ObjectList
 from sluice_kube.resources import Object, name_of, namespace_of, resource_version
 
 from sluice_operator.controller.workqueue import Key
-from sluice_operator.types import Action, ActionVerb
 
 
 class PendingActions:

@@ -6,11 +6,13 @@ from datetime import datetime
 from functools import cached_property
 from typing import Any
 
+from sluice_core.api.rolloutrun import MAX_ROWS
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.text import format_message
+from sluice_core.types import Event, GateQuery, Observation
 from sluice_kube.interface import Plain
 from sluice_kube.resources import Object, name_of
 
-from sluice_operator.api.rolloutrun import MAX_ROWS
-from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.controller.journal import MOST_WAITING
 from sluice_operator.controller.model_names import add_model_names, name_models
 from sluice_operator.controller.pending_actions import parse_action
@@ -27,8 +29,6 @@ from sluice_operator.rollout.decide import Decision
 from sluice_operator.rollout.rules.actions import format_superseded
 from sluice_operator.rollout.sample_ratio import compute_shares
 from sluice_operator.rollout.status import Attempt, GateState, Status
-from sluice_operator.text import format_message
-from sluice_operator.types import Event, GateQuery, Observation
 
 IGNORED = "ActionIgnored"
 RESTARTED = "executed before the operator restarted; see the RolloutRun for the result"

@@ -10,6 +10,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.controller.log import log_fields
+from sluice_core.controller.metadata import finalizer_patch, is_deleted
+from sluice_core.errors import SpecError
+from sluice_core.phase import IDLE_PHASES, Phase
+from sluice_core.types import REGISTRY_PREFIX, Observation, ServingStatus
 from sluice_kube.errors import (
     ClusterError,
     ConflictError,
@@ -20,12 +26,9 @@ from sluice_kube.errors import (
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import FINALIZER, MODEL_DEPLOYMENT, Object, name_of, namespace_of
 
-from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.controller.correction import find_corrections
 from sluice_operator.controller.desired_spec import resolve_desired_spec, uses_templates
 from sluice_operator.controller.intervals import PollIntervals
-from sluice_operator.controller.log import log_fields
-from sluice_operator.controller.metadata import finalizer_patch, is_deleted
 from sluice_operator.controller.monitor_states import MonitorStates
 from sluice_operator.controller.namesakes import NAME_TAKEN
 from sluice_operator.controller.object_memory import TRAFFIC_KINDS, ObjectMemory, write_status
@@ -41,7 +44,6 @@ from sluice_operator.controller.restore import restore_registry, restore_state
 from sluice_operator.controller.state import DeploymentState, ExternalStatus, PendingWrites
 from sluice_operator.controller.urgent import UrgentPasses
 from sluice_operator.controller.workqueue import Key
-from sluice_operator.errors import SpecError
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.message import Message, get_code
 from sluice_operator.registry.follow import remember_pinned
@@ -59,9 +61,8 @@ from sluice_operator.rollout.reconcile import (
     Reconciliation,
     reconcile,
 )
-from sluice_operator.rollout.status import IDLE_PHASES, Phase, Status
+from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.timers import shift_times
-from sluice_operator.types import REGISTRY_PREFIX, Observation, ServingStatus
 
 UNSETTLED_SECONDS = 3.0
 """The interval between passes while the engine is cleaning up after a rollout."""

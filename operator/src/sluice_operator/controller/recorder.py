@@ -13,6 +13,10 @@ from dataclasses import replace
 from datetime import datetime
 from itertools import takewhile
 
+from sluice_core.api.status import RegistryStatus
+from sluice_core.controller.log import log_fields
+from sluice_core.text import escape_controls, hide_passwords, truncate_bytes
+from sluice_core.types import Event
 from sluice_kube.errors import (
     AlreadyExistsError,
     ClusterError,
@@ -32,7 +36,6 @@ from sluice_kube.resources import (
     Object,
 )
 
-from sluice_operator.api.status import RegistryStatus
 from sluice_operator.controller.desired_spec import uses_templates
 from sluice_operator.controller.journal import (
     MOST_PAGES,
@@ -43,7 +46,6 @@ from sluice_operator.controller.journal import (
     split_at_limit,
 )
 from sluice_operator.controller.journal import append_block as added
-from sluice_operator.controller.log import log_fields
 from sluice_operator.controller.model_names import name_model
 from sluice_operator.controller.restore import dump_checkpoint
 from sluice_operator.controller.state import PROOF, DeploymentState, PendingWrites
@@ -51,8 +53,6 @@ from sluice_operator.controller.workqueue import Key
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.rollout.revision import run_name
 from sluice_operator.rollout.status import Status
-from sluice_operator.text import escape_controls, hide_passwords, truncate_bytes
-from sluice_operator.types import Event
 
 MOST_DECISIONS = 200
 """The maximum number of entries in a RolloutRun. Excess entries are dropped from the middle."""

@@ -6,13 +6,15 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from pydantic import TypeAdapter
+from sluice_core.api.status import RegistryStatus
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.phase import DEGRADED, Outcome, Phase
+from sluice_core.types import Revision
 from sluice_kube.errors import SluiceError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import ROLLOUT_RUN, Object, name_of, namespace_of, resource_version
 
-from sluice_operator.api.status import RegistryStatus
-from sluice_operator.api.v1alpha1 import Spec
-from sluice_operator.controller.status import DEGRADED, parse_optional_time, parse_time
+from sluice_operator.controller.status import parse_optional_time, parse_time
 from sluice_operator.message import restore_message
 from sluice_operator.registry.report import mark_reported
 from sluice_operator.rollout.frozen_texts import WAITING_CODES
@@ -20,15 +22,12 @@ from sluice_operator.rollout.revision import run_name
 from sluice_operator.rollout.status import (
     Attempt,
     GateState,
-    Outcome,
     Pause,
     PauseReason,
     PendingRollback,
-    Phase,
     Status,
 )
 from sluice_operator.rollout.users import reset_step_safety
-from sluice_operator.types import Revision
 
 _GATES: TypeAdapter[dict[str, GateState]] = TypeAdapter(dict[str, GateState])
 

@@ -5,6 +5,11 @@ from dataclasses import dataclass
 from itertools import chain
 from uuid import uuid4
 
+from sluice_core.api.load import parse
+from sluice_core.api.rolloutaction import ActionStatus
+from sluice_core.api.v1alpha1 import ModelDeployment
+from sluice_core.errors import SpecError
+from sluice_core.types import Action, ActionVerb
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import (
     DEPLOYMENT_LABEL,
@@ -16,18 +21,13 @@ from sluice_kube.resources import (
     resource_version,
 )
 
-from sluice_operator.api.load import parse
-from sluice_operator.api.rolloutaction import ActionStatus
-from sluice_operator.api.v1alpha1 import ModelDeployment
 from sluice_operator.controller.desired_spec import document_of
 from sluice_operator.controller.journal import entries_of
 from sluice_operator.controller.pending_actions import parse_action
 from sluice_operator.controller.restore import restore_state
-from sluice_operator.errors import SpecError
 from sluice_operator.rollout.replay import Entry, ReplayedDecision, replay_entries
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status import Status
-from sluice_operator.types import Action, ActionVerb
 
 
 @dataclass(frozen=True, kw_only=True)

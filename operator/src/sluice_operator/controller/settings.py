@@ -3,44 +3,28 @@
 import os
 import socket
 from collections.abc import Mapping
-from difflib import get_close_matches
 from pathlib import Path
-from typing import Annotated, Any, Final, Literal, Self, TypeVar
+from typing import Annotated, Literal, Self
 from urllib.parse import urlsplit
 
-from pydantic import BaseModel, Field, ValidationError, model_validator
+from pydantic import Field, model_validator
+from sluice_core.controller.settings import (
+    FILE,
+    MAY_HOLD_PASSWORDS,
+    PREFIX,
+    InvalidSettingError,
+    Port,
+    StringList,
+    read_settings,
+)
+from sluice_core.text import HIDDEN, hide_passwords
 
 from sluice_operator.controller.namesakes import Sharing
-from sluice_operator.errors import InvalidValueError, SpecError
-from sluice_operator.evidence.prometheus.settings import PrometheusSettings, StringList, Url
-from sluice_operator.text import HIDDEN, hide_passwords
+from sluice_operator.evidence.prometheus.settings import PrometheusSettings, Url
 
-PREFIX = "SLUICE_"
-FILE = "_FILE"
-SET_BY_IMAGE: Final = ("SLUICE_SERVING_PYTHON",)
-"""Variables set for pipeline steps in the image that the monitor also runs from."""
-_TOOL_VARIABLES: Final = (
-    "SLUICE_NODE_HOME",
-    "SLUICE_NODE_NAME",
-    "SLUICE_NODE_SUBNET",
-    "SLUICE_POSTGRES_BIN",
-    "SLUICE_POSTGRES_HOME",
-    "SLUICE_PROMETHEUS_HOME",
-)
-"""Read by the development tools, so they may be set where tests start the operator."""
-MAY_HOLD_PASSWORDS: Final = ("prometheus_url", "mlflow_url", "mlflow_tracking_url", "ledger")
-"""URLs that may contain credentials. Each can be read from a file named by `<VARIABLE>_FILE`."""
 NAMESPACE = "{namespace}"
 """A URL placeholder that is replaced with the namespace of each deployment."""
 NO_LABEL = "-"
-
-
-Port = Annotated[int, Field(ge=0, le=65535)]
-T = TypeVar("T", bound=BaseModel)
-
-
-class InvalidSettingError(SpecError, ValueError):
-    """Settings contradict each other. Pydantic collects it because it is a `ValueError`."""
 
 
 class Settings(PrometheusSettings):
@@ -198,28 +182,6 @@ def settings_of(environment: Mapping[str, str]) -> Settings:
     return read_settings(Settings, environment)
 
 
-def read_settings(model: type[T], environment: Mapping[str, str]) -> T:
-    """Read settings from environment variables and the files that they name.
-
-    Raises:
-        SpecError: A variable is unknown or invalid. The message has one line for each.
-    """
-    given = {
-        name.removeprefix(PREFIX).lower(): value
-        for name, value in environment.items()
-        if name.startswith(PREFIX) and value and name not in (*SET_BY_IMAGE, *_TOOL_VARIABLES)
-    }
-    for field in MAY_HOLD_PASSWORDS:
-        if file := given.pop(f"{field}{FILE}".lower(), ""):
-            given[field] = _read(field, Path(file), given)
-    try:
-        return model.model_validate(given)
-    except ValidationError as invalid:
-        errors = invalid.errors()
-        message = "\n".join(_in_words(error, model) for error in errors)
-        raise _build_error(message, errors[0]) from None
-
-
 def prometheus_settings(environment: Mapping[str, str], url: str = "") -> Settings:
     """Read only the Prometheus settings, for programs other than the operator.
 
@@ -245,43 +207,3 @@ def settings_shown(settings: Settings) -> dict[str, str]:
         f"{header.partition(':')[0]}: {HIDDEN}" for header in settings.prometheus_headers
     ]
     return {name: hide_passwords(str(value)) for name, value in shown.items()}
-
-
-def _read(field: str, file: Path, given: Mapping[str, str]) -> str:
-    name = PREFIX + field.upper()
-    if field in given:
-        raise SpecError(
-            f"{name} and {name}{FILE} are both set; unset one of them", code="ConflictingSettings"
-        )
-    try:
-        return file.read_text(encoding="utf-8").strip()
-    except (OSError, UnicodeDecodeError) as error:
-        raise SpecError(
-            f"{name}{FILE}: cannot read {file}: {error}", code="UnreadableFile"
-        ) from None
-
-
-def _build_error(message: str, first: Any) -> SpecError:
-    """Return the error for all invalid settings, with the code of the first one."""
-    cause = first.get("ctx", {}).get("error")
-    if isinstance(cause, InvalidSettingError | InvalidValueError):
-        return SpecError(message, code=cause.code)
-    if first["type"] == "extra_forbidden":
-        return SpecError(message, code="UnknownSetting")
-    return SpecError(message, code="InvalidSetting")
-
-
-def _in_words(error: Any, model: type[BaseModel]) -> str:
-    """Describe the error in one variable, without echoing headers or URLs with credentials."""
-    if not error["loc"]:
-        return str(error["msg"]).removeprefix("Value error, ")
-    field = str(error["loc"][0])
-    name = PREFIX + field.upper()
-    if error["type"] != "extra_forbidden":
-        is_secret = field == "prometheus_headers" or "@" in str(error["input"])
-        value = "" if is_secret else f" (got {error['input']!r})"
-        return f"{name}: {error['msg'].removeprefix('Value error, ')}{value}"
-    near = get_close_matches(field, model.model_fields, n=1)
-    return f"{name}: unknown setting" + (
-        f"; did you mean {PREFIX}{near[0].upper()}?" if near else ""
-    )

@@ -6,11 +6,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 
+from sluice_core.api.status import RegistryStatus
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.types import Event
 from sluice_kube.interface import Plain
 from sluice_kube.resources import Kind, Object
 
-from sluice_operator.api.status import RegistryStatus
-from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.controller.desired_spec import DesiredSpec
 from sluice_operator.controller.gateway.conditions import NOT_ENFORCED
 from sluice_operator.controller.journal import JournalEncoder, JournalEntry
@@ -18,7 +19,6 @@ from sluice_operator.controller.namesakes import NAME_TAKEN
 from sluice_operator.rollout.conditions import Condition
 from sluice_operator.rollout.engine_failure import NO_FAILURE, EngineFailure
 from sluice_operator.rollout.status import Status
-from sluice_operator.types import Event
 
 START = "RolloutStarted"
 """The reason of the event for a started attempt. Users read its record from then on."""

@@ -7,11 +7,14 @@ from datetime import UTC, datetime
 from functools import cached_property
 from typing import Any
 
+from sluice_core.api.status import MAX_SHOWN_SEGMENTS, RegistryStatus
+from sluice_core.api.v1alpha1 import Gate, Spec
+from sluice_core.phase import DEGRADED, Outcome, Phase
+from sluice_core.text import format_message, to_one_line
+from sluice_core.types import Observation, Revision, ServingStatus, Verdict
 from sluice_kube.interface import Plain
 from sluice_kube.resources import Object
 
-from sluice_operator.api.status import MAX_SHOWN_SEGMENTS, RegistryStatus
-from sluice_operator.api.v1alpha1 import Gate, Spec
 from sluice_operator.controller.model_names import name_model
 from sluice_operator.controller.state import ExternalStatus, StallReason
 from sluice_operator.gateway.policy import ACCESS_ENFORCED
@@ -31,17 +34,13 @@ from sluice_operator.rollout.conditions import (
 from sluice_operator.rollout.gates import find_enforced_gates, format_findings
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.failover import format_outage
-from sluice_operator.rollout.status import ALL_TRAFFIC, Attempt, GateState, Outcome, Phase, Status
+from sluice_operator.rollout.status import ALL_TRAFFIC, Attempt, GateState, Status
 from sluice_operator.rollout.users import USERS_COUNTED
-from sluice_operator.text import format_message, to_one_line
-from sluice_operator.types import Observation, Revision, ServingStatus, Verdict
 
 SIGNIFICANT_DIGITS = 6
 _WORD = 128
 _TIME_FORMAT = "%Y-%m-%dT%H:%M:%S.%fZ"
 _FIGURE = re.compile(r"\d[\d.,]*")
-DEGRADED = "Degraded"
-"""Shown instead of `Healthy` while stable is unavailable, or rejects or fails nearly everything."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -6,7 +6,8 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from sluice_operator.controller.log import log_fields
+from sluice_core.controller.log import log_fields
+
 from sluice_operator.controller.metrics import Metrics
 from sluice_operator.controller.reconciler import Reconciler
 from sluice_operator.controller.recorder import RunRecorder

@@ -3,8 +3,9 @@
 from collections.abc import Mapping
 from typing import Protocol, runtime_checkable
 
+from sluice_core.types import GateQuery, Window
+
 from sluice_operator.rollout.interfaces import EvidenceSource
-from sluice_operator.types import GateQuery, Window
 
 
 @runtime_checkable

@@ -8,13 +8,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Protocol
 
+from sluice_core.api.v1alpha1 import Comparison, Metric
+from sluice_core.types import Arm, GateQuery, UserTraffic, Window
 from sluice_kube.errors import ExternalError
 
-from sluice_operator.api.v1alpha1 import Comparison, Metric
 from sluice_operator.evidence.latency_buckets import threshold_seconds
 from sluice_operator.gateway.users import EDGES_MS
 from sluice_operator.rollout.interfaces import EvidenceSource
-from sluice_operator.types import Arm, GateQuery, UserTraffic, Window
 
 MIN_STICKY_REQUESTS = 10
 """Fewer requests than this that choose their revision are treated as manual checks."""

@@ -3,8 +3,10 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from sluice_operator.api.compatibility import Compatibility
-from sluice_operator.api.v1alpha1 import Spec
+from sluice_core.api.compatibility import Compatibility
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.types import Difference, ModelComparison
+
 from sluice_operator.rollout.builtin_gates import CLASSIFICATION, REGRESSION
 from sluice_operator.rollout.interface_changes import (
     find_input_changes,
@@ -12,7 +14,6 @@ from sluice_operator.rollout.interface_changes import (
     shares_labels,
 )
 from sluice_operator.rollout.model_interface import ModelInterface
-from sluice_operator.types import Difference, ModelComparison
 
 MAX_DIFFERENCES = 64
 """Unaccepted differences that one pass records. Further ones appear once these are accepted."""

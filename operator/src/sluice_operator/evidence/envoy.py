@@ -28,10 +28,11 @@ from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar
 
 import httpx
+from sluice_core.api.v1alpha1 import Metric
+from sluice_core.errors import SpecError
+from sluice_core.types import Arm, CategoryCounts, GateQuery, Outage, Window
 from sluice_kube.errors import ExternalError
 
-from sluice_operator.api.v1alpha1 import Metric
-from sluice_operator.errors import SpecError
 from sluice_operator.evidence.latency_buckets import (
     describe_missing_edge,
     edges_near_p99,
@@ -43,7 +44,6 @@ from sluice_operator.evidence.outage import (
     RequestCounts,
     detect_outage,
 )
-from sluice_operator.types import Arm, CategoryCounts, GateQuery, Outage, Window
 
 TIMEOUT_SECONDS = 2.0
 LAUNCH = "cluster_manager.cds.version_text"

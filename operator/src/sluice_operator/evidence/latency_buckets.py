@@ -4,10 +4,9 @@ import math
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 
+from sluice_core.errors import SpecError
+from sluice_core.types import GateQuery
 from sluice_kube.errors import ExternalError
-
-from sluice_operator.errors import SpecError
-from sluice_operator.types import GateQuery
 
 SLOW_SHARE = 0.01
 """The share of stable's responses that should exceed the main edge: its 99th percentile."""

@@ -19,6 +19,10 @@ from datetime import timedelta
 from itertools import pairwise
 from typing import ClassVar
 
+from sluice_core.api.v1alpha1 import AnswerPart, Comparison, Metric
+from sluice_core.errors import SpecError
+from sluice_core.text import format_count
+from sluice_core.types import Arm, CategoryCounts, Cohort, GateQuery, KpiSums, Pairs, Window
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.records import (
@@ -36,16 +40,12 @@ from sluice_ledger.records import (
 from sluice_ledger.segments import CohortCounts, CohortSegments, request_segments
 from sluice_ledger.ticks import TICK_SECONDS
 
-from sluice_operator.api.v1alpha1 import AnswerPart, Comparison, Metric
-from sluice_operator.errors import SpecError
 from sluice_operator.evidence.ledger_segments import (
     read_cohort,
     read_pairs,
     split_cohorts,
     split_pairs,
 )
-from sluice_operator.text import format_count
-from sluice_operator.types import Arm, CategoryCounts, Cohort, GateQuery, KpiSums, Pairs, Window
 
 LedgerQuery = Callable[[Ledger, str, GateQuery], Window]
 

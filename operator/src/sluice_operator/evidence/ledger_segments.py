@@ -7,13 +7,12 @@ All of its predictions then count as untagged.
 from collections.abc import Iterable
 from contextlib import suppress
 
+from sluice_core.api.v1alpha1 import Metric
+from sluice_core.types import ColumnCounts, GateQuery, LabelSums, SegmentCounts
 from sluice_ledger.errors import OutdatedServiceError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.records import MaturityQuery, PairQuery
 from sluice_ledger.segments import CohortCounts, CohortSegments, PairedCounts, PairedSegments
-
-from sluice_operator.api.v1alpha1 import Metric
-from sluice_operator.types import ColumnCounts, GateQuery, LabelSums, SegmentCounts
 
 
 def read_pairs(ledger: Ledger, pairs: PairQuery, query: GateQuery) -> PairedSegments:

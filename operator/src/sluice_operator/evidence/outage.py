@@ -3,8 +3,8 @@
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from sluice_operator.api.v1alpha1 import Metric
-from sluice_operator.types import Arm, Outage
+from sluice_core.api.v1alpha1 import Metric
+from sluice_core.types import Arm, Outage
 
 MIN_REQUESTS = 20
 OUTAGE_SHARE = 0.9

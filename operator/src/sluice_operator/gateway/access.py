@@ -14,7 +14,8 @@ import base64
 from collections.abc import Callable, Mapping
 from importlib.resources import files
 
-from sluice_operator.api.access import Oidc
+from sluice_core.api.access import Oidc
+
 from sluice_operator.gateway.envoy_api import Json, build_header, build_typed
 from sluice_operator.gateway.issuers import has_unverified_emails, omits_audience
 from sluice_operator.gateway.oidc import JWT_API, build_jwt_filter, name_requirement

@@ -11,10 +11,11 @@ from datetime import timedelta
 from importlib.resources import files
 from typing import Any
 
-from sluice_operator.api.fallback import Datatype, DefaultAnswer, Fallback
-from sluice_operator.api.outputs import Outputs
+from sluice_core.api.fallback import Datatype, DefaultAnswer, Fallback
+from sluice_core.api.outputs import Outputs
+from sluice_core.types import DesiredTraffic
+
 from sluice_operator.gateway.envoy_api import Json
-from sluice_operator.types import DesiredTraffic
 
 FILTER = "sluice.fallback"
 FALLBACK_HEADER = "x-sluice-fallback"

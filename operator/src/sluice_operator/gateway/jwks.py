@@ -11,7 +11,7 @@ import re
 from functools import lru_cache
 from typing import Any
 
-from sluice_operator.errors import SpecError
+from sluice_core.errors import SpecError
 
 RSA_BITS = range(2048, 8192 + 1)
 RSA_EXPONENT = 65537

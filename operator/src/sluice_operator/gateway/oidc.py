@@ -6,7 +6,8 @@ import json
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 
-from sluice_operator.api.access import Oidc
+from sluice_core.api.access import Oidc
+
 from sluice_operator.gateway.envoy_api import Json, build_typed
 from sluice_operator.gateway.issuers import omits_audience
 from sluice_operator.gateway.policy import AccessPolicy

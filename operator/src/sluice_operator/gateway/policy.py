@@ -5,12 +5,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from pydantic import ValidationError
+from sluice_core.api.access import Access, Oidc, RateLimits
+from sluice_core.api.validation.access import validate_access
+from sluice_core.errors import SpecError
 from sluice_kube.errors import SluiceError
 from sluice_kube.resources import Object, name_of
 
-from sluice_operator.api.access import Access, Oidc, RateLimits
-from sluice_operator.api.validation.access import validate_access
-from sluice_operator.errors import SpecError
 from sluice_operator.gateway.issuers import is_public
 from sluice_operator.gateway.jwks import normalize_ca_bundle, normalize_jwks
 from sluice_operator.gateway.token_file import TokenRecord, parse_tokens

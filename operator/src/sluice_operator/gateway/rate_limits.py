@@ -7,7 +7,8 @@ Envoy consumes from the slower bucket first, even if the other one then rejects 
 
 from collections.abc import Mapping
 
-from sluice_operator.api.access import RateLimit
+from sluice_core.api.access import RateLimit
+
 from sluice_operator.gateway.envoy_api import Json, build_header, build_typed
 from sluice_operator.gateway.policy import AccessPolicy
 

@@ -8,10 +8,11 @@ from dataclasses import dataclass
 from importlib.resources import files
 from typing import Any
 
+from sluice_core.types import DesiredTraffic, Routes
+
 from sluice_operator.gateway.envoy_api import Json, build_header, build_typed
 from sluice_operator.rollout.status import ALL_TRAFFIC, PauseReason
 from sluice_operator.rollout.users import format_rollout_id
-from sluice_operator.types import DesiredTraffic, Routes
 
 FILTER = "sluice.users"
 USER_HEADER = "x-sluice-user"

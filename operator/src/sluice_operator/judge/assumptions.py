@@ -1,6 +1,7 @@
 """Report the assumptions of a gate that its own counts contradict."""
 
 import numpy as np
+from sluice_core.types import Verdict
 
 from sluice_operator.judge.bursts import find_burst_size
 from sluice_operator.judge.e_values import log_e_value
@@ -9,7 +10,6 @@ from sluice_operator.judge.hypothesis import ABSOLUTE, ERROR, PAIRED, REJECTIONS
 from sluice_operator.judge.late_harm import SUSPICIOUS_E
 from sluice_operator.judge.registry import choose_test
 from sluice_operator.message import Message
-from sluice_operator.types import Verdict
 
 _SLACK = 1.5
 """The measured size is noisy, so it must exceed `max_burst` by this factor."""

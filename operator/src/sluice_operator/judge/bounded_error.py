@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
+from sluice_core.types import Window
 from typing_extensions import override
 
 from sluice_operator.judge.e_values import BETS, FloatArray, log_e_value
@@ -27,7 +28,6 @@ from sluice_operator.judge.evidence import Effect, Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.sequential_test import MixtureTest
 from sluice_operator.judge.worth import add_kpi_sums
-from sluice_operator.types import Window
 
 _COST: FloatArray = -np.log1p(-BETS) - BETS
 """The penalty per squared gain, for each stake."""

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
+from sluice_core.types import KpiSums, Window
 from typing_extensions import override
 
 from sluice_operator.judge.counts import coverage_problem
@@ -19,7 +20,6 @@ from sluice_operator.judge.evidence import Effect, Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.ratio import RatioTest, add_stratum, ratio_effect, ratio_factors
 from sluice_operator.judge.worth import add_kpi_sums, format_invalid_sums, format_kpi, kpi_problem
-from sluice_operator.types import KpiSums, Window
 
 _ROUNDING = 1e-9
 """Rounding tolerance for a sum of floats, as a share of its maximum."""

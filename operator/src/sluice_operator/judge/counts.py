@@ -1,7 +1,8 @@
 """Validate, add and format the counts of revisions."""
 
+from sluice_core.types import Arm, Cohort, Window
+
 from sluice_operator.message import Message
-from sluice_operator.types import Arm, Cohort, Window
 
 METRIC_WORDS = {
     "ErrorRate": "errors",

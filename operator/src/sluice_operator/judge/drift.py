@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 import numpy as np
+from sluice_core.types import Arm, CategoryCounts, Window
 
 from sluice_operator.judge.e_values import (
     COARSE_DOWN,
@@ -34,7 +35,6 @@ from sluice_operator.judge.rate import rate_effect
 from sluice_operator.judge.sequential_test import EvidenceUpdate
 from sluice_operator.judge.slot import REST
 from sluice_operator.message import Message
-from sluice_operator.types import Arm, CategoryCounts, Window
 
 _MOST_BINS = 1_000
 """With more bins, the evidence of one gate would not fit into the record of a rollout."""

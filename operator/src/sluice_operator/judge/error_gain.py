@@ -10,6 +10,8 @@ from functools import partial
 from typing import NamedTuple
 
 import numpy as np
+from sluice_core.text import format_count
+from sluice_core.types import Window
 
 from sluice_operator.judge.counts import coverage_problem, describe_metric
 from sluice_operator.judge.e_values import BoolArray, FloatArray
@@ -19,8 +21,6 @@ from sluice_operator.judge.hypothesis import ABSOLUTE, GateHypotheses
 from sluice_operator.judge.search import confidence_bound
 from sluice_operator.judge.worth import kpi_problem
 from sluice_operator.message import Message
-from sluice_operator.text import format_count
-from sluice_operator.types import Window
 
 _STEPS: FloatArray = np.exp2(np.arange(-12, 6, dtype=np.float64))
 """Distances from the estimate at which to search for bounds, in mean errors."""

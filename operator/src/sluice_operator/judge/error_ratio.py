@@ -6,13 +6,13 @@ can replace the ratio test's counts of bad requests.
 
 from dataclasses import dataclass
 
+from sluice_core.types import Window
 from typing_extensions import override
 
 from sluice_operator.judge.bounded_mean import BoundedMeanTest
 from sluice_operator.judge.evidence import Effect, Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.ratio import ratio_effect
-from sluice_operator.types import Window
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,12 +6,12 @@ from math import inf
 from typing import Annotated, Any, ClassVar, Self
 
 from pydantic import ConfigDict, Field, TypeAdapter, ValidationError
+from sluice_core.types import Arm, CategoryCounts, KpiSums, Pairs, Verdict
 from sluice_kube.errors import SluiceError
 
 from sluice_operator.judge.bursts import NO_BURST_SUMS
 from sluice_operator.judge.e_values import POINTS
 from sluice_operator.judge.segment_evidence import ColumnEvidence
-from sluice_operator.types import Arm, CategoryCounts, KpiSums, Pairs, Verdict
 
 _NOTHING = (0.0,) * POINTS
 _STRICT = ConfigDict(extra="forbid", allow_inf_nan=False)

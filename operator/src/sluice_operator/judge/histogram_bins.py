@@ -1,10 +1,10 @@
 """Bins of a profile, named `field|bin`, with the rare bins of each field merged."""
 
 import numpy as np
+from sluice_core.types import CategoryCounts
 
 from sluice_operator.judge.e_values import BoolArray, FloatArray
 from sluice_operator.judge.slot import RARE, REST
-from sluice_operator.types import CategoryCounts
 
 LEAST_SHARE = 0.001
 """Minimum share of a bin, so that one row with an unseen value cannot prove drift."""

@@ -7,8 +7,7 @@ from math import inf
 from typing import Annotated, ClassVar
 
 from pydantic import Field
-
-from sluice_operator.errors import SpecError
+from sluice_core.errors import SpecError
 
 RELATIVE = "Relative"
 ABSOLUTE = "Absolute"

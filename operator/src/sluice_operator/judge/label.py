@@ -5,10 +5,11 @@ Causes include different spelling, unrelated request IDs, and numeric labels tha
 exactly.
 """
 
+from sluice_core.types import Window
+
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import ABSOLUTE, ACCURACY, GateHypotheses
 from sluice_operator.message import Message
-from sluice_operator.types import Window
 
 LEAST_MATCHED = 0.05
 """Share of labelled predictions that must be right before labels can prove safety."""

@@ -7,6 +7,7 @@ on different requests. Each direction gets half of the bets.
 from dataclasses import dataclass
 
 import numpy as np
+from sluice_core.types import Arm, Window
 from typing_extensions import override
 
 from sluice_operator.judge.counts import MISSING_COVERAGE, count_unlabelled
@@ -14,7 +15,6 @@ from sluice_operator.judge.e_values import DOWN, HALF, FloatArray, log_e_value
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.ratio import RatioTest, ratio_factors
 from sluice_operator.message import Message
-from sluice_operator.types import Arm, Window
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 import numpy as np
+from sluice_core.types import CategoryCounts, Window
 from typing_extensions import override
 
 from sluice_operator.judge.bursts import NO_BURST_SUMS, compute_burst_factors
@@ -28,7 +29,6 @@ from sluice_operator.judge.multi_test import (
 from sluice_operator.judge.ratio import RatioTest, ratio_factors
 from sluice_operator.judge.sequential_test import EvidenceUpdate
 from sluice_operator.message import Message
-from sluice_operator.types import CategoryCounts, Window
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,11 +1,11 @@
 """Helpers for gates with one test per class, bin or boundary. Each is a layer of a table."""
 
 import numpy as np
+from sluice_core.types import Arm, CategoryCounts, Window
 
 from sluice_operator.judge.counts import counts_problem
 from sluice_operator.judge.e_values import FloatArray
 from sluice_operator.message import Message
-from sluice_operator.types import Arm, CategoryCounts, Window
 
 _DECIMALS = 6
 """Decimals stored for each layer's log wealth, which halves its size as text."""

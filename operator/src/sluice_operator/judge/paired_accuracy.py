@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
+from sluice_core.text import format_count
+from sluice_core.types import Pairs, Window
 from typing_extensions import override
 
 from sluice_operator.judge.counts import describe_metric
@@ -24,8 +26,6 @@ from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.search import confidence_bound
 from sluice_operator.judge.sequential_test import MixtureTest
 from sluice_operator.message import Message
-from sluice_operator.text import format_count
-from sluice_operator.types import Pairs, Window
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,6 +6,8 @@ It needs no labels. The share of differing pairs is compared with the margin.
 from dataclasses import dataclass
 from typing import Any
 
+from sluice_core.text import format_count
+from sluice_core.types import Arm, Pairs, Window
 from typing_extensions import override
 
 from sluice_operator.judge.evidence import Effect, Evidence
@@ -14,8 +16,6 @@ from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.paired_accuracy import add_pairs, pairs_problem
 from sluice_operator.judge.rate import RateTest, rate_effect
 from sluice_operator.message import Message
-from sluice_operator.text import format_count
-from sluice_operator.types import Arm, Pairs, Window
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 import numpy as np
+from sluice_core.types import CategoryCounts, Window
 
 from sluice_operator.judge.counts import add_arms, describe_metric
 from sluice_operator.judge.e_values import (
@@ -40,7 +41,6 @@ from sluice_operator.judge.slot import (
     tally,
 )
 from sluice_operator.message import Message
-from sluice_operator.types import CategoryCounts, Window
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ from functools import lru_cache
 from typing import Any
 
 import numpy as np
+from sluice_core.types import Arm, Window
 from typing_extensions import override
 
 from sluice_operator.judge.bursts import find_burst_size
@@ -33,7 +34,6 @@ from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.search import confidence_bound
 from sluice_operator.judge.sequential_test import MixtureTest
 from sluice_operator.message import Message
-from sluice_operator.types import Arm, Window
 
 _FARTHEST_LOGIT = 16.0
 """Rates are searched between one in nine million and its complement."""

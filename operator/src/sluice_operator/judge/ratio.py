@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
+from sluice_core.types import Arm, Window
 from typing_extensions import override
 
 from sluice_operator.judge.bursts import compute_burst_factors, find_burst_size, widen_tolerance
@@ -32,7 +33,6 @@ from sluice_operator.judge.formatting import NO_SAMPLES, format_adjusted_ratio
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.sequential_test import MixtureTest
 from sluice_operator.message import Message
-from sluice_operator.types import Arm, Window
 
 _RATIOS: FloatArray = np.concatenate((1.0 / HARM_TILTS[::-1], [1.0], HARM_TILTS))
 """The ratios from 1/50 to 50 whose likelihood is stored for the confidence interval."""

@@ -12,6 +12,7 @@ supermartingale, whatever share both revisions reject.
 from dataclasses import dataclass
 
 import numpy as np
+from sluice_core.types import Window
 from typing_extensions import override
 
 from sluice_operator.judge.counts import describe_metric, format_arms
@@ -21,7 +22,6 @@ from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.ratio import RatioTest, ratio_factors
 from sluice_operator.judge.sequential_test import MixtureTest
 from sluice_operator.message import Message
-from sluice_operator.types import Window
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
+from sluice_core.types import Arm, Window
 from typing_extensions import override
 
 from sluice_operator.judge.counts import add_arms, counts_problem, describe_metric
@@ -19,7 +20,6 @@ from sluice_operator.judge.label_coverage import weaker_side
 from sluice_operator.judge.ratio import lower_bound
 from sluice_operator.judge.sequential_test import MixtureTest
 from sluice_operator.message import Message
-from sluice_operator.types import Arm, Window
 
 _WHOLE = 100
 _GRID: FloatArray = np.concatenate((SPLIT_TILTS[:HALF], [1.0], SPLIT_TILTS[HALF:]))

@@ -7,11 +7,11 @@ and the limit may follow the segment's share of the predictions without changing
 from collections.abc import Sequence
 
 import numpy as np
+from sluice_core.types import LabelSums
 
 from sluice_operator.judge.e_values import BETS, FloatArray, betting_log_wealth, log_e_value
 from sluice_operator.judge.hypothesis import ACCURACY, PAIRED, GateHypotheses
 from sluice_operator.judge.unbounded_mean import TUNED, log_mixture
-from sluice_operator.types import LabelSums
 
 THIN_SHARE = 0.03
 """A segment with a smaller share of the predictions needs no proof of safety."""

@@ -6,8 +6,7 @@ from datetime import datetime
 from typing import Annotated, NamedTuple
 
 from pydantic import Field
-
-from sluice_operator.types import LabelSums, Verdict
+from sluice_core.types import LabelSums, Verdict
 
 _DIGITS = 10
 """Significant digits of stored sums, which keep a checkpoint small."""

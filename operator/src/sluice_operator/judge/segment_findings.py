@@ -3,6 +3,9 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from sluice_core.text import format_count, to_one_line
+from sluice_core.types import Verdict
+
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.formatting import format_proof
 from sluice_operator.judge.hypothesis import ACCURACY, PAIRED, GateHypotheses
@@ -16,8 +19,6 @@ from sluice_operator.judge.segments import (
     get_segment_alpha,
 )
 from sluice_operator.message import Message
-from sluice_operator.text import format_count, to_one_line
-from sluice_operator.types import Verdict
 
 MAX_NAMED = 5
 """Segments that one sentence names."""

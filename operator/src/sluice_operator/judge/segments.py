@@ -11,6 +11,8 @@ from dataclasses import replace
 from enum import StrEnum
 from math import exp, log
 
+from sluice_core.types import ColumnCounts, LabelSums, SegmentCounts, Verdict, Window
+
 from sluice_operator.judge.e_values import GREATEST_E
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import PAIRED, GateHypotheses
@@ -26,7 +28,6 @@ from sluice_operator.judge.segment_evidence import (
     add_sums,
     round_sum,
 )
-from sluice_operator.types import ColumnCounts, LabelSums, SegmentCounts, Verdict, Window
 
 OTHER, MISSING, ABSENT = "(other)", "(missing)", "(absent)"
 """Segments of rare values, of null values, and of requests without the column."""

@@ -6,13 +6,13 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 import numpy as np
+from sluice_core.types import Window
 
 from sluice_operator.judge.bursts import NO_BURST_SUMS, add_burst_sums, estimate_burst_size
 from sluice_operator.judge.e_values import POINTS, FloatArray, log_e_value
 from sluice_operator.judge.evidence import Effect, Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.late_harm import add_late_bets, log_late_e_value
-from sluice_operator.types import Window
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

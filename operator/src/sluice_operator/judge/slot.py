@@ -1,10 +1,10 @@
 """Assign predicted classes to their own layer or to the rest."""
 
 import numpy as np
+from sluice_core.types import Arm, CategoryCounts
 
 from sluice_operator.judge.e_values import BoolArray, FloatArray
 from sluice_operator.judge.multi_test import add_to_table, select_counts
-from sluice_operator.types import Arm, CategoryCounts
 
 PLACES = 12
 """Total number of layers, including the rest. Harm always averages over this many."""

@@ -11,6 +11,7 @@ from math import sqrt
 from typing import Any
 
 import numpy as np
+from sluice_core.types import Window
 
 from sluice_operator.judge.error_gain import (
     Gain,
@@ -31,7 +32,6 @@ from sluice_operator.judge.unbounded_mean import (
     log_mixture,
 )
 from sluice_operator.judge.worth import Worths, add_kpi_sums
-from sluice_operator.types import Window
 
 
 @dataclass(frozen=True, slots=True)

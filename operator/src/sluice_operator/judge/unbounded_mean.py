@@ -14,6 +14,7 @@ from math import erfc, log, sqrt
 from typing import Any
 
 import numpy as np
+from sluice_core.types import KpiSums, Window
 
 from sluice_operator.judge.counts import coverage_problem
 from sluice_operator.judge.e_values import BoolArray, FloatArray
@@ -23,7 +24,6 @@ from sluice_operator.judge.late_harm import add_late_gain
 from sluice_operator.judge.search import confidence_bound
 from sluice_operator.judge.sequential_test import EvidenceUpdate
 from sluice_operator.judge.worth import Worths, add_kpi_sums, format_kpi, kpi_problem
-from sluice_operator.types import KpiSums, Window
 
 TUNED = 1_000.0
 """The harmonic sample size of both revisions at which the mixture bets half of its stakes. It is

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 import numpy as np
+from sluice_core.types import Verdict, Window
 
 from sluice_operator.judge.assumptions import is_safety_withheld
 from sluice_operator.judge.e_values import GREATEST_E, POINTS
@@ -14,7 +15,6 @@ from sluice_operator.judge.registry import choose_test
 from sluice_operator.judge.segment_evidence import reset_segment_safety
 from sluice_operator.judge.segments import get_overall_test, judge_segments
 from sluice_operator.message import Message
-from sluice_operator.types import Verdict, Window
 
 Judged = tuple[GateHypotheses, Evidence, Window]
 """One gate and its next window."""

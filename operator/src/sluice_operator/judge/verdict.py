@@ -1,5 +1,7 @@
 """Describe what the evidence proves."""
 
+from sluice_core.types import Verdict
+
 from sluice_operator.judge.assumptions import describe_bursts, describe_change
 from sluice_operator.judge.evidence import Effect, Evidence
 from sluice_operator.judge.formatting import format_progress, format_proof
@@ -9,7 +11,6 @@ from sluice_operator.judge.registry import choose_test
 from sluice_operator.judge.segment_findings import describe_gaps, explain_harm
 from sluice_operator.judge.segments import get_overall_test
 from sluice_operator.message import Message
-from sluice_operator.types import Verdict
 
 
 def estimate_effect(test: GateHypotheses, evidence: Evidence) -> Effect:

@@ -2,13 +2,14 @@
 
 from math import isfinite
 
+from sluice_core.text import format_count
+from sluice_core.types import KpiSums, Window
+
 from sluice_operator.judge.counts import describe_metric
 from sluice_operator.judge.evidence import Effect, Evidence
 from sluice_operator.judge.formatting import NO_SAMPLES, format_adjusted_ratio
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.message import Message
-from sluice_operator.text import format_count
-from sluice_operator.types import KpiSums, Window
 
 Worths = tuple[KpiSums, KpiSums]
 """Stable's sums, then the candidate's."""

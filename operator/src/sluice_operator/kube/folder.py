@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import Any
 from uuid import uuid4
 
+from sluice_core.errors import DamagedError
 from sluice_kube.errors import (
     AlreadyExistsError,
     ConflictError,
@@ -41,7 +42,6 @@ from sluice_kube.interface import (
 from sluice_kube.resources import EVENT, LEASE, MODEL_DEPLOYMENT, MODEL_MONITOR, Kind, Object
 from sluice_package.atomic_write import write_atomically
 
-from sluice_operator.errors import DamagedError
 from sluice_operator.kube.server_side_apply import (
     WRITABLE_METADATA,
     build_object,

@@ -3,10 +3,10 @@
 import logging
 from collections.abc import Iterator, Sequence
 
+from sluice_core.errors import DamagedError
 from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import Kind, Object, resource_version
 
-from sluice_operator.errors import DamagedError
 from sluice_operator.kube.folder import FolderApiServer, Key
 
 Signature = tuple[int, int, int]

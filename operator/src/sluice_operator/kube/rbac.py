@@ -7,9 +7,9 @@ operator makes. Namespaces with a gateway also need `build_gateway_rules`.
 """
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 from itertools import groupby
 
+from sluice_core.controller.permission import Permission
 from sluice_kube.interface import KubernetesApi, Plain
 from sluice_kube.resources import (
     AUTOSCALER,
@@ -37,22 +37,6 @@ from sluice_kube.resources import (
 NAMESPACE = Kind(group="", version="v1", kind="Namespace", plural="namespaces", namespaced=False)
 ROLE_NAME = "sluice-operator"
 GATEWAY_SECRET = "sluice-gateway-config"  # noqa: S105 - a name
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Permission:
-    """Verbs that are used on one kind, or on a subresource of it."""
-
-    kind: Kind
-    verbs: tuple[str, ...]
-    subresource: str = ""
-    lease_only: bool = False
-    """Whether the permission is needed only in the operator's own namespace."""
-
-    @property
-    def resource(self) -> str:
-        """The resource name as it appears in an RBAC rule."""
-        return "/".join(filter(None, (self.kind.plural, self.subresource)))
 
 
 WATCH = ("list", "watch")

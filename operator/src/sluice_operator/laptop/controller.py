@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 
+from sluice_core.types import Event
 from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import (
     CLUSTER_GATE_TEMPLATE,
@@ -33,7 +34,6 @@ from sluice_operator.registry.interface import ModelRegistry
 from sluice_operator.registry.sync import RegistrySync
 from sluice_operator.rollout.interfaces import Clients
 from sluice_operator.rollout.status import Status
-from sluice_operator.types import Event
 
 WATCHED_KINDS = (GATE_TEMPLATE, CLUSTER_GATE_TEMPLATE, MODEL_DEPLOYMENT, ROLLOUT_ACTION)
 WATCH_SECONDS = 0.1

@@ -5,11 +5,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.errors import SpecError
 from sluice_kube.resources import Object, name_of, namespace_of
 
-from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.controller.workqueue import Key
-from sluice_operator.errors import SpecError
 from sluice_operator.gateway.policy import build_access_conditions, resolve_policy
 from sluice_operator.laptop.home import Home
 from sluice_operator.local.envoy_config import GatewaySettings

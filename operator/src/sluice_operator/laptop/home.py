@@ -9,6 +9,17 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from sluice_core.api.gate_templates import (
+    NO_TEMPLATES,
+    Template,
+    Templates,
+    index_templates,
+    resolve_spec,
+)
+from sluice_core.api.load import parse_template
+from sluice_core.api.v1alpha1 import ModelDeployment, Spec, TemplateKind
+from sluice_core.errors import DamagedError, SpecError
+from sluice_core.types import Action, ActionVerb
 from sluice_kube.resources import (
     CLUSTER_GATE_TEMPLATE,
     GATE_TEMPLATE,
@@ -21,27 +32,15 @@ from sluice_kube.resources import (
     Kind,
     name_of,
 )
-from sluice_package.atomic_write import write_atomically
 from sluice_package.private_folder import make_private
 
-from sluice_operator.api.gate_templates import (
-    NO_TEMPLATES,
-    Template,
-    Templates,
-    index_templates,
-    resolve_spec,
-)
-from sluice_operator.api.load import parse_template
-from sluice_operator.api.v1alpha1 import ModelDeployment, Spec, TemplateKind
 from sluice_operator.controller.desired_spec import document_of
 from sluice_operator.controller.pending_actions import parse_action
 from sluice_operator.controller.rollouts import Rollouts
-from sluice_operator.errors import DamagedError, SpecError
 from sluice_operator.kube.folder import FolderApiServer
 from sluice_operator.laptop.legacy_records import read_record as read_earlier_record
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.status import Status
-from sluice_operator.types import Action, ActionVerb
 
 NAMESPACE = "default"
 """The namespace of all objects in local mode."""
@@ -242,15 +241,6 @@ class Home:
         earlier = self.root / "runs" / name / f"{attempt:04d}.jsonl"
         entries = read_earlier_record(earlier) if earlier.exists() else ()
         return self.rollouts.replay(name, attempt, entries)
-
-
-def write_text_atomically(path: Path, text: str) -> None:
-    """Replace a file atomically, so that it holds the old or the new text even after a crash.
-
-    Raises:
-        OSError: The file cannot be written. It keeps the old text.
-    """
-    write_atomically(path, text.encode())
 
 
 def read_json(path: Path) -> Any:

@@ -4,7 +4,8 @@ import json
 from collections.abc import Iterator
 from pathlib import Path
 
-from sluice_operator.errors import SpecError
+from sluice_core.errors import SpecError
+
 from sluice_operator.rollout.replay import Entry, entry_from_dict
 
 

@@ -12,22 +12,22 @@ from datetime import UTC, datetime
 from itertools import chain
 from pathlib import Path
 
+from sluice_core.api.load import load, load_documents
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.errors import SpecError
+from sluice_core.types import Observation, ServingStatus
 from sluice_kube.errors import SluiceError
 from sluice_kube.interface import Plain
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION, ROLLOUT_RUN, Object
 
-from sluice_operator.api.load import load, load_documents
-from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.controller.desired_spec import freeze_spec
 from sluice_operator.controller.recorder import rollout_run_object
 from sluice_operator.controller.restore import dump_checkpoint
 from sluice_operator.controller.status import StatusView
-from sluice_operator.errors import SpecError
 from sluice_operator.laptop.home import NAMESPACE, Home
 from sluice_operator.rollout.replay import status_from_json
 from sluice_operator.rollout.revision import run_name
 from sluice_operator.rollout.status import Status
-from sluice_operator.types import Observation, ServingStatus
 
 MOVED = ("templates", "actions", "status", "view", "deployments")
 """The directories to move. The presence of the last one indicates that migration is needed."""

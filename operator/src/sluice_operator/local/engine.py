@@ -13,7 +13,9 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Self
 
-from sluice_operator.errors import ServingEngineError
+from sluice_core.errors import ServingEngineError
+from sluice_core.types import DesiredTraffic, Routes, ServingStatus
+
 from sluice_operator.gateway.policy import UNDECLARED
 from sluice_operator.local.envoy import Envoy
 from sluice_operator.local.envoy_config import EnvoyLayout, GatewaySettings
@@ -27,7 +29,6 @@ from sluice_operator.local.model_servers import (
 )
 from sluice_operator.local.traffic_shift import TrafficShifter, require_supported
 from sluice_operator.rollout.model_interface import ModelInterface
-from sluice_operator.types import DesiredTraffic, Routes, ServingStatus
 
 START_SECONDS = 20.0
 POLL_SECONDS = 0.1

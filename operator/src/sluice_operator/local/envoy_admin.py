@@ -4,12 +4,12 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 import httpx
+from sluice_core.errors import ServingEngineError
+from sluice_core.local.cpu_usage import scale_timeout
+from sluice_core.types import Routes
 
-from sluice_operator.errors import ServingEngineError
 from sluice_operator.gateway.fallback import format_cluster_name
-from sluice_operator.local.cpu_usage import scale_timeout
 from sluice_operator.local.free_ports import LOOPBACK
-from sluice_operator.types import Routes
 
 PREFIX = "/v2/models/"
 

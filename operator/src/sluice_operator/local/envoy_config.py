@@ -13,12 +13,13 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
 
-from sluice_operator.api.fallback import Fallback
-from sluice_operator.api.outputs import Outputs
+from sluice_core.api.fallback import Fallback
+from sluice_core.api.outputs import Outputs
+from sluice_core.types import Routes
+
 from sluice_operator.gateway import access, fallback, users
 from sluice_operator.gateway.envoy_api import Json, build_header
 from sluice_operator.gateway.policy import AccessPolicy
-from sluice_operator.types import Routes
 
 LOOPBACK = "127.0.0.1"
 ROUTE_HEADER = "x-sluice-route"

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Iterable
 from ipaddress import ip_address
 
-from sluice_operator.errors import PortTakenError, ServingEngineError
+from sluice_core.errors import PortTakenError, ServingEngineError
 
 LOOPBACK = "127.0.0.1"
 PORTS = range(20_000, 30_000)

@@ -5,12 +5,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Protocol
 
+from sluice_core.errors import ModelNotFoundError
+from sluice_core.types import Revision
 from sluice_package.errors import PackageError
 from sluice_package.manifest import read_manifest
 
-from sluice_operator.errors import ModelNotFoundError
 from sluice_operator.local.free_ports import LOOPBACK
-from sluice_operator.types import Revision
 
 ONE_THREAD = "OMP_NUM_THREADS=1"
 """Requests are small and many, so threads within one request would only slow down the others."""

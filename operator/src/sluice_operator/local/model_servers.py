@@ -10,23 +10,23 @@ from urllib.parse import unquote, urlsplit
 
 import httpx
 from pydantic import ValidationError
+from sluice_core.errors import ModelNotFoundError
+from sluice_core.local.cpu_usage import scale_timeout
+from sluice_core.local.process import Process
+from sluice_core.types import Revision
 from sluice_package.contract import Contract
 from sluice_package.interface import describe_interface
 from sluice_package.layout import CONTRACT, PROFILE, SEGMENTS
 from sluice_package.profile import Profile
 from sluice_package.segments import SegmentColumn, Segments
 
-from sluice_operator.errors import ModelNotFoundError
-from sluice_operator.local.cpu_usage import scale_timeout
 from sluice_operator.local.envoy_config import MIRROR_HEADER
 from sluice_operator.local.free_ports import LOOPBACK, PortPool, is_free
 from sluice_operator.local.mlserver import ModelServerPorts, ModelServerSpec, Runtime
-from sluice_operator.local.process import Process
 from sluice_operator.local.smoke_test import build_smoke_requests
 from sluice_operator.local.supervisor import MISSES_HUNG, Health, ProgramState, Supervisor
 from sluice_operator.registry.uri import to_seldon_uri
 from sluice_operator.rollout.model_interface import ModelInterface
-from sluice_operator.types import Revision
 
 Resolve = Callable[[Revision], Path]
 """Finds the folder of a model package; raises `ModelNotFoundError` if there is none."""

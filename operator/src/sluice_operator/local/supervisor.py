@@ -12,8 +12,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Protocol
 
-from sluice_operator.local.cpu_usage import CpuActivity
-from sluice_operator.local.process import Process
+from sluice_core.local.cpu_usage import CpuActivity
+from sluice_core.local.process import Process
 
 CHECK_STARTING_SECONDS = 0.1
 CHECK_READY_SECONDS = 1.0

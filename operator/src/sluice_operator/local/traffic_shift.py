@@ -13,14 +13,15 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime
 
-from sluice_operator.errors import ServingEngineError, UnsupportedRoutingError
+from sluice_core.errors import ServingEngineError, UnsupportedRoutingError
+from sluice_core.types import DesiredTraffic, Revision, Routes
+
 from sluice_operator.gateway.fallback import list_revisions
 from sluice_operator.gateway.policy import AccessPolicy
 from sluice_operator.gateway.users import find_split
 from sluice_operator.local.envoy import Envoy
 from sluice_operator.local.envoy_config import GatewaySettings
 from sluice_operator.local.model_servers import ModelServers, RunningServer, seconds_since
-from sluice_operator.types import DesiredTraffic, Revision, Routes
 
 NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 WHOLE_PERCENT = 100

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from sluice_operator.errors import ServingEngineError
+from sluice_core.errors import ServingEngineError
 
 RESERVE_BYTES = 256 * 1024
 

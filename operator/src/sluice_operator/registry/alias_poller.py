@@ -6,8 +6,9 @@ from collections import defaultdict
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-from sluice_operator.api.scalars import DIGEST
-from sluice_operator.api.status import VersionStatus
+from sluice_core.api.scalars import DIGEST
+from sluice_core.api.status import VersionStatus
+
 from sluice_operator.registry.interface import (
     MAX_FAILURES,
     Key,

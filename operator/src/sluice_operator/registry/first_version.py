@@ -5,10 +5,12 @@ A recreated deployment has no status that records the rollback, but the version'
 
 from collections.abc import Iterator, Mapping
 
+from sluice_core.phase import Outcome
+
 from sluice_operator.registry.alias_poller import Lookup
 from sluice_operator.registry.interface import Key
 from sluice_operator.registry.report import DEPLOYMENT_TAG, OUTCOME_TAG, VERDICT_TAG_PREFIX
-from sluice_operator.rollout.status import Outcome, Status
+from sluice_operator.rollout.status import Status
 
 
 def check_first_version(key: Key, status: Status, lookup: Lookup) -> Lookup:

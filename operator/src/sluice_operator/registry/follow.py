@@ -3,14 +3,16 @@
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
-from sluice_operator.api.status import PinnedRevision, RegistryStatus, VersionStatus
-from sluice_operator.api.v1alpha1 import Ingress, Spec
+from sluice_core.api.status import PinnedRevision, RegistryStatus, VersionStatus
+from sluice_core.api.v1alpha1 import Ingress, Spec
+from sluice_core.phase import Phase
+from sluice_core.types import Revision
+
 from sluice_operator.registry.alias_poller import Lookup
 from sluice_operator.registry.uri import parse_alias, to_seldon_uri
 from sluice_operator.rollout.conditions import Condition
 from sluice_operator.rollout.revision import build_revision
-from sluice_operator.rollout.status import Phase, Status
-from sluice_operator.types import Revision
+from sluice_operator.rollout.status import Status
 
 FOLLOWING = "FollowingAlias"
 

@@ -8,6 +8,7 @@ from typing import Any
 from urllib.parse import quote
 
 import httpx
+from sluice_core.text import hide_passwords
 from sluice_ledger.network import find_proxy, format_proxy, load_authorities
 
 from sluice_operator.registry.interface import (
@@ -19,7 +20,6 @@ from sluice_operator.registry.interface import (
     RegistryError,
     RegistryRefusedError,
 )
-from sluice_operator.text import hide_passwords
 
 TIMEOUT_SECONDS = 5.0
 API = "/api/2.0/mlflow"

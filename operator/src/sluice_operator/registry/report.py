@@ -3,13 +3,15 @@
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
-from sluice_operator.api.status import RegistryStatus
-from sluice_operator.api.v1alpha1 import Model
+from sluice_core.api.status import RegistryStatus
+from sluice_core.api.v1alpha1 import Model
+from sluice_core.phase import Outcome
+from sluice_core.text import format_message
+from sluice_core.types import Revision
+
 from sluice_operator.registry.uri import RegisteredModel, parse_alias, parse_version
 from sluice_operator.rollout.revision import run_name
-from sluice_operator.rollout.status import ALL_TRAFFIC, Attempt, Outcome, Status
-from sluice_operator.text import format_message
-from sluice_operator.types import Revision
+from sluice_operator.rollout.status import ALL_TRAFFIC, Attempt, Status
 
 CHAMPION = "champion"
 VERDICT_TAG_PREFIX = "sluice.verdict."

@@ -8,8 +8,10 @@ from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 
-from sluice_operator.api.status import RegistryStatus
-from sluice_operator.api.v1alpha1 import Spec
+from sluice_core.api.status import RegistryStatus
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.types import Revision
+
 from sluice_operator.registry.alias_poller import AliasPoller, Lookup, Subscription
 from sluice_operator.registry.first_version import check_first_version
 from sluice_operator.registry.follow import ResolvedSpec, follow_alias
@@ -19,7 +21,6 @@ from sluice_operator.registry.report_writer import ReportWriter
 from sluice_operator.registry.uri import parse_alias
 from sluice_operator.rollout.conditions import Condition
 from sluice_operator.rollout.status import Status
-from sluice_operator.types import Revision
 
 UPDATED = "RegistryUpdated"
 _NO_REGISTRY = Lookup(

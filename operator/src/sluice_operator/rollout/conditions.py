@@ -4,7 +4,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
-from sluice_operator.api.v1alpha1 import Spec
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.phase import IDLE_PHASES, Outcome, Phase
+from sluice_core.types import Event, ModelComparison, Routes, ServingStatus
+
 from sluice_operator.rollout.gates import (
     find_enforced_gates,
     find_harmful_gate,
@@ -17,14 +20,13 @@ from sluice_operator.rollout.quality import JUDGED_CODES, assess_quality
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.failover import format_outage
 from sluice_operator.rollout.rules.steps import is_routing_stalled
-from sluice_operator.rollout.status import IDLE_PHASES, Outcome, Phase, Status
+from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.users import (
     USERS_COUNTED,
     assess_users,
     explain_gate,
     find_user_traffic,
 )
-from sluice_operator.types import Event, ModelComparison, Routes, ServingStatus
 
 QUALITY_JUDGED, COMPATIBLE = "QualityJudged", "Compatible"
 

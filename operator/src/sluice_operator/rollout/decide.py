@@ -4,8 +4,11 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import timedelta
 
-from sluice_operator.api.defaults import apply_defaults
-from sluice_operator.api.v1alpha1 import Spec
+from sluice_core.api.defaults import apply_defaults
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.phase import IDLE_PHASES
+from sluice_core.types import DesiredTraffic, Event, Observation
+
 from sluice_operator.rollout.rules.actions import apply_user_action, hold_while_paused
 from sluice_operator.rollout.rules.attempts import (
     deploy_first_model,
@@ -28,9 +31,8 @@ from sluice_operator.rollout.rules.rollback import (
 )
 from sluice_operator.rollout.rules.steps import run_step, wait_for_metrics, wait_for_router
 from sluice_operator.rollout.standby import set_standby
-from sluice_operator.rollout.status import IDLE_PHASES, Status
+from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.status_update import update_status
-from sluice_operator.types import DesiredTraffic, Event, Observation
 
 Rule = Callable[[Spec, Status, Observation], RuleResult | None]
 

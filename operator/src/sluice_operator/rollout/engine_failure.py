@@ -3,6 +3,8 @@
 import re
 from dataclasses import dataclass, replace
 
+from sluice_core.errors import SpecError
+from sluice_core.types import ServingStatus
 from sluice_kube.errors import (
     ConflictError,
     ForbiddenError,
@@ -10,9 +12,6 @@ from sluice_kube.errors import (
     KindNotInstalledError,
     SluiceError,
 )
-
-from sluice_operator.errors import SpecError
-from sluice_operator.types import ServingStatus
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7,8 +7,9 @@ neither field, and replay with the tests that decided them.
 from collections.abc import Collection
 from functools import lru_cache
 
-from sluice_operator.api.metric import BURST_METRICS, DEFAULT_MAX_BURST, LATE_HARM_METRICS
-from sluice_operator.api.v1alpha1 import Gate, Spec
+from sluice_core.api.metric import BURST_METRICS, DEFAULT_MAX_BURST, LATE_HARM_METRICS
+from sluice_core.api.v1alpha1 import Gate, Spec
+
 from sluice_operator.rollout.gates import build_hypotheses
 from sluice_operator.rollout.status import Status
 

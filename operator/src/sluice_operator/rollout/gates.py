@@ -4,8 +4,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import timedelta
 from functools import lru_cache
 
-from sluice_operator.api.scalars import format_duration
-from sluice_operator.api.v1alpha1 import (
+from sluice_core.api.scalars import format_duration
+from sluice_core.api.v1alpha1 import (
     AnswerPart,
     Comparison,
     Gate,
@@ -14,13 +14,17 @@ from sluice_operator.api.v1alpha1 import (
     Metric,
     Spec,
 )
+from sluice_core.phase import Phase
+from sluice_core.text import format_count
+from sluice_core.types import Counters, GateQuery, Kpi, Revision, Verdict, Window
+
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.label import describe_mismatch
 from sluice_operator.judge.segment_findings import describe_gaps
 from sluice_operator.judge.segments import list_columns
 from sluice_operator.message import Message
 from sluice_operator.rollout.sample_ratio import compute_shares
-from sluice_operator.rollout.status import GateState, Phase, Status
+from sluice_operator.rollout.status import GateState, Status
 from sluice_operator.rollout.users import (
     DOMINANT_USER,
     count_unique_users,
@@ -29,8 +33,6 @@ from sluice_operator.rollout.users import (
     format_rollout_id,
     is_dominated,
 )
-from sluice_operator.text import format_count
-from sluice_operator.types import Counters, GateQuery, Kpi, Revision, Verdict, Window
 
 LABEL_METRICS = frozenset({Metric.ACCURACY, Metric.MEAN_ABSOLUTE_ERROR})
 """Metrics that compare predictions with labels."""

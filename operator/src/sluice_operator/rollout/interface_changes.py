@@ -7,10 +7,11 @@ from collections.abc import Collection, Iterator, Mapping
 from math import inf
 from typing import NamedTuple
 
-from sluice_operator.api.compatibility import Compatibility
-from sluice_operator.api.v1alpha1 import Spec
+from sluice_core.api.compatibility import Compatibility
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.types import Difference, ModelComparison
+
 from sluice_operator.rollout.model_interface import InputInterface, ModelInterface
-from sluice_operator.types import Difference, ModelComparison
 
 RARE = 0.02
 """Share of the training rows below which a value is rare."""

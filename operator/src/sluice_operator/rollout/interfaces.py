@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Protocol
 
-from sluice_operator.api.v1alpha1 import Spec
-from sluice_operator.types import (
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.types import (
     DesiredTraffic,
     GateQuery,
     ModelComparison,

@@ -3,11 +3,12 @@
 The status remembers them, so the candidate is also held while its interface cannot be read.
 """
 
-from sluice_operator.api.compatibility import Compatibility
-from sluice_operator.api.v1alpha1 import Spec, StrategyType
+from sluice_core.api.compatibility import Compatibility
+from sluice_core.api.v1alpha1 import Spec, StrategyType
+from sluice_core.types import ModelComparison
+
 from sluice_operator.rollout.interface_changes import find_unaccepted
 from sluice_operator.rollout.status import Status
-from sluice_operator.types import ModelComparison
 
 INPUT_PREFIX = "input/"
 

@@ -1,6 +1,9 @@
 """Report whether a rollout has judged the quality of the candidate's predictions."""
 
-from sluice_operator.api.v1alpha1 import Gate, Metric, Spec
+from sluice_core.api.v1alpha1 import Gate, Metric, Spec
+from sluice_core.text import format_count
+from sluice_core.types import ModelComparison, Verdict
+
 from sluice_operator.judge.segment_findings import (
     describe_gaps,
     find_harmed_segment,
@@ -11,8 +14,6 @@ from sluice_operator.rollout.gates import LABEL_METRICS, find_enforced_gates, ge
 from sluice_operator.rollout.segment_columns import supports_segments
 from sluice_operator.rollout.status import GateState, Status
 from sluice_operator.rollout.users import DOMINANT_USER, is_dominated
-from sluice_operator.text import format_count
-from sluice_operator.types import ModelComparison, Verdict
 
 JUDGED_CODES = frozenset({"QualitySafe", "QualityHarm"})
 _NOT_JUDGED = "prediction quality was not judged"

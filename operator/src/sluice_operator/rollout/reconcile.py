@@ -7,10 +7,12 @@ failure is passed to the core in the next pass.
 from dataclasses import dataclass, replace
 from datetime import timedelta
 
+from sluice_core.api.defaults import apply_defaults
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.phase import Phase
+from sluice_core.types import Action, GateQuery, ModelComparison, Observation, ServingStatus
 from sluice_kube.errors import SluiceError
 
-from sluice_operator.api.defaults import apply_defaults
-from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.rollout.builtin_gates import add_builtin_gates
 from sluice_operator.rollout.decide import Decision, apply_rules
 from sluice_operator.rollout.engine_failure import (
@@ -22,8 +24,7 @@ from sluice_operator.rollout.engine_failure import (
 from sluice_operator.rollout.gate_defaults import fill_gate_defaults
 from sluice_operator.rollout.gates import build_queries
 from sluice_operator.rollout.interfaces import Clients
-from sluice_operator.rollout.status import ALL_TRAFFIC, Phase, Status
-from sluice_operator.types import Action, GateQuery, ModelComparison, Observation, ServingStatus
+from sluice_operator.rollout.status import ALL_TRAFFIC, Status
 
 JUDGING_PHASES = frozenset({Phase.SHADOWING, Phase.PROGRESSING, Phase.BAKING})
 """Phases in which a revision has traffic and its gates are evaluated."""

@@ -6,8 +6,9 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from pydantic import TypeAdapter
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.types import Observation
 
-from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.message import Message, get_code, message_to_dict
 from sluice_operator.rollout.decide import Decision, decide
 from sluice_operator.rollout.digest import (
@@ -20,7 +21,6 @@ from sluice_operator.rollout.digest import (
 from sluice_operator.rollout.frozen_texts import WORDINGS, Wording
 from sluice_operator.rollout.status import Status, list_texts, map_texts
 from sluice_operator.rollout.timers import shift_times
-from sluice_operator.types import Observation
 
 _SEEN: TypeAdapter[Observation] = TypeAdapter(Observation)
 _DECISION: TypeAdapter[Decision] = TypeAdapter(Decision)

@@ -2,8 +2,8 @@
 
 import hashlib
 
-from sluice_operator.api.v1alpha1 import Spec
-from sluice_operator.types import Revision
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.types import Revision
 
 
 def build_revision(deployment: str, spec: Spec) -> Revision:

@@ -3,9 +3,10 @@
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from sluice_operator.api.v1alpha1 import Metric
+from sluice_core.api.v1alpha1 import Metric
+from sluice_core.types import Observation, Window
+
 from sluice_operator.rollout.status import ALL_TRAFFIC, GateState, Status
-from sluice_operator.types import Observation, Window
 
 SETTLING_TIME = timedelta(seconds=30)
 """Time from the router's first report of a weight until counts reflect only that weight. It exceeds

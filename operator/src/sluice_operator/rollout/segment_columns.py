@@ -7,8 +7,10 @@ without them. The evidence remembers them while the candidate's interface cannot
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from sluice_operator.api.gate import MAX_SEGMENT_COLUMNS, MAX_TOTAL_SEGMENT_COLUMNS
-from sluice_operator.api.v1alpha1 import AnalysisStep, Comparison, Gate, Spec
+from sluice_core.api.gate import MAX_SEGMENT_COLUMNS, MAX_TOTAL_SEGMENT_COLUMNS
+from sluice_core.api.v1alpha1 import AnalysisStep, Comparison, Gate, Spec
+from sluice_core.types import ModelComparison, Verdict
+
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.segment_evidence import ColumnEvidence
 from sluice_operator.judge.segments import (
@@ -19,7 +21,6 @@ from sluice_operator.judge.segments import (
 )
 from sluice_operator.rollout.gates import LABEL_METRICS, find_objectives, get_gate_state
 from sluice_operator.rollout.status import PauseReason, Status
-from sluice_operator.types import ModelComparison, Verdict
 
 TAG_GRACE = timedelta(minutes=2)
 """How long an untagged default column blocks Safe on split traffic. Stable reads the segment policy

@@ -2,9 +2,11 @@
 
 from dataclasses import replace
 
-from sluice_operator.api.v1alpha1 import Spec
-from sluice_operator.rollout.status import Outcome, Status
-from sluice_operator.types import Revision
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.phase import Outcome
+from sluice_core.types import Revision
+
+from sluice_operator.rollout.status import Status
 
 
 def set_standby(spec: Spec, before: Status, after: Status) -> Status:

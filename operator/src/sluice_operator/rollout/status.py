@@ -9,35 +9,14 @@ from functools import cached_property
 from typing import Annotated
 
 from pydantic import Field
+from sluice_core.phase import TRIAL_PHASES, Outcome, Phase
+from sluice_core.types import Cohort, DesiredTraffic, Revision, UserTraffic
 
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
-from sluice_operator.types import Cohort, DesiredTraffic, Revision, UserTraffic
 
-
-class Phase(StrEnum):
-    """The phase of a deployment. The rules in `rollout/decide.py` change it."""
-
-    PENDING = "Pending"
-    INITIALIZING = "Initializing"
-    PREPARING = "Preparing"
-    SHADOWING = "Shadowing"
-    PROGRESSING = "Progressing"
-    PROMOTING = "Promoting"
-    BAKING = "Baking"
-    HEALTHY = "Healthy"
-    ROLLING_BACK = "RollingBack"
-    ROLLED_BACK = "RolledBack"
-    FAILED = "Failed"
-    TERMINATING = "Terminating"
-
-
-TRIAL_PHASES = frozenset({Phase.PREPARING, Phase.SHADOWING, Phase.PROGRESSING, Phase.PROMOTING})
-"""Phases in which a candidate is being rolled out."""
 ALL_TRAFFIC = 100
 """The weight of all requests, in percent."""
-IDLE_PHASES = frozenset({Phase.HEALTHY, Phase.ROLLED_BACK, Phase.FAILED})
-"""Phases in which nothing happens until the desired state changes."""
 
 
 class PauseReason(StrEnum):
@@ -56,16 +35,6 @@ class PauseReason(StrEnum):
     """Stable is unavailable. A candidate that already serves clients serves instead."""
     INCOMPATIBLE = "Incompatible"
     """The candidate's inputs, classes or outputs differ in a way that the spec does not accept."""
-
-
-class Outcome(StrEnum):
-    """How an attempt ended."""
-
-    PROMOTED = "Promoted"
-    ROLLED_BACK = "RolledBack"
-    SUPERSEDED = "Superseded"
-    REVERTED = "Reverted"
-    UNDONE = "Undone"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -4,7 +4,10 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from sluice_operator.api.v1alpha1 import Comparison, Gate, Metric, Spec
+from sluice_core.api.v1alpha1 import Comparison, Gate, Metric, Spec
+from sluice_core.phase import Phase
+from sluice_core.types import Cohort, Event, Observation, Verdict, Window
+
 from sluice_operator.judge.update import problem_of, update
 from sluice_operator.message import Message
 from sluice_operator.rollout.gates import (
@@ -21,10 +24,9 @@ from sluice_operator.rollout.sample_ratio import (
     find_steady_since,
 )
 from sluice_operator.rollout.segment_columns import assign_columns, release_default_columns
-from sluice_operator.rollout.status import GateState, Phase, Status
+from sluice_operator.rollout.status import GateState, Status
 from sluice_operator.rollout.timers import clamp_times
 from sluice_operator.rollout.users import apply_user_traffic
-from sluice_operator.types import Cohort, Event, Observation, Verdict, Window
 
 MIN_MATURED = 20
 """Minimum number of mature predictions per revision for estimating label coverage. At a true

@@ -2,12 +2,13 @@
 
 from dataclasses import replace
 
-from sluice_operator.api.metric import Metric
+from sluice_core.api.metric import Metric
+from sluice_core.types import Observation, UserTraffic
+
 from sluice_operator.judge.update import reset_safety
 from sluice_operator.judge.verdict import explain
 from sluice_operator.message import Message
 from sluice_operator.rollout.status import GateState, Status
-from sluice_operator.types import Observation, UserTraffic
 
 USERS_COUNTED = "UsersCounted"
 """The type of the condition."""

@@ -4,8 +4,8 @@ from collections.abc import Iterable, Iterator
 
 from prometheus_client import Metric
 from prometheus_client.core import GaugeMetricFamily
+from sluice_core.api.v1alpha1 import Spec
 
-from sluice_operator.api.v1alpha1 import Spec
 from sluice_operator.rollout.status import Status
 
 

@@ -10,6 +10,7 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Protocol
 
+from sluice_core.types import DesiredTraffic, Revision, Routes, ServingStatus
 from sluice_kube.errors import ConflictError, SluiceError, UnavailableError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import (
@@ -41,7 +42,6 @@ from sluice_operator.seldon.prune import (
 )
 from sluice_operator.seldon.target import DeploymentTarget
 from sluice_operator.seldon.version import SeldonVersion
-from sluice_operator.types import DesiredTraffic, Revision, Routes, ServingStatus
 
 FAILURE_GRACE = timedelta(seconds=30)
 """How long a failure is ignored, because Seldon may recover from it automatically."""

@@ -8,7 +8,7 @@ SpecError
 └─ ModelUnknownError       the registry has no such model, or Seldon cannot fetch it
 """
 
-from sluice_operator.errors import ServingEngineError, SpecError
+from sluice_core.errors import ServingEngineError, SpecError
 
 
 class RouterError(ServingEngineError):

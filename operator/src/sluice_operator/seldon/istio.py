@@ -6,6 +6,7 @@ Source: createIstioResources in operator/controllers/seldondeployment_controller
 from collections.abc import Mapping
 from typing import Any
 
+from sluice_core.types import Routes
 from sluice_kube.resources import VIRTUAL_SERVICE, Object
 
 from sluice_operator.kube.cache import ObjectCache
@@ -13,7 +14,6 @@ from sluice_operator.seldon.errors import RouterError
 from sluice_operator.seldon.target import DeploymentTarget
 from sluice_operator.seldon.traffic import to_percents
 from sluice_operator.seldon.v1_workloads import service_name
-from sluice_operator.types import Routes
 
 WHOLE = 100
 

@@ -7,12 +7,12 @@ the revision is first deployed, and stored in its object.
 from urllib.parse import urlsplit
 
 import httpx
+from sluice_core.types import REGISTRY_PREFIX, Revision
 
 from sluice_operator.registry.interface import RegistryError, RegistryRefusedError
 from sluice_operator.registry.mlflow_server import MlflowRegistry
 from sluice_operator.registry.uri import RegisteredModel, parse_alias, parse_version, to_seldon_uri
 from sluice_operator.seldon.errors import ModelUnknownError, StorageUnknownError
-from sluice_operator.types import REGISTRY_PREFIX, Revision
 
 PROXIED_SCHEME = "mlflow-artifacts"
 _MEANWHILE = " (Sluice keeps retrying, and traffic is unchanged)"

@@ -11,10 +11,10 @@ from decimal import Decimal, InvalidOperation
 from types import MappingProxyType
 from typing import Any
 
+from sluice_core.api.v1alpha1 import API_VERSION, KIND
 from sluice_kube.interface import Plain
 from sluice_kube.resources import DEPLOYMENT_LABEL, EPOCH_ANNOTATION, MANAGED_BY, Kind, Object
 
-from sluice_operator.api.v1alpha1 import API_VERSION, KIND
 from sluice_operator.seldon.target import DeploymentTarget
 
 ANNOTATION_PREFIX = "sluice.dev/"

@@ -4,9 +4,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 
+from sluice_core.types import Routes
 from sluice_kube.resources import Kind, Object, name_of
-
-from sluice_operator.types import Routes
 
 Objects = Mapping[Kind, tuple[Object, ...]]
 """The cached objects of a deployment, by kind."""

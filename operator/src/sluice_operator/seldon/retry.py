@@ -13,8 +13,9 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
+from sluice_core.types import DesiredTraffic, Revision
+
 from sluice_operator.seldon.observed import ObservedObjects
-from sluice_operator.types import DesiredTraffic, Revision
 
 TRIED_ANNOTATION = "sluice.dev/tried"
 """When a model that failed to load was retried."""

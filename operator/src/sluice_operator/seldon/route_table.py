@@ -19,9 +19,10 @@ from dataclasses import dataclass, field
 from hashlib import blake2b
 from typing import Any
 
+from sluice_core.types import Routes
+
 from sluice_operator.seldon.errors import RouterError
 from sluice_operator.seldon.traffic import WHOLE, to_percents
-from sluice_operator.types import Routes
 
 Json = Mapping[str, Any]
 

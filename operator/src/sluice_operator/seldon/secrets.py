@@ -4,12 +4,12 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from sluice_core.types import DesiredTraffic, Revision
 from sluice_kube.interface import Plain
 from sluice_kube.resources import Object, name_of
 
 from sluice_operator.seldon.observed import ObservedObjects
 from sluice_operator.seldon.target import DeploymentTarget
-from sluice_operator.types import DesiredTraffic, Revision
 
 WRONG_REMOTE = re.compile(r"does not match secret|for rclone name match")
 """Matches Seldon 2's error for a URI that does not start with its Secret's rclone remote."""

@@ -2,8 +2,8 @@
 
 from dataclasses import dataclass, field
 
-from sluice_operator.api.autoscaling import Autoscaling
-from sluice_operator.api.v1alpha1 import Backend, Spec
+from sluice_core.api.autoscaling import Autoscaling
+from sluice_core.api.v1alpha1 import Backend, Spec
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -8,9 +8,10 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from sluice_operator.errors import UnsupportedRoutingError
+from sluice_core.errors import UnsupportedRoutingError
+from sluice_core.types import DesiredTraffic, Routes
+
 from sluice_operator.seldon.observed import ObservedObjects
-from sluice_operator.types import DesiredTraffic, Routes
 
 WHOLE = 100
 NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")

@@ -11,11 +11,12 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from sluice_core.api.v1alpha1 import Ingress
+from sluice_core.errors import UnsupportedRoutingError
+from sluice_core.types import DesiredTraffic, Revision, Routes
 from sluice_kube.interface import Plain
 from sluice_kube.resources import SELDON_DEPLOYMENT, VIRTUAL_SERVICE, Object, name_of
 
-from sluice_operator.api.v1alpha1 import Ingress
-from sluice_operator.errors import UnsupportedRoutingError
 from sluice_operator.seldon.objects import DesiredObject, annotation, is_terminating
 from sluice_operator.seldon.observed import Objects, ObservedObjects, Readiness
 from sluice_operator.seldon.retry import (
@@ -37,7 +38,6 @@ from sluice_operator.seldon.v1_workloads import (
     read_replicas,
     was_created,
 )
-from sluice_operator.types import DesiredTraffic, Revision, Routes
 
 KINDS = (SELDON_DEPLOYMENT,)
 TRAFFIC = SELDON_DEPLOYMENT

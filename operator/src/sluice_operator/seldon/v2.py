@@ -10,6 +10,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from types import MappingProxyType
 
+from sluice_core.api.v1alpha1 import Isolation
+from sluice_core.types import DesiredTraffic, Revision, Routes
 from sluice_kube.interface import Plain
 from sluice_kube.resources import (
     AUTOSCALER,
@@ -20,7 +22,6 @@ from sluice_kube.resources import (
     name_of,
 )
 
-from sluice_operator.api.v1alpha1 import Isolation
 from sluice_operator.seldon.errors import NameTakenError
 from sluice_operator.seldon.objects import (
     REVISION_ANNOTATION,
@@ -50,7 +51,6 @@ from sluice_operator.seldon.v2_autoscaling import (
     measure_server,
     render_autoscaler,
 )
-from sluice_operator.types import DesiredTraffic, Revision, Routes
 
 KINDS = (SELDON_SERVER, AUTOSCALER, SELDON_MODEL, SELDON_EXPERIMENT)
 TRAFFIC = SELDON_EXPERIMENT

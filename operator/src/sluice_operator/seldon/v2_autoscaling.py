@@ -10,10 +10,10 @@ Source: validateAndParseSelector in Kubernetes' pkg/controller/podautoscaler/hor
 from dataclasses import dataclass
 from math import ceil
 
+from sluice_core.api.autoscaling import Autoscaling
 from sluice_kube.interface import Plain
 from sluice_kube.resources import SELDON_SERVER, Object, name_of
 
-from sluice_operator.api.autoscaling import Autoscaling
 from sluice_operator.seldon.autoscaler import render_metric
 from sluice_operator.seldon.observed import ObservedObjects
 from sluice_operator.seldon.server_capacity import count_pods, keeps_routes, lacks_pods

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime
 
+from sluice_core.types import Routes
 from sluice_kube.resources import (
     DEPLOYMENT_LABEL,
     SELDON_EXPERIMENT,
@@ -30,7 +31,6 @@ from sluice_operator.seldon.server_capacity import (
 from sluice_operator.seldon.server_health import find_outage
 from sluice_operator.seldon.target import DeploymentTarget
 from sluice_operator.seldon.v2_autoscaling import measure_server
-from sluice_operator.types import Routes
 
 READY_CONDITION = "ModelReady"
 UNSCHEDULED_STATE = "ScheduleFailed"

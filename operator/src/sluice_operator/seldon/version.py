@@ -3,14 +3,14 @@
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
+from sluice_core.api.v1alpha1 import BackendType
+from sluice_core.types import DesiredTraffic, Routes
 from sluice_kube.resources import Kind, Object
 
-from sluice_operator.api.v1alpha1 import BackendType
 from sluice_operator.seldon import v1, v2, v2_status
 from sluice_operator.seldon.objects import DesiredObject
 from sluice_operator.seldon.observed import Objects, ObservedObjects, Readiness
 from sluice_operator.seldon.target import DeploymentTarget
-from sluice_operator.types import DesiredTraffic, Routes
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,7 +9,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 
-from sluice_operator.api.v1alpha1 import Spec
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.types import GateQuery, Observation, Window
+
 from sluice_operator.rollout.decide import apply_rules
 from sluice_operator.rollout.gates import build_queries
 from sluice_operator.rollout.reconcile import (
@@ -28,7 +30,6 @@ from sluice_operator.simulation.gate_forecast import (
     find_plain_test,
 )
 from sluice_operator.simulation.world import World
-from sluice_operator.types import GateQuery, Observation, Window
 
 
 @dataclass(slots=True, kw_only=True)

@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Protocol
 
 import numpy as np
+from sluice_core.types import Verdict, Window
 
 from sluice_operator.judge.bursts import NO_BURST_SUMS, accumulate_burst_sums
 from sluice_operator.judge.e_values import (
@@ -28,7 +29,6 @@ from sluice_operator.judge.ratio import RatioTest
 from sluice_operator.judge.rejections import RejectionTest
 from sluice_operator.rollout.status import GateState
 from sluice_operator.simulation.traffic import Counts
-from sluice_operator.types import Verdict, Window
 
 PlainTest = RatioTest | RateTest | PairedAccuracyTest
 WindowOf = Callable[[int, int], Window]

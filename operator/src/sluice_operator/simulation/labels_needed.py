@@ -11,12 +11,13 @@ from math import log, sqrt
 from statistics import NormalDist
 from typing import NamedTuple
 
-from sluice_operator.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric
+from sluice_core.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric
+from sluice_core.types import KpiSums, LabelSums, Pairs, Verdict, Window
+
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.segment_e_values import SegmentTests, compute_limits
 from sluice_operator.judge.update import update
 from sluice_operator.rollout.gates import build_hypotheses
-from sluice_operator.types import KpiSums, LabelSums, Pairs, Verdict, Window
 
 DISAGREEMENTS = (0.05, 0.15)
 """Shares of the requests on which exactly one of the two models is right."""

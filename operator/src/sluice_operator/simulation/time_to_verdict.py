@@ -9,18 +9,19 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 
 import numpy as np
+from sluice_core.api.v1alpha1 import Comparison, Gate, Metric, OnInconclusive, Spec, Step
+from sluice_core.phase import Phase
+from sluice_core.types import DesiredTraffic, GateQuery, Observation, Revision, Verdict
 
-from sluice_operator.api.v1alpha1 import Comparison, Gate, Metric, OnInconclusive, Spec, Step
 from sluice_operator.judge.bursts import NO_BURST_SUMS, compute_burst_factors
 from sluice_operator.judge.e_values import POINTS, SAFE_TILTS, exceeds_threshold, log_e_value
 from sluice_operator.rollout.gate_defaults import fill_gate
 from sluice_operator.rollout.gates import build_queries, create_gate_states
 from sluice_operator.rollout.segment_columns import remove_segments
-from sluice_operator.rollout.status import Phase, Status
+from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.status_update import update_status
 from sluice_operator.simulation.trial import MIN_POLL_INTERVAL, STABLE_URI, Users
 from sluice_operator.simulation.world import World
-from sluice_operator.types import DesiredTraffic, GateQuery, Observation, Revision, Verdict
 
 FIRST_WINDOW, GROWTH, HORIZON = timedelta(seconds=30), 1.15, timedelta(days=90)
 RUNS = 20

@@ -12,9 +12,9 @@ from operator import sub
 
 import numpy as np
 from numpy.typing import NDArray
+from sluice_core.types import Routes
 
 from sluice_operator.simulation.behaviour import Behaviour, Incident, Traffic
-from sluice_operator.types import Routes
 
 Counts = NDArray[np.int64]
 

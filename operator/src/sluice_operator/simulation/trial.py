@@ -5,8 +5,10 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 
 import numpy as np
+from sluice_core.api.v1alpha1 import Metric, Spec
+from sluice_core.phase import Phase
+from sluice_core.types import Action, ActionVerb
 
-from sluice_operator.api.v1alpha1 import Metric, Spec
 from sluice_operator.rollout.builtin_gates import CLASSIFICATION, REGRESSION
 from sluice_operator.rollout.gates import (
     find_awaited_gates,
@@ -16,12 +18,11 @@ from sluice_operator.rollout.gates import (
 )
 from sluice_operator.rollout.reconcile import DesiredState, Reconciliation
 from sluice_operator.rollout.segment_columns import remove_segments
-from sluice_operator.rollout.status import PauseReason, Phase, Status
+from sluice_operator.rollout.status import PauseReason, Status
 from sluice_operator.simulation.behaviour import Behaviour, Incident, Traffic
 from sluice_operator.simulation.fast_forward import FastForward
 from sluice_operator.simulation.profile import Profile
 from sluice_operator.simulation.world import World
-from sluice_operator.types import Action, ActionVerb
 
 NAME = "rehearsal"
 STABLE_URI = "models:/rehearsal/stable"

@@ -5,6 +5,16 @@ from datetime import timedelta
 from typing import Any
 
 import numpy as np
+from sluice_core.types import (
+    Arm,
+    CategoryCounts,
+    Cohort,
+    GateQuery,
+    Kpi,
+    KpiSums,
+    Pairs,
+    Window,
+)
 
 from sluice_operator.simulation.behaviour import Traffic
 from sluice_operator.simulation.traffic import (
@@ -26,16 +36,6 @@ from sluice_operator.simulation.traffic import (
     Counts,
     Rates,
     SimulatedUsers,
-)
-from sluice_operator.types import (
-    Arm,
-    CategoryCounts,
-    Cohort,
-    GateQuery,
-    Kpi,
-    KpiSums,
-    Pairs,
-    Window,
 )
 
 _ZERO = timedelta(0)

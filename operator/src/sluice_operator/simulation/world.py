@@ -3,8 +3,18 @@
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
-from sluice_operator.api.metric import Metric
-from sluice_operator.errors import ServingEngineError
+from sluice_core.api.metric import Metric
+from sluice_core.errors import ServingEngineError
+from sluice_core.types import (
+    Arm,
+    DesiredTraffic,
+    GateQuery,
+    ModelComparison,
+    Routes,
+    ServingStatus,
+    Window,
+)
+
 from sluice_operator.rollout.interfaces import Clients
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.traffic import (
@@ -16,15 +26,6 @@ from sluice_operator.simulation.traffic import (
     TrafficConditions,
 )
 from sluice_operator.simulation.windows import build_columns, build_window, find_kind
-from sluice_operator.types import (
-    Arm,
-    DesiredTraffic,
-    GateQuery,
-    ModelComparison,
-    Routes,
-    ServingStatus,
-    Window,
-)
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
 """An arbitrary fixed start time, which keeps traces reproducible."""

@@ -2,10 +2,11 @@
 
 import pytest
 from sluice_cli.backup.restored_status import build_deployment_status, build_training_status
-from sluice_operator.api.status import ModelDeploymentStatus
+from sluice_core.api.status import ModelDeploymentStatus
+from sluice_core.phase import Outcome, Phase
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.message import get_code
-from sluice_operator.rollout.status import Outcome, Phase, Status
+from sluice_operator.rollout.status import Status
 from support.messages import assert_message
 
 NOW = "2026-03-01T12:00:00.000000Z"

@@ -2,8 +2,8 @@
 
 import pytest
 from sluice_cli.demo import rollout
+from sluice_core.phase import Phase
 from sluice_kube.errors import ExternalError
-from sluice_operator.rollout.status import Phase
 from support.local.simulated import FAILING, NAME, SimulatedLaptop
 from support.messages import raises
 

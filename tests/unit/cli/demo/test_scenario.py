@@ -2,7 +2,7 @@
 
 import pytest
 from sluice_cli.demo.scenario import DemoScenario
-from sluice_operator.errors import SpecError
+from sluice_core.errors import SpecError
 from support.house import ROOT
 from support.messages import assert_message, raises
 

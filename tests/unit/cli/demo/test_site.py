@@ -2,8 +2,8 @@
 
 import pytest
 from sluice_cli.demo.site import ClusterSite
+from sluice_core.api.load import load
 from sluice_kube.errors import ExternalError
-from sluice_operator.api.load import load
 from sluice_operator.laptop.home import Home
 from support.house import ROOT
 from support.messages import raises

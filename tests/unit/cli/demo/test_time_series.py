@@ -2,7 +2,7 @@
 
 import pytest
 from sluice_cli.demo.time_series import build_time_series, compute_error_rates
-from sluice_operator.types import Arm, Window
+from sluice_core.types import Arm, Window
 from support.cli.demo_played import CANDIDATE, promoted, taken_back
 
 

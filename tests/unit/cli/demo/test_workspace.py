@@ -15,8 +15,8 @@ from sluice_cli.demo.workspace import (
     prepare_data,
     reserve_folder_and_port,
 )
+from sluice_core.errors import PortTakenError
 from sluice_kube.errors import ExternalError
-from sluice_operator.errors import PortTakenError
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
 from sluice_operator.local.free_ports import PortPool

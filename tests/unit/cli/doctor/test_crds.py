@@ -13,7 +13,7 @@ from sluice_cli.doctor.crds import (
 )
 from sluice_cli.doctor.reader import Unknown
 from sluice_cli.doctor.result import CheckStatus
-from sluice_operator.api.crd import MODEL_DEPLOYMENT, build_definition
+from sluice_core.api.crd import MODEL_DEPLOYMENT, build_definition
 from support.kube.canned_api import operator_deployment, site_at
 from support.messages import assert_message
 

@@ -15,7 +15,7 @@ from sluice_cli.output import format_seconds
 from sluice_cli.rehearse.candidate import SimulatedCandidate, parse_candidates
 from sluice_cli.rehearse.parallel import derive_seed
 from sluice_cli.rehearse.statistics import Proportion, TrialStatistics
-from sluice_operator.errors import SpecError
+from sluice_core.errors import SpecError
 from sluice_operator.simulation.behaviour import Behaviour
 from sluice_operator.simulation.trial import RolloutResult, TrialOutcome
 from support.cli.printed import assert_error, assert_line

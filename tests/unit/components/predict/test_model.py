@@ -2,7 +2,7 @@
 
 import pytest
 from sluice_components.predict.model import choose_stable
-from sluice_operator.api.status import PinnedRevision
+from sluice_core.api.status import PinnedRevision
 
 
 @pytest.mark.parametrize(("uri", "chosen"), [("models:/loans/3",) * 2, ("", "s3://models/3")])

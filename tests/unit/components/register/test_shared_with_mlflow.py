@@ -28,11 +28,11 @@ from sluice_components.register.run_history import read_runs
 from sluice_components.register.stage import RegistryLocation, champion_reference, register
 from sluice_components.registry import Reference, connect, folder_of, version_by_number
 from sluice_components.registry_address import find_addresses, sqlite_file, sqlite_uri
-from sluice_operator.errors import ModelNotFoundError
+from sluice_core.errors import ModelNotFoundError
+from sluice_core.types import Revision
 from sluice_operator.local.model_servers import resolve_path
 from sluice_operator.registry.interface import RegistryRefusedError
 from sluice_operator.registry.mlflow_server import MlflowRegistry
-from sluice_operator.types import Revision
 from sluice_package.errors import PackageError
 from sluice_package.seal import finish_package
 from sluice_package.verify import verify

@@ -5,7 +5,7 @@ from itertools import groupby
 
 import numpy as np
 import pytest
-from sluice_operator.api.monitor import Monitor, Review
+from sluice_core.api.monitor import Monitor, Review
 from sluice_package.holdout import parse_performance
 from sluice_package.variation import DAY, HOUR
 from support.messages import assert_message

@@ -2,8 +2,8 @@
 
 import numpy as np
 import pytest
+from sluice_core.api.monitor import Monitor
 from sluice_monitor.performance.check import update_performance
-from sluice_operator.api.monitor import Monitor
 from sluice_package.summary import summarize
 from support.messages import assert_message
 from support.monitor import monitored_model

@@ -4,8 +4,8 @@ from datetime import timedelta
 
 import numpy as np
 import pytest
+from sluice_core.api.monitor import Direction, Monitor, MonitoredKpi
 from sluice_monitor.performance.kpi import KpiState, report_kpis, update_kpi
-from sluice_operator.api.monitor import Direction, Monitor, MonitoredKpi
 from sluice_package.variation import DAY, HOUR
 from support.monitor.labelled_traffic import START, sum_worth
 

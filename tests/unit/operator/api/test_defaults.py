@@ -1,14 +1,14 @@
 """The defaults for strategies without steps, and their safety."""
 
 import pytest
-from sluice_operator.api.defaults import DEFAULTS, SLO, apply_defaults
-from sluice_operator.api.load import parse
-from sluice_operator.api.v1alpha1 import Comparison, GateRole, OnInconclusive, Spec
-from sluice_operator.api.validation.validate import validate_spec
+from sluice_core.api.defaults import DEFAULTS, SLO, apply_defaults
+from sluice_core.api.load import parse
+from sluice_core.api.v1alpha1 import Comparison, GateRole, OnInconclusive, Spec
+from sluice_core.api.validation.validate import validate_spec
+from sluice_core.types import Arm, Verdict, Window
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.update import update
 from sluice_operator.rollout.gates import build_hypotheses as sequential_test_of
-from sluice_operator.types import Arm, Verdict, Window
 from support.admission.objects import deployment
 
 STEPPED = ("Canary", "Shadow", "BlueGreen")

@@ -3,15 +3,15 @@
 from pathlib import Path
 
 import yaml
-from sluice_operator.api.gate_templates import (
+from sluice_core.api.gate_templates import (
     MissingTemplateError,
     index_templates,
     merge_template_gates,
     resolve_spec,
 )
-from sluice_operator.api.load import load, load_documents, parse, parse_template
-from sluice_operator.api.v1alpha1 import Spec, TemplateKind
-from sluice_operator.errors import SpecError
+from sluice_core.api.load import load, load_documents, parse, parse_template
+from sluice_core.api.v1alpha1 import Spec, TemplateKind
+from sluice_core.errors import SpecError
 from support.admission.objects import ERRORS, PAIRS, SLO, deployment, template
 from support.messages import raises
 

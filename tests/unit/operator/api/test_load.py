@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 import yaml
-from sluice_operator.api.load import load, load_documents, parse
-from sluice_operator.api.v1alpha1 import Comparison, GateRole
-from sluice_operator.errors import SpecError
+from sluice_core.api.load import load, load_documents, parse
+from sluice_core.api.v1alpha1 import Comparison, GateRole
+from sluice_core.errors import SpecError
 from support.messages import assert_message, raises
 
 GOOD: dict[str, Any] = {

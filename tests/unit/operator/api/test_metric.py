@@ -1,10 +1,10 @@
 """Metrics: their supported comparisons and their defaults."""
 
 import pytest
-from sluice_operator.api.load import parse
-from sluice_operator.api.metric import COMPARISONS, MARGINS
-from sluice_operator.api.v1alpha1 import Comparison, Gate, GateRole, Metric
-from sluice_operator.errors import SpecError
+from sluice_core.api.load import parse
+from sluice_core.api.metric import COMPARISONS, MARGINS
+from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric
+from sluice_core.errors import SpecError
 from sluice_operator.rollout.gates import build_hypotheses as sequential_test_of
 from support.admission.objects import COUNTERS, FIGURE, LABELS, gates
 from support.messages import raises

@@ -1,8 +1,8 @@
 """Names that an engine cannot use are reported for new deployments."""
 
 import pytest
-from sluice_operator.api.load import parse
-from sluice_operator.api.validation.deployment import find_invalid_names
+from sluice_core.api.load import parse
+from sluice_core.api.validation.deployment import find_invalid_names
 from support.admission.objects import deployment
 from support.messages import assert_message
 

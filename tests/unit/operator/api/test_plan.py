@@ -3,8 +3,8 @@
 from datetime import timedelta
 
 import pytest
-from sluice_operator.api.load import parse
-from sluice_operator.api.v1alpha1 import OnInconclusive
+from sluice_core.api.load import parse
+from sluice_core.api.v1alpha1 import OnInconclusive
 from sluice_operator.rollout.revision import build_revision
 from support.admission.objects import MIRROR, steps, trial
 

@@ -5,8 +5,8 @@ from datetime import timedelta
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from sluice_operator.api.scalars import LONGEST, format_decimal, format_duration, parse_duration
-from sluice_operator.api.v1alpha1 import Gate, Metric
+from sluice_core.api.scalars import LONGEST, format_decimal, format_duration, parse_duration
+from sluice_core.api.v1alpha1 import Gate, Metric
 from support.messages import raises
 
 MILLIS = st.integers(0, int(LONGEST / timedelta(milliseconds=1)))

@@ -5,9 +5,10 @@ from typing import Any
 
 import pytest
 from pydantic import BaseModel
-from sluice_operator.api.load import parse
-from sluice_operator.api.rolloutrun import DecisionEntry
-from sluice_operator.api.status import ModelDeploymentStatus, PauseStatus
+from sluice_core.api.load import parse
+from sluice_core.api.rolloutrun import DecisionEntry
+from sluice_core.api.status import ModelDeploymentStatus, PauseStatus
+from sluice_core.types import Action, ActionVerb
 from sluice_operator.controller.reconcile_result import ReconcileResult, pending_writes
 from sluice_operator.controller.state import StallReason
 from sluice_operator.controller.status import StatusView
@@ -16,7 +17,6 @@ from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status import Status
 from sluice_operator.simulation.behaviour import Behaviour
 from sluice_operator.simulation.world import World
-from sluice_operator.types import Action, ActionVerb
 from support.admission.objects import MIRROR, SLO, deployment, steps, trial
 
 STALL = StallReason(reason="EngineRefused", message="trouble")

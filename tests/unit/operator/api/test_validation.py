@@ -1,10 +1,10 @@
 """The admission rules, as evaluated in local mode."""
 
 import pytest
-from sluice_operator.api.load import parse
-from sluice_operator.api.v1alpha1 import Spec
-from sluice_operator.api.validation.validate import RULES, find_violations
-from sluice_operator.errors import SpecError
+from sluice_core.api.load import parse
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.api.validation.validate import RULES, find_violations
+from sluice_core.errors import SpecError
 from support.admission.corpus import CASES, Case
 from support.messages import assert_message
 

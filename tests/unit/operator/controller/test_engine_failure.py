@@ -3,6 +3,8 @@
 from dataclasses import replace
 
 import pytest
+from sluice_core.errors import ServingEngineError, UnsupportedRoutingError
+from sluice_core.types import ServingStatus
 from sluice_kube.errors import (
     ConflictError,
     ForbiddenError,
@@ -12,7 +14,6 @@ from sluice_kube.errors import (
     UnavailableError,
 )
 from sluice_operator.controller.intervals import PASSING
-from sluice_operator.errors import ServingEngineError, UnsupportedRoutingError
 from sluice_operator.rollout.engine_failure import (
     NO_FAILURE,
     add_engine_failure,
@@ -21,7 +22,6 @@ from sluice_operator.rollout.engine_failure import (
 from sluice_operator.seldon.errors import ModelUnknownError, NameTakenError, StorageUnknownError
 from sluice_operator.simulation.behaviour import Traffic
 from sluice_operator.simulation.world import World
-from sluice_operator.types import ServingStatus
 from support.messages import assert_message
 from support.operator.world import CANARY, KEY, OperatorWorld
 

@@ -4,11 +4,12 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
+from sluice_core.phase import Phase
+from sluice_core.types import Observation, Routes
 from sluice_operator.controller.desired_spec import freeze_spec
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.revision import build_revision
-from sluice_operator.rollout.status import Phase, Status
-from sluice_operator.types import Observation, Routes
+from sluice_operator.rollout.status import Status
 from support.rollout.specs import CANDIDATE, NOW, STABLE, serving, sight, spec, status, window
 
 SPEC = spec()

@@ -5,11 +5,12 @@ from collections.abc import Iterator
 import httpx
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
-from sluice_operator.controller.health import HealthServer, MetricsServer
+from sluice_core.controller.health import HealthServer, MetricsServer
+from sluice_core.phase import Phase
 from sluice_operator.controller.metrics import Metrics
 from sluice_operator.controller.settings import Settings
 from sluice_operator.controller.state import DeploymentState
-from sluice_operator.rollout.status import Phase, Status
+from sluice_operator.rollout.status import Status
 
 LOCAL = ("127.0.0.1", 0)
 

@@ -5,7 +5,7 @@ import logging
 import sys
 
 import pytest
-from sluice_operator.controller.log import JsonFormatter, configure_logging, log_fields
+from sluice_core.controller.log import JsonFormatter, configure_logging, log_fields
 from support.operator.world import KEY, NAME, NAMESPACE, OperatorWorld
 
 

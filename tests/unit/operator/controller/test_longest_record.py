@@ -3,13 +3,14 @@
 import random
 from dataclasses import replace
 
-from sluice_operator.api.gate import (
+from sluice_core.api.gate import (
     MAX_DRIFT_GATES,
     MAX_GATES,
     MAX_SHIFT_GATES,
     MAX_TOTAL_SEGMENT_COLUMNS,
 )
-from sluice_operator.api.rolloutrun import MAX_CHECKPOINT, RunStatus
+from sluice_core.api.rolloutrun import MAX_CHECKPOINT, RunStatus
+from sluice_core.types import Arm, CategoryCounts, LabelSums, Window
 from sluice_operator.controller.restore import dump_checkpoint
 from sluice_operator.judge.drift import MOST_CHARACTERS
 from sluice_operator.judge.evidence import Evidence
@@ -19,7 +20,6 @@ from sluice_operator.judge.segments import MAX_SEGMENTS
 from sluice_operator.judge.slot import PLACES
 from sluice_operator.judge.update import problem_of, reset_safety, update
 from sluice_operator.rollout.status import GateState, Status
-from sluice_operator.types import Arm, CategoryCounts, LabelSums, Window
 
 EDGED = GateHypotheses(metric="LatencyExceedance", margin=1.5)
 SHIFT = GateHypotheses(metric="PredictionShift", margin=1.5)

@@ -1,12 +1,12 @@
 """The probe results of one replica, before and while it is the leader."""
 
 import pytest
+from sluice_core.controller.leader_election import LeaderElector
 from sluice_kube.resources import EVENT, LEASE, MODEL_DEPLOYMENT
 from sluice_operator.controller.manager import STUCK_SECONDS, Operator
 from sluice_operator.controller.reconciler import Dependencies
 from sluice_operator.controller.settings import Settings
 from sluice_operator.controller.workqueue import WorkQueue
-from sluice_operator.kube.leader_election import LeaderElector
 from sluice_operator.simulation.world import World
 from support.kube.memory_api_server import MemoryApiServer
 from support.messages import assert_message

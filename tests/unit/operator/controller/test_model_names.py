@@ -3,16 +3,17 @@
 from pathlib import Path
 
 import pytest
+from sluice_core.api.status import PinnedRevision, RegistryStatus
+from sluice_core.model_name import format_model
+from sluice_core.phase import Phase
+from sluice_core.types import ActionVerb, Revision
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION
-from sluice_operator.api.status import PinnedRevision, RegistryStatus
 from sluice_operator.controller.metrics import Metrics
-from sluice_operator.controller.model_names import add_model_names, format_model, name_model
+from sluice_operator.controller.model_names import add_model_names, name_model
 from sluice_operator.controller.settings import Settings
 from sluice_operator.laptop.home import NAMESPACE
-from sluice_operator.rollout.status import Phase
 from sluice_operator.simulation.behaviour import Behaviour
 from sluice_operator.simulation.world import World
-from sluice_operator.types import ActionVerb, Revision
 from support.local.simulated import FAILING, NAME, SimulatedLaptop, revision_name
 from support.operator.world import OperatorWorld
 

@@ -3,10 +3,10 @@
 from itertools import count
 
 import pytest
+from sluice_core.errors import SpecError
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_operator.controller.namesakes import Namesakes
 from sluice_operator.controller.settings import settings_of
-from sluice_operator.errors import SpecError
 from sluice_operator.kube.cache import ObjectCache
 from support.messages import assert_message, raises
 

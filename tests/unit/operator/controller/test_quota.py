@@ -2,11 +2,11 @@
 
 from dataclasses import dataclass, field, replace
 
+from sluice_core.types import ServingStatus
 from sluice_kube.errors import ForbiddenError
 from sluice_kube.resources import DEPLOYMENT_LABEL, SELDON_DEPLOYMENT, STATEFUL_SET
 from sluice_operator.controller.quota import MAX_AGE_SECONDS, QuotaAwareEngine, QuotaRefusals
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.types import ServingStatus
 from support.operator.world import CANARY, OperatorWorld
 
 REFUSAL = "exceeded quota: team, requested: pods=1, used: pods=2, limited: pods=2"

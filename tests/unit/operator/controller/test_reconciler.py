@@ -3,12 +3,12 @@
 import json
 
 import pytest
+from sluice_core.api.rolloutrun import RunStatus
+from sluice_core.api.status import ModelDeploymentStatus
+from sluice_core.types import Routes
 from sluice_kube.resources import EVENT, FINALIZER, MODEL_DEPLOYMENT, ROLLOUT_ACTION
-from sluice_operator.api.rolloutrun import RunStatus
-from sluice_operator.api.status import ModelDeploymentStatus
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import World
-from sluice_operator.types import Routes
 from support.kube.faults import FaultPlan, FaultyCluster
 from support.kube.memory_api_server import MemoryApiServer
 from support.messages import assert_message

@@ -4,8 +4,10 @@ import json
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from sluice_core.api.rolloutrun import RunStatus
+from sluice_core.phase import Phase
+from sluice_core.types import Event, Revision
 from sluice_kube.resources import EVENT, MODEL_DEPLOYMENT, ROLLOUT_RUN
-from sluice_operator.api.rolloutrun import RunStatus
 from sluice_operator.controller.recorder import (
     FIRST_DECISIONS,
     MOST_CHARACTERS,
@@ -17,8 +19,7 @@ from sluice_operator.controller.recorder import (
 )
 from sluice_operator.controller.state import DeploymentState, PendingWrites, WriteBuffer
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.rollout.status import Phase, Status
-from sluice_operator.types import Event, Revision
+from sluice_operator.rollout.status import Status
 from support.kube.memory_api_server import MemoryApiServer
 from support.operator.world import KEY, NAME, NAMESPACE
 

@@ -1,8 +1,8 @@
 """Settings are parsed strictly: an unknown or invalid variable is rejected by name."""
 
 import pytest
+from sluice_core.errors import SpecError
 from sluice_operator.controller.settings import Settings, settings_of, settings_shown
-from sluice_operator.errors import SpecError
 from support.messages import raises
 
 

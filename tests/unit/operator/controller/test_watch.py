@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from threading import Thread
 
 import pytest
+from sluice_core.controller.leader_election import LeaderElector
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import DEPLOYMENT_LABEL, MODEL_DEPLOYMENT, ROLLOUT_ACTION, SELDON_MODEL
@@ -12,7 +13,6 @@ from sluice_operator.controller.reconciler import Dependencies
 from sluice_operator.controller.settings import Settings
 from sluice_operator.controller.watch import WATCHED_KINDS
 from sluice_operator.controller.workqueue import Key
-from sluice_operator.kube.leader_election import LeaderElector
 from sluice_operator.simulation.world import World
 from support.eventually import eventually
 from support.kube.memory_api_server import MemoryApiServer

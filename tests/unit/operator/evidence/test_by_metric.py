@@ -1,13 +1,13 @@
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from sluice_core.api.v1alpha1 import Metric
+from sluice_core.types import Arm, GateQuery, Window
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.api.v1alpha1 import Metric
 from sluice_operator.evidence.by_metric import EvidenceByMetric
 from sluice_operator.evidence.envoy import EnvoyEvidence
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.evidence.prometheus.source import PrometheusEvidence
-from sluice_operator.types import Arm, GateQuery, Window
 from support.messages import assert_message
 
 

@@ -5,10 +5,10 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
+from sluice_core.types import Arm, CategoryCounts, UserTraffic, Window
 from sluice_operator.evidence.by_user import EvidenceByUser, GatewayCounts, build_window
 from sluice_operator.evidence.prometheus.users import GATEWAY_USERS, PrometheusUserCounters
 from sluice_operator.gateway.users import EDGES_MS
-from sluice_operator.types import Arm, CategoryCounts, UserTraffic, Window
 from support.prometheus.asking import Scraped, counts, question, source_on
 
 ROLLOUT = "churn-b_2"

@@ -1,13 +1,13 @@
 """The sources of rejections, outages, model interfaces and labels of unknown delay."""
 
 import pytest
+from sluice_core.types import Arm, Outage
 from sluice_ledger.records import Target
 from sluice_operator.evidence.comparison import UnknownInterface, compare_models
 from sluice_operator.evidence.envoy import RequestHistory, count_errors
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.evidence.outage import MAX_AGE_SECONDS
 from sluice_operator.rollout.model_interface import InputInterface, ModelInterface
-from sluice_operator.types import Arm, Outage
 from support.ledger.rows import answered, truth
 from support.ledger.world import sqlite_world
 from support.prometheus.asking import Scraped, question, source_on

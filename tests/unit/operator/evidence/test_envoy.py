@@ -2,6 +2,7 @@ import json
 
 from hypothesis import given
 from hypothesis import strategies as st
+from sluice_core.types import Arm, GateQuery, Window
 from sluice_operator.evidence.envoy import (
     BAD,
     EXISTS,
@@ -13,7 +14,6 @@ from sluice_operator.evidence.envoy import (
     window_since_cursor,
 )
 from sluice_operator.local.free_ports import PortPool
-from sluice_operator.types import Arm, GateQuery, Window
 from support.messages import assert_message
 
 

@@ -4,6 +4,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
+from sluice_core.types import Arm, CategoryCounts, GateQuery, Window
 from sluice_kube.errors import ExternalError
 from sluice_operator.evidence.envoy import (
     LAUNCH,
@@ -14,7 +15,6 @@ from sluice_operator.evidence.envoy import (
     window_from_stats,
 )
 from sluice_operator.local.free_ports import PortPool
-from sluice_operator.types import Arm, CategoryCounts, GateQuery, Window
 from support.messages import assert_message, raises
 
 

@@ -1,9 +1,9 @@
 from functools import partial
 
 import pytest
+from sluice_core.types import Arm, GateQuery, Pairs, Window
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.evidence.ledger import LedgerEvidence
-from sluice_operator.types import Arm, GateQuery, Pairs, Window
 from support.ledger.rows import answered, truth
 from support.messages import assert_message
 

@@ -5,9 +5,7 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
-from sluice_ledger.records import Target
-from sluice_operator.evidence.ledger import LedgerEvidence
-from sluice_operator.types import (
+from sluice_core.types import (
     Arm,
     CategoryCounts,
     Cohort,
@@ -17,6 +15,8 @@ from sluice_operator.types import (
     Pairs,
     Window,
 )
+from sluice_ledger.records import Target
+from sluice_operator.evidence.ledger import LedgerEvidence
 from support.ledger.rows import answered, happened, truth
 from support.ledger.world import FullLedger, LedgerWorld, postgres_world, sqlite_world
 from support.messages import assert_message

@@ -5,8 +5,8 @@ import json
 
 import httpx
 import pytest
+from sluice_core.errors import SpecError
 from sluice_operator.controller.settings import settings_of
-from sluice_operator.errors import SpecError
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.metric_names import SELDON_V2
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence

@@ -1,7 +1,7 @@
 """Validation of gate hypotheses."""
 
 import pytest
-from sluice_operator.errors import SpecError
+from sluice_core.errors import SpecError
 from sluice_operator.judge.hypothesis import GateHypotheses
 from support.messages import raises
 

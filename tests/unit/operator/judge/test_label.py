@@ -1,11 +1,11 @@
 """Labels that match neither revision prove nothing, while valid labels still count as evidence."""
 
 import pytest
+from sluice_core.types import Pairs, Verdict, Window
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import reset_safety, update
 from sluice_operator.judge.verdict import explain
-from sluice_operator.types import Pairs, Verdict, Window
 from support.rollout.gate_windows import arms, pairs
 from support.rollout.texts import assert_coded, list_codes
 

@@ -4,12 +4,12 @@ from dataclasses import replace
 from math import exp
 
 import pytest
+from sluice_core.types import CategoryCounts, Verdict, Window
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.slot import PLACES, REST
 from sluice_operator.judge.update import problem_of, update
 from sluice_operator.judge.verdict import estimate_effect, explain
-from sluice_operator.types import CategoryCounts, Verdict, Window
 from support.rollout.gate_windows import arms, bins, edges, table
 from support.rollout.texts import assert_coded
 

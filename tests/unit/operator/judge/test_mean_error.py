@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
+from sluice_core.types import Cohort, KpiSums, Verdict, Window
 from sluice_operator.judge.bounded_error import log_stakes
 from sluice_operator.judge.e_values import BETS
 from sluice_operator.judge.error_gain import harm_gain, to_counts
@@ -11,7 +12,6 @@ from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import problem_of, reset_safety, update
 from sluice_operator.judge.verdict import estimate_effect, explain
-from sluice_operator.types import Cohort, KpiSums, Verdict, Window
 from support.rollout.gate_windows import errors
 from support.rollout.texts import assert_coded
 

@@ -1,12 +1,12 @@
 """The paired test, checked against values that can be calculated by hand."""
 
 import pytest
+from sluice_core.types import Verdict
 from sluice_operator.judge.e_values import BETS
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import update
 from sluice_operator.judge.verdict import estimate_effect
-from sluice_operator.types import Verdict
 from support.rollout.gate_windows import pairs
 
 TWO_POINTS = GateHypotheses(metric="Accuracy", comparison="Paired", margin=0.02, min_samples=0)

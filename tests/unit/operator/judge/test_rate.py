@@ -3,11 +3,11 @@
 from math import log
 
 import pytest
+from sluice_core.types import Arm, Verdict, Window
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import problem_of, update
 from sluice_operator.judge.verdict import estimate_effect
-from sluice_operator.types import Arm, Verdict, Window
 from support.rollout.gate_windows import arms
 
 ONE_PERCENT = GateHypotheses(comparison="Absolute", margin=0.01, min_samples=0)

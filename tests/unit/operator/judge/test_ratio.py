@@ -3,11 +3,11 @@
 from math import log
 
 import pytest
+from sluice_core.types import Verdict
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import update
 from sluice_operator.judge.verdict import estimate_effect
-from sluice_operator.types import Verdict
 from support.rollout.gate_windows import arms
 
 TWICE = GateHypotheses(margin=2.0, min_samples=0)

@@ -1,7 +1,7 @@
 """The metric and the comparison determine the test family and the valid margins."""
 
 import pytest
-from sluice_operator.errors import SpecError
+from sluice_core.errors import SpecError
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.registry import choose_test
 from support.messages import raises

@@ -5,7 +5,16 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from sluice_operator.api.v1alpha1 import Gate
+from sluice_core.api.v1alpha1 import Gate
+from sluice_core.types import (
+    Arm,
+    ColumnCounts,
+    KpiSums,
+    LabelSums,
+    SegmentCounts,
+    Verdict,
+    Window,
+)
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.segment_e_values import SegmentTests, compute_limits
@@ -28,15 +37,6 @@ from sluice_operator.judge.verdict import explain
 from sluice_operator.rollout.gates import build_hypotheses
 from sluice_operator.rollout.quality import assess_quality
 from sluice_operator.rollout.status import GateState, Status
-from sluice_operator.types import (
-    Arm,
-    ColumnCounts,
-    KpiSums,
-    LabelSums,
-    SegmentCounts,
-    Verdict,
-    Window,
-)
 from support.messages import assert_message
 from support.operator.segments import paired_window, pairs
 from support.rollout.specs import spec

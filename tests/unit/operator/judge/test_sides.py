@@ -1,11 +1,11 @@
 """Request shares, label coverage and disagreeing pairs, including harm in either direction."""
 
 import pytest
+from sluice_core.types import Arm, Verdict, Window
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import problem_of, update
 from sluice_operator.judge.verdict import estimate_effect, explain
-from sluice_operator.types import Arm, Verdict, Window
 from support.rollout.gate_windows import cohorts, pairs, split
 from support.rollout.texts import assert_coded
 

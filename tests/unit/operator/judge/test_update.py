@@ -1,10 +1,10 @@
 """Updating evidence: latched verdicts, resets and missing data."""
 
 import pytest
+from sluice_core.types import Arm, Pairs, Verdict, Window
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import problem_of, reset_safety, update
-from sluice_operator.types import Arm, Pairs, Verdict, Window
 from support.rollout.gate_windows import arms, outage, pairs
 from support.rollout.texts import assert_coded
 

@@ -1,10 +1,10 @@
 """The explanations of verdicts that users read."""
 
+from sluice_core.types import Arm, Window
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import reset_safety, update
 from sluice_operator.judge.verdict import explain
-from sluice_operator.types import Arm, Window
 from support.rollout.gate_windows import arms, pairs
 from support.rollout.texts import assert_coded
 

@@ -7,12 +7,12 @@ import numpy as np
 import pytest
 from scipy.integrate import quad
 from scipy.stats import norm
+from sluice_core.types import KpiSums, Verdict, Window
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.unbounded_mean import TUNED, log_mixture
 from sluice_operator.judge.update import problem_of, reset_safety, update
 from sluice_operator.judge.verdict import estimate_effect, explain
-from sluice_operator.types import KpiSums, Verdict, Window
 from support.rollout.gate_windows import arms, worth
 from support.rollout.texts import assert_coded
 

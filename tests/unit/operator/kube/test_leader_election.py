@@ -1,8 +1,8 @@
 """Leader election scenarios in simulated time."""
 
 import pytest
+from sluice_core.controller.leader_election import LeaderElector, LeaseObservation, holder_of
 from sluice_kube.resources import LEASE, Kind, Object
-from sluice_operator.kube.leader_election import LeaderElector, LeaseObservation, holder_of
 from support.kube.election import NAME, NAMESPACE, Candidate, Election, Weather
 from support.kube.memory_api_server import MemoryApiServer
 

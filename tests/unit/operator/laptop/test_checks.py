@@ -7,12 +7,13 @@ from rich.console import Console
 from sluice_cli.history.outcome import find_outcome
 from sluice_cli.rollout_view import build_view, render_rollout
 from sluice_cli.rollouts import ROLLED_BACK, exit_code
-from sluice_operator.api.v1alpha1 import Metric
+from sluice_core.api.v1alpha1 import Metric
+from sluice_core.phase import Phase
+from sluice_core.types import ActionVerb, Difference, ModelComparison, Outage
 from sluice_operator.laptop.controller import Controller
 from sluice_operator.message import get_code
-from sluice_operator.rollout.status import PauseReason, Phase
+from sluice_operator.rollout.status import PauseReason
 from sluice_operator.simulation.behaviour import Behaviour
-from sluice_operator.types import ActionVerb, Difference, ModelComparison, Outage
 from support.local.simulated import HEALTHY, NAME, SimulatedLaptop, revision_name, uri, wanted
 from support.messages import assert_message
 

@@ -5,13 +5,13 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
+from sluice_core.errors import DamagedError
+from sluice_core.phase import Outcome, Phase
+from sluice_core.types import ActionVerb, Routes
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION
-from sluice_operator.errors import DamagedError
 from sluice_operator.laptop.controller import POLL_INTERVALS
 from sluice_operator.laptop.home import NAMESPACE
-from sluice_operator.rollout.status import Outcome, Phase
 from sluice_operator.simulation.world import ROUTER_DOWN_MESSAGE, World
-from sluice_operator.types import ActionVerb, Routes
 from support.local.simulated import (
     FAILING,
     NAME,

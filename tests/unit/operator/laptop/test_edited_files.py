@@ -4,10 +4,10 @@ import json
 import logging
 
 import pytest
+from sluice_core.errors import DamagedError
+from sluice_core.phase import Phase
 from sluice_kube.resources import MODEL_DEPLOYMENT
-from sluice_operator.errors import DamagedError
 from sluice_operator.laptop.home import NAMESPACE
-from sluice_operator.rollout.status import Phase
 from support.local.simulated import NAME, SimulatedLaptop, revision_name, uri
 from support.messages import assert_message, raises
 

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from sluice_operator.rollout.status import Outcome, Phase
+from sluice_core.phase import Outcome, Phase
 from support.local import full_disk as laptop_full_disk
 from support.local.simulated import revision_name
 

@@ -2,18 +2,14 @@ import getpass
 import json
 
 import pytest
+from sluice_core.errors import DamagedError, SpecError
+from sluice_core.phase import Phase
+from sluice_core.types import ActionVerb
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION, name_of
 from sluice_operator.controller.restore import StatusFormatError
-from sluice_operator.errors import DamagedError, SpecError
-from sluice_operator.laptop.home import (
-    MAX_FINISHED_ACTIONS,
-    NAMESPACE,
-    Home,
-    read_json,
-    write_text_atomically,
-)
-from sluice_operator.rollout.status import Phase, Status
-from sluice_operator.types import ActionVerb
+from sluice_operator.laptop.home import MAX_FINISHED_ACTIONS, NAMESPACE, Home, read_json
+from sluice_operator.rollout.status import Status
+from sluice_package.atomic_write import write_text_atomically
 from support.local.simulated import NAME, SimulatedLaptop, wanted
 from support.messages import raises
 

@@ -4,9 +4,9 @@ import json
 
 import pytest
 from sluice_cli.local import apply_file
+from sluice_core.errors import SpecError
 from sluice_kube.resources import INCIDENT, MODEL_MONITOR, TRAINING_RUN
 from sluice_operator.controller.recorder import build_owner_reference
-from sluice_operator.errors import SpecError
 from sluice_operator.laptop.home import NAMESPACE, Home
 from support.local.simulated import NAME, SimulatedLaptop, wanted
 from support.messages import assert_message, raises

@@ -4,14 +4,14 @@ import json
 from pathlib import Path
 
 import pytest
+from sluice_core.errors import SpecError
+from sluice_core.phase import Phase
+from sluice_core.types import ActionVerb
 from sluice_kube.resources import ROLLOUT_RUN
 from sluice_operator.controller.state import persistent_part
-from sluice_operator.errors import SpecError
 from sluice_operator.laptop.legacy_records import read_record
 from sluice_operator.rollout.replay import replay_entries
-from sluice_operator.rollout.status import Phase
 from sluice_operator.simulation.world import ROUTER_DOWN_MESSAGE
-from sluice_operator.types import ActionVerb
 from support.data.archives import extract_archive
 from support.local.simulated import FAILING, NAME, PLAN, SimulatedLaptop, wanted
 from support.messages import raises

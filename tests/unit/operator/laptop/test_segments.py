@@ -10,15 +10,15 @@ from sluice_cli.history.explain import decisions_to_dict, print_decisions, selec
 from sluice_cli.history.report import write_report
 from sluice_cli.history.source import load_attempt
 from sluice_cli.rollout_view import build_view, render_rollout
+from sluice_core.api.gate import MAX_TOTAL_SEGMENT_COLUMNS
+from sluice_core.api.status import ModelDeploymentStatus
+from sluice_core.api.v1alpha1 import Metric
+from sluice_core.phase import Phase
+from sluice_core.types import Arm, Cohort, ModelComparison, Verdict, Window
 from sluice_kube.resources import ROLLOUT_RUN
-from sluice_operator.api.gate import MAX_TOTAL_SEGMENT_COLUMNS
-from sluice_operator.api.status import ModelDeploymentStatus
-from sluice_operator.api.v1alpha1 import Metric
 from sluice_operator.judge.segments import ABSENT, list_columns
 from sluice_operator.laptop.controller import Controller
 from sluice_operator.rollout.gates import format_findings
-from sluice_operator.rollout.status import Phase
-from sluice_operator.types import Arm, Cohort, ModelComparison, Verdict, Window
 from support.local.simulated import HEALTHY, NAME, SimulatedLaptop, uri, wanted
 from support.messages import assert_message
 from support.operator.segments import paired_window, pairs

@@ -3,7 +3,7 @@
 from datetime import timedelta
 
 import pytest
-from sluice_operator.rollout.status import Phase
+from sluice_core.phase import Phase
 from sluice_operator.simulation.world import World
 from support.local.simulated import NAME, SimulatedLaptop, wanted
 

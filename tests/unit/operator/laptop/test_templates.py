@@ -1,12 +1,12 @@
 """Templates in local mode: they are applied like deployments, and a missing one is reported."""
 
 import pytest
+from sluice_core.api.load import parse_template
+from sluice_core.api.v1alpha1 import TemplateKind
+from sluice_core.errors import DamagedError, SpecError
+from sluice_core.phase import Outcome, Phase
 from sluice_kube.resources import GATE_TEMPLATE
-from sluice_operator.api.load import parse_template
-from sluice_operator.api.v1alpha1 import TemplateKind
-from sluice_operator.errors import DamagedError, SpecError
 from sluice_operator.laptop.home import NAMESPACE
-from sluice_operator.rollout.status import Outcome, Phase
 from support.admission.objects import template
 from support.local.simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, uri, wanted
 from support.messages import assert_message, raises

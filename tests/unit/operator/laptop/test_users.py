@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 from sluice_cli.rollout_view import build_view
+from sluice_core.phase import Phase
+from sluice_core.types import UserTraffic
 from sluice_operator.laptop.controller import Controller
-from sluice_operator.rollout.status import Phase
 from sluice_operator.simulation.behaviour import Behaviour
-from sluice_operator.types import UserTraffic
 from support.local.simulated import HEALTHY, NAME, SimulatedLaptop, uri, wanted
 from support.messages import assert_message
 

@@ -4,9 +4,9 @@ import sys
 import time
 
 import pytest
-from sluice_operator.local.cpu_usage import CpuActivity, CpuTime, read_cpu_time, scale_timeout
+from sluice_core.local.cpu_usage import CpuActivity, CpuTime, read_cpu_time, scale_timeout
+from sluice_core.local.process import Process
 from sluice_operator.local.model_servers import health_timeout
-from sluice_operator.local.process import Process
 from sluice_operator.local.supervisor import MISSES_HUNG
 
 SPIN = "import os\nos.sched_setaffinity(0, {min(os.sched_getaffinity(0))})\nwhile True: pass"

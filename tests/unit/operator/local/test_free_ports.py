@@ -1,7 +1,7 @@
 import socket
 
 import pytest
-from sluice_operator.errors import PortTakenError, ServingEngineError
+from sluice_core.errors import PortTakenError, ServingEngineError
 from sluice_operator.local.free_ports import PortPool, is_free, require_free_port
 from support.messages import raises
 

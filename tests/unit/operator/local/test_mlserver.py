@@ -2,14 +2,14 @@ import json
 from dataclasses import replace
 from pathlib import Path
 
-from sluice_operator.errors import ModelNotFoundError
+from sluice_core.errors import ModelNotFoundError
+from sluice_core.types import Revision
 from sluice_operator.local.mlserver import (
     MlServerRuntime,
     ModelServerPorts,
     ModelServerSpec,
     build_model_settings,
 )
-from sluice_operator.types import Revision
 from support.messages import raises
 from support.models.packages import loan_package
 

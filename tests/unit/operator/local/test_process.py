@@ -1,5 +1,5 @@
 import pytest
-from sluice_operator.local.process import last_error_line
+from sluice_core.local.process import last_error_line
 from support.messages import assert_message
 
 

@@ -4,8 +4,8 @@ import threading
 from pathlib import Path
 
 import pytest
-from sluice_operator.local.cpu_usage import CpuActivity
-from sluice_operator.local.process import Process
+from sluice_core.local.cpu_usage import CpuActivity
+from sluice_core.local.process import Process
 from sluice_operator.local.supervisor import (
     MISSES_HUNG,
     MISSES_LOST,

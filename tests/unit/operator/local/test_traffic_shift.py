@@ -1,6 +1,7 @@
 from dataclasses import replace
 
 import pytest
+from sluice_core.types import DesiredTraffic, Revision, Routes
 from sluice_operator.local.traffic_shift import (
     DrainingRevision,
     can_stop,
@@ -10,7 +11,6 @@ from sluice_operator.local.traffic_shift import (
     revisions_gaining_traffic,
     revisions_not_ready,
 )
-from sluice_operator.types import DesiredTraffic, Revision, Routes
 
 ONE, TWO = Revision(name="one", uri="/m/1"), Revision(name="two", uri="/m/2")
 BOTH = DesiredTraffic(stable=ONE, candidate=TWO)

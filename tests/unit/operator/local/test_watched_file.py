@@ -3,7 +3,7 @@ import os
 from pathlib import Path
 
 import pytest
-from sluice_operator.errors import ServingEngineError
+from sluice_core.errors import ServingEngineError
 from sluice_operator.local.watched_file import write_watched_json
 from support.messages import raises
 

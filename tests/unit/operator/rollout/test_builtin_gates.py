@@ -4,16 +4,16 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from sluice_operator.api.defaults import apply_defaults
-from sluice_operator.api.gate import MAX_GATES
-from sluice_operator.api.v1alpha1 import Gate, Metric, Spec
-from sluice_operator.api.validation.cross_field import FAMILY_ALPHA, sum_guardrail_alpha
+from sluice_core.api.defaults import apply_defaults
+from sluice_core.api.gate import MAX_GATES
+from sluice_core.api.v1alpha1 import Gate, Metric, Spec
+from sluice_core.api.validation.cross_field import FAMILY_ALPHA, sum_guardrail_alpha
+from sluice_core.phase import Phase
+from sluice_core.types import Arm, ModelComparison, Pairs, Window
 from sluice_operator.rollout.builtin_gates import CLASSIFICATION, REGRESSION, add_builtin_gates
 from sluice_operator.rollout.gates import build_queries, create_gate_states
 from sluice_operator.rollout.revision import build_revision
-from sluice_operator.rollout.status import Phase
 from sluice_operator.rollout.status_update import update_status
-from sluice_operator.types import Arm, ModelComparison, Pairs, Window
 from support.rollout.specs import CANDIDATE, STABLE, sight, spec, status, window
 
 ALL = frozenset(Metric)

@@ -2,21 +2,15 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
+from sluice_core.phase import Outcome, Phase
+from sluice_core.types import Routes, ServingStatus, UserTraffic, Verdict
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.rollout.conditions import build_conditions, build_scaling_events
 from sluice_operator.rollout.gates import create_gate_states
 from sluice_operator.rollout.quality import assess_quality
 from sluice_operator.rollout.rules.steps import DRIFT_LIMIT
-from sluice_operator.rollout.status import (
-    Attempt,
-    Outcome,
-    Pause,
-    PauseReason,
-    PendingRollback,
-    Phase,
-)
+from sluice_operator.rollout.status import Attempt, Pause, PauseReason, PendingRollback
 from sluice_operator.rollout.users import DOMINANT_USER
-from sluice_operator.types import Routes, ServingStatus, UserTraffic, Verdict
 from support.messages import assert_message
 from support.rollout.specs import CANDIDATE, GATES, NOW, STABLE, serving, spec, status
 from support.rollout.texts import assert_coded

@@ -18,6 +18,7 @@ import numpy as np
 import pytest
 from pydantic import TypeAdapter
 from sluice_cli.history.verify_record import find_mismatch
+from sluice_core.phase import Phase
 from sluice_operator.controller.journal import JournalEncoder
 from sluice_operator.controller.reconcile_result import ReconcileResult, decision_to_dict
 from sluice_operator.controller.reconciler import WAITING_FOR_GATEWAY, WAITING_FOR_NAME
@@ -34,7 +35,7 @@ from sluice_operator.rollout.replay import (
     status_from_json,
     status_to_json,
 )
-from sluice_operator.rollout.status import Phase, Status, list_texts, map_texts
+from sluice_operator.rollout.status import Status, list_texts, map_texts
 from sluice_operator.rollout.timers import shift_times
 from support.rollout.specs import NOW, sight, spec, status, window
 from support.rollout.texts import list_codes

@@ -4,10 +4,11 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
+from sluice_core.phase import Outcome, Phase
+from sluice_core.types import Routes
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.digest import compute_digest_v1
-from sluice_operator.rollout.status import Outcome, Pause, PauseReason, PendingRollback, Phase
-from sluice_operator.types import Routes
+from sluice_operator.rollout.status import Pause, PauseReason, PendingRollback
 from support.rollout.specs import CANDIDATE, NOW, STABLE, serving, sight, spec, status
 
 LONG_AGO = NOW - timedelta(seconds=31)

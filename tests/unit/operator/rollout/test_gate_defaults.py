@@ -2,13 +2,13 @@
 
 from dataclasses import replace
 
-from sluice_operator.api.v1alpha1 import Metric, Spec
+from sluice_core.api.v1alpha1 import Metric, Spec
+from sluice_core.types import Arm
 from sluice_operator.controller.status import gate_to_dict
 from sluice_operator.rollout.gate_defaults import fill_gate_defaults
 from sluice_operator.rollout.gates import create_gate_states
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status_update import update_status
-from sluice_operator.types import Arm
 from support.rollout.specs import sight, spec, status, window
 
 ALL = frozenset(Metric)

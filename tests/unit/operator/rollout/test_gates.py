@@ -1,7 +1,9 @@
 from dataclasses import replace
 
 import pytest
-from sluice_operator.api.v1alpha1 import GateRole
+from sluice_core.api.v1alpha1 import GateRole
+from sluice_core.phase import Phase
+from sluice_core.types import GateQuery, Verdict, Window
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.rollout import gates
 from sluice_operator.rollout.gates import (
@@ -16,8 +18,7 @@ from sluice_operator.rollout.gates import (
     get_gate_state,
     get_verdict,
 )
-from sluice_operator.rollout.status import GateState, Phase
-from sluice_operator.types import GateQuery, Verdict, Window
+from sluice_operator.rollout.status import GateState
 from support.rollout.specs import CANDIDATE, NOW, STABLE, spec, status
 
 SPEC = spec()

@@ -4,11 +4,12 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
+from sluice_core.errors import SpecError
+from sluice_core.phase import Phase
 from sluice_kube.errors import UnavailableError
-from sluice_operator.errors import SpecError
 from sluice_operator.rollout.decide import Decision
 from sluice_operator.rollout.reconcile import DesiredState, Intervals, Memory, reconcile
-from sluice_operator.rollout.status import Phase, Status
+from sluice_operator.rollout.status import Status
 from sluice_operator.simulation.world import START, World
 from support.rollout.specs import spec
 

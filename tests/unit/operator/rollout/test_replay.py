@@ -3,6 +3,8 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
+from sluice_core.phase import Outcome, Phase
+from sluice_core.types import Action, ActionVerb, Pairs, Window
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.digest import compute_digest_v1
 from sluice_operator.rollout.replay import (
@@ -12,16 +14,7 @@ from sluice_operator.rollout.replay import (
     status_from_json,
     status_to_json,
 )
-from sluice_operator.rollout.status import (
-    Attempt,
-    Outcome,
-    Pause,
-    PauseReason,
-    PendingRollback,
-    Phase,
-    Status,
-)
-from sluice_operator.types import Action, ActionVerb, Pairs, Window
+from sluice_operator.rollout.status import Attempt, Pause, PauseReason, PendingRollback, Status
 from support.rollout.specs import CANDIDATE, NOW, STABLE, sight, spec, status, window
 
 FULL = status(

@@ -1,5 +1,7 @@
 from datetime import timedelta
 
+from sluice_core.phase import Outcome, Phase
+from sluice_core.types import Event
 from sluice_operator.rollout.rules.result import (
     add_to_history,
     enter_phase,
@@ -9,8 +11,7 @@ from sluice_operator.rollout.rules.result import (
     undo_promotion,
     with_event,
 )
-from sluice_operator.rollout.status import Attempt, Outcome, PauseReason, PendingRollback, Phase
-from sluice_operator.types import Event
+from sluice_operator.rollout.status import Attempt, PauseReason, PendingRollback
 from support.rollout.specs import CANDIDATE, NOW, STABLE, status
 
 

@@ -4,12 +4,12 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
+from sluice_core.phase import Phase
+from sluice_core.types import Arm, Observation, Routes, Verdict, Window
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.gates import create_gate_states, find_active_gates
 from sluice_operator.rollout.sample_ratio import SETTLING_TIME, find_expected_share
-from sluice_operator.rollout.status import Phase
 from sluice_operator.rollout.status_update import update_status
-from sluice_operator.types import Arm, Observation, Routes, Verdict, Window
 from support.rollout.specs import CANDIDATE, NOW, STABLE, serving, spec, status
 from support.rollout.texts import assert_coded
 

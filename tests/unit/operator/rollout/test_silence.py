@@ -4,11 +4,11 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
+from sluice_core.phase import Phase
+from sluice_core.types import Routes
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.rules.rollback import UNREADY_LIMIT
-from sluice_operator.rollout.status import Phase
 from sluice_operator.rollout.status_update import update_status
-from sluice_operator.types import Routes
 from support.rollout.specs import CANDIDATE, NOW, STABLE, sight, spec, status, window
 from support.rollout.texts import assert_coded
 

@@ -4,10 +4,11 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
+from sluice_core.phase import Phase
+from sluice_core.types import Routes
 from sluice_operator.rollout.decide import decide
-from sluice_operator.rollout.status import GateState, Pause, PauseReason, Phase
+from sluice_operator.rollout.status import GateState, Pause, PauseReason
 from sluice_operator.rollout.status_update import clamp_times
-from sluice_operator.types import Routes
 from support.rollout.specs import CANDIDATE, NOW, STABLE, sight, spec, status
 
 LATER = NOW + timedelta(minutes=10)

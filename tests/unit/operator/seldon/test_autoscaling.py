@@ -4,6 +4,8 @@ import random
 from dataclasses import replace
 
 import pytest
+from sluice_core.api.autoscaling import Autoscaling
+from sluice_core.types import DesiredTraffic
 from sluice_kube.resources import (
     AUTOSCALER,
     SELDON_DEPLOYMENT,
@@ -11,10 +13,8 @@ from sluice_kube.resources import (
     SELDON_SERVER,
     STATEFUL_SET,
 )
-from sluice_operator.api.autoscaling import Autoscaling
 from sluice_operator.seldon.server_capacity import KEEPS_ROUTES, find_capacity
 from sluice_operator.seldon.version import V1, V2
-from sluice_operator.types import DesiredTraffic
 from support.messages import assert_message
 from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld
 

@@ -3,13 +3,13 @@
 from dataclasses import replace
 
 import pytest
+from sluice_core.api.v1alpha1 import Backend, Ingress
+from sluice_core.errors import UnsupportedRoutingError
+from sluice_core.types import DesiredTraffic, Routes
 from sluice_kube.errors import ConflictError
 from sluice_kube.resources import EPOCH_ANNOTATION, SELDON_DEPLOYMENT, VIRTUAL_SERVICE
-from sluice_operator.api.v1alpha1 import Backend, Ingress
-from sluice_operator.errors import UnsupportedRoutingError
 from sluice_operator.seldon.target import LedgerToken
 from sluice_operator.seldon.version import V1
-from sluice_operator.types import DesiredTraffic, Routes
 from support.messages import assert_message, raises
 from support.seldon.states import Manner
 from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, THREE, TWO, SeldonWorld, only

@@ -3,6 +3,8 @@
 from dataclasses import replace
 
 import pytest
+from sluice_core.api.v1alpha1 import Backend
+from sluice_core.types import DesiredTraffic, Routes
 from sluice_kube.errors import ConflictError
 from sluice_kube.resources import (
     DEPLOYMENT_LABEL,
@@ -10,9 +12,7 @@ from sluice_kube.resources import (
     SELDON_EXPERIMENT,
     SELDON_MODEL,
 )
-from sluice_operator.api.v1alpha1 import Backend
 from sluice_operator.seldon.objects import UNUSED_ANNOTATION
-from sluice_operator.types import DesiredTraffic, Routes
 from support.messages import assert_message, raises
 from support.seldon.states import Manner
 from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld, only

@@ -4,8 +4,8 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
+from sluice_core.types import DesiredTraffic
 from sluice_kube.resources import SELDON_MODEL
-from sluice_operator.types import DesiredTraffic
 from support.seldon.states import Manner
 from support.seldon.world import BEGINNING, DEPLOYMENT, ONE, TWO, SeldonWorld, only
 

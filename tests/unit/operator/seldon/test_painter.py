@@ -3,9 +3,9 @@
 import json
 
 import pytest
+from sluice_core.types import DesiredTraffic, Routes
 from sluice_kube.resources import SELDON_EXPERIMENT, SELDON_MODEL
 from sluice_operator.seldon.route_table import RouteTable
-from sluice_operator.types import DesiredTraffic, Routes
 from support.seldon.dump import data, dump, mirror_for, mirrors, routes_for
 from support.seldon.painter import paint
 from support.seldon.states import Manner, model_routes, refusal

@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 import pytest
+from sluice_core.types import DesiredTraffic, Routes
 from sluice_kube.resources import SELDON_DEPLOYMENT, SELDON_MODEL
 from sluice_operator.seldon.version import V1
-from sluice_operator.types import DesiredTraffic, Routes
 from support.messages import assert_message
 from support.seldon.states import Manner
 from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld, only

@@ -1,10 +1,10 @@
 """Which traffic can be requested safely, and which routings are unsupported."""
 
 import pytest
-from sluice_operator.errors import UnsupportedRoutingError
+from sluice_core.errors import UnsupportedRoutingError
+from sluice_core.types import DesiredTraffic, Revision, Routes
 from sluice_operator.seldon.observed import ObservedObjects, Readiness
 from sluice_operator.seldon.traffic import Fallback, require_supported, safe_routes
-from sluice_operator.types import DesiredTraffic, Revision, Routes
 from support.messages import raises
 from support.seldon.world import DEPLOYMENT, ONE, TWO, only
 

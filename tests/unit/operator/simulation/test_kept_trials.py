@@ -3,7 +3,7 @@
 from datetime import timedelta
 from hashlib import sha256
 
-from sluice_operator.api.v1alpha1 import Spec
+from sluice_core.api.v1alpha1 import Spec
 from sluice_operator.simulation.behaviour import Behaviour
 from sluice_operator.simulation.trial import Trial, Users
 

@@ -5,7 +5,7 @@ from datetime import timedelta
 from statistics import median
 
 import pytest
-from sluice_operator.api.v1alpha1 import Spec
+from sluice_core.api.v1alpha1 import Spec
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.time_to_verdict import (
     TrafficShare,

@@ -3,9 +3,9 @@
 from datetime import timedelta
 
 import pytest
+from sluice_core.types import DesiredTraffic, GateQuery, Kpi, Revision, Window
 from sluice_operator.simulation.behaviour import Behaviour, Incident, Traffic
 from sluice_operator.simulation.world import World
-from sluice_operator.types import DesiredTraffic, GateQuery, Kpi, Revision, Window
 
 ONE = Revision(name="churn-one", uri="models:/churn/1")
 TWO = Revision(name="churn-two", uri="models:/churn/2")

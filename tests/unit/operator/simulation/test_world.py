@@ -1,10 +1,10 @@
 from datetime import timedelta
 
 import pytest
-from sluice_operator.errors import ServingEngineError
+from sluice_core.errors import ServingEngineError
+from sluice_core.types import DesiredTraffic, GateQuery, Revision, Routes
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import World
-from sluice_operator.types import DesiredTraffic, GateQuery, Revision, Routes
 from support.messages import assert_message
 
 ONE = Revision(name="churn-one", uri="models:/churn/1")

@@ -5,15 +5,15 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from pydantic import ValidationError
+from sluice_core.api.access import TokenSource
+from sluice_core.api.fallback import Fallback
+from sluice_core.api.outputs import Outputs
+from sluice_core.api.v1alpha1 import BackendType
+from sluice_core.errors import SpecError
 from sluice_kube.errors import ForbiddenError
 from sluice_kube.interface import KubernetesApi, Plain
 from sluice_kube.resources import DEPLOYMENT_LABEL, SECRET, SELDON_MODEL, Object, name_of
 
-from sluice_operator.api.access import TokenSource
-from sluice_operator.api.fallback import Fallback
-from sluice_operator.api.outputs import Outputs
-from sluice_operator.api.v1alpha1 import BackendType
-from sluice_operator.errors import SpecError
 from sluice_operator.gateway.cluster_names import resembles_revision
 from sluice_operator.gateway.cluster_routes import SELDON_CLUSTER, HostSettings
 from sluice_operator.gateway.fallback import build_route_config, read_revisions

@@ -12,6 +12,7 @@ from email.utils import parsedate_to_datetime
 from typing import Final
 
 import httpx
+from sluice_core.text import hide_passwords
 from sluice_kube.error_response import parse_retry_after
 from sluice_ledger.network import find_proxy, format_proxy
 
@@ -28,7 +29,6 @@ from sluice_operator.evidence.prometheus.response import (
     parse_values,
 )
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
-from sluice_operator.text import hide_passwords
 
 MAX_RESPONSE_BYTES = 64 * 1024 * 1024
 _AHEAD_MS = 30_000

@@ -4,6 +4,8 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from sluice_core.types import Arm
+
 from sluice_operator.evidence.latency_buckets import describe_missing_edge
 from sluice_operator.evidence.prometheus.client import PrometheusClient, format_time
 from sluice_operator.evidence.prometheus.counters import (
@@ -29,7 +31,6 @@ from sluice_operator.evidence.prometheus.response import (
     PrometheusError,
 )
 from sluice_operator.evidence.prometheus.sample_cache import SampleSnapshot
-from sluice_operator.types import Arm
 
 CountersByRevision = Mapping[str, Sequence[CounterGroup]]
 """The counters of each revision that a query counts."""

@@ -4,7 +4,9 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from sluice_operator.errors import SpecError
+from sluice_core.errors import SpecError
+from sluice_core.types import Arm, Counters
+
 from sluice_operator.evidence.prometheus.counters import MAX_SCRAPE_MS
 from sluice_operator.evidence.prometheus.counting import (
     CountersByRevision,
@@ -18,7 +20,6 @@ from sluice_operator.evidence.prometheus.increase import Cursor, last_complete_t
 from sluice_operator.evidence.prometheus.metric_names import MetricFamily
 from sluice_operator.evidence.prometheus.queries import CustomCounterQuery
 from sluice_operator.evidence.prometheus.response import PrometheusError
-from sluice_operator.types import Arm, Counters
 
 _SELECTOR = re.compile(r"\s*([A-Za-z_:][A-Za-z0-9_:]*)\s*(?:\{(.*)\})?\s*", re.DOTALL)
 _LABEL = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")

@@ -5,13 +5,14 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import pairwise
 from math import inf
 
+from sluice_core.types import Outage
+
 from sluice_operator.evidence.outage import RequestCounts, detect_outage
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.counters import CounterGroup, deduplicate_targets
 from sluice_operator.evidence.prometheus.queries import ErrorQuery
 from sluice_operator.evidence.prometheus.response import PrometheusError
 from sluice_operator.evidence.prometheus.sample_cache import SampleCache, SampleSnapshot
-from sluice_operator.types import Outage
 
 REFRESH_SECONDS = 15.0
 INTERVAL_MS = 15_000

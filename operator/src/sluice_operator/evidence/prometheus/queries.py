@@ -6,8 +6,10 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
-from sluice_operator.api.v1alpha1 import Metric
-from sluice_operator.errors import SpecError
+from sluice_core.api.v1alpha1 import Metric
+from sluice_core.errors import SpecError
+from sluice_core.types import Arm, GateQuery
+
 from sluice_operator.evidence.latency_buckets import edge_label_values, threshold_seconds
 from sluice_operator.evidence.outage import RequestCounts
 from sluice_operator.evidence.prometheus.counters import CounterGroup
@@ -21,7 +23,6 @@ from sluice_operator.evidence.prometheus.metric_names import (
     MetricNames,
     escape_regex,
 )
-from sluice_operator.types import Arm, GateQuery
 
 Increases = Mapping[str, int]
 """Counter increases, by outcome."""

@@ -20,26 +20,19 @@ import httpx
 from pydantic import (
     AfterValidator,
     BaseModel,
-    BeforeValidator,
     ConfigDict,
     Field,
     model_validator,
 )
+from sluice_core.controller.settings import StringList
+from sluice_core.errors import InvalidValueError
+from sluice_core.text import hide_passwords
 
-from sluice_operator.errors import InvalidValueError
 from sluice_operator.evidence.prometheus.response import PrometheusAwayError
-from sluice_operator.text import hide_passwords
 
 _HEADER = re.compile(r"([!#$%&'*+.^_`|~0-9A-Za-z-]+)\s*:\s*([!-~]([ -~]*[!-~])?)")
 _LABEL = re.compile(r"([a-zA-Z_]\w*)\s*=\s*(\"?)([^\"\\]+)\2", re.ASCII)
 LOGIN_REFUSED = frozenset({HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN})
-
-
-def split_list(text: object) -> object:
-    """Split a comma-separated string into a tuple. Other values are returned unchanged."""
-    if not isinstance(text, str):
-        return text
-    return tuple(part.strip() for part in text.split(",") if part.strip())
 
 
 def _check_headers(words: tuple[str, ...]) -> tuple[str, ...]:
@@ -58,7 +51,6 @@ def _check_labels(words: tuple[str, ...]) -> tuple[str, ...]:
     return words
 
 
-StringList = Annotated[tuple[str, ...], BeforeValidator(split_list)]
 Url = Annotated[str, Field(pattern=r"^(https?://[^\s/]+(/\S*)?)?$")]
 
 

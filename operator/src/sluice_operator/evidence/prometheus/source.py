@@ -14,10 +14,11 @@ from math import inf
 from types import MappingProxyType
 from typing import ClassVar
 
+from sluice_core.api.v1alpha1 import Comparison, Metric
+from sluice_core.errors import SpecError
+from sluice_core.types import CategoryCounts, GateQuery, Outage, Window
 from sluice_kube.errors import ExternalError
 
-from sluice_operator.api.v1alpha1 import Comparison, Metric
-from sluice_operator.errors import SpecError
 from sluice_operator.evidence.comparison import UnknownInterface
 from sluice_operator.evidence.latency_buckets import edges_near_p99, parse_edge
 from sluice_operator.evidence.prometheus.client import PrometheusClient
@@ -58,7 +59,6 @@ from sluice_operator.evidence.prometheus.response import (
 )
 from sluice_operator.evidence.prometheus.sample_cache import SampleCache, SampleSnapshot
 from sluice_operator.rollout.model_interface import ModelInterface
-from sluice_operator.types import CategoryCounts, GateQuery, Outage, Window
 
 INPUT_REFRESH_SECONDS = 15.0
 """The refresh interval for input samples. There are hundreds of series, and drift is not urgent."""

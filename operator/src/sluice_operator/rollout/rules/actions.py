@@ -4,7 +4,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from types import MappingProxyType
 
-from sluice_operator.api.v1alpha1 import Spec
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.phase import IDLE_PHASES, Outcome, Phase
+from sluice_core.types import Action, ActionVerb, Event, Observation, Revision
+
 from sluice_operator.message import Message
 from sluice_operator.rollout.gates import find_awaited_gates, find_objectives, find_unproven
 from sluice_operator.rollout.rules.attempts import start_attempt
@@ -19,8 +22,7 @@ from sluice_operator.rollout.rules.result import (
     with_event,
 )
 from sluice_operator.rollout.rules.steps import advance
-from sluice_operator.rollout.status import IDLE_PHASES, Outcome, PauseReason, Phase, Status
-from sluice_operator.types import Action, ActionVerb, Event, Observation, Revision
+from sluice_operator.rollout.status import PauseReason, Status
 
 _CLOCK_RESTARTS = frozenset({PauseReason.INCONCLUSIVE, PauseReason.UNAPPROVED})
 """After these pauses, Resume restarts the step's timer."""

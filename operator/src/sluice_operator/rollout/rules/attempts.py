@@ -2,8 +2,11 @@
 
 from dataclasses import replace
 
-from sluice_operator.api.scalars import format_duration
-from sluice_operator.api.v1alpha1 import Spec, StrategyType
+from sluice_core.api.scalars import format_duration
+from sluice_core.api.v1alpha1 import Spec, StrategyType
+from sluice_core.phase import IDLE_PHASES, Outcome, Phase
+from sluice_core.types import Observation, Revision
+
 from sluice_operator.message import Message
 from sluice_operator.rollout.gates import create_gate_states, find_missing_sources
 from sluice_operator.rollout.revision import build_revision
@@ -18,8 +21,7 @@ from sluice_operator.rollout.rules.result import (
     with_event,
 )
 from sluice_operator.rollout.rules.steps import advance
-from sluice_operator.rollout.status import IDLE_PHASES, Outcome, Phase, Status
-from sluice_operator.types import Observation, Revision
+from sluice_operator.rollout.status import Status
 
 
 def supersede_candidate(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:

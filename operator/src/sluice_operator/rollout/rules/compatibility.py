@@ -2,15 +2,17 @@
 
 from dataclasses import replace
 
-from sluice_operator.api.v1alpha1 import Spec, StrategyType
+from sluice_core.api.v1alpha1 import Spec, StrategyType
+from sluice_core.phase import Phase
+from sluice_core.types import Difference, ModelComparison, Observation
+
 from sluice_operator.message import Message
 from sluice_operator.rollout.gates import find_missing_sources
 from sluice_operator.rollout.interface_changes import describe_new_input, find_unaccepted
 from sluice_operator.rollout.new_inputs import INPUT_PREFIX, may_mirror
 from sluice_operator.rollout.rules.actions import build_ignored_event, resume_rollout
 from sluice_operator.rollout.rules.result import RuleResult, pause_rollout, stay
-from sluice_operator.rollout.status import PauseReason, Phase, Status
-from sluice_operator.types import Difference, ModelComparison, Observation
+from sluice_operator.rollout.status import PauseReason, Status
 
 MAX_SHOWN = 5
 """Differences that one message describes."""

@@ -8,11 +8,13 @@ ready.
 from dataclasses import replace
 from datetime import timedelta
 
-from sluice_operator.api.v1alpha1 import Spec
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.phase import Phase
+from sluice_core.types import Observation, ServingStatus
+
 from sluice_operator.message import Message
 from sluice_operator.rollout.rules.result import RuleResult, pause_rollout
-from sluice_operator.rollout.status import PauseReason, Phase, Status
-from sluice_operator.types import Observation, ServingStatus
+from sluice_operator.rollout.status import PauseReason, Status
 
 FAILED_LIMIT = timedelta(seconds=10)
 """How long stable may be unavailable if the engine reports that it has failed."""

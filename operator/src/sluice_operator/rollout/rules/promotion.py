@@ -3,7 +3,10 @@
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from sluice_operator.api.v1alpha1 import Spec
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.phase import Outcome, Phase
+from sluice_core.types import Observation
+
 from sluice_operator.message import Message
 from sluice_operator.rollout.interface_changes import find_unaccepted
 from sluice_operator.rollout.quality import assess_quality
@@ -15,8 +18,7 @@ from sluice_operator.rollout.rules.result import (
     stay,
     with_event,
 )
-from sluice_operator.rollout.status import Outcome, Phase, Status
-from sluice_operator.types import Observation
+from sluice_operator.rollout.status import Status
 
 
 def start_promotion(status: Status, now: datetime) -> RuleResult:

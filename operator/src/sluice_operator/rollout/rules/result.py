@@ -3,17 +3,11 @@
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from sluice_operator.api.scalars import format_duration
-from sluice_operator.rollout.status import (
-    Attempt,
-    Outcome,
-    Pause,
-    PauseReason,
-    PendingRollback,
-    Phase,
-    Status,
-)
-from sluice_operator.types import Event
+from sluice_core.api.scalars import format_duration
+from sluice_core.phase import Outcome, Phase
+from sluice_core.types import Event
+
+from sluice_operator.rollout.status import Attempt, Pause, PauseReason, PendingRollback, Status
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

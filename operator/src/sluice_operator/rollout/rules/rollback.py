@@ -3,8 +3,11 @@
 from dataclasses import replace
 from datetime import timedelta
 
-from sluice_operator.api.scalars import format_duration
-from sluice_operator.api.v1alpha1 import Metric, Spec
+from sluice_core.api.scalars import format_duration
+from sluice_core.api.v1alpha1 import Metric, Spec
+from sluice_core.phase import Outcome, Phase
+from sluice_core.types import Observation, Revision, Routes, Verdict
+
 from sluice_operator.message import Message
 from sluice_operator.rollout.gates import (
     find_enforced_gates,
@@ -21,8 +24,7 @@ from sluice_operator.rollout.rules.result import (
     undo_promotion,
     with_event,
 )
-from sluice_operator.rollout.status import ALL_TRAFFIC, Outcome, Phase, Status
-from sluice_operator.types import Observation, Revision, Routes, Verdict
+from sluice_operator.rollout.status import ALL_TRAFFIC, Status
 
 UNREADY_LIMIT = timedelta(seconds=10)
 """How long a candidate with traffic may be unready before it is rolled back."""

@@ -5,8 +5,11 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from types import MappingProxyType
 
-from sluice_operator.api.scalars import format_duration
-from sluice_operator.api.v1alpha1 import OnInconclusive, OnNoData, OnTimeout, Spec, Step
+from sluice_core.api.scalars import format_duration
+from sluice_core.api.v1alpha1 import OnInconclusive, OnNoData, OnTimeout, Spec, Step
+from sluice_core.phase import Outcome, Phase
+from sluice_core.types import Observation, ServingStatus
+
 from sluice_operator.message import Message
 from sluice_operator.rollout.gates import find_objectives, find_unproven, format_unproven
 from sluice_operator.rollout.rules.promotion import start_promotion
@@ -19,9 +22,8 @@ from sluice_operator.rollout.rules.result import (
     stay,
     with_event,
 )
-from sluice_operator.rollout.status import Outcome, PauseReason, Phase, Status
+from sluice_operator.rollout.status import PauseReason, Status
 from sluice_operator.rollout.users import reset_step_safety
-from sluice_operator.types import Observation, ServingStatus
 
 DRIFT_LIMIT = timedelta(seconds=90)
 """How long the routes may differ from the desired ones before the rollout pauses (three tries of 30

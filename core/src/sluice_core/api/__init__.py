@@ -1,0 +1,1 @@
+"""The API types of `sluice.dev`. No other module names an API version."""

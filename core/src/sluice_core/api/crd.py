@@ -1,0 +1,295 @@
+"""Build the CustomResourceDefinitions from the API types and validation rules."""
+
+import json
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+
+from pydantic import BaseModel
+
+from sluice_core.api.incident import Incident, IncidentSpec, IncidentStatus
+from sluice_core.api.modelmonitor import ModelMonitor, MonitorSpec, MonitorStatus
+from sluice_core.api.rolloutaction import ActionSpec, ActionStatus, RolloutAction
+from sluice_core.api.rolloutrun import RolloutRun, RunSpec, RunStatus
+from sluice_core.api.scalars import DURATION
+from sluice_core.api.schema import Node, require_map_keys, structural_schema
+from sluice_core.api.status import ModelDeploymentStatus
+from sluice_core.api.trainingrun import TrainingRun, TrainingRunSpec, TrainingRunStatus
+from sluice_core.api.v1alpha1 import (
+    ClusterGateTemplate,
+    GateTemplate,
+    ModelDeployment,
+    Spec,
+    TemplateSpec,
+)
+from sluice_core.api.validation.rule import Rule
+from sluice_core.api.validation.validate import DURATION_RULE, RULES
+
+GROUP, VERSION = "sluice.dev", "v1alpha1"
+CATEGORY = "sluice"
+"""`kubectl get sluice` lists every Sluice kind."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Column:
+    """One column in the output of `kubectl get`."""
+
+    name: str
+    path: str
+    type: str = "string"
+    wide: bool = False
+    """Shown with `-o wide` only."""
+    description: str = ""
+
+    def to_dict(self) -> Node:
+        """Return the column as an entry of `additionalPrinterColumns`."""
+        priority = {"priority": 1} if self.wide else {}
+        description = {"description": self.description} if self.description else {}
+        column = {"name": self.name, "type": self.type, "jsonPath": self.path}
+        return {**column, **priority, **description}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Resource:
+    """The settings from which the CustomResourceDefinition of one kind is built."""
+
+    whole: type[BaseModel]
+    spec: type[BaseModel]
+    status: type[BaseModel] | None = None
+    """None for a kind that the operator only reads."""
+    plural: str
+    short_name: str
+    columns: tuple[Column, ...]
+    namespaced: bool = True
+
+
+_AGE = Column(name="Age", path=".metadata.creationTimestamp", type="date")
+MODEL_DEPLOYMENT = Resource(
+    whole=ModelDeployment,
+    spec=Spec,
+    status=ModelDeploymentStatus,
+    plural="modeldeployments",
+    short_name="mdep",
+    columns=(
+        Column(name="Phase", path=".status.phase"),
+        Column(name="Step", path=".status.step.display"),
+        Column(name="Weight", path=".status.traffic.desiredWeight", type="integer"),
+        Column(name="Observed", path=".status.traffic.observedWeight", type="integer"),
+        Column(name="Verdict", path=".status.verdict"),
+        Column(name="Stable", path=".status.stable.name"),
+        Column(name="Candidate", path=".status.candidate.name"),
+        Column(name="Ready", path='.status.conditions[?(@.type=="Ready")].status'),
+        Column(name="Model", path=".status.stable.model"),
+        Column(name="Candidate-Model", path=".status.candidate.model"),
+        _AGE,
+        Column(name="Message", path=".status.message", wide=True),
+    ),
+)
+ROLLOUT_RUN = Resource(
+    whole=RolloutRun,
+    spec=RunSpec,
+    status=RunStatus,
+    plural="rolloutruns",
+    short_name="rrun",
+    columns=(
+        Column(name="Deployment", path=".spec.deployment"),
+        Column(name="Attempt", path=".spec.attempt", type="integer"),
+        Column(name="Revision", path=".spec.revision"),
+        Column(name="Outcome", path=".status.outcome"),
+        Column(name="Peak", path=".status.peakWeight", type="integer"),
+        # `kubectl get` shows the first match, and records of earlier releases have only the URI
+        Column(name="Model", path=".spec['model','uri']"),
+        _AGE,
+        Column(name="Cause", path=".status.cause", wide=True),
+        Column(
+            name="Page",
+            path=".spec.page",
+            type="integer",
+            wide=True,
+            description="0 for the record itself; above 0 for an earlier part of a long journal.",
+        ),
+    ),
+)
+ROLLOUT_ACTION = Resource(
+    whole=RolloutAction,
+    spec=ActionSpec,
+    status=ActionStatus,
+    plural="rolloutactions",
+    short_name="ract",
+    columns=(
+        Column(name="Target", path=".spec.target"),
+        Column(name="Verb", path=".spec.verb"),
+        Column(name="Revision", path=".spec.revision"),
+        Column(name="By", path=".spec.by"),
+        Column(name="State", path=".status.state"),
+        Column(name="Model", path=".status.model"),
+        _AGE,
+        Column(name="Reason", path=".spec.reason", wide=True),
+        Column(name="Message", path=".status.message", wide=True),
+    ),
+)
+_TEMPLATE_COLUMNS = (
+    Column(name="Gates", path=".spec.gates[*].name", description="The first gate's name."),
+    Column(
+        name="Metrics",
+        path=".spec.gates[*].metric",
+        wide=True,
+        description="The first gate's metric.",
+    ),
+    _AGE,
+)
+GATE_TEMPLATE = Resource(
+    whole=GateTemplate,
+    spec=TemplateSpec,
+    plural="gatetemplates",
+    short_name="gtpl",
+    columns=_TEMPLATE_COLUMNS,
+)
+CLUSTER_GATE_TEMPLATE = Resource(
+    whole=ClusterGateTemplate,
+    spec=TemplateSpec,
+    plural="clustergatetemplates",
+    short_name="cgtpl",
+    columns=_TEMPLATE_COLUMNS,
+    namespaced=False,
+)
+MODEL_MONITOR = Resource(
+    whole=ModelMonitor,
+    spec=MonitorSpec,
+    status=MonitorStatus,
+    plural="modelmonitors",
+    short_name="mmon",
+    columns=(  # the operator reads State and Message
+        Column(name="State", path=".status.state"),
+        Column(name="Revision", path=".status.revision"),
+        Column(name="Rows", path=".status.rows", type="integer"),
+        Column(name="Incident", path=".status.incident"),
+        Column(name="Checked", path=".status.checkedAt", type="date"),
+        Column(name="Model", path=".status.model"),
+        _AGE,
+        Column(name="Message", path=".status.message", wide=True),
+        Column(name="Retraining", path=".status.retraining", wide=True),
+    ),
+)
+INCIDENT = Resource(
+    whole=Incident,
+    spec=IncidentSpec,
+    status=IncidentStatus,
+    plural="incidents",
+    short_name="minc",
+    columns=(
+        Column(name="Deployment", path=".spec.deployment"),
+        Column(name="State", path=".status.state"),
+        Column(name="Severity", path=".status.severity"),
+        Column(name="Signals", path=".status['signalNames','signals']"),
+        Column(name="Owner", path=".status.owner"),
+        Column(name="Resolution", path=".status.resolution"),
+        Column(name="Model", path=".status.model"),
+        _AGE,
+        Column(name="Summary", path=".status.summary", wide=True),
+    ),
+)
+TRAINING_RUN = Resource(
+    whole=TrainingRun,
+    spec=TrainingRunSpec,
+    status=TrainingRunStatus,
+    plural="trainingruns",
+    short_name="trun",
+    columns=(
+        Column(name="Deployment", path=".spec.deployment"),
+        Column(name="Cause", path=".spec.cause"),
+        Column(name="State", path=".status.state"),
+        Column(name="Model", path=".status.model"),
+        Column(name="Verdict", path=".status.verdict"),
+        _AGE,
+        Column(name="By", path=".spec.by", wide=True),
+        Column(name="Message", path=".status.message", wide=True),
+    ),
+)
+RESOURCES = (
+    *(MODEL_DEPLOYMENT, ROLLOUT_RUN, ROLLOUT_ACTION, GATE_TEMPLATE, CLUSTER_GATE_TEMPLATE),
+    *(MODEL_MONITOR, INCIDENT, TRAINING_RUN),
+)
+
+
+def build_definition(resource: Resource) -> Node:
+    """Return the CustomResourceDefinition of one kind."""
+    kind = resource.whole.__name__
+    return {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": f"{resource.plural}.{GROUP}"},
+        "spec": {
+            "group": GROUP,
+            "scope": "Namespaced" if resource.namespaced else "Cluster",
+            "names": {
+                "kind": kind,
+                "listKind": f"{kind}List",
+                "plural": resource.plural,
+                "singular": kind.lower(),
+                "shortNames": [resource.short_name],
+                "categories": [CATEGORY],
+            },
+            "versions": [
+                {
+                    "name": VERSION,
+                    "served": True,
+                    "storage": True,
+                    **({} if resource.status is None else {"subresources": {"status": {}}}),
+                    "additionalPrinterColumns": [column.to_dict() for column in resource.columns],
+                    "schema": {"openAPIV3Schema": build_schema(resource)},
+                }
+            ],
+        },
+    }
+
+
+def build_schema(resource: Resource) -> Node:
+    """Return the schema of one kind, including its validation rules."""
+    schema: Node = {
+        "description": " ".join((resource.whole.__doc__ or "").split()),
+        "type": "object",
+        "required": ["spec"],
+        "properties": {
+            "apiVersion": {"description": "Group and version of the API.", "type": "string"},
+            "kind": {"description": "Kind of the object.", "type": "string"},
+            "metadata": {"type": "object"},
+            "spec": structural_schema(resource.spec, defaults=True),
+        },
+    }
+    if resource.status is not None:
+        status = require_map_keys(structural_schema(resource.status, defaults=False))
+        schema["properties"]["status"] = status
+    for rule in RULES:
+        if resource.whole.__name__ in rule.kinds:
+            for node in _find_nodes(rule, schema):
+                node.setdefault("x-kubernetes-validations", []).append(_build_validation(rule))
+    return schema
+
+
+def _build_validation(rule: Rule) -> Node:
+    optional: Node = {"optionalOldSelf": True} if rule.allows_existing else {}
+    if rule.offender:  # if the expression fails, the API server uses the plain message
+        optional["messageExpression"] = f"{json.dumps(rule.message + ': ')} + {rule.offender}"
+    return {"rule": rule.cel, "message": rule.message, **optional}
+
+
+def _find_nodes(rule: Rule, schema: Node) -> Iterator[Node]:
+    """Yield the schema nodes that a rule applies to."""
+    if rule is DURATION_RULE:
+        yield from _find_durations(schema)
+        return
+    node: Any = schema
+    for part in filter(None, rule.at.split(".")):
+        node = node["properties"][part.removesuffix("[]")]
+        node = node["items"] if part.endswith("[]") else node
+    yield node
+
+
+def _find_durations(node: Node) -> Iterator[Node]:
+    if node.get("pattern") == DURATION:
+        yield node
+    for child in node.get("properties", {}).values():
+        yield from _find_durations(child)
+    if "items" in node:
+        yield from _find_durations(node["items"])

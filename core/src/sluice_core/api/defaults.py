@@ -1,0 +1,143 @@
+"""Default steps and gates of a strategy without steps."""
+
+from collections.abc import Callable, Iterator, Mapping
+from datetime import timedelta
+from types import MappingProxyType
+
+from sluice_core.api.gate import MAX_GATES
+from sluice_core.api.v1alpha1 import (
+    AnalysisStep,
+    Comparison,
+    Gate,
+    GateRole,
+    Metric,
+    MirrorStep,
+    PauseStep,
+    Spec,
+    Step,
+    StrategyType,
+)
+from sluice_core.api.validation.cross_field import FAMILY_ALPHA, sum_guardrail_alpha
+from sluice_core.api.validation.strategy import TYPES_WITH_STEPS
+
+SLO = Gate(
+    name="slo",
+    metric=Metric.ERROR_RATE,
+    comparison=Comparison.ABSOLUTE,
+    role=GateRole.OBJECTIVE,
+    margin=0.02,
+)
+"""The gate that default analyses wait for. Unlike a ratio, it can be proven without any failures,
+in about 250 requests. A service that fails 2% of its requests is generally considered down.
+"""
+ERRORS = Gate(name="errors", metric=Metric.ERROR_RATE)
+"""Detects an error rate above stable's but below 2%. An outage of both revisions proves nothing."""
+LATENCY = Gate(name="latency", metric=Metric.LATENCY_EXCEEDANCE)
+"""Detects more slow responses than stable has. It uses stable's p99, so it needs no threshold."""
+DEFAULTS = (SLO, ERRORS, LATENCY)
+"""SampleRatio is not a default, because sticky clients shift the ratio without any fault."""
+
+FIRST_WEIGHT, FIRST_PAUSE = 1, timedelta(minutes=5)
+"""A weight of 1% for five minutes exposes few users to a candidate that fails every request. Rarer
+failures need more requests than 1% provides, so this step waits for no gate.
+"""
+WEIGHTS = (5, 25, 50)
+"""Each weight is at most five times the previous one, which limits load-dependent problems."""
+MIN_DURATION = timedelta(minutes=10)
+"""Minimum time at each weight, so that caches, autoscalers and batches see the load once."""
+MIN_SHADOW_DURATION = timedelta(minutes=30)
+"""Longer, because mirroring affects no users and the next step affects many at once."""
+MAX_DURATION, MAX_DURATION_WITH_LABELS = timedelta(hours=24), timedelta(hours=168)
+"""One daily cycle, or one weekly cycle if labels or events must arrive first. The rollout then
+pauses for a user. At 5% of 0.2 requests/s, 250 requests take seven hours.
+"""
+_DELAYED_METRICS = frozenset(
+    {Metric.ACCURACY, Metric.MEAN_ABSOLUTE_ERROR, Metric.LABEL_COVERAGE, Metric.BUSINESS_KPI}
+)
+
+
+def apply_defaults(spec: Spec) -> Spec:
+    """Return the spec with default steps and gates added. The result is never stored."""
+    if spec.strategy.steps or spec.strategy.type not in TYPES_WITH_STEPS:
+        return spec
+    gates = spec.gates if spec.strategy.ungated else _add_default_gates(spec.gates)
+    strategy = spec.strategy.model_copy(
+        update={"steps": tuple(_STEPS[spec.strategy.type](gates, spec.gates))}
+    )
+    return spec.model_copy(update={"strategy": strategy, "gates": gates})
+
+
+def _add_default_gates(own: tuple[Gate, ...]) -> tuple[Gate, ...]:
+    """Add the default gates that no existing gate covers, within the alpha and gate limits."""
+    gates = own
+    for default in DEFAULTS:
+        longer = (*gates, default)
+        affordable = sum_guardrail_alpha(longer) <= FAMILY_ALPHA + 1e-9 and len(longer) <= MAX_GATES
+        if _find_covering_gate(default, own) is None and affordable:
+            gates = longer
+    return gates
+
+
+def _find_covering_gate(default: Gate, gates: tuple[Gate, ...]) -> Gate | None:
+    """Return the gate with the name of a default gate, or with its metric and comparison."""
+    same = (default.metric, default.comparison)
+    named = (gate for gate in gates if gate.name == default.name)
+    alike = (gate for gate in gates if (gate.metric, gate.comparison) == same)
+    return next(named, None) or next(alike, None)
+
+
+def _build_canary(gates: tuple[Gate, ...], own: tuple[Gate, ...]) -> Iterator[Step]:
+    yield Step(set_weight=FIRST_WEIGHT)
+    yield Step(pause=PauseStep(duration=FIRST_PAUSE))
+    *early, last = WEIGHTS
+    for weight in early:
+        yield Step(set_weight=weight)
+        yield _build_analysis(_find_slo(gates), gates, MIN_DURATION)
+    yield Step(set_weight=last)
+    yield _build_analysis((*_find_slo(gates), *_find_objectives(own)), gates, MIN_DURATION)
+
+
+def _build_shadow(gates: tuple[Gate, ...], own: tuple[Gate, ...]) -> Iterator[Step]:
+    yield Step(mirror=MirrorStep(percent=100))
+    awaited = (*_find_slo(gates), *_find_objectives(own), *_find_paired_gates(own))
+    yield _build_analysis(awaited, gates, MIN_SHADOW_DURATION)
+
+
+def _build_blue_green(gates: tuple[Gate, ...], own: tuple[Gate, ...]) -> Iterator[Step]:
+    yield from _build_shadow(gates, own)
+    yield Step(set_weight=100)
+
+
+_STEPS: Mapping[StrategyType, Callable[[tuple[Gate, ...], tuple[Gate, ...]], Iterator[Step]]] = (
+    MappingProxyType(
+        {
+            StrategyType.CANARY: _build_canary,
+            StrategyType.SHADOW: _build_shadow,
+            StrategyType.BLUE_GREEN: _build_blue_green,
+        }
+    )
+)
+
+
+def _find_slo(gates: tuple[Gate, ...]) -> tuple[str, ...]:
+    slo = _find_covering_gate(SLO, gates)
+    return () if slo is None else (slo.name,)
+
+
+def _find_objectives(own: tuple[Gate, ...]) -> tuple[str, ...]:
+    return tuple(gate.name for gate in own if gate.role is GateRole.OBJECTIVE)
+
+
+def _find_paired_gates(own: tuple[Gate, ...]) -> tuple[str, ...]:
+    enforced = (gate for gate in own if gate.role is not GateRole.OBSERVE)
+    return tuple(gate.name for gate in enforced if gate.comparison is Comparison.PAIRED)
+
+
+def _build_analysis(names: tuple[str, ...], gates: tuple[Gate, ...], least: timedelta) -> Step:
+    """Return an analysis step for the gates, or a pause if there are none."""
+    if not names:
+        return Step(pause=PauseStep(duration=least))
+    awaited = tuple(dict.fromkeys(names))
+    late = any(gate.metric in _DELAYED_METRICS for gate in gates if gate.name in awaited)
+    most = MAX_DURATION_WITH_LABELS if late else MAX_DURATION
+    return Step(analysis=AnalysisStep(gates=awaited, min_duration=least, max_duration=most))

@@ -1,0 +1,221 @@
+"""ModelMonitor: the monitor's findings for the ModelDeployment of the same name."""
+
+from enum import StrEnum
+from typing import Annotated, Literal
+
+from pydantic import Field
+
+from sluice_core.api.base import ApiModel, ObjectMeta, StatusModel
+from sluice_core.api.scalars import Name
+from sluice_core.api.status import ConditionStatus, Count, Instant, Line, Word
+
+MAX_COLUMNS = 30
+MAX_POINTS = 48
+MAX_SEGMENTS = 50
+NOT_PROVEN = "NotProven"
+"""Reason of an Unknown condition whose signal is suspected, but not yet proven."""
+INFORMATIONAL = "Informational"
+"""Reason of a False drift condition whose drift cannot matter to the predictions."""
+
+
+class Signal(StrEnum):
+    """A source of alarms. Each signal is a condition that is True during an alarm."""
+
+    DECAY = "Decay"
+    """Delayed labels show more errors than on the hold-out set, overall or in one segment."""
+    KPI_DECLINE = "KpiDecline"
+    """A business metric has declined."""
+    REFUSED_ROWS = "RefusedRows"
+    """Rows violate the model's input schema and get no prediction."""
+    LABEL_SHIFT = "LabelShift"
+    """The labels differ from what the model's predictions imply."""
+    INPUT_DRIFT = "InputDrift"
+    """Inputs differ from the training data."""
+    ANSWER_DRIFT = "AnswerDrift"
+    """Predictions differ from those on the hold-out set."""
+    SILENCE = "Silence"
+    """No rows have arrived for an unusually long time."""
+    STALE = "Stale"
+    """The revision has been serving for longer than `maxAge`."""
+
+
+class ColumnStatus(StatusModel):
+    """One input or output column compared with its reference distribution."""
+
+    name: Line = ""
+    """Name of the column."""
+    alarm: bool = False
+    """Whether the drift exceeds random noise, the usual variation and `minDrift`."""
+    informational: bool = False
+    """Whether it has drifted without an alarm, because only inputs with less than 1% of the
+    importance are affected and no relevant drift in predictions is proven."""
+    ignored: bool = False
+    """Whether the column is in `ignoreColumns`."""
+    rows: Count = 0
+    """Number of recent rows that the statistics are based on."""
+    change: float = 0
+    """Share of rows that shifted: the largest tail difference for numbers, or half the sum of the
+    differences for categories.
+    """
+    importance: float = 0
+    """The column's share of the total permutation importance."""
+    message: Line = ""
+    """Description of the clearest difference."""
+    bins: tuple[Word, ...] = Field(default=(), max_length=64)
+    """Bin names. Only the first columns have them."""
+    expected: tuple[float, ...] = Field(default=(), max_length=64)
+    """Share of each bin in the reference."""
+    observed: tuple[float, ...] = Field(default=(), max_length=64)
+    """Share of each bin in the latest rows."""
+
+
+def rank_column(column: ColumnStatus) -> tuple[bool, bool, float, float]:
+    """Return a sort key: alarms, then informational drift, each by change times importance."""
+    is_alarm = column.alarm and not column.ignored
+    return (
+        not is_alarm,
+        not column.informational,
+        -column.change * column.importance,
+        -column.change,
+    )
+
+
+class Measurement(StatusModel):
+    """A value with its 90% interval."""
+
+    at: Instant | None = None
+    """End of the measured period."""
+    event_time: Instant | None = None
+    """When history is replayed, the time that the rows' own timestamps had reached by then."""
+    rows: Count = 0
+    """Number of rows measured."""
+    value: float = 0
+    """The measured value."""
+    lower: float | None = None
+    """Lower bound of the interval."""
+    upper: float | None = None
+    """Upper bound of the interval."""
+
+
+class FigureStatus(StatusModel):
+    """Accuracy, error or a business metric over time."""
+
+    name: Word = ""
+    """`accuracy`, `mae`, or the name of a business metric."""
+    expected: float | None = None
+    """The value on the hold-out set, or the usual value of a business metric."""
+    measured: tuple[Measurement, ...] = Field(default=(), max_length=MAX_POINTS)
+    """Values from delayed labels or events, one per window, newest last."""
+    estimated: tuple[Measurement, ...] = Field(default=(), max_length=MAX_POINTS)
+    """Estimates from predictions alone, newest last."""
+    message: Line = ""
+    """Why the estimate is missing or unreliable."""
+
+
+class SegmentState(StrEnum):
+    """What labels show about one segment, from the most to the least urgent."""
+
+    ALARM = "Alarm"
+    SUSPECTED = "Suspected"
+    UNPROVEN = "Unproven"
+    OK = "Ok"
+
+
+class MonitoredSegment(StatusModel):
+    """The accuracy or error of one segment of a `slices` or `protected` column."""
+
+    column: Line = ""
+    """The column."""
+    segment: Line = ""
+    """A value or range of the column. The segments of a personal column are numbered."""
+    state: Word = ""
+    """Alarm (decay is proven), Suspected, Unproven (too few labels or hold-out rows) or Ok."""
+    rows: Count = 0
+    """The number of labels that `measured` is based on."""
+    measured: float | None = None
+    """Accuracy or mean absolute error since the alarm began, or else on the latest labels."""
+    expected: float | None = None
+    """The same metric on the segment's hold-out rows."""
+    message: Line = ""
+    """Why the segment is unproven."""
+
+
+class DriftPoint(StatusModel):
+    """Traffic and drift in one period."""
+
+    at: Instant | None = None
+    """End of the period, which starts at the previous point."""
+    rows: Count = 0
+    """Number of rows served in the period."""
+    impact: float = 0
+    """Peak in the period of change times importance, summed over the inputs."""
+    alarm: bool = False
+    """Whether an input had drifted."""
+
+
+class MonitorSpec(ApiModel):
+    """The monitored deployment. Its `spec.monitor` holds the settings."""
+
+    deployment: Annotated[Name, Field(max_length=45)]
+    """Name of the ModelDeployment in the same namespace."""
+
+
+class MonitorStatus(StatusModel):
+    """The monitor's findings. Only the monitor writes them."""
+
+    state: Word = ""
+    """Ok, Suspected (a large change that is not yet proven), Alarm, Waiting (too few rows so far)
+    or Unknown (the ledger cannot be read)."""
+    message: Line = ""
+    """The most important finding."""
+    revision: Word = ""
+    """The stable revision, which all statistics refer to."""
+    uri: Annotated[str, Field(max_length=2048)] = ""
+    """URI of the model package."""
+    model: Word = ""
+    """Name and version of the model for display, such as `churn/3`, or the end of its URI."""
+    since: Instant | None = None
+    """When monitoring of the revision started."""
+    checked_at: Instant | None = None
+    """Time of this check. Refreshed every 15 minutes if nothing changes."""
+    last_row_at: Instant | None = None
+    """When the last row arrived."""
+    last_event_time: Instant | None = None
+    """The latest timestamp in the rows, if the project's time column is an input of the model."""
+    rows: Count = 0
+    """Number of rows that the revision has served."""
+    incident: Word = ""
+    """Name of the open Incident."""
+    retraining: Line = ""
+    """Current state of retraining."""
+    inputs: tuple[ColumnStatus, ...] = Field(default=(), max_length=MAX_COLUMNS)
+    """Input columns. Those in alarm are first, then by change times importance."""
+    input_count: Count = 0
+    """Number of monitored inputs, including unlisted ones."""
+    answers: tuple[ColumnStatus, ...] = Field(default=(), max_length=2)
+    """Prediction and confidence."""
+    performance: FigureStatus | None = None
+    """Accuracy of a classifier, mean absolute error of a regression."""
+    segments: tuple[MonitoredSegment, ...] = Field(default=(), max_length=MAX_SEGMENTS)
+    """Performance by segment, the most urgent first."""
+    segment_count: Count = 0
+    """The number of segments, including those that are not listed."""
+    kpis: tuple[FigureStatus, ...] = Field(default=(), max_length=8)
+    """Business metrics."""
+    history: tuple[DriftPoint, ...] = Field(default=(), max_length=MAX_POINTS)
+    """Traffic and drift over time, newest last. Older points cover longer periods."""
+    conditions: tuple[ConditionStatus, ...] = Field(
+        default=(), max_length=16, json_schema_extra={"x-kubernetes-list-map-keys": ["type"]}
+    )
+    """One for each signal. True is an alarm. Unknown means that data is missing or, with the reason
+    NotProven, that a problem is suspected."""
+
+
+class ModelMonitor(ApiModel):
+    """Drift, accuracy and traffic of a ModelDeployment. The monitor creates one for each."""
+
+    api_version: Literal["sluice.dev/v1alpha1"]
+    kind: Literal["ModelMonitor"]
+    metadata: ObjectMeta
+    spec: MonitorSpec
+    status: MonitorStatus = MonitorStatus()

@@ -1,0 +1,357 @@
+"""The status of a ModelDeployment, which stores the rollout state and shows it to users.
+
+It holds every field of the core's status except gate evidence, which is in the attempt's
+RolloutRun. Times have microsecond precision so that a restart does not change any decision.
+"""
+
+from typing import Annotated, Literal
+
+from pydantic import AwareDatetime, BeforeValidator, Field
+
+from sluice_core.api.base import StatusModel
+
+_TEXT, _LINE, _WORD = 4096, 512, 128
+
+
+def _clip(length: int) -> BeforeValidator:
+    """Truncate long text, so that a long error message cannot make a status invalid."""
+    return BeforeValidator(
+        lambda text: f"{text[: length - 1]}…" if isinstance(text, str) and text[length:] else text
+    )
+
+
+Instant = AwareDatetime
+Text = Annotated[str, _clip(_TEXT), Field(max_length=_TEXT)]
+Line = Annotated[str, _clip(_LINE), Field(max_length=_LINE)]
+Word = Annotated[str, _clip(_WORD), Field(max_length=_WORD)]
+Count = Annotated[int, Field(ge=0)]
+Percent = Annotated[int, Field(ge=0, le=100)]
+
+
+class RevisionStatus(StatusModel):
+    """One immutable version of the model."""
+
+    name: Word = ""
+    """`<deployment>-<hash of the model>`. Used for its Model, route and metrics."""
+    uri: Annotated[str, Field(max_length=2048)] = ""
+    """URI of the model package."""
+    model: Word = ""
+    """Name and version of the model for display, such as `churn/3`, or the end of its URI."""
+    digest: Word = ""
+    """Required digest of the package."""
+    requirements: tuple[Word, ...] = Field(default=(), max_length=16)
+    """Capabilities that its model server must offer."""
+
+
+class StepStatus(StatusModel):
+    """The step of the plan that the rollout has reached."""
+
+    index: Count = 0
+    """Position in the plan, from 0."""
+    total: Count = 0
+    """Number of steps in the plan."""
+    title: Word = ""
+    """Name or description of the step. Empty if no step is active."""
+    display: Line = ""
+    """Position and title, such as `2/6 weight 10`. Empty unless a rollout is in progress."""
+    since: Instant | None = None
+    """When the step's traffic was verified, moved forward by any time without evidence."""
+
+
+class TrafficStatus(StatusModel):
+    """Desired traffic, and the traffic that the router reports."""
+
+    desired_weight: Percent = 0
+    """Desired percentage of requests for the candidate."""
+    observed_weight: Percent | None = None
+    """Percentage of requests that the router sends to the candidate. Absent if unknown."""
+    mirror_percent: Percent = 0
+    """Desired percentage of requests mirrored to the candidate."""
+    peak_weight: Percent = 0
+    """Highest weight that the candidate had in this attempt."""
+    epoch: Count = 0
+    """Counter that increases whenever the desired traffic changes."""
+    error: Text = ""
+    """Why the router is unreadable or does not match the desired traffic, if so."""
+
+
+class ServedRevisionStatus(StatusModel):
+    """One revision that should run, as the serving engine reports it."""
+
+    name: Word = ""
+    """Name of the revision."""
+    ready: bool = False
+    """Whether it serves requests."""
+    failed: bool = False
+    """Whether it cannot become ready without a change."""
+    message: Line = ""
+    """Why it is not ready."""
+    observed_weight: Percent | None = None
+    """Percentage of requests that the router sends to it. Absent if unknown."""
+    observed_mirror: Percent | None = None
+    """Percentage of requests that the router mirrors to it, if any."""
+
+
+class PauseStatus(StatusModel):
+    """A pause in a rollout."""
+
+    reason: Word = ""
+    """Manual, Step, Inconclusive, Unproven, Unapproved, NoMetrics, TrafficDrift, StableAway or
+    Incompatible."""
+    phase: Word = ""
+    """The phase that is paused."""
+    since: Instant | None = None
+    """When the pause began."""
+    message: Text = ""
+    """How the pause can end."""
+    code: Word = ""
+    """Stable identifier of `message`."""
+
+
+class RollbackStatus(StatusModel):
+    """Why a candidate is being rolled back."""
+
+    outcome: Word = ""
+    """The outcome that will be recorded for the attempt."""
+    cause: Text = ""
+    """Reason for the rollback."""
+    code: Word = ""
+    """Stable identifier of `cause`, such as `GateHarm` or `UserAction`."""
+
+
+MAX_SHOWN_SEGMENTS = 48
+"""Segments in the status of one gate."""
+
+
+class SegmentStatus(StatusModel):
+    """What a gate has proven for the requests that have one value in one column."""
+
+    column: Word = ""
+    """The column."""
+    value: Word = ""
+    """The value or range. `(other)` has the rare values, `(missing)` the null values, and
+    `(absent)` the requests without the column."""
+    verdict: Word = ""
+    """Harm, Safe or Inconclusive."""
+    thin: bool = False
+    """Whether the segment has under 3% of the predictions, and so needs no proof of safety."""
+    share: float = 0.0
+    """Its share of the predictions, with or without a label."""
+    labels: Count = 0
+    """Labelled predictions of the candidate."""
+    stable: float | None = None
+    """Stable's accuracy or mean error; absent without labels."""
+    candidate: float | None = None
+    """The candidate's accuracy or mean error; absent without labels."""
+    tolerance: float = 0.0
+    """The segment's tolerance, in the unit of the gate's margin."""
+    margin: float = 0.0
+    """The segment's margin, in the unit of the gate's margin."""
+    e_harm: float = 1.0
+    """The largest e-value of harm so far."""
+
+
+class UnjudgedColumn(StatusModel):
+    """A segment column by which a gate cannot judge."""
+
+    column: Word = ""
+    """The column."""
+    code: Word = ""
+    """NoPredictions, ColumnNotRecorded, ColumnNotSent, TooManyValues, TooManyColumns or
+    ColumnNotListed."""
+    message: Text = ""
+    """The cause, and the remedy if the column keeps the gate from being Safe."""
+
+
+class GateStatus(StatusModel):
+    """What one gate has proven so far. The underlying counts are in the RolloutRun."""
+
+    name: Word = ""
+    """Name of the gate."""
+    role: Word = ""
+    """Guardrail, Objective or Observe."""
+    metric: Word = ""
+    """The gate's metric."""
+    verdict: Word = ""
+    """Harm, Safe or Inconclusive."""
+    samples: Count = 0
+    """Requests of the candidate, or labelled pairs, in this attempt."""
+    estimate: float | None = None
+    """Estimated ratio, rate or mean loss, depending on the comparison."""
+    lower: float | None = None
+    """Anytime-valid lower bound, if there is one."""
+    upper: float | None = None
+    """Anytime-valid upper bound, if there is one."""
+    e_harm: float | None = None
+    """E-value for harm. Harm is proven at 1/alpha."""
+    e_safe: float | None = None
+    """E-value for safety. Safety is proven at 1/alphaSafe."""
+    message: Text = ""
+    """One-sentence summary."""
+    burst_size: float | None = None
+    """Measured size of failure bursts. Absent while failures look independent."""
+    warning_code: Word = ""
+    """An assumption that the counts contradict, which `message` explains: `BurstsAboveLimit`,
+    `BurstsWeakenSafety`, `LateHarm` or `HarmSuspected`."""
+    segments: tuple[SegmentStatus, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)
+    """Harmed segments first, thin ones last. `sluice rollout explain` lists all of them."""
+    unjudged_columns: tuple[UnjudgedColumn, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)
+    """Segment columns that cannot be judged."""
+    blind_since: Instant | None = None
+    """When the source stopped providing data. Absent while there is data."""
+    error: Text = ""
+    """Why the source provides no data."""
+    error_code: Word = ""
+    """Stable identifier of `error`, such as `SourceError` or `LowLabelCoverage`."""
+
+
+class AttemptStatus(StatusModel):
+    """One finished rollout attempt."""
+
+    number: Count = 0
+    """Sequence number of the attempt."""
+    revision: RevisionStatus = RevisionStatus()
+    """The candidate revision."""
+    outcome: Word = ""
+    """Promoted, RolledBack, Superseded, Reverted or Undone."""
+    cause: Text = ""
+    """Reason for the outcome."""
+    code: Word = ""
+    """Stable identifier of `cause`, such as `GateHarm` or `UserAction`."""
+    peak_weight: Percent = 0
+    """Highest weight that the candidate had."""
+    ended_at: Instant | None = None
+    """When the attempt ended."""
+
+
+class ConditionStatus(StatusModel):
+    """A status condition, as used by `kubectl wait --for condition=...`.
+
+    Source: metav1.Condition. Ready, Reconciling and Stalled follow kstatus.
+    """
+
+    type: Word = ""
+    """Type of the condition."""
+    status: Literal["True", "False", "Unknown"] = "Unknown"
+    """Whether the condition holds."""
+    reason: Word = ""
+    """Machine-readable reason."""
+    message: Text = ""
+    """Human-readable explanation."""
+    last_transition_time: Instant | None = None
+    """When `status` last changed."""
+    observed_generation: Count = 0
+    """Generation of the spec that the condition refers to."""
+
+
+class VersionStatus(StatusModel):
+    """One version in the model registry."""
+
+    uri: Annotated[str, Field(max_length=2048)] = ""
+    """`models:/NAME/VERSION`."""
+    digest: Word = ""
+    """Registered digest of the package, if any."""
+    source: Annotated[str, Field(max_length=2048)] = ""
+    """Location of the package."""
+
+
+class PinnedRevision(StatusModel):
+    """A revision whose URI is an alias that an earlier operator version resolved once."""
+
+    name: Word = ""
+    """Name of the revision."""
+    source: Annotated[str, Field(max_length=2048)] = ""
+    """Location of the package."""
+    uri: Annotated[str, Field(max_length=2048)] = ""
+    """`models:/NAME/VERSION` of the package. Empty until the alias is seen to point to it."""
+
+
+class RegistryStatus(StatusModel):
+    """What was read from the model registry, and written to it."""
+
+    alias: Annotated[str, Field(max_length=2048)] = ""
+    """The `models:/NAME@ALIAS` that is followed."""
+    version: VersionStatus | None = None
+    """The alias's last known version. It stays desired while the registry is unavailable."""
+    pinned: tuple[PinnedRevision, ...] = Field(default=(), max_length=8)
+    """Revisions created before Sluice followed aliases."""
+    reported_attempt: Count = 0
+    """The last attempt that needs no further write to the registry."""
+    reported_outcome: Word = ""
+    """The outcome written for it. A promotion that is undone during the bake is written again."""
+
+
+class ModelDeploymentStatus(StatusModel):
+    """The observed state of the deployment. Only the operator writes it."""
+
+    observed_generation: Count = 0
+    """Generation of the spec that this status refers to."""
+    phase: Word = ""
+    """Current phase. `Paused` during a pause (see `pause`). `Degraded` instead of `Healthy` while
+    stable is unavailable, or rejects or fails nearly all requests.
+    """
+    message: Text = ""
+    """The current problem, or what the rollout is waiting for."""
+    decided: Text = ""
+    """Message of the last decision, if `message` has additional information."""
+    code: Word = ""
+    """Stable identifier of the last decision, such as `WaitingForGates`. Scripts should use it
+    instead of `message`, whose wording can change between releases."""
+    since: Instant | None = None
+    """When the phase began."""
+    stable: RevisionStatus | None = None
+    """The stable revision."""
+    candidate: RevisionStatus | None = None
+    """The revision being rolled out."""
+    previous: RevisionStatus | None = None
+    """The stable revision before the last promotion, kept loaded until the bake ends."""
+    standby: RevisionStatus | None = None
+    """A former stable revision, kept loaded for `spec.fallback`."""
+    attempt: Count = 0
+    """Number of the current attempt. Its RolloutRun records every decision."""
+    step: StepStatus = StepStatus()
+    """The current step."""
+    traffic: TrafficStatus = TrafficStatus()
+    """Desired and observed traffic."""
+    serving: tuple[ServedRevisionStatus, ...] = Field(
+        default=(), max_length=8, json_schema_extra={"x-kubernetes-list-map-keys": ["name"]}
+    )
+    """Readiness and traffic of every revision that should run."""
+    verdict: Line = ""
+    """Summary of the gate verdicts, such as `2 safe, 1 open`."""
+    pause: PauseStatus | None = None
+    """Why the rollout is paused, if it is."""
+    retreat: RollbackStatus | None = None
+    """Why the candidate is being rolled back, if it is."""
+    going_back: bool = False
+    """Whether the attempt restores an earlier stable revision (Undo), without steps."""
+    new_inputs: tuple[Line, ...] = Field(default=(), max_length=64)
+    """Unaccepted differences, such as `input/visits`, that limit the candidate to mirroring."""
+    stable_away: bool = False
+    """Whether stable was unavailable in the last reconcile pass."""
+    blind_since: Instant | None = None
+    """When a gate that the step waits for stopped receiving data."""
+    unready_since: Instant | None = None
+    """When the candidate became unready while it had traffic."""
+    drift_since: Instant | None = None
+    """When the router became unreadable or stopped matching the desired traffic."""
+    steady_since: Instant | None = None
+    """When the router began to report the desired traffic. Resets with each weight. Shares are
+    counted from 30 seconds later.
+    """
+    rejected: tuple[Word, ...] = Field(default=(), max_length=1000)
+    """Revisions that were rolled back. Only Retry rolls them out again."""
+    last_action: Line = ""
+    """The last executed RolloutAction."""
+    gates: tuple[GateStatus, ...] = Field(
+        default=(), max_length=64, json_schema_extra={"x-kubernetes-list-map-keys": ["name"]}
+    )
+    """What each gate has proven."""
+    history: tuple[AttemptStatus, ...] = Field(default=(), max_length=50)
+    """Finished attempts, newest last."""
+    registry: RegistryStatus | None = None
+    """Registry models: the alias's version, and which outcomes were written back."""
+    conditions: tuple[ConditionStatus, ...] = Field(
+        default=(), max_length=32, json_schema_extra={"x-kubernetes-list-map-keys": ["type"]}
+    )
+    """Conditions for users, `kubectl wait` and GitOps tools."""

@@ -1,0 +1,408 @@
+"""The spec of a ModelDeployment, version `sluice.dev/v1alpha1`.
+
+Single-field constraints are declared on the field. Cross-field rules are in `validation/`. Saved
+rehearsals are keyed by the `repr` of a spec, so it omits fields that affect no rollout.
+"""
+
+from datetime import timedelta
+from enum import StrEnum
+from typing import Annotated, Literal
+
+from pydantic import Field
+
+from sluice_core.api.access import Access
+from sluice_core.api.autoscaling import Autoscaling
+from sluice_core.api.base import ApiModel
+from sluice_core.api.compatibility import Compatibility
+from sluice_core.api.fallback import Fallback
+from sluice_core.api.gate import (
+    MAX_GATES,
+    AnswerPart,
+    CounterPair,
+    ErrorScale,
+    Gate,
+    KeyFigure,
+    Labels,
+    MarginUnit,
+    OnNoData,
+    TemplateSpec,
+)
+from sluice_core.api.metric import Comparison, GateRole, Metric
+from sluice_core.api.monitor import Monitor
+from sluice_core.api.outputs import Outputs
+from sluice_core.api.retraining import Retraining
+from sluice_core.api.scalars import DIGEST, Duration, Name, Percent, Quantity, SecretName, Uri
+
+__all__ = [
+    "API_VERSION",
+    "KIND",
+    "AnalysisStep",
+    "AnswerPart",
+    "ApprovalStep",
+    "Backend",
+    "BackendType",
+    "ClusterGateTemplate",
+    "Comparison",
+    "CounterPair",
+    "ErrorScale",
+    "Experiment",
+    "Gate",
+    "GateRole",
+    "GateTemplate",
+    "Ingress",
+    "Isolation",
+    "KeyFigure",
+    "Labels",
+    "MarginUnit",
+    "Metadata",
+    "Metric",
+    "MirrorStep",
+    "Model",
+    "ModelDeployment",
+    "OnInconclusive",
+    "OnNoData",
+    "OnTimeout",
+    "PauseStep",
+    "Rollback",
+    "Spec",
+    "Step",
+    "Strategy",
+    "StrategyType",
+    "TemplateKind",
+    "TemplateMetadata",
+    "TemplateRef",
+    "TemplateSpec",
+]
+API_VERSION = "sluice.dev/v1alpha1"
+KIND = "ModelDeployment"
+
+
+class BackendType(StrEnum):
+    """The major version of Seldon Core that serves the model in a cluster."""
+
+    SELDON_V2 = "SeldonV2"
+    SELDON_V1 = "SeldonV1"
+
+
+class Isolation(StrEnum):
+    """What a candidate shares with the stable revision."""
+
+    SHARED = "Shared"
+    """Both are loaded by the same model servers."""
+    SERVER = "Server"
+    """The candidate gets its own model servers, so that its failure cannot affect stable."""
+
+
+class Ingress(StrEnum):
+    """The ingress that splits the traffic of a SeldonDeployment (Seldon Core 1)."""
+
+    ISTIO = "Istio"
+    AMBASSADOR = "Ambassador"
+
+
+class StrategyType(StrEnum):
+    """How a candidate is rolled out."""
+
+    CANARY = "Canary"
+    """The candidate serves a growing share of requests."""
+    SHADOW = "Shadow"
+    """The candidate gets mirrored requests. Clients see none of its responses until promotion."""
+    BLUE_GREEN = "BlueGreen"
+    """The candidate is checked alongside stable, then gets all requests at once."""
+    AB_TEST = "ABTest"
+    """Both revisions serve at fixed weights. Stable stays unless the primary gate is proven."""
+    IMMEDIATE = "Immediate"
+    """The candidate gets all requests at once, unchecked. Only the bake protects clients."""
+
+
+class OnInconclusive(StrEnum):
+    """The action to take when an analysis times out with undecided gates."""
+
+    PAUSE = "Pause"
+    ROLLBACK = "Rollback"
+    PROCEED = "Proceed"
+
+
+class OnTimeout(StrEnum):
+    """The action to take when an approval times out."""
+
+    PAUSE = "Pause"
+    ROLLBACK = "Rollback"
+
+
+class Backend(ApiModel):
+    """Where the model is served."""
+
+    type: BackendType = BackendType.SELDON_V2
+    """Major version of Seldon Core. Local mode (`sluice up`) uses its own engine for both."""
+    isolation: Isolation = Isolation.SHARED
+    """SeldonV2: whether a candidate gets its own model servers."""
+    server: Name | None = None
+    """SeldonV2: the Server that loads every revision. By default Seldon selects one that meets the
+    requirements.
+    """
+    ingress: Ingress = Ingress.ISTIO
+    """SeldonV1: the ingress that splits the traffic."""
+
+
+class Model(ApiModel):
+    """The model to serve. Changing `uri`, `digest` or `requirements` starts a rollout."""
+
+    uri: Uri
+    """URI of the model package: `models:/NAME/VERSION`, `file:///folder` or `s3://bucket/path`.
+    With `models:/NAME@ALIAS`, a rollout starts whenever the alias moves.
+    """
+    digest: str = Field(default="", max_length=80, pattern=DIGEST)
+    """Required digest of the package. The server rejects any other package, and an alias that moves
+    to one is not followed.
+    """
+    requirements: tuple[Annotated[str, Field(max_length=63)], ...] = Field(
+        default=(), max_length=16
+    )
+    """Capabilities that the model server must offer."""
+    memory: Quantity = ""
+    """Memory per replica, for example `512Mi`. Seldon uses it to schedule the model."""
+    replicas: Annotated[int, Field(ge=1, le=100)] | None = None
+    """Replicas per revision. Default: 1, or the number that an autoscaler of the Models sets."""
+    secret_name: SecretName | None = None
+    """Secret in the same namespace with the credentials for `uri`."""
+    set_champion: bool | None = Field(default=None, repr=False)
+    """`false` stops this deployment from moving the `champion` alias, for example in staging."""
+
+
+class MirrorStep(ApiModel):
+    """Mirrors requests to the candidate and discards its responses."""
+
+    percent: Percent
+    """Percentage of requests to mirror. 0 stops mirroring."""
+
+
+class PauseStep(ApiModel):
+    """Pauses the rollout at its current traffic."""
+
+    duration: Duration | None = None
+    """Length of the pause. If unset, it lasts until a user resumes the rollout."""
+
+
+class AnalysisStep(ApiModel):
+    """The rollout waits for the verdicts of gates."""
+
+    gates: tuple[Name, ...] = Field(min_length=1, max_length=32)
+    """Gates that must be proven safe before the rollout continues."""
+    min_duration: Duration = timedelta(0)
+    """Minimum duration, even if all gates are decided earlier."""
+    max_duration: Duration = timedelta(hours=1)
+    """Time after which `onInconclusive` applies."""
+    on_inconclusive: OnInconclusive = OnInconclusive.PAUSE
+    """Action if a gate is undecided after `maxDuration`."""
+
+
+class ApprovalStep(ApiModel):
+    """The rollout waits for manual approval."""
+
+    timeout: Duration | None = None
+    """How long to wait. Default: indefinitely."""
+    on_timeout: OnTimeout = OnTimeout.PAUSE
+    """Action if there is no approval within `timeout`."""
+
+
+class Step(ApiModel):
+    """One rollout step. Set exactly one field besides `name`."""
+
+    name: Name | None = None
+    """Display name of the step."""
+    set_weight: Annotated[int, Field(ge=1, le=100)] | None = None
+    """Percentage of requests that the candidate serves from this step on. Stops mirroring."""
+    mirror: MirrorStep | None = None
+    """Mirror requests to the candidate from this step on."""
+    pause: PauseStep | None = None
+    """Pause the rollout."""
+    analysis: AnalysisStep | None = None
+    """Wait for gate verdicts."""
+    approval: ApprovalStep | None = None
+    """Wait for manual approval."""
+
+    @property
+    def kinds(self) -> tuple[str, ...]:
+        """The step kinds that are set. Admission ensures that there is exactly one."""
+        every = ("set_weight", "mirror", "pause", "analysis", "approval")
+        return tuple(kind for kind in every if getattr(self, kind) is not None)
+
+    @property
+    def title(self) -> str:
+        """The display title: the step's name, or a description of the step."""
+        if self.name:
+            return self.name
+        if self.set_weight is not None:
+            return f"weight {self.set_weight}"
+        if self.mirror is not None:
+            return f"mirror {self.mirror.percent}"
+        return self.kinds[0]
+
+
+class Experiment(ApiModel):
+    """An A/B test of two revisions, with fixed weights, a time limit and one deciding gate."""
+
+    weight: Annotated[int, Field(ge=1, le=99)]
+    """Percentage of requests that the candidate serves."""
+    primary_gate: Name
+    """The deciding Objective. The candidate is promoted when it is proven safe."""
+    min_duration: Duration = timedelta(0)
+    """Minimum duration, even if the gate is decided earlier."""
+    duration: Duration
+    """Maximum duration. If the gate is still undecided, the candidate is rolled back."""
+
+    @property
+    def plan(self) -> tuple[Step, ...]:
+        """The experiment expressed as steps."""
+        analysis = AnalysisStep(
+            gates=(self.primary_gate,),
+            min_duration=self.min_duration,
+            max_duration=self.duration,
+            on_inconclusive=OnInconclusive.ROLLBACK,
+        )
+        return (Step(set_weight=self.weight), Step(name="experiment", analysis=analysis))
+
+
+class Strategy(ApiModel):
+    """How traffic is shifted to a candidate."""
+
+    type: StrategyType
+    """Canary raises the weight in steps, Shadow only mirrors, BlueGreen switches after its checks,
+    ABTest runs an experiment, and Immediate switches at once.
+    """
+    steps: tuple[Step, ...] = Field(default=(), max_length=32)
+    """Steps to run in order before promotion. Canary, Shadow and BlueGreen have default steps,
+    which `sluice rollout plan` shows.
+    """
+    experiment: Experiment | None = None
+    """ABTest: the experiment that runs instead of steps."""
+    ungated: bool = False
+    """Allows a rollout without any enforced gate."""
+    max_weight_before_objectives: Annotated[int, Field(ge=1, le=100)] = 50
+    """Maximum weight of a candidate until every Objective is proven safe."""
+
+    @property
+    def plan(self) -> tuple[Step, ...]:
+        """The steps to run, with an experiment expanded into steps."""
+        return self.steps if self.experiment is None else self.experiment.plan
+
+
+class TemplateKind(StrEnum):
+    """The scope of a gate template."""
+
+    GATE_TEMPLATE = "GateTemplate"
+    """In the namespace of the deployment."""
+    CLUSTER_GATE_TEMPLATE = "ClusterGateTemplate"
+    """For all namespaces."""
+
+
+class TemplateRef(ApiModel):
+    """A reference to a gate template."""
+
+    name: Name
+    """Name of the template."""
+    kind: TemplateKind = TemplateKind.GATE_TEMPLATE
+    """Whether the template is namespaced or cluster-wide."""
+
+
+class Rollback(ApiModel):
+    """Settings for rollback after a promotion."""
+
+    bake: Duration = timedelta(minutes=30)
+    """Time after a promotion during which the old revision stays loaded and guardrails stay active.
+    0s ends the rollout at once.
+    """
+
+
+class Spec(ApiModel):
+    """The desired state. The operator never writes it."""
+
+    backend: Backend = Backend()
+    """Where the model is served."""
+    model: Model
+    """The model to serve."""
+    strategy: Strategy
+    """How a new model is rolled out."""
+    gates: tuple[Gate, ...] = Field(
+        default=(),
+        max_length=MAX_GATES,
+        json_schema_extra={"x-kubernetes-list-map-keys": ["name"]},
+    )
+    """Checks that the candidate must pass. Names must be unique. A strategy without steps adds
+    default gates, which `sluice rollout plan` shows.
+    """
+    gate_templates: tuple[TemplateRef, ...] = Field(default=(), max_length=8)
+    """Templates whose gates also apply. If names collide, `gates` takes precedence, then the
+    template listed first.
+    """
+    compatibility: Compatibility | None = Field(default=None, repr=False)
+    """Accepted differences in inputs, classes and outputs. A candidate with any other difference
+    from the stable model gets no traffic."""
+    rollback: Rollback = Rollback()
+    """Settings for rollback after a promotion."""
+    monitor: Monitor | None = Field(default=None, repr=False)
+    """Monitoring settings for the stable revision. If unset, the defaults apply."""
+    retraining: Retraining | None = Field(default=None, repr=False)
+    """Retraining settings. If unset, the model is not retrained."""
+    access: Access | None = Field(default=None, repr=False)
+    """Authentication and rate limits."""
+    outputs: Outputs | None = Field(default=None, repr=False)
+    """Which predictions are valid, and how invalid ones are handled."""
+    fallback: Fallback | None = Field(default=None, repr=False)
+    """What serves a request when the model fails or times out. If unset, clients get the error."""
+    autoscaling: Autoscaling | None = Field(default=None, repr=False)
+    """Load-based scaling of replicas in a cluster."""
+    suspend: bool = False
+    """Suspends the rollout. A candidate that is proven harmful is still rolled back."""
+    progress_deadline: Annotated[Duration, Field(ge=timedelta(seconds=30))] = timedelta(minutes=10)
+    """Time in which a revision must become ready."""
+    no_data_limit: Annotated[Duration, Field(ge=timedelta(seconds=10))] = timedelta(minutes=5)
+    """Time without data after which a gate's `onNoData` applies."""
+    revision_history_limit: Annotated[int, Field(ge=1, le=50)] = 10
+    """Number of finished attempts to keep in the status."""
+
+    def gate(self, name: str) -> Gate:
+        """Return the gate with the given name. Admission ensures that it exists."""
+        return next(gate for gate in self.gates if gate.name == name)
+
+
+class Metadata(ApiModel, extra="allow"):
+    """The part of Kubernetes' object metadata that Sluice reads."""
+
+    name: Annotated[Name, Field(max_length=45)]
+    """At most 45 characters, because names of resources are derived from it."""
+
+
+class TemplateMetadata(ApiModel, extra="allow"):
+    """The part of a template's metadata that Sluice reads."""
+
+    name: Name
+    """The name that deployments use to reference the template."""
+
+
+class ModelDeployment(ApiModel):
+    """A deployed model and the strategy for rolling out its new versions."""
+
+    api_version: Literal["sluice.dev/v1alpha1"]
+    kind: Literal["ModelDeployment"]
+    metadata: Metadata
+    spec: Spec
+
+
+class GateTemplate(ApiModel):
+    """Gates that the ModelDeployments of a namespace share."""
+
+    api_version: Literal["sluice.dev/v1alpha1"]
+    kind: Literal["GateTemplate"]
+    metadata: TemplateMetadata
+    spec: TemplateSpec
+
+
+class ClusterGateTemplate(ApiModel):
+    """Gates that ModelDeployments of all namespaces share."""
+
+    api_version: Literal["sluice.dev/v1alpha1"]
+    kind: Literal["ClusterGateTemplate"]
+    metadata: TemplateMetadata
+    spec: TemplateSpec

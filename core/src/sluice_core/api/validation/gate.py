@@ -1,0 +1,545 @@
+"""Rules about one gate: its metric, comparison, margin and error probabilities."""
+
+from collections.abc import Callable
+
+from sluice_core.api.gate import KeyFigure
+from sluice_core.api.metric import (
+    ALPHA,
+    BURST_METRICS,
+    COMPARISONS,
+    LATE_HARM_METRICS,
+    NO_MARGIN,
+    NO_RATES,
+    RATIO_BY_CONSTANT,
+    SAMPLE_RATIO_ALPHA,
+    TOLERANT_METRICS,
+)
+from sluice_core.api.scalars import format_duration, parse_duration
+from sluice_core.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric
+from sluice_core.api.validation.rule import WITH_GATES, Rule
+
+LATENCY_EDGES = (
+    "5ms",
+    "10ms",
+    "25ms",
+    "50ms",
+    "100ms",
+    "250ms",
+    "500ms",
+    "1s",
+    "2500ms",
+    "5s",
+    "10s",
+)
+"""Latency bucket boundaries shared by Seldon Core 1 and 2, the Sluice runtime and Envoy. A gate
+with any other threshold would never get data.
+
+Source: DefBuckets of prometheus/client_golang; HistogramBucketSettings of Envoy.
+"""
+_CEL_EDGES = ", ".join(f"duration('{edge}')" for edge in LATENCY_EDGES)
+_GATE = "spec.gates[]"
+
+
+def _cel_list(metrics: frozenset[Metric]) -> str:
+    """Format the metrics as a CEL list."""
+    return "[" + ", ".join(f"'{metric}'" for metric in sorted(metrics)) + "]"
+
+
+def _comparable_by(comparison: Comparison) -> str:
+    """Return a CEL list of the metrics that support the comparison."""
+    return _cel_list(frozenset(m for m, known in COMPARISONS.items() if comparison in known))
+
+
+_ABSOLUTE_ONLY = frozenset(m for m, known in COMPARISONS.items() if known[0] is Comparison.ABSOLUTE)
+_COMPARISON = (
+    f"(has(self.comparison) ? self.comparison : self.metric in {_cel_list(_ABSOLUTE_ONLY)}"
+    " ? 'Absolute' : 'Relative')"
+)
+"""CEL for a gate's comparison, including the default, which is not stored in the object."""
+_IS_RATE = (
+    f"(({_COMPARISON} == 'Absolute' && !(self.metric in {_cel_list(NO_RATES)}))"
+    f" || ({_COMPARISON} == 'Paired' && self.metric == 'PredictionShift')"
+    " || self.metric == 'RejectionRate')"
+)
+_IS_RATIO = (
+    f"(({_COMPARISON} == 'Relative' && self.metric != 'RejectionRate')"
+    f" || self.metric in {_cel_list(RATIO_BY_CONSTANT)})"
+)
+
+
+def cel_role(gate: str) -> str:
+    """Return CEL for a gate's role, including the default."""
+    observed = f"{gate}.metric == 'FeatureDrift' ? 'Observe' : 'Guardrail'"
+    return f"(has({gate}.role) ? {gate}.role : {observed})"
+
+
+def cel_alpha(gate: str) -> str:
+    """Return CEL for a gate's alpha, including the default."""
+    default = f"{gate}.metric == 'SampleRatio' ? {SAMPLE_RATIO_ALPHA} : {ALPHA}"
+    return f"(has({gate}.alpha) ? double({gate}.alpha) : {default})"
+
+
+def _is_rate(gate: Gate) -> bool:
+    by_constant = gate.comparison is Comparison.ABSOLUTE and gate.metric not in NO_RATES
+    paired = gate.comparison is Comparison.PAIRED
+    differing = paired and gate.metric is Metric.PREDICTION_SHIFT
+    return by_constant or differing or gate.metric is Metric.REJECTION_RATE
+
+
+def _is_ratio(gate: Gate) -> bool:
+    relative = gate.comparison is Comparison.RELATIVE and gate.metric is not Metric.REJECTION_RATE
+    return relative or gate.metric in RATIO_BY_CONSTANT
+
+
+def _metric_knows_the_comparison(gate: Gate) -> str:
+    known = COMPARISONS[gate.metric]
+    if gate.comparison in known:
+        return ""
+    return (
+        f".comparison: {gate.metric} does not support {gate.comparison}; use {' or '.join(known)}"
+    )
+
+
+def _rate_needs_a_margin(gate: Gate) -> str:
+    if not _is_rate(gate) or gate.margin != NO_MARGIN:
+        return ""
+    return ".margin: missing or 0; set the highest acceptable rate, for example 0.01"
+
+
+def _margin_is_a_ratio(gate: Gate) -> str:
+    if not _is_ratio(gate) or gate.margin > 1:
+        return ""
+    return f".margin: {gate.margin:g} is not a ratio above 1; use a value such as 1.5"
+
+
+def _margin_is_a_rate(gate: Gate) -> str:
+    if not _is_rate(gate) or gate.margin < 1:
+        return ""
+    return f".margin: {gate.margin:g} is not a rate between 0 and 1; use a value such as 0.01"
+
+
+def _margin_is_a_loss(gate: Gate) -> str:
+    if gate.comparison is not Comparison.PAIRED or gate.metric is not Metric.ACCURACY:
+        return ""
+    if gate.margin < 1:
+        return ""
+    return f".margin: {gate.margin:g} is not an accuracy loss below 1; use a value such as 0.02"
+
+
+def _is_in_target_unit(gate: Gate) -> bool:
+    """Return whether the margin is in the unit of the target, rather than a share or ratio."""
+    if gate.metric is not Metric.MEAN_ABSOLUTE_ERROR:
+        return False
+    in_target = gate.error is not None and gate.error.margin_unit is MarginUnit.TARGET
+    return gate.comparison is Comparison.ABSOLUTE or in_target
+
+
+def _error_needs_a_margin(gate: Gate) -> str:
+    if not _is_in_target_unit(gate) or gate.margin != NO_MARGIN:
+        return ""
+    return (
+        ".margin: missing or 0; set the acceptable mean error in the unit of the target column, for"
+        " example 2.5"
+    )
+
+
+def _highest_error_is_over_the_margin(gate: Gate) -> str:
+    if gate.error is None or gate.error.highest is None:
+        return ""
+    least = gate.margin if _is_in_target_unit(gate) else 0
+    if gate.error.highest > least:
+        return ""
+    return (
+        f".error.highest: {gate.error.highest:g} is too low; use a value above {least:g}, or remove"
+        " it"
+    )
+
+
+def _target_unit_needs_pairs(gate: Gate) -> str:
+    in_target = gate.error is not None and gate.error.margin_unit is MarginUnit.TARGET
+    if not in_target or gate.comparison is not Comparison.RELATIVE:
+        return ""
+    return (
+        ".error.marginUnit: the margin of a Relative gate is a ratio and has no unit; remove it, or"
+        " set comparison: Paired"
+    )
+
+
+def _counts_labels(gate: Gate) -> bool:
+    if gate.metric in {Metric.ACCURACY, Metric.MEAN_ABSOLUTE_ERROR}:
+        return gate.comparison is not Comparison.PAIRED
+    return gate.metric is Metric.LABEL_COVERAGE
+
+
+def _labels_are_needed(gate: Gate) -> str:
+    if not _counts_labels(gate) or gate.labels is not None:
+        return ""
+    return ".labels: missing; set how long to wait for labels, for example {maturity: 24h}"
+
+
+def _labels_are_not_needed(gate: Gate) -> str:
+    if _counts_labels(gate) or gate.labels is None:
+        return ""
+    return (
+        f".labels: a {gate.metric} gate with comparison {gate.comparison} does not use this field;"
+        " remove it"
+    )
+
+
+def _only_for_metric(
+    metric: Metric, field: str, example: str
+) -> tuple[Callable[[Gate], str], Callable[[Gate], str]]:
+    """Return two checks: that one metric has the field, and that other metrics do not."""
+
+    def needed(gate: Gate) -> str:
+        if gate.metric is not metric or getattr(gate, field) is not None:
+            return ""
+        return f".{field}: missing; {metric} requires it, for example {example}"
+
+    def not_needed(gate: Gate) -> str:
+        if gate.metric is metric or getattr(gate, field) is None:
+            return ""
+        return f".{field}: not supported for {gate.metric}; remove it, or set metric: {metric}"
+
+    return needed, not_needed
+
+
+_KPI = "{name: purchase, maturity: 24h}"
+_COUNTERS = "{bad: failures_total, total: attempts_total}"
+_kpi_is_needed, _kpi_is_not_needed = _only_for_metric(Metric.BUSINESS_KPI, "kpi", _KPI)
+_counters_are_needed, _counters_are_not_needed = _only_for_metric(
+    Metric.COUNTERS, "counters", _COUNTERS
+)
+_, _error_is_not_needed = _only_for_metric(Metric.MEAN_ABSOLUTE_ERROR, "error", "{}")
+_, _threshold_is_not_needed = _only_for_metric(Metric.LATENCY_EXCEEDANCE, "threshold", "250ms")
+
+
+KPI_SPAN = (
+    "has(self.lowest) == has(self.highest) && (!has(self.lowest) || !has(self.highest)"
+    " || (double(self.lowest) < double(self.highest) && double(self.highest) > 0.0))"
+)
+"""`has_valid_span` in CEL."""
+
+
+def has_valid_span(kpi: KeyFigure) -> bool:
+    """Return whether the KPI has no bounds, or two ordered bounds that allow positive values."""
+    if kpi.lowest is None or kpi.highest is None:
+        return kpi.lowest is None and kpi.highest is None
+    return max(kpi.lowest, 0) < kpi.highest
+
+
+def _kpi_has_a_span(gate: Gate) -> str:
+    if gate.kpi is None or has_valid_span(gate.kpi):
+        return ""
+    return ".kpi: highest must be greater than lowest and than 0; set both, or neither"
+
+
+def _threshold_is_an_edge(gate: Gate) -> str:
+    if gate.threshold is None or gate.threshold in map(parse_duration, LATENCY_EDGES):
+        return ""
+    return (
+        f".threshold: {format_duration(gate.threshold)} is not a latency histogram bucket boundary;"
+        f" use one of {', '.join(LATENCY_EDGES)}"
+    )
+
+
+def _constant_latency_needs_a_threshold(gate: Gate) -> str:
+    absolute = gate.comparison is Comparison.ABSOLUTE
+    if gate.metric is not Metric.LATENCY_EXCEEDANCE or not absolute or gate.threshold is not None:
+        return ""
+    return (
+        ".threshold: missing; set the latency above which an Absolute gate counts a response as"
+        " slow, for example 250ms"
+    )
+
+
+def _answer_is_not_needed(gate: Gate) -> str:
+    if gate.answer is None:
+        return ""
+    if gate.metric is Metric.PREDICTION_SHIFT and gate.comparison is Comparison.RELATIVE:
+        return ""
+    return (
+        f".answer: not supported for {gate.metric} with comparison {gate.comparison}; remove it, or"
+        f" set metric: {Metric.PREDICTION_SHIFT} and comparison: {Comparison.RELATIVE}"
+    )
+
+
+def _segments_are_supported(gate: Gate) -> str:
+    compares_errors = gate.metric in {Metric.ACCURACY, Metric.MEAN_ABSOLUTE_ERROR}
+    if gate.by is None or (compares_errors and gate.comparison is not Comparison.ABSOLUTE):
+        return ""
+    return (
+        f".by: segments are not supported for {gate.metric} with comparison {gate.comparison};"
+        " remove it"
+    )
+
+
+def _tolerance_is_supported(gate: Gate) -> str:
+    has_edges = gate.metric is Metric.LATENCY_EXCEEDANCE and gate.threshold is None
+    is_supported = gate.metric in TOLERANT_METRICS.get(gate.comparison, ()) and not has_edges
+    if gate.tolerance is None or is_supported:
+        return ""
+    without = " and no threshold" if has_edges else ""
+    return (
+        f".tolerance: not supported for {gate.metric} with comparison {gate.comparison}{without};"
+        " remove it"
+    )
+
+
+def _tolerance_is_within_the_margin(gate: Gate) -> str:
+    if gate.tolerance is None:
+        return ""
+    if "margin" not in gate.model_fields_set:
+        return f".tolerance: requires an explicit margin; add margin: '{gate.margin:g}'"
+    least = 1 if _is_ratio(gate) else 0
+    if least <= gate.tolerance <= gate.margin:
+        return ""
+    return (
+        f".tolerance: {gate.tolerance:g} is out of range; use a value from {least} to"
+        f" {gate.margin:g}"
+    )
+
+
+def _max_burst_is_supported(gate: Gate) -> str:
+    if gate.max_burst is None or gate.metric in BURST_METRICS:
+        return ""
+    return f".maxBurst: not supported for {gate.metric}; remove it"
+
+
+def _late_harm_is_supported(gate: Gate) -> str:
+    if gate.detect_late_harm is None or gate.metric in LATE_HARM_METRICS:
+        return ""
+    return f".detectLateHarm: not supported for {gate.metric}; remove it"
+
+
+def _build_rule(
+    name: str, cel: str, message: str, check: Callable[[Gate], str] | None, at: str = _GATE
+) -> Rule:
+    return Rule(name=name, at=at, cel=cel, message=message, check_gate=check, kinds=WITH_GATES)
+
+
+_COUNTS_LABELS = (
+    "(self.metric == 'LabelCoverage' || (self.metric in ['Accuracy', 'MeanAbsoluteError']"
+    f" && {_COMPARISON} != 'Paired'))"
+)
+_IN_TARGET = "(has(self.error) && has(self.error.marginUnit) && self.error.marginUnit == 'Target')"
+_IS_IN_TARGET_UNIT = (
+    f"(self.metric == 'MeanAbsoluteError' && ({_COMPARISON} == 'Absolute' || {_IN_TARGET}))"
+)
+MARGIN = (
+    _build_rule(
+        "metric-knows-the-comparison",
+        f"{_COMPARISON} == 'Relative' ? self.metric in {_comparable_by(Comparison.RELATIVE)}"
+        f" : {_COMPARISON} == 'Absolute' ? self.metric in {_comparable_by(Comparison.ABSOLUTE)}"
+        f" : self.metric in {_comparable_by(Comparison.PAIRED)}",
+        "comparison: not supported for this metric; remove it to use the default, or see the table"
+        " of metrics in the ModelDeployment documentation",
+        _metric_knows_the_comparison,
+    ),
+    _build_rule(
+        "rate-needs-a-margin",
+        f"!{_IS_RATE} || (has(self.margin) ? double(self.margin) > 0.0"
+        " : self.metric in ['PredictionShift', 'RejectionRate'])",
+        "margin: missing or 0; set the highest acceptable rate, for example '0.01'",
+        _rate_needs_a_margin,
+    ),
+    _build_rule(
+        "margin-is-a-ratio",
+        f"!{_IS_RATIO} || !has(self.margin) || double(self.margin) > 1.0",
+        "margin: must be a ratio above 1 for this gate; use a value such as '1.5'",
+        _margin_is_a_ratio,
+    ),
+    _build_rule(
+        "margin-is-a-rate",
+        f"!{_IS_RATE} || !has(self.margin) || double(self.margin) < 1.0",
+        "margin: must be a rate between 0 and 1 for this gate; use a value such as '0.01'",
+        _margin_is_a_rate,
+    ),
+    _build_rule(
+        "margin-is-a-loss",
+        f"{_COMPARISON} != 'Paired' || self.metric != 'Accuracy' || !has(self.margin)"
+        " || double(self.margin) < 1.0",
+        "margin: must be an accuracy loss below 1 for a Paired gate; use a value such as '0.02'",
+        _margin_is_a_loss,
+    ),
+    _build_rule(
+        "error-needs-a-margin",
+        f"!{_IS_IN_TARGET_UNIT} || (has(self.margin) && double(self.margin) > 0.0)",
+        "margin: missing or 0; set the acceptable mean error in the unit of the target column, for"
+        " example '2.5'",
+        _error_needs_a_margin,
+    ),
+    _build_rule(
+        "tolerance-is-supported",
+        f"!has(self.tolerance) || ({_COMPARISON} == 'Paired'"
+        f" ? self.metric in {_cel_list(TOLERANT_METRICS[Comparison.PAIRED])}"
+        f" : {_COMPARISON} == 'Relative'"
+        f" && self.metric in {_cel_list(TOLERANT_METRICS[Comparison.RELATIVE])}"
+        " && (self.metric != 'LatencyExceedance' || has(self.threshold)))",
+        "tolerance: not supported for this metric and comparison, or for LatencyExceedance without"
+        " a threshold; remove it",
+        _tolerance_is_supported,
+    ),
+    _build_rule(
+        "tolerance-is-within-the-margin",
+        "!has(self.tolerance) || (has(self.margin) && double(self.tolerance) <= double(self.margin)"
+        f" && (!{_IS_RATIO} || double(self.tolerance) >= 1.0))",
+        "tolerance: requires an explicit margin, must not exceed it, and must be at least 1 if it"
+        " is a ratio; correct it, or remove it",
+        _tolerance_is_within_the_margin,
+    ),
+    _build_rule(
+        "max-burst-is-supported",
+        f"!has(self.maxBurst) || self.metric in {_cel_list(BURST_METRICS)}",
+        "maxBurst: not supported for this metric; remove it",
+        _max_burst_is_supported,
+    ),
+    _build_rule(
+        "late-harm-is-supported",
+        f"!has(self.detectLateHarm) || self.metric in {_cel_list(LATE_HARM_METRICS)}",
+        "detectLateHarm: not supported for this metric; remove it",
+        _late_harm_is_supported,
+    ),
+)
+FIELD = (
+    _build_rule(
+        "labels-are-needed",
+        f"!{_COUNTS_LABELS} || has(self.labels)",
+        "labels: missing; set how long to wait for labels, for example {maturity: 24h}",
+        _labels_are_needed,
+    ),
+    _build_rule(
+        "labels-are-not-needed",
+        f"{_COUNTS_LABELS} || !has(self.labels)",
+        "labels: only LabelCoverage, and Accuracy and MeanAbsoluteError gates that are not Paired,"
+        " use this field; remove it",
+        _labels_are_not_needed,
+    ),
+    _build_rule(
+        "kpi-is-needed",
+        "self.metric != 'BusinessKPI' || has(self.kpi)",
+        f"kpi: missing; BusinessKPI requires it, for example {_KPI}",
+        _kpi_is_needed,
+    ),
+    _build_rule(
+        "kpi-is-not-needed",
+        "self.metric == 'BusinessKPI' || !has(self.kpi)",
+        "kpi: only supported for BusinessKPI; remove it, or change the metric",
+        _kpi_is_not_needed,
+    ),
+    _build_rule(
+        "kpi-has-a-span",
+        KPI_SPAN,
+        "highest must be greater than lowest and than 0; set both, or neither",
+        _kpi_has_a_span,
+        at=f"{_GATE}.kpi",
+    ),
+    _build_rule(
+        "error-is-not-needed",
+        "self.metric == 'MeanAbsoluteError' || !has(self.error)",
+        "error: only supported for MeanAbsoluteError; remove it, or change the metric",
+        _error_is_not_needed,
+    ),
+    _build_rule(
+        "highest-error-is-over-the-margin",
+        "!has(self.error) || !has(self.error.highest) || double(self.error.highest)"
+        f" > ({_IS_IN_TARGET_UNIT} && has(self.margin) ? double(self.margin) : 0.0)",
+        "error.highest: must be greater than 0, and than a margin in the same unit; raise it, or"
+        " remove it",
+        _highest_error_is_over_the_margin,
+    ),
+    _build_rule(
+        "target-unit-needs-pairs",
+        f"!{_IN_TARGET} || {_COMPARISON} != 'Relative'",
+        "error.marginUnit: the margin of a Relative gate is a ratio and has no unit; remove it, or"
+        " set comparison: Paired",
+        _target_unit_needs_pairs,
+    ),
+    _build_rule(
+        "segments-are-supported",
+        "!has(self.by) || (self.metric in ['Accuracy', 'MeanAbsoluteError']"
+        f" && {_COMPARISON} != 'Absolute')",
+        "by: segments are only supported for Paired and Relative Accuracy and MeanAbsoluteError;"
+        " remove it",
+        _segments_are_supported,
+    ),
+    _build_rule(
+        "counters-are-needed",
+        "self.metric != 'Counters' || has(self.counters)",
+        f"counters: missing; Counters requires it, for example {_COUNTERS}",
+        _counters_are_needed,
+    ),
+    _build_rule(
+        "counters-are-not-needed",
+        "self.metric == 'Counters' || !has(self.counters)",
+        "counters: only supported for the metric Counters; remove it, or change the metric",
+        _counters_are_not_needed,
+    ),
+    _build_rule(
+        "answer-is-not-needed",
+        f"!has(self.answer) || (self.metric == 'PredictionShift' && {_COMPARISON} == 'Relative')",
+        "answer: only supported for PredictionShift with comparison Relative; remove it, or change"
+        " the metric and comparison",
+        _answer_is_not_needed,
+    ),
+    _build_rule(
+        "constant-latency-needs-a-threshold",
+        f"self.metric != 'LatencyExceedance' || {_COMPARISON} != 'Absolute' || has(self.threshold)",
+        "threshold: missing; set the latency above which an Absolute gate counts a response as"
+        " slow, for example 250ms",
+        _constant_latency_needs_a_threshold,
+    ),
+    _build_rule(
+        "threshold-is-not-needed",
+        "self.metric == 'LatencyExceedance' || !has(self.threshold)",
+        "threshold: only supported for LatencyExceedance; remove it, or change the metric",
+        _threshold_is_not_needed,
+    ),
+    _build_rule(
+        "threshold-is-an-edge",
+        f"!has(self.threshold) || duration(self.threshold) in [{_CEL_EDGES}]",
+        "threshold: must be a latency histogram bucket boundary; use one of "
+        + ", ".join(LATENCY_EDGES),
+        _threshold_is_an_edge,
+    ),
+)
+CHANCE = (
+    _build_rule(
+        "alpha-is-a-small-chance",
+        "!has(self.alpha) || (double(self.alpha) > 0.0 && double(self.alpha) <= 0.05)",
+        "alpha: the false rollback probability must be above 0 and at most 0.05; use a value such"
+        " as '0.01'",
+        None,
+    ),
+    _build_rule(
+        "alpha-safe-is-a-small-chance",
+        "double(self.alphaSafe) > 0.0 && double(self.alphaSafe) <= 0.1",
+        "alphaSafe: the probability of a false Safe verdict must be above 0 and at most 0.1; use a"
+        " value such as '0.05'",
+        None,
+    ),
+)
+COVERAGE = (
+    Rule(
+        name="coverage-is-a-share",
+        at=f"{_GATE}.labels.minCoverage",
+        cel="double(self) <= 1.0",
+        message="the share of labelled predictions must be at most 1; use a value such as '0.8'",
+        kinds=WITH_GATES,
+    ),
+    Rule(
+        name="maturity-takes-time",
+        at=f"{_GATE}.labels.maturity",
+        cel="duration(self) > duration('0s')",
+        message="0s leaves no time for labels to arrive; use a value such as 24h",
+        kinds=WITH_GATES,
+    ),
+    Rule(
+        name="figure-takes-time",
+        at=f"{_GATE}.kpi.maturity",
+        cel="duration(self) > duration('0s')",
+        message="0s leaves no time for events to arrive; use a value such as 24h",
+        kinds=WITH_GATES,
+    ),
+)
+GATE = (*MARGIN, *FIELD, *CHANCE, *COVERAGE)

@@ -1,0 +1,42 @@
+"""The type of an admission rule."""
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+
+from sluice_core.api.v1alpha1 import Gate, Spec
+
+WITH_GATES = ("ModelDeployment", "GateTemplate", "ClusterGateTemplate")
+"""Kinds that have `spec.gates`."""
+Check = Callable[[Spec], Iterator[str]]
+"""Yields a message with the field path and a remedy for each violation."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rule:
+    """One condition, checked in CEL by the API server and in Python in local mode."""
+
+    name: str
+    """Hyphenated identifier, used in tests and documentation."""
+    at: str
+    """Path of CEL's `self`, such as `spec.gates[]` for each gate. Empty for the whole object."""
+    cel: str
+    """The expression that the API server evaluates. True means valid.
+
+    Source: https://kubernetes.io/docs/reference/using-api/cel/
+    """
+    message: str
+    """The problem and its remedy in one line. The API server adds the field path."""
+    offender: str = ""
+    """CEL for the name of the offending item, which the API server appends to the message."""
+    check: Check | None = None
+    """The Python check. None if the field's type enforces the rule, and for transition rules,
+    because local mode has only the latest version of an object.
+    """
+    check_gate: Callable[[Gate], str] | None = None
+    """The Python check of one gate. Returns the text that follows the field path, or ""."""
+    allows_existing: bool = False
+    """Whether the expression also runs on creation, with an optional `oldSelf`. This lets it exempt
+    objects that were admitted before the rule existed.
+    """
+    kinds: tuple[str, ...] = ("ModelDeployment",)
+    """The kinds that the rule applies to."""

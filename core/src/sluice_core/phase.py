@@ -1,0 +1,40 @@
+"""The phases of a deployment, and the outcomes of its rollouts."""
+
+from enum import StrEnum
+
+
+class Phase(StrEnum):
+    """The phase of a deployment. The rules in `rollout/decide.py` change it."""
+
+    PENDING = "Pending"
+    INITIALIZING = "Initializing"
+    PREPARING = "Preparing"
+    SHADOWING = "Shadowing"
+    PROGRESSING = "Progressing"
+    PROMOTING = "Promoting"
+    BAKING = "Baking"
+    HEALTHY = "Healthy"
+    ROLLING_BACK = "RollingBack"
+    ROLLED_BACK = "RolledBack"
+    FAILED = "Failed"
+    TERMINATING = "Terminating"
+
+
+TRIAL_PHASES = frozenset({Phase.PREPARING, Phase.SHADOWING, Phase.PROGRESSING, Phase.PROMOTING})
+"""Phases in which a candidate is being rolled out."""
+IDLE_PHASES = frozenset({Phase.HEALTHY, Phase.ROLLED_BACK, Phase.FAILED})
+"""Phases in which nothing happens until the desired state changes."""
+
+
+class Outcome(StrEnum):
+    """How an attempt ended."""
+
+    PROMOTED = "Promoted"
+    ROLLED_BACK = "RolledBack"
+    SUPERSEDED = "Superseded"
+    REVERTED = "Reverted"
+    UNDONE = "Undone"
+
+
+DEGRADED = "Degraded"
+"""Shown instead of `Healthy` while stable is unavailable, or rejects or fails nearly everything."""
