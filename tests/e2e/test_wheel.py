@@ -1,9 +1,10 @@
-"""`pip install` of the wheel and of the repository's URL, and the tutorial in an empty folder."""
+"""Installation from the wheel, a checkout and a Git URL, and the tutorial in an empty folder."""
 
 import json
 import os
 import re
 import subprocess
+import sys
 from pathlib import Path
 from zipfile import ZipFile
 
@@ -30,37 +31,45 @@ def run(*command: str | Path, **more) -> str:
     return done.stdout
 
 
-def installed(folder: Path, what: str) -> dict[str, str]:
-    """Return the variables of a new environment in which only this is installed."""
-    run(UV, "venv", "--quiet", folder / "env")
-    python = folder / "env" / "bin" / "python"
-    run(UV, "pip", "install", "--quiet", "--python", python, what)
-    path = f"{python.parent}:{os.environ['PATH']}"
-    # bytecode is written on first use, which takes less time than compiling every library
-    return {**os.environ, "PATH": path, "PYTHONDONTWRITEBYTECODE": ""}
-
-
-def build_wheel(folder: Path) -> str:
-    run(UV, "build", "--quiet", "--wheel", "distribution", "--out-dir", folder, cwd=ROOT)
-    (wheel,) = folder.glob("*.whl")
-    return str(wheel)
-
-
-@pytest.fixture
-def environment(tmp_path_factory) -> dict[str, str]:
-    """An environment with only the wheel and its dependencies."""
+@pytest.fixture(scope="module")
+def wheel(tmp_path_factory) -> Path:
+    """The wheel that `make wheel` builds."""
     folder = tmp_path_factory.mktemp("wheel")
-    return installed(folder, build_wheel(folder))
+    run(UV, "build", "--quiet", "--wheel", "distribution", "--out-dir", folder, cwd=ROOT)
+    (built,) = folder.glob("*.whl")
+    return built
 
 
-def test_the_url_of_the_repository_installs_the_same_files_as_the_wheel(tmp_path) -> None:
-    url = f"sluice @ git+file://{ROOT}#subdirectory=distribution"
-    environment = installed(tmp_path, url)
-    assert version() in run("sluice", "--version", cwd=tmp_path, env=environment)
-    (site,) = tmp_path.glob("env/lib/*/site-packages")
-    names = ZipFile(build_wheel(tmp_path)).namelist()
-    assert len(names) > 500
-    assert [name for name in names if not (site / name).exists()] == []
+@pytest.fixture(scope="module")
+def environment(wheel, tmp_path_factory) -> dict[str, str]:
+    """The variables after `uv tool install`, which adds only Sluice's own commands to PATH."""
+    folder = tmp_path_factory.mktemp("tool")
+    variables = os.environ | {
+        "UV_TOOL_DIR": str(folder),
+        "UV_TOOL_BIN_DIR": str(folder / "bin"),
+        "PATH": f"{folder / 'bin'}:{os.defpath}",
+        # bytecode is written on first use, which takes less time than compiling every library
+        "PYTHONDONTWRITEBYTECODE": "",
+    }
+    run(UV, "tool", "install", "--quiet", "--python", sys.executable, wheel, env=variables)
+    return variables
+
+
+@pytest.mark.parametrize(
+    "source",
+    [str(ROOT), f"git+file://{ROOT}", f"git+file://{ROOT}#subdirectory=distribution"],
+    ids=["checkout", "url", "subdirectory"],
+)
+def test_the_repository_installs_the_same_files_and_requirements_as_the_wheel(
+    source, wheel, tmp_path
+) -> None:
+    run(UV, "pip", "install", "--quiet", "--no-deps", "--target", tmp_path, source, cwd=ROOT)
+    with ZipFile(wheel) as archive:
+        names = archive.namelist()
+        metadata = f"sluice-{version()}.dist-info/METADATA"
+        assert (tmp_path / metadata).read_bytes() == archive.read(metadata)
+    assert {"sluice/__init__.py", "sluice_serving/runtime.py"} <= set(names)
+    assert [name for name in names if not (tmp_path / name).exists()] == []
 
 
 @pytest.mark.smoke
@@ -73,7 +82,8 @@ def test_the_tutorial_works_outside_of_the_checkout(environment, tmp_path) -> No
     def sluice(*words: str) -> str:
         return run("sluice", *words, cwd=tmp_path, env=environment)
 
-    run("python", "customers.py", cwd=tmp_path, env=environment)
+    run(sys.executable, "customers.py", cwd=tmp_path)
+    assert version() in sluice("--version")
     sluice("init", "loyal")
     assert "models:/loyal/1" in sluice("train")
     sluice("rollout", "init", "loyal")

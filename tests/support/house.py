@@ -45,7 +45,7 @@ class Snippet:
 @cache
 def version() -> str:
     """The workspace version, which is also the tag of all images."""
-    return str(tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"])
+    return str(tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["sluice"]["version"])
 
 
 @cache

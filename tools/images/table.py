@@ -22,7 +22,7 @@ HEAD = "| Image | Total, MB | Above the base, MB | First response, s |\n| --- | 
 
 def main() -> int:
     """Measure the images and write the page."""
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]["sluice"]
     starts = json.loads(STARTS.read_text(encoding="utf-8")) if STARTS.exists() else {}
     rows = []
     for name in NAMES:

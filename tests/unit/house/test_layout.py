@@ -4,7 +4,7 @@ import sys
 import tomllib
 
 import pytest
-from support.house import OWN_LOCKS, ROOT, UNITS, files
+from support.house import OWN_LOCKS, ROOT, UNITS, files, version
 
 MACHINE_PATH = re.compile(r"(?<![\w.$}>])/(?:work|root|home)/\w|\bshared/")
 
@@ -40,9 +40,9 @@ def test_every_top_level_folder_is_documented() -> None:
 
 
 def test_all_units_have_the_workspace_version() -> None:
-    paths = [ROOT / "pyproject.toml", *(ROOT / unit / "pyproject.toml" for unit in UNITS)]
+    paths = [ROOT / unit / "pyproject.toml" for unit in (*UNITS, "distribution")]
     versions = {tomllib.loads(path.read_text())["project"]["version"] for path in paths}
-    assert len(versions) == 1
+    assert versions == {version()}
 
 
 def test_every_unit_has_the_project_licence() -> None:

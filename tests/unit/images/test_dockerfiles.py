@@ -14,7 +14,7 @@ NAMES = {
     *("sluice-components", "sluice-ledger", "sluice-mlflow", "sluice-operator"),
     *("sluice-serving", "sluice-serving-v1"),
 }
-VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
+VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["sluice"]["version"]
 MOUNTS = re.compile(r"(--mount=\S+ )*")
 ALLOWED_COMMAND = re.compile(
     r"((UV_PROJECT_ENVIRONMENT|UNUSED_FILES)=\S+ )?/uv/sync [^;&|]*"
@@ -64,7 +64,10 @@ def test_the_image_installs_only_locked_dependencies(path: Path) -> None:
     commands = [one for step in steps for one in MOUNTS.sub("", step).split(" && ")]
     assert commands
     assert [one for one in commands if not ALLOWED_COMMAND.fullmatch(one)] == []
-    assert " sync --quiet --frozen --no-dev " in (ROOT / "tools" / "images" / "sync").read_text()
+    assert (
+        " sync --quiet --frozen --no-default-groups "
+        in (ROOT / "tools" / "images" / "sync").read_text()
+    )
 
 
 @each_dockerfile

@@ -1,0 +1,62 @@
+"""Hatchling hooks that take the files and dependencies of the all-in-one wheel from its units."""
+
+import tomllib
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from hatchling.builders.hooks.plugin.interface import BuildHookInterface
+from hatchling.metadata.plugin.interface import MetadataHookInterface
+
+CHECKOUT = Path(__file__).resolve().parents[1]
+LEFT_TO_USERS = ("lightgbm", "xgboost")
+"""Extras that stay optional, so that a user with a GPU build of XGBoost gets no second copy."""
+
+
+class UnitRequirements(MetadataHookInterface):
+    """Reads the requirements of each unit, extras included."""
+
+    def update(self, metadata: dict[str, Any]) -> None:
+        """Fill in the dependencies."""
+        metadata["dependencies"] = list_requirements()
+        extras = read_settings(CHECKOUT / "components")["project"]["optional-dependencies"]
+        metadata["optional-dependencies"] = {name: extras[name] for name in LEFT_TO_USERS}
+
+
+class UnitFiles(BuildHookInterface):
+    """Adds the import package of each unit."""
+
+    def initialize(self, version: str, build_data: dict[str, Any]) -> None:
+        """Copy the packages into the wheel, or refer to them in an editable installation."""
+        sources = [unit / "src" for unit in list_units()]
+        if version == "editable":
+            self._scratch = TemporaryDirectory()
+            paths = Path(self._scratch.name, "sluice.pth")
+            paths.write_text("".join(f"{source}\n" for source in sources), encoding="utf-8")
+            build_data["force_include_editable"] = {str(paths): paths.name}
+        else:
+            packages = (file.parent for source in sources for file in source.glob("*/__init__.py"))
+            build_data["force_include"] = {str(package): package.name for package in packages}
+
+
+def list_units() -> list[Path]:
+    """Return the folders of the workspace's members and of the serving runtime."""
+    members = read_settings(CHECKOUT)["tool"]["uv"]["workspace"]["members"]
+    return [CHECKOUT / name for name in (*members, "serving")]
+
+
+def list_requirements() -> list[str]:
+    """Return the third-party requirements of all units, without duplicates."""
+    found: set[str] = set()
+    for unit in list_units():
+        project = read_settings(unit)["project"]
+        extras = project.get("optional-dependencies", {}).items()
+        included = [needed for name, needed in extras if name not in LEFT_TO_USERS]
+        for needed in (project.get("dependencies", ()), *included):
+            found.update(one for one in needed if not one.startswith("sluice-"))
+    return sorted(found)
+
+
+def read_settings(folder: Path) -> dict[str, Any]:
+    """Return the contents of a folder's pyproject.toml."""
+    return tomllib.loads((folder / "pyproject.toml").read_text(encoding="utf-8"))
