@@ -15,11 +15,11 @@ from uuid import uuid4
 import httpx
 import pytest
 import yaml
-from sluice_cli.doctor.checks import run_checks_with_login
-from sluice_cli.doctor.crds import SELDON_2
-from sluice_cli.doctor.reader import Reader
-from sluice_cli.doctor.result import CheckResult, CheckStatus, Group
-from sluice_cli.doctor.suggested_commands import SuggestedCommands
+from sluice.services.doctor.checks import run_checks_with_login
+from sluice.services.doctor.crds import SELDON_2
+from sluice.services.doctor.reader import Reader
+from sluice.services.doctor.result import CheckResult, CheckStatus, Group
+from sluice.services.doctor.suggested_commands import SuggestedCommands
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import MODEL_DEPLOYMENT

@@ -4,7 +4,8 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from sluice_cli.commands.options import Output, Target
+from sluice.services.target import Target
+from sluice_cli.commands.options import Output
 from sluice_cli.tokens import create_token
 from support.cli.command_line import sluice
 from support.kube.sluice_kinds import install_kinds

@@ -14,8 +14,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 import yaml
-from sluice_cli.doctor.crds import BEING_DELETED
-from sluice_cli.doctor.suggested_commands import SuggestedCommands
+from sluice.services.doctor.crds import BEING_DELETED
+from sluice.services.doctor.suggested_commands import SuggestedCommands
 from sluice_pipelines.settings import parse_settings
 from support.cli.command_terminal import Done, PlayedControllers, Terminal
 from support.cli.doctor_commands import commands_of_doctor

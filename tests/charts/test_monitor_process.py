@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 import yaml
-from sluice_cli.doctor.checks import run_checks_with_login
-from sluice_cli.doctor.result import CheckResult, CheckStatus, Group
-from sluice_cli.doctor.suggested_commands import SuggestedCommands
+from sluice.services.doctor.checks import run_checks_with_login
+from sluice.services.doctor.result import CheckResult, CheckStatus, Group
+from sluice.services.doctor.suggested_commands import SuggestedCommands
 from sluice_core.local.process import Process
 from sluice_ledger.url import sqlite_url
 from support.charts.helm import alone, named, rendered

@@ -11,6 +11,19 @@ from typing import Any, Final
 
 import pandas as pd
 from rich.cells import cell_len, set_cell_size
+from sluice.services.served_model import (
+    PROBABILITIES,
+    TOKEN_VARIABLE,
+    Answer,
+    RefusedRequestError,
+    Router,
+    ServedModel,
+    build_request,
+    find_router,
+    read_token,
+)
+from sluice.services.target import Target
+from sluice.services.v2_request import build_inputs
 from sluice_components.errors import DataError
 from sluice_components.ingest.reader import column_names
 from sluice_components.ingest.stage import build_table
@@ -27,21 +40,9 @@ from sluice_package.package import ModelPackage
 from sluice_package.portable.output_rule import PROBABILITY_PREFIX
 from sluice_package.schema import Column, ColumnType, Schema
 
-from sluice_cli.commands.options import Output, Target
+from sluice_cli.commands.options import Output
 from sluice_cli.draft import parse_source
 from sluice_cli.output import console, print_json
-from sluice_cli.served_model import (
-    PROBABILITIES,
-    TOKEN_VARIABLE,
-    Answer,
-    RefusedRequestError,
-    Router,
-    ServedModel,
-    build_request,
-    find_router,
-    read_token,
-)
-from sluice_cli.v2_request import build_inputs
 
 PROJECT: Final = Path("sluice.yaml")
 _MAX_SHOWN: Final = 10
@@ -133,7 +134,7 @@ def _open_router(question: Question) -> Iterator[Router]:
     if url:
         yield Router(url=url if "://" in url else f"http://{url}")
     elif target.is_cluster:
-        from sluice_cli.cluster.gateway import open_gateway  # noqa: PLC0415 - slow to import
+        from sluice.services.cluster.gateway import open_gateway  # noqa: PLC0415 - slow to import
 
         with open_gateway(target, question.name) as router:
             yield router

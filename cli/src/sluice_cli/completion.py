@@ -6,11 +6,10 @@ import re
 from contextlib import suppress
 from typing import Any
 
+from sluice.services.target import Target
 from sluice_kube.errors import SluiceError
 from sluice_kube.resources import MODEL_DEPLOYMENT, Kind, name_of
 from typer.core import TyperArgument, TyperOption
-
-from sluice_cli.commands.options import Target
 
 
 def lighten_typer() -> None:
@@ -53,7 +52,7 @@ def _list_names(target: Target, kind: Kind) -> list[str]:
 
     objects = target.home / "objects"
     if target.is_cluster or not objects.is_dir():  # the first release had no such folder
-        from sluice_cli.rollouts import open_rollouts  # noqa: PLC0415 - slow to import
+        from sluice.services.rollouts import open_rollouts  # noqa: PLC0415 - slow to import
 
         rollouts = open_rollouts(target)
         return [name_of(body) for body in rollouts.cluster.list(kind, rollouts.namespace)]

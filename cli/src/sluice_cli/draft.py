@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from sluice.services.project import require_name, write_project_file
 from sluice_components.draft.infer import infer_project
 from sluice_components.errors import ProjectError
 from sluice_components.project.config import Source
@@ -14,7 +15,6 @@ from sluice_components.project.problem import format_path
 from sluice_components.project.yaml_document import parse_value
 
 from sluice_cli.output import console
-from sluice_cli.project import require_name, write_project_file
 
 _TEXTS: Final = frozenset({"path", "query"})
 """Keys whose values are used verbatim instead of being parsed as YAML."""

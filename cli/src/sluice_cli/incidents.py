@@ -7,6 +7,15 @@ from typing import Any
 
 from rich.console import RenderableType
 from rich.text import Text
+from sluice.services.monitor.objects import list_objects, parse_object, suggest_names
+from sluice.services.monitor.wording import (
+    TIMELINE_HEAD,
+    format_facts,
+    format_time,
+    format_timeline,
+)
+from sluice.services.rollouts import open_cluster, open_rollouts
+from sluice.services.target import Target
 from sluice_core.api.incident import (
     MAX_ACTIONS,
     MAX_REASON,
@@ -20,13 +29,10 @@ from sluice_kube.errors import ConflictError, ForbiddenError
 from sluice_kube.resources import DEPLOYMENT_LABEL, INCIDENT, Object
 from sluice_operator.controller.rollouts import Rollouts
 
-from sluice_cli.commands.options import Output, Target
-from sluice_cli.monitor.objects import list_objects, parse_object, suggest_names
+from sluice_cli.commands.options import Output
 from sluice_cli.monitor.screen import render_columns, render_state, render_table
 from sluice_cli.monitor.view import is_down
-from sluice_cli.monitor.wording import TIMELINE_HEAD, format_facts, format_time, format_timeline
 from sluice_cli.output import TitledPanel, console, print_json, print_warning
-from sluice_cli.rollouts import open_cluster, open_rollouts
 
 ATTEMPTS = 10
 """The number of write attempts, because the monitor and other users update the same object."""

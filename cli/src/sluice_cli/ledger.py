@@ -9,6 +9,10 @@ from pathlib import Path
 from typing import Generic, NamedTuple, TypeVar
 
 from rich.markup import escape
+from sluice.services.csv_table import TableRow, read_csv_table
+from sluice.services.ledger_access import open_named_ledger
+from sluice.services.target import Target, format_hint
+from sluice.services.thousands import read_thousands
 from sluice_components.predict.batch_revision import BATCH_REQUEST_ID
 from sluice_ledger.batch import BatchResult, Contradiction
 from sluice_ledger.errors import LedgerError, Refusal, StoreError
@@ -16,11 +20,7 @@ from sluice_ledger.label_parser import parse_number, texts_match
 from sluice_ledger.records import KpiEvent, Label
 from sluice_ledger.validation import MAX_ROW, validate_records
 
-from sluice_cli.commands.options import Target
-from sluice_cli.csv_table import TableRow, read_csv_table
-from sluice_cli.ledger_access import open_named_ledger
-from sluice_cli.output import format_hint, print_line, print_warning
-from sluice_cli.thousands import read_thousands
+from sluice_cli.output import print_line, print_warning
 
 BATCH = 5_000
 """The number of records per write, so that model servers and the controller can write in

@@ -14,6 +14,9 @@ from ipaddress import ip_address
 from pathlib import Path
 
 from rich.markup import escape
+from sluice.services.home import open_home
+from sluice.services.notices import warn_about_cluster
+from sluice.services.object_names import DEPLOYMENT, parse_object_name
 from sluice_core.api.access import Access
 from sluice_core.api.load import Documents, load_documents
 from sluice_core.api.v1alpha1 import ModelDeployment
@@ -29,9 +32,7 @@ from sluice_operator.laptop.home import Home, read_json
 from sluice_operator.laptop.lock import already_running_error, lock_owner_pid
 from sluice_operator.local.free_ports import LOOPBACK, format_url
 
-from sluice_cli.home import open_home
-from sluice_cli.object_names import DEPLOYMENT, parse_object_name
-from sluice_cli.output import print_line, print_warning, warn_about_cluster
+from sluice_cli.output import print_line, print_warning
 
 START_SECONDS = 120.0
 STOP_SECONDS = 30.0

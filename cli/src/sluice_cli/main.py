@@ -30,14 +30,14 @@ from sluice_cli.commands import (
     token,
     verify,
 )
-from sluice_cli.commands.group import Group
+from sluice_cli.commands.group import Group, MainGroup
 
 app = typer.Typer(
     name="sluice",
     help="Train models from raw data and roll them out safely to live traffic.",
     no_args_is_help=True,
     pretty_exceptions_enable=False,
-    cls=Group,
+    cls=MainGroup,
     # Use plain help like kubectl's, because importing rich takes longer than everything else.
     rich_markup_mode=None,
 )
@@ -45,7 +45,7 @@ app = typer.Typer(
 
 def _print_version(wanted: bool) -> None:
     if wanted:
-        from sluice_cli.version import read_version  # noqa: PLC0415 - slow to import
+        from sluice.services.version import read_version  # noqa: PLC0415 - slow to import
 
         typer.echo(f"sluice {read_version()}")
         raise typer.Exit
@@ -90,12 +90,14 @@ def main() -> None:
         sys.exit(130)
     except Exception as error:
         # slow to import
-        from sluice_cli.error_messages import KNOWN_ERRORS, format_error  # noqa: PLC0415
+        from rich.markup import escape  # noqa: PLC0415
+        from sluice.services.error_messages import KNOWN_ERRORS, format_error  # noqa: PLC0415
+
         from sluice_cli.output import err_console  # noqa: PLC0415
 
         if not isinstance(error, KNOWN_ERRORS):
             raise
-        err_console.print(f"[bold red]sluice:[/] {format_error(error)}", soft_wrap=True)
+        err_console.print(f"[bold red]sluice:[/] {escape(format_error(error))}", soft_wrap=True)
         sys.exit(1)
 
 

@@ -23,13 +23,8 @@ from rich.text import Text
 from sluice_core.text import escape_controls
 from typing_extensions import override
 
-from sluice_cli.commands.options import Target
-
 UNWRAPPED_WIDTH: Final = 100_000
 """The width used without a terminal. It exceeds the length of any line."""
-_UNITS: Final = ((86_400.0, "days"), (3_600.0, "h"), (60.0, "min"))
-_MIN_UNITS: Final = 2.0
-"""A unit is used only if the duration is at least this many times the unit."""
 
 
 class PlainConsole(Console):
@@ -108,30 +103,9 @@ def print_warning(text: str) -> None:
     err_console.print(f"[yellow]{escape(text)}[/]", soft_wrap=True)
 
 
-def format_hint(target: Target, *words: str) -> str:
-    """Return a command in backticks for a message. If the target is a cluster, it selects it."""
-    return f"`{(target if target.is_cluster else Target()).format_command(*words)}`"
-
-
-def warn_about_variable(variable: str, component: str) -> None:
-    """Warn that an environment variable overrides a component of the selected cluster."""
-    print_warning(f"using the {component} in {variable}; to use the cluster's, unset this variable")
-
-
-def warn_about_cluster(problems: Iterable[str]) -> None:
-    """Warn about problems that local mode accepts but a cluster would reject."""
-    for problem in problems:
-        err_console.print(f"[yellow]a cluster would reject {escape(problem)}[/]", soft_wrap=True)
-
-
-def format_seconds(seconds: float | None) -> str:
-    """Format a duration in a readable unit, to two significant digits."""
-    if seconds is None:
-        return "-"
-    for size, unit in _UNITS:
-        if seconds >= _MIN_UNITS * size:
-            return f"{float(f'{seconds / size:.2g}'):g} {unit}"
-    return f"{seconds:.0f} s"
+def print_progress(text: str) -> None:
+    """Print a progress message to standard error."""
+    err_console.print(text, markup=False, soft_wrap=True)
 
 
 def print_json(value: Any) -> None:

@@ -4,6 +4,7 @@ from dataclasses import asdict
 from pathlib import Path
 
 from rich.markup import escape
+from sluice.services.registry_access import Registry
 from sluice_components.credentials import hide_passwords
 from sluice_components.errors import ExportError
 from sluice_components.export.edge import export_edge, name_bundle
@@ -14,7 +15,6 @@ from sluice_package.package import ModelPackage
 
 from sluice_cli.commands.options import Output
 from sluice_cli.output import err_console, print_json, print_line
-from sluice_cli.registry_access import Registry
 
 
 def export_bundle(model: str, to: Path | None, registry: Registry, output: Output) -> None:

@@ -11,6 +11,11 @@ from typing import Any
 
 import typer
 from pydantic import ValidationError
+from sluice.services.deployment_file import advise_on_file
+from sluice.services.model_registry import tracking_uri
+from sluice.services.project import require_name
+from sluice.services.registry_access import open_registry
+from sluice.services.target import DEFAULT_WORKSPACE, Target, format_hint
 from sluice_components.errors import ModelServerError
 from sluice_components.evaluation_report import format_value
 from sluice_components.imported.request import ImportRequest, ModelImportError
@@ -26,13 +31,9 @@ from sluice_package.digest import MANIFEST
 from sluice_package.imported.trial import try_package
 from sluice_package.package import ModelPackage
 
-from sluice_cli.commands.options import DEFAULT_WORKSPACE, Output, Target
-from sluice_cli.deployment_file import advise_on_file
+from sluice_cli.commands.options import Output
 from sluice_cli.draft import parse_source
-from sluice_cli.model_registry import tracking_uri
-from sluice_cli.output import console, err_console, format_hint, print_json, print_warning
-from sluice_cli.project import require_name
-from sluice_cli.registry_access import open_registry
+from sluice_cli.output import console, err_console, print_json, print_warning
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -224,7 +225,7 @@ def _register(package: ModelPackage, options: ImportOptions) -> RegisteredVersio
 def _open_destination(options: ImportOptions) -> Iterator[tuple[str, str]]:
     """Yield the registry to register in, and the artifact location unless the server chooses it."""
     if options.place.is_cluster:
-        from sluice_cli.cluster.installation import connect  # noqa: PLC0415 - slow to import
+        from sluice.services.cluster.installation import connect  # noqa: PLC0415 - slow to import
 
         with connect(options.place) as installation:
             uri = installation.open_registry()

@@ -4,13 +4,13 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from rich.markup import escape
+from sluice.services.registry_access import Registry
 from sluice_components.register.repair import repair_version
 from sluice_components.registry_address import refuse_catalog
 from sluice_package.digest import MANIFEST
 
 from sluice_cli.commands.options import Output
 from sluice_cli.output import print_json, print_line
-from sluice_cli.registry_access import Registry
 
 
 def repair_and_print(

@@ -3,10 +3,11 @@
 from pathlib import Path
 
 from rich.markup import escape
+from sluice.services.target import Target
 from sluice_package.errors import DifferentContentError
 from sluice_package.verify import Verification, verify
 
-from sluice_cli.commands.options import Output, Target
+from sluice_cli.commands.options import Output
 from sluice_cli.output import console, print_json, print_line
 
 
@@ -30,11 +31,10 @@ def verify_and_print(model: str, target: Target, workspace: Path, output: Output
 
 def _verify_version(model: str, target: Target, workspace: Path) -> tuple[Verification, str]:
     """Return the result, and how to repair the package if it is damaged."""
+    from sluice.services.registry_access import open_registry  # noqa: PLC0415 - slow to import
     from sluice_components.predict.job import ModelChoice  # noqa: PLC0415 - slow to import
     from sluice_components.predict.model import open_model  # noqa: PLC0415 - slow to import
     from sluice_components.register.repair import advise_repair  # noqa: PLC0415 - slow to import
-
-    from sluice_cli.registry_access import open_registry  # noqa: PLC0415 - slow to import
 
     with open_registry(target, workspace) as registry:
         version = registry.find_version(model)

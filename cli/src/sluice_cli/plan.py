@@ -7,6 +7,10 @@ from typing import TYPE_CHECKING, Any
 from rich.console import RenderableType
 from rich.table import Table
 from rich.text import Text
+from sluice.services.home import open_home
+from sluice.services.hypotheses import describe_harm, describe_safety, describe_segment_limits
+from sluice.services.notices import warn_about_cluster
+from sluice.services.target import Target, format_hint
 from sluice_core.api.defaults import DEFAULTS
 from sluice_core.api.load import load_documents
 from sluice_core.api.scalars import format_duration
@@ -31,13 +35,11 @@ from sluice_operator.rollout.quality import find_quality_gates
 from sluice_operator.rollout.segment_columns import supports_segments
 from sluice_operator.simulation.labels_needed import SEGMENTS, estimate_labels
 
-from sluice_cli.commands.options import Output, Target
-from sluice_cli.home import open_home
-from sluice_cli.hypotheses import describe_harm, describe_safety, describe_segment_limits
-from sluice_cli.output import TitledPanel, console, format_hint, print_json, warn_about_cluster
+from sluice_cli.commands.options import Output
+from sluice_cli.output import TitledPanel, console, print_json
 
 if TYPE_CHECKING:
-    from sluice_cli.cluster.objects import ClusterObjects
+    from sluice.services.cluster.objects import ClusterObjects
 
 Plan = dict[str, Any]
 
@@ -45,7 +47,7 @@ Plan = dict[str, Any]
 def show_plans(file: Path, target: Target, output: Output) -> None:
     """Print the plan of each deployment in a file."""
     if target.is_cluster:
-        from sluice_cli.cluster.objects import ClusterObjects  # noqa: PLC0415 - slow to import
+        from sluice.services.cluster.objects import ClusterObjects  # noqa: PLC0415 - slow to import
 
         plans = build_plans(file, ClusterObjects(target), target)
     else:

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import yaml
+from sluice.services.target import DEFAULT_WORKSPACE, Target
 from sluice_components.cluster import connect
 from sluice_components.errors import ProjectError
 from sluice_components.ingest.source_file import find_files, join_address, upload_file
@@ -33,7 +34,6 @@ from sluice_pipelines.settings import (
 )
 from sluice_pipelines.train import ClusterTarget
 
-from sluice_cli.commands.options import DEFAULT_WORKSPACE, Target
 from sluice_cli.output import err_console
 from sluice_cli.training import print_hints, print_result
 

@@ -11,6 +11,8 @@ import typer
 from pydantic import ValidationError
 from rich.table import Table
 from rich.text import Text
+from sluice.services.rollouts import open_cluster, open_rollouts
+from sluice.services.target import Target
 from sluice_core.api.scalars import parse_duration
 from sluice_core.api.trainingrun import TrainingRunSpec, TrainingState
 from sluice_core.errors import SpecError
@@ -21,7 +23,7 @@ from sluice_monitor.retraining.runs import Run, create_run, list_runs
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid
 
-from sluice_cli.commands.options import Output, Target
+from sluice_cli.commands.options import Output
 from sluice_cli.incidents import find_user
 from sluice_cli.output import console, err_console, print_json, print_warning
 from sluice_cli.rollouts import (
@@ -31,8 +33,6 @@ from sluice_cli.rollouts import (
     REFRESH_SECONDS,
     ROLLED_BACK,
     UNDECIDED,
-    open_cluster,
-    open_rollouts,
 )
 
 _CREATE_ATTEMPTS: Final = 3

@@ -9,6 +9,15 @@ from rich.live import Live
 from rich.markup import escape
 from rich.table import Table
 from rich.text import Text
+from sluice.services.action_result import (
+    explain_ignored,
+    find_undo_warning,
+    format_effect,
+    reject_repeated_undo,
+)
+from sluice.services.home import open_home
+from sluice.services.rollouts import open_cluster, open_rollouts
+from sluice.services.target import Target, format_hint
 from sluice_core.api.rolloutaction import ActionState
 from sluice_core.api.scalars import parse_duration
 from sluice_core.errors import SpecError
@@ -23,26 +32,12 @@ from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid
 from sluice_operator.rollout.status import Status
 
-from sluice_cli.action_result import (
-    explain_ignored,
-    find_undo_warning,
-    format_effect,
-    reject_repeated_undo,
-)
-from sluice_cli.commands.options import Output, Target
-from sluice_cli.home import open_home
-from sluice_cli.output import (
-    console,
-    err_console,
-    format_hint,
-    print_json,
-    print_line,
-    print_warning,
-)
+from sluice_cli.commands.options import Output
+from sluice_cli.output import console, err_console, print_json, print_line, print_warning
 from sluice_cli.rollout_view import RolloutView, build_view, format_headline, render_rollout
 
 if TYPE_CHECKING:
-    from sluice_kube.client import KubernetesClient
+    pass
 
 REFRESH_SECONDS, CLUSTER_REFRESH_SECONDS = 0.5, 2.0
 STOPPED = "Stopped"
@@ -53,29 +48,6 @@ CARRIED_OUT, IGNORED = 0, 2
 """The exit codes for an action with `--exit-code`. A pending action gives `UNDECIDED`."""
 ANSWER_SECONDS, ANSWER_POLL_SECONDS = 5.0, 0.1
 """How long a command waits for an action's result, which covers several controller passes."""
-
-
-def open_cluster(target: Target) -> tuple["KubernetesClient", Rollouts]:
-    """Return a client for the target cluster with the user's credentials, and its rollouts.
-
-    Raises:
-        ClusterError: The login failed, or the namespace is not a valid name.
-    """
-    from sluice_cli.cluster.installation import log_in  # noqa: PLC0415 - slow to import
-
-    cluster, namespace, context = log_in(target)
-    where = f"context {context}" if context else "this cluster"
-    return cluster, Rollouts(
-        cluster=cluster,
-        namespace=namespace,
-        place=f"namespace {namespace} of {where}",
-        advice_if_empty="check -n and --context, or apply a ModelDeployment",
-    )
-
-
-def open_rollouts(target: Target) -> Rollouts:
-    """Open the rollouts of the target installation."""
-    return open_cluster(target)[1] if target.is_cluster else open_home(target.home).rollouts
 
 
 def request_action(

@@ -9,6 +9,9 @@ from typing import Any, Final
 import typer
 from rich.markup import escape
 from rich.table import Table
+from sluice.services.model_registry import tracking_uri
+from sluice.services.registry_access import Registry
+from sluice.services.target import Target, format_hint
 from sluice_components.register.run_history import (
     TrainingRun,
     TrialRun,
@@ -21,10 +24,8 @@ from sluice_components.registry import sqlite_file
 from sluice_core.text import format_count
 from sluice_core.types import REGISTRY_PREFIX
 
-from sluice_cli.commands.options import Output, Target
-from sluice_cli.model_registry import tracking_uri
-from sluice_cli.output import console, format_hint, print_json
-from sluice_cli.registry_access import Registry
+from sluice_cli.commands.options import Output
+from sluice_cli.output import console, print_json
 
 SHORT_ID: Final = 8
 """The number of ID characters shown. Any unique prefix is accepted as input."""

@@ -5,6 +5,11 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 
 from rich.table import Table
+from sluice.services.cluster.presence import warn_if_not_installed
+from sluice.services.home import report_new_home
+from sluice.services.rollouts import open_rollouts
+from sluice.services.target import Target
+from sluice.services.token_store import FileStore, SecretStore
 from sluice_core.api.access import TokenSource
 from sluice_core.errors import SpecError
 from sluice_kube.errors import SluiceError
@@ -13,12 +18,8 @@ from sluice_operator.gateway import token_file
 from sluice_operator.gateway.token_file import TokenRecord
 from sluice_operator.laptop.home import Home
 
-from sluice_cli.cluster.presence import warn_if_not_installed
-from sluice_cli.commands.options import Output, Target
-from sluice_cli.home import report_new_home
+from sluice_cli.commands.options import Output
 from sluice_cli.output import console, err_console, print_json, print_line, print_warning
-from sluice_cli.rollouts import open_rollouts
-from sluice_cli.token_store import FileStore, SecretStore
 
 
 def create_token(target: Target, name: str, client: str, output: Output) -> None:

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from rich.console import Console
+from sluice.services.target import DEFAULT_WORKSPACE
 from sluice_components.evaluation_report import NOT_MEASURED, format_value
 from sluice_components.hints import find_hints
 from sluice_components.project.config import Project
@@ -15,7 +16,6 @@ from sluice_pipelines.progress import show_progress
 from sluice_pipelines.result_text import format_rows, format_serving, list_warnings, read_reviewed
 from sluice_pipelines.runner import TrainingResult, run_local
 
-from sluice_cli.commands.options import DEFAULT_WORKSPACE
 from sluice_cli.output import console
 
 _SHOWN: Final = 10
@@ -121,7 +121,7 @@ def _format_next_step(result: TrainingResult, alias: str, workspace: Path) -> st
     name = result.model_name
     file = Path(f"{name}.yaml")
     if file.exists():
-        from sluice_cli.deployment_file import advise_on_file  # noqa: PLC0415 - slow to import
+        from sluice.services.deployment_file import advise_on_file  # noqa: PLC0415 - slow to import
 
         return advise_on_file(file, name, result.version, alias, result.digest)
     where = "" if workspace == DEFAULT_WORKSPACE else f" -w {shlex.quote(str(workspace))}"

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rich.markup import escape
+from sluice.services.registry_access import Registry
 from sluice_components.predict.job import LEDGER_URL
 from sluice_core.text import hide_passwords
 from sluice_core.types import REGISTRY_PREFIX
@@ -16,7 +17,6 @@ from sluice_pipelines.progress import show_progress
 
 from sluice_cli.commands.options import Output
 from sluice_cli.output import console, err_console, print_json, print_line
-from sluice_cli.registry_access import Registry
 
 if TYPE_CHECKING:
     from sluice_pipelines.verification import Verification

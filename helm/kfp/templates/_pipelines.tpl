@@ -9,7 +9,7 @@ containers:
   - name: register
     image: {{ $image }}
     imagePullPolicy: IfNotPresent
-    command: [python, -m, sluice_cli.kubeflow_ui.register]
+    command: [python, -m, sluice.services.kubeflow_ui.register]
     args:
       - --host=http://ml-pipeline:8888
       - {{ printf "--settings=%s" (toJson $settings) | quote }}

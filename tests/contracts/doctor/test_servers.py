@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from sluice_cli.doctor import prometheus, seldon
-from sluice_cli.doctor.installation import Installation
-from sluice_cli.doctor.result import CheckResult, CheckStatus
-from sluice_cli.doctor.service import check_ledger, check_mlflow
+from sluice.services.doctor import prometheus, seldon
+from sluice.services.doctor.installation import Installation
+from sluice.services.doctor.result import CheckResult, CheckStatus
+from sluice.services.doctor.service import check_ledger, check_mlflow
 from support.cli.printed import find_line
 from support.eventually import eventually
 from support.kube.canned_api import APPS, NAMESPACED, operator_deployment, site_of

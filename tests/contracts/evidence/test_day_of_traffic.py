@@ -6,7 +6,7 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
-from sluice_cli.rehearse.prometheus_baseline import measure_baseline
+from sluice.services.rehearse.prometheus_baseline import measure_baseline
 from sluice_core.api.load import parse
 from sluice_core.errors import SpecError
 from support.messages import raises

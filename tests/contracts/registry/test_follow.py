@@ -4,7 +4,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
-from sluice_cli.model_registry import WorkspaceRegistry
+from sluice.services.model_registry import WorkspaceRegistry
 from sluice_cli.rollout_view import build_view
 from sluice_cli.rollouts import PROMOTED, UNDECIDED, exit_code
 from sluice_core.api.trainingrun import TrainingRunSpec

@@ -5,8 +5,8 @@ import os
 from uuid import UUID
 
 import pytest
+from sluice.services.served_model import ServedModel
 from sluice_cli.main import app
-from sluice_cli.served_model import ServedModel
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
 from support.messages import assert_message

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 import httpx
 import pytest
 from mlflow import MlflowClient
-from sluice_cli.doctor.checks import run_checks_with_login
-from sluice_cli.doctor.group import Group
-from sluice_cli.doctor.suggested_commands import SuggestedCommands
+from sluice.services.doctor.checks import run_checks_with_login
+from sluice.services.doctor.group import Group
+from sluice.services.doctor.suggested_commands import SuggestedCommands
 from sluice_ledger.http_client import HttpLedger
 from sluice_ledger.records import Label
 from support.eventually import eventually

@@ -3,9 +3,9 @@
 from datetime import timedelta
 from pathlib import Path
 
-from sluice_cli.demo.load_generator import ResponseSeen
-from sluice_cli.demo.rollout import FinishedRollout
-from sluice_cli.demo.scenario import ScenarioRollout
+from sluice.services.demo.load_generator import ResponseSeen
+from sluice.services.demo.rollout import FinishedRollout
+from sluice.services.demo.scenario import ScenarioRollout
 from sluice_core.phase import Phase
 
 from support.local.simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, revision_name

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from inspect import getmembers, isfunction, signature
 
-from sluice_cli.doctor.suggested_commands import SuggestedCommands
+from sluice.services.doctor.suggested_commands import SuggestedCommands
 
 from support.cli.page_command import Command
 

@@ -6,9 +6,9 @@ from pathlib import Path
 from typing import Any
 
 import httpx
-from sluice_cli.doctor.checks import run_checks_with_login
-from sluice_cli.doctor.result import CheckResult, CheckStatus, Group
-from sluice_cli.doctor.suggested_commands import SuggestedCommands
+from sluice.services.doctor.checks import run_checks_with_login
+from sluice.services.doctor.result import CheckResult, CheckStatus, Group
+from sluice.services.doctor.suggested_commands import SuggestedCommands
 
 from support.charts.helm import CHARTS, run
 from support.cli.real_commands import fault_of

@@ -13,9 +13,9 @@ from urllib.parse import urlsplit
 
 import httpx
 from kubernetes.client import Configuration
-from sluice_cli.doctor.installation import Installation
-from sluice_cli.doctor.reader import Reader
-from sluice_cli.doctor.suggested_commands import SuggestedCommands
+from sluice.services.doctor.installation import Installation
+from sluice.services.doctor.reader import Reader
+from sluice.services.doctor.suggested_commands import SuggestedCommands
 from sluice_kube.client import KubernetesClient
 
 Answers = Mapping[str, Any]

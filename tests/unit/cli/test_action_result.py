@@ -3,8 +3,8 @@
 from pathlib import Path
 
 import pytest
-from sluice_cli.action_result import reject_repeated_undo
-from sluice_cli.commands.options import Target
+from sluice.services.action_result import reject_repeated_undo
+from sluice.services.target import Target
 from sluice_cli.rollouts import CARRIED_OUT, IGNORED, report_result
 from sluice_core.errors import SpecError
 from sluice_core.phase import Phase

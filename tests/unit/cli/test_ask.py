@@ -1,8 +1,8 @@
 """What `sluice ask` knows about a model's inputs before it reads a table."""
 
 import pytest
+from sluice.services.served_model import Answer, ServedModel
 from sluice_cli.ask import Result, Row, _print_answers, describe_columns
-from sluice_cli.served_model import Answer, ServedModel
 from sluice_components.project.load import load_project
 from sluice_components.project.template import commented_template
 from sluice_kube.errors import SluiceError

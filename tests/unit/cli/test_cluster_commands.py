@@ -12,10 +12,10 @@ import joblib
 import pandas as pd
 import pytest
 import yaml
-from sluice_cli.cluster.installation import connect
-from sluice_cli.cluster.objects import LAST_APPLIED
-from sluice_cli.commands.open_ui import PORTS, Component
-from sluice_cli.commands.options import Target
+from sluice.services.cluster.installation import connect
+from sluice.services.cluster.objects import LAST_APPLIED
+from sluice.services.component import PORTS, Component
+from sluice.services.target import Target
 from sluice_components.register.stage import RegistryLocation, register
 from sluice_components.registry_address import Addresses, find_addresses
 from sluice_core.api.load import load

@@ -1,7 +1,7 @@
 """Uploaded sources: a run in a cluster reads exactly the files that are on this machine."""
 
 import pytest
-from sluice_cli.cluster.sources import find_local_sources, upload_unchanged
+from sluice.services.cluster.sources import find_local_sources, upload_unchanged
 from sluice_components.errors import ProjectError, SourceError
 from sluice_components.ingest.source_file import find_files, join_address
 from sluice_components.project.load import load_project
@@ -103,7 +103,9 @@ def test_a_file_that_changes_after_its_digest_is_not_uploaded(find, tmp_path):
 def test_a_file_that_changes_during_its_upload_is_reported(find, tmp_path, monkeypatch):
     (file,) = find("parts/a.csv").files.values()
     path = tmp_path / "project/parts/a.csv"
-    monkeypatch.setattr("sluice_cli.cluster.sources.upload_file", lambda *_: path.write_text("x"))
+    monkeypatch.setattr(
+        "sluice.services.cluster.sources.upload_file", lambda *_: path.write_text("x")
+    )
     with raises(SourceError, "IncompleteFile", "a.csv"):
         upload_unchanged(file, f"{ROOT}/a.csv")
 

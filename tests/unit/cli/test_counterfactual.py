@@ -7,14 +7,14 @@ import pytest
 import yaml
 from hypothesis import given
 from hypothesis import strategies as st
-from sluice_cli.history.counterfactual import (
+from sluice.services.history.counterfactual import (
     apportion,
     decide_with_window,
     find_counterfactuals,
     possible_changes,
     smallest_change,
 )
-from sluice_cli.history.source import load_attempt
+from sluice.services.history.source import load_attempt
 from sluice_core.api.v1alpha1 import Gate
 from sluice_core.types import Arm, CategoryCounts, Window
 from sluice_kube.resources import ROLLOUT_RUN

@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 import pytest
-from sluice_cli.csv_table import read_csv_table
+from sluice.services.csv_table import read_csv_table
 from sluice_ledger.errors import LedgerError
 from support.messages import assert_message, raises
 

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 import yaml
-from sluice_cli.default_policy import add_segments, build_prediction_gate, build_quality_gate
-from sluice_cli.hypotheses import describe_harm, describe_safety
+from sluice.services.default_policy import add_segments, build_prediction_gate, build_quality_gate
+from sluice.services.hypotheses import describe_harm, describe_safety
 from sluice_core.api.metric import COMPARISONS
 from sluice_core.api.v1alpha1 import Gate
 from sluice_core.api.validation.validate import validate_gates

@@ -1,11 +1,11 @@
 """The outcome sentence and the plots of `sluice rollout explain` match the evidence."""
 
 import pytest
-from sluice_cli.demo.plot import draw_timeline
-from sluice_cli.demo.time_series import AttemptTimeSeries, GateTimeSeries
+from sluice.services.demo.plot import draw_timeline
+from sluice.services.demo.time_series import AttemptTimeSeries, GateTimeSeries
+from sluice.services.history.outcome import describe_proven_harm, describe_proven_safety
+from sluice.services.hypotheses import describe_harm, describe_safety
 from sluice_cli.history.explain import format_counts
-from sluice_cli.history.outcome import describe_proven_harm, describe_proven_safety
-from sluice_cli.hypotheses import describe_harm, describe_safety
 from sluice_core.api.v1alpha1 import Gate, Spec
 from sluice_core.types import Arm, KpiSums, Window
 from sluice_operator.judge.evidence import Evidence

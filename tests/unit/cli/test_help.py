@@ -1,5 +1,6 @@
 """Help and completion use only the command signatures."""
 
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -8,6 +9,7 @@ import pytest
 from sluice_cli.commands.rollout import explain
 from sluice_cli.main import app
 from support.local.simulated import NAME, SimulatedLaptop
+from typer.main import get_command
 from typer.testing import CliRunner
 
 SLOW = ("numpy", "pandas", "pydantic", "kubernetes", "httpx", "yaml", "sluice_ledger", "kfp")
@@ -26,6 +28,14 @@ def test_no_slow_module_is_imported_before_a_command_runs():
         [sys.executable, "-c", PROGRAM], capture_output=True, text=True, check=True
     )
     assert done.stdout.splitlines()[-1] == "[]"
+
+
+def test_each_command_is_listed_once_under_its_task():
+    listed = CliRunner().invoke(app, ["--help"]).stdout.partition("\nCommands:\n")[2]
+    assert sorted(re.findall(r"^  (\w+)", listed, re.MULTILINE)) == sorted(
+        get_command(app).commands
+    )
+    assert "\nDeploy and roll out:\n  up " in listed
 
 
 def test_commands_are_listed_with_their_whole_first_sentence():

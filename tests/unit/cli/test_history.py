@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 import yaml
-from sluice_cli.history.counterfactual import (
+from sluice.services.history.counterfactual import (
     decide_with_window,
     find_counterfactuals,
     possible_changes,
     smallest_change,
 )
-from sluice_cli.history.source import load_attempt
+from sluice.services.history.source import load_attempt
 from sluice_kube.resources import ROLLOUT_RUN
 from sluice_operator.controller.journal import compress, decompress
 from sluice_operator.simulation.behaviour import Behaviour

@@ -1,7 +1,7 @@
 """What `sluice up` reports when the installation does not respond."""
 
 import pytest
-from sluice_cli import home as opened
+from sluice.services import home as opened
 from sluice_cli import local
 from sluice_kube.errors import ExternalError
 from sluice_operator.laptop.home import Home

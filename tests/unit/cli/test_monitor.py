@@ -6,10 +6,10 @@ import sys
 from pathlib import Path
 
 import pytest
+from sluice.services.monitor.wording import COLUMN_HEAD, format_inputs
 from sluice_cli.monitor.command import follow_changes
 from sluice_cli.monitor.screen import render_state
 from sluice_cli.monitor.view import MonitorView
-from sluice_cli.monitor.wording import COLUMN_HEAD, format_inputs
 from sluice_core.api.modelmonitor import ColumnStatus
 from sluice_core.phase import Phase
 from sluice_kube.errors import UnavailableError

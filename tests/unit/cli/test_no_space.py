@@ -4,8 +4,8 @@ import errno
 import shutil
 
 import pytest
-from sluice_cli.commands.options import Target
-from sluice_cli.error_messages import format_error
+from sluice.services.error_messages import format_error
+from sluice.services.target import Target
 from sluice_cli.ledger import submit_labels
 from sluice_ledger.errors import StoreError
 from sluice_ledger.url import open_ledger
@@ -36,7 +36,7 @@ def test_a_full_disk_is_reported_with_a_remedy():
 
 def test_a_partly_stored_file_reports_its_progress(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr("sluice_cli.ledger.BATCH", 2)
-    monkeypatch.setattr("sluice_cli.ledger_access.open_ledger", SmallLedger)
+    monkeypatch.setattr("sluice.services.ledger_access.open_ledger", SmallLedger)
     (tmp_path / "labels.csv").write_text("request_id,label\nr1,1\nr2,0\nr3,1\n")
     target = Target(home=tmp_path, is_home_given=True)
     with pytest.raises(StoreError):

@@ -5,9 +5,10 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from sluice.services.demo import rollout
+from sluice.services.demo.scenario import DemoScenario
 from sluice_cli import output
-from sluice_cli.demo import command, rollout
-from sluice_cli.demo.scenario import DemoScenario
+from sluice_cli.demo import command
 from sluice_cli.demo.workspace import prepare_data
 from sluice_cli.output import PlainConsole, TitledPanel, err_console, print_heading
 from sluice_cli.rehearse.progress import LOG_LINES, show_count

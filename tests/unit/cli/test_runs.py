@@ -5,8 +5,8 @@ from contextlib import suppress
 from dataclasses import replace
 
 import pytest
+from sluice.services.model_registry import tracking_uri
 from sluice_cli.main import app
-from sluice_cli.model_registry import tracking_uri
 from sluice_cli.output import console
 from sluice_components.errors import AcceptanceError
 from sluice_components.evaluation_report import Search, Trial

@@ -7,8 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 import pytest
-from sluice_cli.commands.options import Output, Target
-from sluice_cli.served_model import find_router
+from sluice.services.served_model import find_router
+from sluice.services.target import Target
+from sluice_cli.commands.options import Output
 from sluice_cli.tokens import complete_clients, create_token, revoke_tokens
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from rich.console import Console
-from sluice_cli.deployment_file import advise_on_file
+from sluice.services.deployment_file import advise_on_file
 from sluice_cli.training import print_result
 from sluice_pipelines.runner import RowCounts, TrainingResult
 from support.cli.printed import find_numbers

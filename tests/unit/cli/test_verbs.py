@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from sluice_cli.commands.options import Target
+from sluice.services.target import Target
 from sluice_cli.completion import complete_names
 from sluice_cli.rollouts import CARRIED_OUT, IGNORED, report_result
 from sluice_core.errors import DamagedError, SpecError

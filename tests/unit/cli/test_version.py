@@ -2,7 +2,7 @@
 
 import sys
 
-from sluice_cli.version import read_version
+from sluice.services.version import read_version
 from support.cli.command_line import sluice
 
 

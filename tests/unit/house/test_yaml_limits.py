@@ -1,8 +1,8 @@
 """Every command that reads user-supplied YAML rejects input that would crash it."""
 
 import pytest
-from sluice_cli.demo.scenario import DemoScenario
-from sluice_cli.history.source import _read_runs
+from sluice.services.demo.scenario import DemoScenario
+from sluice.services.history.source import _read_runs
 from sluice_components.errors import ProjectError
 from sluice_components.project.load import load_project
 from sluice_core.api.load import load_documents

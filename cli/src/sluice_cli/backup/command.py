@@ -11,24 +11,31 @@ from typing import Any
 
 from rich.markup import escape
 from rich.table import Table
+from sluice.services.backup.buckets import BucketStore
+from sluice.services.backup.catalog import (
+    LATEST,
+    Backup,
+    Entry,
+    build_name,
+    list_backups,
+    open_backup,
+)
+from sluice.services.backup.cluster import ClusterStore
+from sluice.services.backup.database import DatabaseStore
+from sluice.services.backup.errors import BackupError
+from sluice.services.backup.manifest import File, Manifest
+from sluice.services.backup.part import Part
+from sluice.services.backup.procedure import Pruned, create_backup, expire_backups, restore_backup
+from sluice.services.backup.repository import BucketRepository, Repository, open_repository
+from sluice.services.backup.saved_objects import ROLE
+from sluice.services.backup.store import Store
+from sluice.services.backup.streams import format_size
+from sluice.services.backup.verification import verify_backup
+from sluice.services.backup.verification_record import Verification, read_verification
+from sluice.services.backup.verify_method import Method
 from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.login import login
 
-from sluice_cli.backup.buckets import BucketStore
-from sluice_cli.backup.catalog import LATEST, Backup, Entry, build_name, list_backups, open_backup
-from sluice_cli.backup.cluster import ClusterStore
-from sluice_cli.backup.database import DatabaseStore
-from sluice_cli.backup.errors import BackupError
-from sluice_cli.backup.manifest import File, Manifest
-from sluice_cli.backup.part import Part
-from sluice_cli.backup.procedure import Pruned, create_backup, expire_backups, restore_backup
-from sluice_cli.backup.repository import BucketRepository, Repository, open_repository
-from sluice_cli.backup.saved_objects import ROLE
-from sluice_cli.backup.store import Store
-from sluice_cli.backup.streams import format_size
-from sluice_cli.backup.verification import verify_backup
-from sluice_cli.backup.verification_record import Verification, read_verification
-from sluice_cli.backup.verify_method import Method
 from sluice_cli.commands.options import Output
 from sluice_cli.output import console, err_console, print_json, print_line, print_warning
 

@@ -4,6 +4,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from rich.markup import escape
+from sluice.services.cluster.objects import ClusterObjects
+from sluice.services.cluster.presence import warn_if_not_installed
+from sluice.services.object_names import DEPLOYMENT, parse_object_name
+from sluice.services.target import Target, format_hint
 from sluice_core.api.gate_templates import Template
 from sluice_core.api.load import load_documents
 from sluice_core.api.v1alpha1 import ModelDeployment, TemplateKind
@@ -12,11 +16,7 @@ from sluice_kube.resources import CLUSTER_GATE_TEMPLATE, MODEL_DEPLOYMENT, name_
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.laptop.home import TEMPLATES
 
-from sluice_cli.cluster.objects import ClusterObjects
-from sluice_cli.cluster.presence import warn_if_not_installed
-from sluice_cli.commands.options import Target
-from sluice_cli.object_names import DEPLOYMENT, parse_object_name
-from sluice_cli.output import format_hint, print_line
+from sluice_cli.output import print_line
 
 
 def apply_in_cluster(file: Path, target: Target) -> None:

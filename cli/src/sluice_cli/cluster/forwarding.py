@@ -7,13 +7,14 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from rich.markup import escape
+from sluice.services.cluster.installation import ClusterInstallation, connect
+from sluice.services.component import PORTS, Component
+from sluice.services.target import Target, format_hint
 from sluice_core.text import hide_passwords
 from sluice_kube.errors import ClusterError
 
-from sluice_cli.cluster.installation import ClusterInstallation, connect
-from sluice_cli.commands.open_ui import PORTS, Component
-from sluice_cli.commands.options import Output, Target
-from sluice_cli.output import err_console, format_hint, print_json, print_line, print_warning
+from sluice_cli.commands.options import Output
+from sluice_cli.output import err_console, print_json, print_line, print_warning
 
 WEB_UIS: Final = (Component.KUBEFLOW, Component.MLFLOW, Component.PROMETHEUS)
 _ABSENT: Final = frozenset({"ComponentNotInstalled", "ServiceNotFound"})

@@ -8,6 +8,9 @@ from urllib.parse import urlsplit
 
 import yaml
 from rich.filesize import decimal
+from sluice.services.cluster.installation import ClusterInstallation, connect
+from sluice.services.cluster.sources import LocalSources, find_local_sources, upload_unchanged
+from sluice.services.component import PORTS, Component
 from sluice_components.errors import ProjectError
 from sluice_components.ingest.source_file import join_address
 from sluice_components.project.config import Project
@@ -20,10 +23,7 @@ from sluice_pipelines.git import find_commit
 from sluice_pipelines.progress import show_progress
 from sluice_pipelines.settings import FILE
 
-from sluice_cli.cluster.installation import ClusterInstallation, connect
-from sluice_cli.cluster.sources import LocalSources, find_local_sources, upload_unchanged
 from sluice_cli.cluster.training_job import TrainingJob, start_job
-from sluice_cli.commands.open_ui import PORTS, Component
 from sluice_cli.output import err_console
 from sluice_cli.remote_training import (
     PipelineOptions,

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 from uuid import uuid4
 
+from sluice.services.doctor.images import PULL_ERRORS, is_pull_hopeless
 from sluice_components.parameter import pack
 from sluice_components.project.config import Project, as_parameter
 from sluice_kube.client import KubernetesClient
@@ -23,7 +24,6 @@ from sluice_pipelines.settings import ClusterSettings, StepSettings
 from sluice_pipelines.train import ClusterTarget
 
 from sluice_cli.cluster import training_worker
-from sluice_cli.doctor.images import PULL_ERRORS, is_pull_hopeless
 
 Plain = dict[str, Any]
 KEEP_SECONDS: Final = 24 * 3600

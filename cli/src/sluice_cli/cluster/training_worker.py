@@ -41,9 +41,8 @@ def main(request: Path) -> int:
     """Execute the request in a file, and return the exit code."""
     # The fork needs a process that has not loaded numpy, so the other imports come later.
     with fork_module_runner() as runner, os.fdopen(os.dup(1), "w") as log:
+        from sluice.services.error_messages import KNOWN_ERRORS  # noqa: PLC0415
         from sluice_pipelines.errors import PipelineFailedError  # noqa: PLC0415
-
-        from sluice_cli.error_messages import KNOWN_ERRORS  # noqa: PLC0415
 
         reporter = _Reporter(log)
         try:

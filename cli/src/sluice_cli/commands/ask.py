@@ -4,8 +4,9 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services.target import Target
 
-from sluice_cli.commands.options import Output, OutputOption, Target, with_target_excluding
+from sluice_cli.commands.options import Output, OutputOption, with_target_excluding
 from sluice_cli.commands.rollout import NameArgument
 
 

@@ -4,9 +4,9 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services.backup.part import Part
+from sluice.services.backup.verify_method import Method
 
-from sluice_cli.backup.part import Part
-from sluice_cli.backup.verify_method import Method
 from sluice_cli.commands.options import Output, OutputOption
 
 app = typer.Typer(

@@ -4,8 +4,9 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services.target import Target
 
-from sluice_cli.commands.options import ContextOption, KubeconfigOption, NamespaceOption, Target
+from sluice_cli.commands.options import ContextOption, KubeconfigOption, NamespaceOption
 
 
 def demo(  # noqa: PLR0913 - each is an option of the command

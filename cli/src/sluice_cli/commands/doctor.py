@@ -4,9 +4,9 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services.doctor.group import Group
 
 from sluice_cli.commands.options import Output, OutputOption
-from sluice_cli.doctor.group import Group
 
 
 def doctor(  # noqa: PLR0913, PLR0917 - each is an option of the command
@@ -35,9 +35,10 @@ def doctor(  # noqa: PLR0913, PLR0917 - each is an option of the command
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Diagnose a cluster installation, and suggest a command to run for each failure."""
-    from sluice_cli.doctor.checks import run_checks_with_login
+    from sluice.services.doctor.checks import run_checks_with_login
+    from sluice.services.doctor.suggested_commands import SuggestedCommands
+
     from sluice_cli.doctor.report import has_failures, print_results, to_dict
-    from sluice_cli.doctor.suggested_commands import SuggestedCommands
     from sluice_cli.doctor.wait import wait_with_login
     from sluice_cli.output import console, print_json
 

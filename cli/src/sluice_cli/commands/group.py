@@ -5,8 +5,18 @@ from copy import copy
 from typing import Any
 
 import typer
+from sluice.services.notices import Listener, listen_to_process
 from typer.core import TyperGroup
 
+TASKS = {
+    "Commands": ("demo", "init", "train"),  # scripts that read the help look for this heading
+    "Manage models": ("runs", "verify", "package", "pipeline", "impact"),
+    "Deploy and roll out": ("up", "down", "apply", "delete", "rollout", "rehearse"),
+    "Predict and label": ("ask", "predict", "ledger", "review"),
+    "Monitor and retrain": ("monitor", "incidents", "retrain"),
+    "Administer": ("doctor", "open", "token", "backup"),
+}
+"""The sections of `sluice --help`, and the commands in each."""
 _SOURCE_FLAGS = ("--from", "--query")
 """Other options keep their last value, because scripts override their defaults that way."""
 _SEVERAL_TABLES = (
@@ -32,9 +42,10 @@ class Group(TyperGroup):
         return options
 
     def invoke(self, ctx: Any) -> Any:  # type: ignore[explicit-override]  # from 3.12 on
-        """Hide the secrets in usage errors, which quote the arguments."""
+        """Print notices, and hide the secrets in usage errors, which quote the arguments."""
         try:
-            return super().invoke(ctx)
+            with listen_to_process(Listener(warn=_print_warning, inform=_print_progress)):
+                return super().invoke(ctx)
         except Exception as error:  # the base class of usage errors varies by Typer version
             if hasattr(error, "format_message"):
                 from sluice_components.credentials import hide_passwords
@@ -52,6 +63,31 @@ class Group(TyperGroup):
             for problem in _iter_conflicts(_collect_values(inner, rest)):
                 raise typer.BadParameter(problem, ctx=inner)
         return name, command, rest
+
+
+class MainGroup(Group):
+    """The `sluice` command, whose help lists the commands by task."""
+
+    def format_commands(self, ctx: Any, formatter: Any) -> None:  # type: ignore[explicit-override]  # from 3.12 on
+        """Write one section for each task."""
+        width = max(map(len, self.commands))
+        for task, names in TASKS.items():
+            with formatter.section(task):
+                formatter.write_dl(
+                    [(name.ljust(width), self.commands[name].short_help) for name in names]
+                )
+
+
+def _print_warning(text: str) -> None:
+    from sluice_cli.output import print_warning
+
+    print_warning(text)
+
+
+def _print_progress(text: str) -> None:
+    from sluice_cli.output import print_progress
+
+    print_progress(text)
 
 
 def _collect_values(ctx: Any, args: list[str]) -> dict[Any, list[str]]:

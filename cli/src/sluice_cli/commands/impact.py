@@ -1,30 +1,20 @@
 """`sluice impact`: show what a change would affect."""
 
-from enum import StrEnum
 from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services.impact.change_kind import ChangeKind
+from sluice.services.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.commands.options import (
-    DEFAULT_WORKSPACE,
     Output,
     OutputOption,
-    Target,
     WorkspaceOption,
     expand_path,
     is_typed,
     with_target,
 )
-
-
-class ChangeKind(StrEnum):
-    """The kind of object that changes."""
-
-    FILE = "file"
-    COLUMN = "column"
-    STEP = "step"
-    PACKAGE = "package"
 
 
 def _complete_name(context: typer.Context, incomplete: str) -> list[str]:

@@ -3,11 +3,11 @@
 from typing import Annotated
 
 import typer
+from sluice.services.target import Target
 
 from sluice_cli.commands.options import (
     Output,
     OutputOption,
-    Target,
     complete_deployment,
     read_target,
     with_target,

@@ -4,14 +4,9 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services.target import HOME, Target
 
-from sluice_cli.commands.options import (
-    HOME,
-    HomeOption,
-    Target,
-    WorkspaceOption,
-    with_target_excluding,
-)
+from sluice_cli.commands.options import HomeOption, WorkspaceOption, with_target_excluding
 
 
 def _parse_host(typed: str) -> str:
@@ -49,7 +44,7 @@ def up(  # noqa: PLR0913, PLR0917 - each is an option of the command
 ) -> None:
     """Start Envoy, a model server per revision, the rollout controller and the monitor locally."""
     if foreground:
-        from sluice_cli.local_server import serve
+        from sluice.services.local_server import serve
 
         serve(home, port, workspace, metrics_port, host)
     else:
@@ -76,7 +71,8 @@ def apply(
 
         apply_in_cluster(file, target)
         return
-    from sluice_cli.home import report_new_home
+    from sluice.services.home import report_new_home
+
     from sluice_cli.local import apply_file
 
     with report_new_home(target):

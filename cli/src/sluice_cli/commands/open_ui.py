@@ -1,31 +1,12 @@
 """`sluice open`: reach the web pages and APIs of an installation from this machine."""
 
-from enum import StrEnum
-from typing import Annotated, Final
+from typing import Annotated
 
 import typer
+from sluice.services.component import PORTS, Component
+from sluice.services.target import Target
 
-from sluice_cli.commands.options import Output, OutputOption, Target, with_target_excluding
-
-
-class Component(StrEnum):
-    """A component with a port that can be forwarded."""
-
-    KUBEFLOW = "kubeflow"
-    MLFLOW = "mlflow"
-    PROMETHEUS = "prometheus"
-    GATEWAY = "gateway"
-    LEDGER = "ledger"
-
-
-PORTS: Final = {
-    Component.KUBEFLOW: 8080,
-    Component.MLFLOW: 5000,
-    Component.PROMETHEUS: 9090,
-    Component.GATEWAY: 9000,
-    Component.LEDGER: 8081,
-}
-"""The default local ports."""
+from sluice_cli.commands.options import Output, OutputOption, with_target_excluding
 
 
 @with_target_excluding(home=False)

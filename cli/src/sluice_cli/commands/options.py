@@ -2,18 +2,14 @@
 
 import inspect
 import os
-import shlex
 from collections.abc import Callable
-from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import wraps
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
-
-HOME = Path(".sluice")
-DEFAULT_WORKSPACE = Path("build/sluice")
+from sluice.services.target import HOME, Target
 
 
 class Output(StrEnum):
@@ -54,31 +50,6 @@ NamespaceOption = Annotated[
         help="use a cluster: namespace of Sluice and its deployments; defaults to the context's",
     ),
 ]
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Target:
-    """The installation that a command acts on: a local state directory or a cluster."""
-
-    home: Path = HOME
-    kubeconfig: Path | None = None
-    context: str = ""
-    namespace: str = ""
-    is_home_given: bool = field(default=False, compare=False)
-    """Whether the user specified the state directory, with --home or SLUICE_HOME."""
-
-    @property
-    def is_cluster(self) -> bool:
-        """Whether the target is a cluster."""
-        return bool(self.kubeconfig or self.context or self.namespace)
-
-    def format_command(self, *words: str) -> str:
-        """Return a shell-quoted `sluice` command for the same target."""
-        cluster = {"--kubeconfig": self.kubeconfig, "--context": self.context, "-n": self.namespace}
-        options = [word for flag, value in cluster.items() if value for word in (flag, str(value))]
-        if not options and self.home != HOME:
-            options = ["--home", str(self.home)]
-        return shlex.join(["sluice", *words, *options])
 
 
 def expand_path(typed: str | Path) -> Path:

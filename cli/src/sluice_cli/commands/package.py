@@ -4,12 +4,11 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.commands.options import (
-    DEFAULT_WORKSPACE,
     Output,
     OutputOption,
-    Target,
     WorkspaceOption,
     is_typed,
     read_target,
@@ -197,8 +196,9 @@ def repair_package(  # noqa: PLR0913 - each is an option of the command
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Restore the damaged package of a registered version from intact copies of its files."""
+    from sluice.services.registry_access import open_registry
+
     from sluice_cli.package_repair import repair_and_print
-    from sluice_cli.registry_access import open_registry
 
     with open_registry(target, workspace, registry) as opened:
         repair_and_print(model, opened, [*(backup or ()), workspace], output)
@@ -238,8 +238,9 @@ def export_package(  # noqa: PLR0913 - each is an option of the command
     if not edge:
         raise typer.BadParameter("no export format specified; pass --edge")
     _require_registered(target, model)
+    from sluice.services.registry_access import open_registry
+
     from sluice_cli.package_export import export_bundle
-    from sluice_cli.registry_access import open_registry
 
     with open_registry(target, workspace, registry) as opened:
         export_bundle(model, to, opened, output)

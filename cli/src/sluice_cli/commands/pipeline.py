@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Annotated, Any
 
 import typer
+from sluice.services.target import Target
 
 from sluice_cli.commands.options import (
     HostOption,
@@ -12,7 +13,6 @@ from sluice_cli.commands.options import (
     OutputOption,
     ProjectOption,
     SettingsOption,
-    Target,
     with_target_excluding,
 )
 

@@ -4,14 +4,13 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.commands.ledger import LedgerOption
 from sluice_cli.commands.options import (
-    DEFAULT_WORKSPACE,
     HostOption,
     ImageOption,
     SettingsOption,
-    Target,
     WorkspaceOption,
     complete_deployment,
     is_typed,

@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
+from sluice.services.target import Target
 
 from sluice_cli.commands.options import (
     ContextOption,
@@ -15,7 +16,6 @@ from sluice_cli.commands.options import (
     OutputOption,
     ProjectOption,
     SettingsOption,
-    Target,
     WorkspaceOption,
 )
 

@@ -5,16 +5,11 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services.rehearse.default_candidates import DEFAULT_CANDIDATES
+from sluice.services.target import Target
 from sluice_operator.simulation.profile import Profile
 
-from sluice_cli.commands.options import (
-    Output,
-    OutputOption,
-    Target,
-    is_typed,
-    with_target_excluding,
-)
-from sluice_cli.rehearse.default_candidates import DEFAULT_CANDIDATES
+from sluice_cli.commands.options import Output, OutputOption, is_typed, with_target_excluding
 
 _BOTH_WRONG = "share of requests on which exactly one of stable and an equal candidate is right"
 _FileOption = Annotated[Path, typer.Option("--file", "-f", help="the ModelDeployment")]

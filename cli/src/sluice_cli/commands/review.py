@@ -4,12 +4,12 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services.target import Target
 
 from sluice_cli.commands.ledger import CONTRADICTED, EncodingOption, ExitCodeOption, LedgerOption
 from sluice_cli.commands.options import (
     Output,
     OutputOption,
-    Target,
     complete_deployment,
     with_target_excluding,
 )
@@ -40,8 +40,9 @@ def list_rows(  # noqa: PLR0913 - each is an option of the command
     ledger: LedgerOption = None,
 ) -> None:
     """List the rows that are waiting for a label, newest first."""
+    from sluice.services.review.queue import open_queue
+
     from sluice_cli.review.listing import print_rows
-    from sluice_cli.review.queue import open_queue
 
     with open_queue(target, ledger, name) as queue:
         print_rows(queue, name, limit, output, labelled=labelled)
@@ -60,9 +61,10 @@ def label(
     ledger: LedgerOption = None,
 ) -> None:
     """Serve a local web page for labelling rows one at a time, until Ctrl-C."""
+    from sluice.services.review.queue import find_login, open_queue
+    from sluice.services.review.session import LabellingSession
+
     from sluice_cli.review.page import serve_page
-    from sluice_cli.review.queue import find_login, open_queue
-    from sluice_cli.review.session import LabellingSession
 
     with open_queue(target, ledger, name) as queue:
         serve_page(LabellingSession(queue, name, by.strip() or find_login()), port)
@@ -82,8 +84,9 @@ def export(
 
     For Label Studio, the labelling configuration is written next to the tasks, as FILE.xml.
     """
+    from sluice.services.review.queue import open_queue
+
     from sluice_cli.review.files import export_rows
-    from sluice_cli.review.queue import open_queue
 
     with open_queue(target, ledger, name) as queue:
         export_rows(queue, name, file, limit)
@@ -112,8 +115,9 @@ def import_file(  # noqa: PLR0913 - each is an option of the command
     Rows without a label stay in the queue. If a label is not a class of the model, only that label
     is rejected and reported. The exit code is then 1.
     """
+    from sluice.services.review.queue import open_queue
+
     from sluice_cli.review.files import import_labels, read_labels
-    from sluice_cli.review.queue import open_queue
 
     labels = read_labels(file, by.strip(), encoding)
     with open_queue(target, ledger) as queue:

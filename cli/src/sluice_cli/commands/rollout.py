@@ -4,12 +4,11 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.commands.options import (
-    DEFAULT_WORKSPACE,
     Output,
     OutputOption,
-    Target,
     WorkspaceOption,
     complete_deployment,
     with_target,
@@ -59,9 +58,9 @@ def init(
     ] = False,
 ) -> None:
     """Create a ModelDeployment whose policy checks the quality of each new version."""
-    from sluice_cli.deployment_file import write_deployment
+    from sluice.services.deployment_file import write_deployment
 
-    write_deployment(target, name, file, workspace, has_labels=not no_labels)
+    typer.echo(write_deployment(target, name, file, workspace, has_labels=not no_labels))
 
 
 @app.command()

@@ -3,12 +3,11 @@
 from typing import Annotated
 
 import typer
+from sluice.services.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.commands.options import (
-    DEFAULT_WORKSPACE,
     Output,
     OutputOption,
-    Target,
     WorkspaceOption,
     read_target,
     with_target_excluding,
@@ -54,7 +53,8 @@ def runs(  # noqa: PLR0913, PLR0917 - each is an option of the command
         raise typer.BadParameter(
             "specify two runs to compare, one run with --trials, or none to list all runs"
         )
-    from sluice_cli.registry_access import open_registry
+    from sluice.services.registry_access import open_registry
+
     from sluice_cli.runs import compare_runs, list_runs, list_trials
 
     with open_registry(target, workspace, store=False) as registry:

@@ -4,12 +4,11 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.commands.options import (
-    DEFAULT_WORKSPACE,
     Output,
     OutputOption,
-    Target,
     WorkspaceOption,
     read_target,
     with_target_excluding,
@@ -41,7 +40,8 @@ def verify(
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Reproduce a model from its record, and report the first step whose result differs."""
-    from sluice_cli.registry_access import open_registry
+    from sluice.services.registry_access import open_registry
+
     from sluice_cli.verify_model import verify_model
 
     with open_registry(target, workspace) as registry:

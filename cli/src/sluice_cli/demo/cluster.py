@@ -7,19 +7,19 @@ from typing import Any
 
 import httpx
 from rich.markup import escape
+from sluice.services.cluster.installation import ClusterInstallation
+from sluice.services.demo.load_generator import TIMEOUT_SECONDS, LoadGenerator
+from sluice.services.demo.requests import Request, build_requests
+from sluice.services.demo.rollout import run_rollout
+from sluice.services.demo.scenario import DemoScenario, ScenarioRollout
+from sluice.services.demo.site import ClusterSite
+from sluice.services.target import Target
 from sluice_core.api.load import load
 from sluice_kube.errors import ExternalError
 from sluice_ledger.url import open_ledger
 from sluice_operator.controller.rollouts import Rollouts
 
-from sluice_cli.cluster.installation import ClusterInstallation
 from sluice_cli.cluster.training import ClusterTraining
-from sluice_cli.commands.options import Target
-from sluice_cli.demo.load_generator import TIMEOUT_SECONDS, LoadGenerator
-from sluice_cli.demo.requests import Request, build_requests
-from sluice_cli.demo.rollout import run_rollout
-from sluice_cli.demo.scenario import DemoScenario, ScenarioRollout
-from sluice_cli.demo.site import ClusterSite
 from sluice_cli.output import print_heading, print_line
 from sluice_cli.remote_training import PipelineOptions, RemoteMode
 

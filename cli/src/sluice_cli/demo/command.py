@@ -10,19 +10,19 @@ from typing import Any
 from rich.live import Live
 from rich.markup import escape
 from rich.table import Table
+from sluice.services.demo.load_generator import LoadGenerator
+from sluice.services.demo.requests import build_requests
+from sluice.services.demo.rollout import FinishedRollout, run_rollout
+from sluice.services.demo.scenario import DemoScenario, ScenarioRollout
+from sluice.services.demo.site import Site
+from sluice.services.demo.summary import build_summary
+from sluice.services.target import Target
 from sluice_kube.errors import ExternalError
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.laptop.home import Home
 from sluice_package.atomic_write import write_text_atomically
 
-from sluice_cli.commands.options import Target
 from sluice_cli.demo.live_view import log_rollout, render_screen
-from sluice_cli.demo.load_generator import LoadGenerator
-from sluice_cli.demo.requests import build_requests
-from sluice_cli.demo.rollout import FinishedRollout, run_rollout
-from sluice_cli.demo.scenario import DemoScenario, ScenarioRollout
-from sluice_cli.demo.site import Site
-from sluice_cli.demo.summary import build_summary
 from sluice_cli.demo.workspace import (
     copy_project,
     prepare_data,
@@ -58,7 +58,8 @@ def run_cluster_demo(project: Path, out: Path, target: Target, *, job: bool) -> 
     Raises:
         ExternalError: A rollout did not have the outcome that demo.yaml specifies.
     """
-    from sluice_cli.cluster.installation import connect  # noqa: PLC0415 - slow to import
+    from sluice.services.cluster.installation import connect  # noqa: PLC0415 - slow to import
+
     from sluice_cli.demo.cluster import ClusterDemo  # noqa: PLC0415 - slow to import
 
     scenario, began = DemoScenario.load(project / "demo.yaml"), time.time()
@@ -165,7 +166,7 @@ def _run_rollouts(
 def _write_reports(
     summary: dict[str, Any], finished: list[FinishedRollout], out: Path, folder: Path
 ) -> None:
-    from sluice_cli.demo.report import write_report  # noqa: PLC0415 - imports matplotlib
+    from sluice.services.demo.report import write_report  # noqa: PLC0415 - imports matplotlib
 
     write_text_atomically(out / "summary.json", json.dumps(summary, indent=2))
     write_report(out / "report.html", summary, finished, folder)

@@ -6,11 +6,11 @@ from contextlib import contextmanager
 from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
+from sluice.services.demo.load_generator import LoadGenerator, ResponseSeen
+from sluice.services.demo.rollout import FinishedRollout
+from sluice.services.demo.scenario import ScenarioRollout
+from sluice.services.demo.site import Site
 
-from sluice_cli.demo.load_generator import LoadGenerator, ResponseSeen
-from sluice_cli.demo.rollout import FinishedRollout
-from sluice_cli.demo.scenario import ScenarioRollout
-from sluice_cli.demo.site import Site
 from sluice_cli.output import TitledPanel, console, print_heading
 from sluice_cli.rollout_view import RolloutView, build_view, render_rollout
 from sluice_cli.rollouts import show_changes

@@ -8,12 +8,12 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from rich.text import Text
+from sluice.services.demo.scenario import DemoScenario
 from sluice_kube.errors import ExternalError
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import exclusive_lock, lock_owner_pid
 from sluice_operator.local.free_ports import require_free_port
 
-from sluice_cli.demo.scenario import DemoScenario
 from sluice_cli.output import console
 
 SHOWN_LINES = 10

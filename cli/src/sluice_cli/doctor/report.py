@@ -8,8 +8,7 @@ from rich.console import Console
 from rich.markup import escape
 from rich.table import Table
 from rich.text import Text
-
-from sluice_cli.doctor.result import CheckResult, CheckStatus
+from sluice.services.doctor.result import CheckResult, CheckStatus
 
 STYLES = {
     CheckStatus.OK: "green",

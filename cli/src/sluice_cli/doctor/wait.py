@@ -6,19 +6,19 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from sluice.services.doctor.checks import run_checks
+from sluice.services.doctor.group import Group
+from sluice.services.doctor.images import find_unpulled, is_pull_hopeless
+from sluice.services.doctor.installation import PART_OF, SERVER_NAME, Installation
+from sluice.services.doctor.reader import OPTIONS, Plain, Reader, Unknown
+from sluice.services.doctor.result import CheckResult, CheckStatus
+from sluice.services.doctor.storage import DEFAULT_CLASS
+from sluice.services.doctor.suggested_commands import SuggestedCommands
+from sluice.services.doctor.workloads import RESULT, PodProblem, find_pod_problem
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import LoginError
 from sluice_kube.login import login
 
-from sluice_cli.doctor.checks import run_checks
-from sluice_cli.doctor.group import Group
-from sluice_cli.doctor.images import find_unpulled, is_pull_hopeless
-from sluice_cli.doctor.installation import PART_OF, SERVER_NAME, Installation
-from sluice_cli.doctor.reader import OPTIONS, Plain, Reader, Unknown
-from sluice_cli.doctor.result import CheckResult, CheckStatus
-from sluice_cli.doctor.storage import DEFAULT_CLASS
-from sluice_cli.doctor.suggested_commands import SuggestedCommands
-from sluice_cli.doctor.workloads import RESULT, PodProblem, find_pod_problem
 from sluice_cli.output import err_console
 
 POLL_SECONDS: Final = 3.0

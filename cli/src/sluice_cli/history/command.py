@@ -4,11 +4,12 @@ from pathlib import Path
 
 import typer
 from rich.markup import escape
+from sluice.services.history.source import ReplayedAttempt, load_attempt
+from sluice.services.target import Target
 from sluice_core.errors import SpecError
 
-from sluice_cli.commands.options import Output, Target
+from sluice_cli.commands.options import Output
 from sluice_cli.history.explain import decisions_to_dict, print_decisions, select_decisions
-from sluice_cli.history.source import ReplayedAttempt, load_attempt
 from sluice_cli.output import console, err_console, print_json, print_line
 
 ALL_EQUAL = "all match the record"

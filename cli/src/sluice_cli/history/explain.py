@@ -7,6 +7,10 @@ from typing import Any
 
 from rich.console import Console
 from rich.markup import escape
+from sluice.services.history.counterfactual import changed_anything, find_counterfactuals
+from sluice.services.history.outcome import find_outcome
+from sluice.services.history.source import ReplayedAttempt
+from sluice.services.hypotheses import describe_harm, describe_safety
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.v1alpha1 import Gate
 from sluice_core.errors import SpecError
@@ -26,11 +30,6 @@ from sluice_operator.rollout.rules import NAMES_IN_JSON
 from sluice_operator.rollout.status import GateState
 from sluice_operator.rollout.status_update import update_status
 from sluice_operator.rollout.users import explain_gate
-
-from sluice_cli.history.counterfactual import changed_anything, find_counterfactuals
-from sluice_cli.history.outcome import find_outcome
-from sluice_cli.history.source import ReplayedAttempt
-from sluice_cli.hypotheses import describe_harm, describe_safety
 
 DIFFERENCE_LABEL = "DIFFERS from what was recorded"
 

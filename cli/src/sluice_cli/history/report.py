@@ -6,12 +6,12 @@ from pathlib import Path
 
 from jinja2 import Environment, StrictUndefined
 from markupsafe import Markup
+from sluice.services.demo.plot import plot_timeline
+from sluice.services.demo.time_series import build_time_series
+from sluice.services.history.source import ReplayedAttempt
 from sluice_package.atomic_write import write_text_atomically
 
-from sluice_cli.demo.plot import plot_timeline
-from sluice_cli.demo.time_series import build_time_series
 from sluice_cli.history.explain import NumberedDecision, decisions_to_dict
-from sluice_cli.history.source import ReplayedAttempt
 
 
 def write_report(

@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from sluice.services.impact.graph import StepImpact
 from sluice_components.project.config import Project
 from sluice_core.api.retraining import Trigger
 
-from sluice_cli.impact.graph import StepImpact
 from sluice_cli.impact.inventory import ProjectFile
 from sluice_cli.impact.models import Model
 

@@ -4,11 +4,11 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
+from sluice.services.impact.change_kind import ChangeKind
 from sluice_components.errors import ProjectError
 from sluice_components.project.load import load_project
 from sluice_core.text import hide_passwords
 
-from sluice_cli.commands.impact import ChangeKind
 from sluice_cli.commands.options import Output
 from sluice_cli.impact.change import Change
 from sluice_cli.impact.column import ColumnChange

@@ -7,8 +7,8 @@ from importlib.metadata import distributions
 from importlib.resources import files
 from pathlib import Path
 
-from sluice_cli.commands.impact import ChangeKind
-from sluice_cli.impact.project_files import find_project_files
+from sluice.services.impact.change_kind import ChangeKind
+from sluice.services.impact.project_files import find_project_files
 
 
 def list_names(kind: str, places: Sequence[Path]) -> list[str]:

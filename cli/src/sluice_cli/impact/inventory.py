@@ -6,6 +6,14 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 
+from sluice.services.error_messages import KNOWN_ERRORS
+from sluice.services.impact.graph import Graph, build_graph
+from sluice.services.impact.project_files import find_project_files
+from sluice.services.model_registry import tracking_uri
+from sluice.services.monitor.objects import list_objects, parse_object
+from sluice.services.registry_access import open_registry
+from sluice.services.rollouts import open_rollouts
+from sluice.services.target import Target
 from sluice_components.project.config import Project
 from sluice_components.project.load import load_project
 from sluice_components.registry_address import find_default_uri, sqlite_file
@@ -18,16 +26,8 @@ from sluice_kube.errors import ClusterError
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_pipelines.train import ClusterTarget
 
-from sluice_cli.commands.options import Target
-from sluice_cli.error_messages import KNOWN_ERRORS
-from sluice_cli.impact.graph import Graph, build_graph
 from sluice_cli.impact.models import Model, is_local, read_lineage, read_registry
-from sluice_cli.impact.project_files import find_project_files
-from sluice_cli.model_registry import tracking_uri
-from sluice_cli.monitor.objects import list_objects, parse_object
-from sluice_cli.registry_access import open_registry
 from sluice_cli.remote_training import PipelineOptions
-from sluice_cli.rollouts import open_rollouts
 
 MAX_NAMED = 3
 """The number of models that are listed when many have the same problem."""

@@ -6,16 +6,17 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
+from sluice.services.cluster.presence import warn_if_not_installed
+from sluice.services.rollouts import open_rollouts
+from sluice.services.target import Target
 from sluice_kube.errors import ClusterError, UnavailableError
 from sluice_operator.controller.rollouts import Rollouts
 
-from sluice_cli.cluster.presence import warn_if_not_installed
-from sluice_cli.commands.options import Output, Target
+from sluice_cli.commands.options import Output
 from sluice_cli.incidents import read_incidents
 from sluice_cli.monitor.screen import print_monitor, render_monitors
 from sluice_cli.monitor.view import OUTDATED, MonitorView, list_views, read_view
 from sluice_cli.output import console, err_console, print_json
-from sluice_cli.rollouts import open_rollouts
 
 REFRESH_SECONDS, CLUSTER_REFRESH_SECONDS = 1.0, 10.0
 

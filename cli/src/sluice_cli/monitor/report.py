@@ -6,12 +6,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from jinja2 import Environment, StrictUndefined
+from sluice.services.monitor import plot, wording
 from sluice_core.api.incident import Incident
 from sluice_core.api.modelmonitor import MonitorStatus
 from sluice_core.text import hide_passwords
 from sluice_package.atomic_write import write_text_atomically
 
-from sluice_cli.monitor import plot, wording
 from sluice_cli.monitor.view import OUTDATED, MonitorView
 
 if TYPE_CHECKING:

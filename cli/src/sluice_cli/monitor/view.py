@@ -6,6 +6,9 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
 
+from sluice.services.monitor.objects import list_objects, parse_object, suggest_names
+from sluice.services.monitor.wording import format_time
+from sluice.services.target import Target
 from sluice_core.api.modelmonitor import ModelMonitor, MonitorStatus
 from sluice_core.errors import DamagedError, SpecError
 from sluice_kube.resources import MODEL_DEPLOYMENT, MODEL_MONITOR, Object
@@ -13,10 +16,7 @@ from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid
 
-from sluice_cli.commands.options import Target
 from sluice_cli.local import FULL_BYTES
-from sluice_cli.monitor.objects import list_objects, parse_object, suggest_names
-from sluice_cli.monitor.wording import format_time
 
 MAX_AGE = timedelta(minutes=35)
 """Older findings are outdated, because two of the 15-minute refreshes were missed."""

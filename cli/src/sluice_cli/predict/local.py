@@ -5,6 +5,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from rich.progress import BarColumn, Progress, TimeElapsedColumn
+from sluice.services.model_registry import tracking_uri
+from sluice.services.rollouts import open_rollouts
 from sluice_components.predict.job import LEDGER_URL, BatchJob, BatchReport, Locations
 from sluice_components.predict.model import choose_stable
 from sluice_components.predict.progress import OnRows, ProgressLog, format_progress
@@ -15,11 +17,9 @@ from sluice_ledger.errors import LedgerError
 from sluice_ledger.url import find_sqlite_file
 from sluice_operator.laptop.home import Home
 
-from sluice_cli.model_registry import tracking_uri
 from sluice_cli.output import err_console
 from sluice_cli.predict.options import PredictOptions
 from sluice_cli.predict.result import print_result
-from sluice_cli.rollouts import open_rollouts
 
 
 def predict_here(options: PredictOptions) -> int:
@@ -46,7 +46,7 @@ def _open_locations(options: PredictOptions, job: BatchJob) -> Iterator[Location
     if not options.place.is_cluster:
         yield named
         return
-    from sluice_cli.predict.cluster import complete_locations  # noqa: PLC0415 - slow to import
+    from sluice.services.predict.cluster import complete_locations  # noqa: PLC0415 - slow to import
 
     with complete_locations(named, job, options.place) as locations:
         yield locations

@@ -5,6 +5,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from rich.markup import escape
+from sluice.services.cluster.presence import connect_if_installed
+from sluice.services.target import Target, format_hint
 from sluice_components.cluster import OPTIONS
 from sluice_components.predict.job import BatchJob
 from sluice_components.predict.target import check_target
@@ -18,11 +20,9 @@ from sluice_pipelines.progress import show_progress
 from sluice_pipelines.settings import FILE
 from sluice_pipelines.train import ClusterTarget
 
-from sluice_cli.cluster.presence import connect_if_installed
 from sluice_cli.cluster.training import add_installed_settings
-from sluice_cli.commands.options import Target
 from sluice_cli.commands.pipeline import format_schedule
-from sluice_cli.output import err_console, format_hint, print_json, print_line
+from sluice_cli.output import err_console, print_json, print_line
 from sluice_cli.predict.options import PredictOptions
 from sluice_cli.predict.result import print_result
 from sluice_cli.remote_training import PipelineOptions, parse_times, schedule_runs, start_run

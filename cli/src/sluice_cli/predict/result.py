@@ -4,6 +4,7 @@ from dataclasses import asdict
 from typing import Any, Final
 
 from rich.markup import escape
+from sluice.services.monitor.wording import STATES_BY_REASON
 from sluice_components.predict.full_disk import name_full_disk
 from sluice_components.predict.job import BatchReport
 from sluice_core.api.monitor import Monitor
@@ -11,7 +12,6 @@ from sluice_core.text import format_count
 from sluice_monitor.drift import DriftReport, check_batch
 
 from sluice_cli.monitor.screen import render_columns
-from sluice_cli.monitor.wording import STATES_BY_REASON
 from sluice_cli.output import console, print_json, print_line, print_warning
 from sluice_cli.predict.options import PredictOptions
 

@@ -7,6 +7,14 @@ from pathlib import Path
 from typing import Any
 
 import typer
+from sluice.services.durations import format_seconds
+from sluice.services.rehearse.advice import build_advice
+from sluice.services.rehearse.candidate import parse_candidates
+from sluice.services.rehearse.default_candidates import DEFAULT_CANDIDATES, REGRESSION_CANDIDATES
+from sluice.services.rehearse.parallel import TrialPlan, run_trials
+from sluice.services.rehearse.prometheus_baseline import BaselineTraffic, measure_baseline
+from sluice.services.rehearse.statistics import TrialStatistics
+from sluice.services.target import Target
 from sluice_core.api.gate_templates import Templates, resolve_spec
 from sluice_core.api.load import load, load_documents
 from sluice_core.api.metric import Metric
@@ -18,16 +26,10 @@ from sluice_operator.simulation.profile import Profile
 from sluice_operator.simulation.time_to_verdict import StepFeasibility, check_feasibility
 from sluice_operator.simulation.trial import Trial, Users, choose_poll_interval
 
-from sluice_cli.commands.options import Output, Target
-from sluice_cli.output import console, err_console, format_seconds, print_json
-from sluice_cli.rehearse.advice import build_advice
-from sluice_cli.rehearse.candidate import parse_candidates
-from sluice_cli.rehearse.default_candidates import DEFAULT_CANDIDATES, REGRESSION_CANDIDATES
-from sluice_cli.rehearse.parallel import TrialPlan, run_trials
+from sluice_cli.commands.options import Output
+from sluice_cli.output import console, err_console, print_json
 from sluice_cli.rehearse.progress import show_count
-from sluice_cli.rehearse.prometheus_baseline import BaselineTraffic, measure_baseline
 from sluice_cli.rehearse.report import RehearsalReport, write_report
-from sluice_cli.rehearse.statistics import TrialStatistics
 from sluice_cli.rehearse.table import print_table
 
 INTERRUPTED_EXIT_CODE = 130
@@ -104,7 +106,7 @@ class RehearseOptions:
     def _measure(self, deployment: ModelDeployment) -> BaselineTraffic | None:
         if self.target.is_cluster and (self.prometheus or "rate" not in self.typed):
             # slow to import
-            from sluice_cli.rehearse.cluster_baseline import measure_in_cluster  # noqa: PLC0415
+            from sluice.services.rehearse.cluster_baseline import measure_in_cluster  # noqa: PLC0415
 
             return measure_in_cluster(self.target, self.prometheus, deployment, self.revision)
         if self.prometheus:
@@ -115,7 +117,7 @@ class RehearseOptions:
 def _resolve_spec(target: Target, spec: Spec, templates: Templates) -> Spec:
     if not target.is_cluster:
         return resolve_spec(spec, templates)
-    from sluice_cli.cluster.objects import ClusterObjects  # noqa: PLC0415 - slow to import
+    from sluice.services.cluster.objects import ClusterObjects  # noqa: PLC0415 - slow to import
 
     return ClusterObjects(target).in_force(spec, templates)
 

@@ -8,12 +8,12 @@ from pathlib import Path
 
 from jinja2 import Environment, StrictUndefined
 from markupsafe import Markup
+from sluice.services.durations import format_seconds
+from sluice.services.rehearse.plot import plot_lost_answers, plot_outcomes, plot_times
+from sluice.services.rehearse.statistics import TrialStatistics
 from sluice_operator.simulation.time_to_verdict import StepFeasibility
 from sluice_package.atomic_write import write_text_atomically
 
-from sluice_cli.output import format_seconds
-from sluice_cli.rehearse.plot import plot_lost_answers, plot_outcomes, plot_times
-from sluice_cli.rehearse.statistics import TrialStatistics
 from sluice_cli.rehearse.table import COLUMNS, format_row
 
 

@@ -5,10 +5,11 @@ from collections.abc import Sequence
 from rich.console import Console
 from rich.table import Table
 from rich.text import Text
+from sluice.services.durations import format_seconds
+from sluice.services.rehearse.statistics import Proportion, TrialStatistics
 from sluice_operator.simulation.trial import TrialOutcome
 
-from sluice_cli.output import PlainConsole, format_seconds
-from sluice_cli.rehearse.statistics import Proportion, TrialStatistics
+from sluice_cli.output import PlainConsole
 
 COLUMNS = (
     "candidate",

@@ -6,6 +6,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from rich.markup import escape
+from sluice.services.review import label_studio, spreadsheet
+from sluice.services.review.queue import GivenLabel, ReviewQueue
+from sluice.services.target import format_hint
 from sluice_components.predict.full_disk import name_full_disk
 from sluice_core.text import format_count
 from sluice_ledger.batch import BatchResult
@@ -16,9 +19,7 @@ from sluice_ledger.records import Label
 from sluice_package.atomic_write import write_atomically
 
 from sluice_cli.ledger import LocatedRecord, submit_records
-from sluice_cli.output import format_hint, print_line, print_warning
-from sluice_cli.review import label_studio, spreadsheet
-from sluice_cli.review.queue import GivenLabel, ReviewQueue
+from sluice_cli.output import print_line, print_warning
 
 
 def export_rows(queue: ReviewQueue, deployment: str, file: Path, limit: int) -> None:

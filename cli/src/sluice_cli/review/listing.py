@@ -8,12 +8,12 @@ from datetime import UTC, datetime
 from rich.markup import escape
 from rich.table import Table
 from rich.text import Text
+from sluice.services.review.queue import ReviewQueue
 from sluice_core.text import format_count
 from sluice_ledger.monitoring import ReviewRow
 
 from sluice_cli.commands.options import Output
 from sluice_cli.output import console, print_json, print_line
-from sluice_cli.review.queue import ReviewQueue
 
 _HEADS = ("SERVED (UTC)", "REQUEST", "ROW", "REASON", "PREDICTION", "CONFIDENCE")
 

@@ -14,13 +14,13 @@ from typing import Any, Final
 from urllib.parse import parse_qs
 
 from jinja2 import Environment, PackageLoader
+from sluice.services.review.queue import format_inputs
+from sluice.services.review.session import LabellingSession
 from sluice_core.text import format_count
 from sluice_ledger.errors import LedgerError
 from typing_extensions import override
 
 from sluice_cli.output import print_line
-from sluice_cli.review.queue import format_inputs
-from sluice_cli.review.session import LabellingSession
 
 _HOST: Final = re.compile(r"(127\.0\.0\.1|localhost)(:[0-9]+)?")
 """Any port is allowed, because it may be forwarded."""

@@ -16,12 +16,12 @@ from pathlib import Path
 
 import pytest
 from mlflow import MlflowClient
-from sluice_cli.backup.buckets import BucketStore
-from sluice_cli.backup.catalog import open_backup
-from sluice_cli.backup.manifest import dump_manifest, parse_manifest
-from sluice_cli.backup.procedure import create_backup, restore_backup
-from sluice_cli.backup.repository import open_repository
-from sluice_cli.backup.s3 import Bucket
+from sluice.services.backup.buckets import BucketStore
+from sluice.services.backup.catalog import open_backup
+from sluice.services.backup.manifest import dump_manifest, parse_manifest
+from sluice.services.backup.procedure import create_backup, restore_backup
+from sluice.services.backup.repository import open_repository
+from sluice.services.backup.s3 import Bucket
 from support.cli.backup_site import (
     BUCKET,
     PASSWORD,

@@ -8,7 +8,7 @@ from hashlib import sha256
 
 import psycopg
 import pytest
-from sluice_cli.backup.manifest import dump_manifest, parse_manifest
+from sluice.services.backup.manifest import dump_manifest, parse_manifest
 from support.cli.backup_site import (
     OWNER,
     Site,

@@ -1,7 +1,7 @@
 """A restore gives no traffic to an unproven revision, in any phase of the saved rollout."""
 
 import pytest
-from sluice_cli.backup.restored_status import build_deployment_status, build_training_status
+from sluice.services.backup.restored_status import build_deployment_status, build_training_status
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.phase import Outcome, Phase
 from sluice_operator.controller.restore import parse_status

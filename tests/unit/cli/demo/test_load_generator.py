@@ -5,9 +5,9 @@ from datetime import date
 from pathlib import Path
 
 import pytest
-from sluice_cli.demo.load_generator import MAX_IN_FLIGHT, LoadGenerator
-from sluice_cli.demo.requests import Request
-from sluice_cli.demo.scenario import Traffic
+from sluice.services.demo.load_generator import MAX_IN_FLIGHT, LoadGenerator
+from sluice.services.demo.requests import Request
+from sluice.services.demo.scenario import Traffic
 from sluice_ledger.records import Prediction
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.local.free_ports import PortPool

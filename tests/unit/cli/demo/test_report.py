@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 import yaml
-from sluice_cli.demo.report import write_report
-from sluice_cli.demo.summary import build_summary
+from sluice.services.demo.report import write_report
+from sluice.services.demo.summary import build_summary
 from support.cli.demo_played import CANDIDATE, answer, promoted, taken_back
 from support.local.simulated import wanted
 from support.messages import assert_message

@@ -4,8 +4,8 @@ import json
 
 import pandas as pd
 import pytest
-from sluice_cli.demo.requests import build_requests
-from sluice_cli.demo.scenario import Traffic
+from sluice.services.demo.requests import build_requests
+from sluice.services.demo.scenario import Traffic
 
 PLAN = Traffic.model_validate(
     {

@@ -1,7 +1,7 @@
 """The demo reads a record only once it is complete."""
 
 import pytest
-from sluice_cli.demo import rollout
+from sluice.services.demo import rollout
 from sluice_core.phase import Phase
 from sluice_kube.errors import ExternalError
 from support.local.simulated import FAILING, NAME, SimulatedLaptop

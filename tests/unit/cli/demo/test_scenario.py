@@ -1,7 +1,7 @@
 """Errors in `demo.yaml` are reported with file and field."""
 
 import pytest
-from sluice_cli.demo.scenario import DemoScenario
+from sluice.services.demo.scenario import DemoScenario
 from sluice_core.errors import SpecError
 from support.house import ROOT
 from support.messages import assert_message, raises

@@ -1,7 +1,7 @@
 """The demo in a cluster replaces only its own deployment."""
 
 import pytest
-from sluice_cli.demo.site import ClusterSite
+from sluice.services.demo.site import ClusterSite
 from sluice_core.api.load import load
 from sluice_kube.errors import ExternalError
 from sluice_operator.laptop.home import Home

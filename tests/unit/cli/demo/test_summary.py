@@ -4,7 +4,7 @@ from dataclasses import replace
 from itertools import pairwise
 
 import pytest
-from sluice_cli.demo.summary import SHOWN_FAILURES, build_summary
+from sluice.services.demo.summary import SHOWN_FAILURES, build_summary
 from support.cli.demo_played import CANDIDATE, STABLE, answer, promoted, taken_back
 
 

@@ -1,7 +1,7 @@
 """The time series of an attempt, built from its record alone."""
 
 import pytest
-from sluice_cli.demo.time_series import build_time_series, compute_error_rates
+from sluice.services.demo.time_series import build_time_series, compute_error_rates
 from sluice_core.types import Arm, Window
 from support.cli.demo_played import CANDIDATE, promoted, taken_back
 

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from sluice_cli.demo.scenario import DemoScenario
+from sluice.services.demo.scenario import DemoScenario
 from sluice_cli.demo.workspace import (
     SHOWN_LINES,
     copy_project,

@@ -4,17 +4,17 @@ from http import HTTPStatus
 
 import pytest
 import yaml
-from sluice_cli.doctor.api_server import (
+from sluice.services.doctor.api_server import (
     OLDEST_VERSION,
     REQUIRED_PERMISSIONS,
     check_namespace,
     check_permissions,
     check_server_version,
 )
-from sluice_cli.doctor.checks import run_checks
-from sluice_cli.doctor.reader import Answer, Unknown
-from sluice_cli.doctor.result import CheckStatus, Group
-from sluice_cli.doctor.suggested_commands import SuggestedCommands
+from sluice.services.doctor.checks import run_checks
+from sluice.services.doctor.reader import Answer, Unknown
+from sluice.services.doctor.result import CheckStatus, Group
+from sluice.services.doctor.suggested_commands import SuggestedCommands
 from support.house import ROOT
 from support.kube.canned_api import refused, site_of
 from support.messages import assert_message

@@ -4,15 +4,15 @@ from copy import deepcopy
 from typing import Any
 
 import pytest
-from sluice_cli.doctor.crds import (
+from sluice.services.doctor.crds import (
     SELDON_1,
     SELDON_2,
     check_crd,
     check_seldon_crds,
     find_differences,
 )
-from sluice_cli.doctor.reader import Unknown
-from sluice_cli.doctor.result import CheckStatus
+from sluice.services.doctor.reader import Unknown
+from sluice.services.doctor.result import CheckStatus
 from sluice_core.api.crd import MODEL_DEPLOYMENT, build_definition
 from support.kube.canned_api import operator_deployment, site_at
 from support.messages import assert_message

@@ -5,8 +5,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from sluice_cli.doctor.front import HOSTS, check
-from sluice_cli.doctor.result import CheckResult, CheckStatus
+from sluice.services.doctor.front import HOSTS, check
+from sluice.services.doctor.result import CheckResult, CheckStatus
 from support.gateway.front_site import build_certificate, resolving
 from support.gateway.identity_provider import IdentityProvider
 from support.kube.canned_api import APPS, refused, site_of

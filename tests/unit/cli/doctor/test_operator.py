@@ -4,9 +4,9 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
-from sluice_cli.doctor.installation import read_operator_settings
-from sluice_cli.doctor.operator import check, check_deployments, check_lease, format_problems
-from sluice_cli.doctor.result import CheckResult, CheckStatus
+from sluice.services.doctor.installation import read_operator_settings
+from sluice.services.doctor.operator import check, check_deployments, check_lease, format_problems
+from sluice.services.doctor.result import CheckResult, CheckStatus
 from support.kube.canned_api import operator_deployment, site_of
 from support.messages import assert_message
 

@@ -1,14 +1,14 @@
 """Which permissions are checked, and how a missing one is reported."""
 
-from sluice_cli.doctor.installation import read_operator_settings
-from sluice_cli.doctor.permissions import (
+from sluice.services.doctor.installation import read_operator_settings
+from sluice.services.doctor.permissions import (
     check,
     check_account,
     list_operator_permissions,
     list_runner_permissions,
 )
-from sluice_cli.doctor.reader import Unknown
-from sluice_cli.doctor.result import CheckStatus
+from sluice.services.doctor.reader import Unknown
+from sluice.services.doctor.result import CheckStatus
 from sluice_components.rbac import PERMISSIONS as RUNNER_PERMISSIONS
 from sluice_operator.kube.rbac import PERMISSIONS
 from support.cli.printed import find_numbers

@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from sluice_cli.doctor.prometheus import check
-from sluice_cli.doctor.result import CheckResult, CheckStatus
+from sluice.services.doctor.prometheus import check
+from sluice.services.doctor.result import CheckResult, CheckStatus
 from sluice_operator.evidence.prometheus.metric_names import AGENT_REQUESTS
 from support.kube.canned_api import APPS, NAMESPACED, operator_deployment, site_of
 from support.messages import assert_message

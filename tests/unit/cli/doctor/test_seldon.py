@@ -3,8 +3,8 @@
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from sluice_cli.doctor.result import CheckResult, CheckStatus
-from sluice_cli.doctor.seldon import (
+from sluice.services.doctor.result import CheckResult, CheckStatus
+from sluice.services.doctor.seldon import (
     RUNTIME,
     check,
     check_managed_objects,

@@ -4,9 +4,9 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
-from sluice_cli.doctor import kubeflow
-from sluice_cli.doctor.result import CheckResult, CheckStatus
-from sluice_cli.doctor.service import (
+from sluice.services.doctor import kubeflow
+from sluice.services.doctor.result import CheckResult, CheckStatus
+from sluice.services.doctor.service import (
     Address,
     ServiceMissing,
     check_ledger,

@@ -3,16 +3,16 @@
 from typing import Any
 
 import pytest
-from sluice_cli.doctor.reader import Unknown
-from sluice_cli.doctor.result import CheckStatus
-from sluice_cli.doctor.storage import (
+from sluice.services.doctor.reader import Unknown
+from sluice.services.doctor.result import CheckStatus
+from sluice.services.doctor.storage import (
     check,
     check_claims,
     check_secret,
     check_storage_classes,
     find_required_secrets,
 )
-from sluice_cli.doctor.suggested_commands import SuggestedCommands
+from sluice.services.doctor.suggested_commands import SuggestedCommands
 from support.kube.canned_api import site_of
 from support.messages import assert_message
 

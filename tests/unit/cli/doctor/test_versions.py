@@ -5,10 +5,10 @@ from itertools import pairwise
 from typing import Any
 
 import pytest
-from sluice_cli.doctor.images import parse_image_name, parse_image_tag
-from sluice_cli.doctor.installation import CHART_NAME, Installation
-from sluice_cli.doctor.result import CheckStatus
-from sluice_cli.doctor.versions import check_images
+from sluice.services.doctor.images import parse_image_name, parse_image_tag
+from sluice.services.doctor.installation import CHART_NAME, Installation
+from sluice.services.doctor.result import CheckStatus
+from sluice.services.doctor.versions import check_images
 from support.kube.canned_api import site_at
 
 SITE = site_at("http://127.0.0.1:9")

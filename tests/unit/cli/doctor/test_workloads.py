@@ -4,9 +4,9 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
-from sluice_cli.doctor.result import CheckResult, CheckStatus
-from sluice_cli.doctor.suggested_commands import SuggestedCommands
-from sluice_cli.doctor.workloads import (
+from sluice.services.doctor.result import CheckResult, CheckStatus
+from sluice.services.doctor.suggested_commands import SuggestedCommands
+from sluice.services.doctor.workloads import (
     check_helm_status,
     check_missing_release,
     check_workload,

@@ -4,9 +4,9 @@ import json
 
 import pytest
 import yaml
+from sluice.services.kubeflow_ui.form import TrainingForm, read_form
+from sluice.services.kubeflow_ui.steps import prepare_training
 from sluice_cli.draft import write_draft
-from sluice_cli.kubeflow_ui.form import TrainingForm, read_form
-from sluice_cli.kubeflow_ui.steps import prepare_training
 from sluice_components.errors import ComponentError
 from support.messages import raises
 

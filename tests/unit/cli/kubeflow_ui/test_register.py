@@ -3,8 +3,8 @@
 from dataclasses import fields
 
 import pytest
-from sluice_cli.kubeflow_ui.form import TrainingForm
-from sluice_cli.kubeflow_ui.register import main
+from sluice.services.kubeflow_ui.form import TrainingForm
+from sluice.services.kubeflow_ui.register import main
 from support.kubeflow.double import kubeflow_double
 
 

@@ -11,10 +11,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from sluice_cli.output import format_seconds
-from sluice_cli.rehearse.candidate import SimulatedCandidate, parse_candidates
-from sluice_cli.rehearse.parallel import derive_seed
-from sluice_cli.rehearse.statistics import Proportion, TrialStatistics
+from sluice.services.durations import format_seconds
+from sluice.services.rehearse.candidate import SimulatedCandidate, parse_candidates
+from sluice.services.rehearse.parallel import derive_seed
+from sluice.services.rehearse.statistics import Proportion, TrialStatistics
 from sluice_core.errors import SpecError
 from sluice_operator.simulation.behaviour import Behaviour
 from sluice_operator.simulation.trial import RolloutResult, TrialOutcome

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 from rich.console import Console
-from sluice_cli.history.outcome import find_outcome
+from sluice.services.history.outcome import find_outcome
 from sluice_cli.rollout_view import build_view, render_rollout
 from sluice_cli.rollouts import ROLLED_BACK, exit_code
 from sluice_core.api.v1alpha1 import Metric

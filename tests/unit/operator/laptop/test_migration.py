@@ -5,7 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from sluice_cli.home import open_home
+from sluice.services.home import open_home
 from sluice_cli.rollout_view import build_view
 from sluice_core.errors import SpecError
 from sluice_core.phase import Outcome, Phase

@@ -6,9 +6,9 @@ from io import StringIO
 
 import pytest
 from rich.console import Console
+from sluice.services.history.source import load_attempt
 from sluice_cli.history.explain import decisions_to_dict, print_decisions, select_decisions
 from sluice_cli.history.report import write_report
-from sluice_cli.history.source import load_attempt
 from sluice_cli.rollout_view import build_view, render_rollout
 from sluice_core.api.gate import MAX_TOTAL_SEGMENT_COLUMNS
 from sluice_core.api.status import ModelDeploymentStatus

@@ -17,7 +17,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 from pydantic import TypeAdapter
-from sluice_cli.history.verify_record import find_mismatch
+from sluice.services.history.verify_record import find_mismatch
 from sluice_core.phase import Phase
 from sluice_operator.controller.journal import JournalEncoder
 from sluice_operator.controller.reconcile_result import ReconcileResult, decision_to_dict

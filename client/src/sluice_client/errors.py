@@ -1,0 +1,29 @@
+"""The exceptions of the prediction client. The package `sluice` raises the same classes."""
+
+
+class SluiceError(Exception):
+    """Base class of the exceptions that the Python API raises.
+
+    Attributes:
+        code: A stable identifier of the cause. The message may change between releases.
+    """
+
+    def __init__(self, *args: object, code: str = "") -> None:
+        super().__init__(*args)
+        self.code = code or type(self).__name__.removesuffix("Error")
+
+
+class InvalidInputError(SluiceError, ValueError):
+    """An argument, a file or the data is invalid. The message states what to change."""
+
+
+class NotFoundError(SluiceError, LookupError):
+    """The deployment, model, run or other object does not exist."""
+
+
+class AccessError(SluiceError):
+    """The credentials are missing or invalid, or do not permit the operation."""
+
+
+class UnavailableError(SluiceError):
+    """A server is not running, is unreachable or is overloaded. A retry may succeed."""

@@ -1,0 +1,10 @@
+from ._client import Client as Client
+from .errors import AccessError as AccessError
+from .errors import InvalidInputError as InvalidInputError
+from .errors import NotFoundError as NotFoundError
+from .errors import RolloutError as RolloutError
+from .errors import SluiceError as SluiceError
+from .errors import SluiceWarning as SluiceWarning
+from .errors import TrainingError as TrainingError
+from .errors import UnavailableError as UnavailableError
+from .errors import WaitTimeoutError as WaitTimeoutError

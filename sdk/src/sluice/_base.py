@@ -1,0 +1,55 @@
+"""The state that all operations of a `Client` share."""
+
+import os
+from pathlib import Path
+
+from sluice.errors import InvalidInputError
+from sluice.services.target import DEFAULT_WORKSPACE, HOME, Target
+
+PathLike = str | os.PathLike[str]
+
+
+class ClientBase:
+    """Selects the installation. A client holds no connections, so threads can share it."""
+
+    def __init__(
+        self,
+        *,
+        home: PathLike | None = None,
+        workspace: PathLike | None = None,
+        namespace: str | None = None,
+        context: str | None = None,
+        kubeconfig: PathLike | None = None,
+    ) -> None:
+        cluster = {"namespace": namespace, "context": context, "kubeconfig": kubeconfig}
+        selecting = [name for name, value in cluster.items() if value is not None]
+        if empty := [name for name in selecting if not cluster[name]]:
+            raise InvalidInputError(
+                f"`{empty[0]}` is empty, so it selects no cluster; specify a value, or omit it",
+                code="EmptyArgument",
+            )
+        if selecting and home is not None:
+            raise InvalidInputError(
+                f"`home` does not apply to the cluster that `{selecting[0]}` selects; omit one of"
+                " them",
+                code="ConflictingArguments",
+            )
+        self._workspace = make_absolute(workspace or DEFAULT_WORKSPACE)
+        self._target = Target(
+            home=make_absolute(home or os.environ.get("SLUICE_HOME") or HOME),
+            kubeconfig=make_absolute(kubeconfig) if kubeconfig else None,
+            context=context or "",
+            namespace=namespace or "",
+            is_home_given=True,
+        )
+
+    def __repr__(self) -> str:
+        target = self._target
+        names = ("namespace", "context", "kubeconfig") if target.is_cluster else ("home",)
+        given = (f"{name}={str(value)!r}" for name in names if (value := getattr(target, name)))
+        return f"Client({', '.join(given)})"
+
+
+def make_absolute(path: PathLike) -> Path:
+    """Return a path that stays valid when the working directory changes, with `~` expanded."""
+    return Path(path).expanduser().absolute()

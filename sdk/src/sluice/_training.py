@@ -1,0 +1,7 @@
+"""Training and runs."""
+
+from sluice._base import ClientBase
+
+
+class Training(ClientBase):
+    """The methods of `Client` for training and runs."""

@@ -1,0 +1,1 @@
+"""The application logic that the Python API and the CLI share. These modules are internal."""

@@ -1,0 +1,1 @@
+"""`sluice backup`: back up and restore Kubernetes objects, databases and buckets."""

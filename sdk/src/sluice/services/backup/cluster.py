@@ -1,0 +1,254 @@
+"""Backs up Sluice's Kubernetes objects as compressed JSON Lines.
+
+An object and its status cannot be created in one request. The operator would treat a
+ModelDeployment without a status as new and give all traffic to the model in its spec, which may be
+a candidate or a rejected model. Each deployment is therefore created with an annotation that makes
+the operator and monitor ignore it until its status and records are restored.
+"""
+
+import gzip
+import json
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
+from typing import IO, Final
+
+from sluice_core.controller.metadata import RESTORING_ANNOTATION, is_restoring
+from sluice_kube.client import KubernetesClient
+from sluice_kube.error_response import RequestInfo
+from sluice_kube.errors import InvalidError, NotFoundError
+from sluice_kube.interface import Plain
+from sluice_kube.resources import (
+    MODEL_DEPLOYMENT,
+    ROLLOUT_RUN,
+    SECRET,
+    TRAINING_RUN,
+    Object,
+    name_of,
+    namespace_of,
+)
+from sluice_monitor.retraining.runs import OWNER_ANNOTATION
+
+from sluice.services.backup.catalog import Backup
+from sluice.services.backup.errors import BackupError, LiveDataError
+from sluice.services.backup.manifest import Contents, File
+from sluice.services.backup.part import Part
+from sluice.services.backup.restored_status import build_deployment_status, build_training_status
+from sluice.services.backup.saved_objects import KINDS, RECORDS, format_name, read_objects, send
+from sluice.services.backup.store import Restored
+from sluice.services.backup.streams import Report
+
+RESTORED_ANNOTATION: Final = "sluice.dev/restored-from"
+"""Holds the name of the backup, so that a rerun recognizes deployments that it already restored."""
+REQUESTER_ANNOTATION: Final = "sluice.dev/requested-by"
+"""The original requester of a TrainingRun. The admission policy requires `spec.by` to be the
+creator."""
+EMPTY_NAMESPACE: Final = "The namespace {name} has no Sluice objects, or does not exist"
+CANNOT_CREATE: Final = (
+    "{kind} {name} is missing, and this account is not allowed to create it; ask a cluster"
+    " administrator to apply it"
+)
+_DRY_RUN: Final = {"dryRun": "All", "fieldValidation": "Strict"}
+
+
+class ClusterStore:
+    """See `Store`."""
+
+    part = Part.KUBERNETES
+    file_name = "kubernetes.jsonl.gz"
+
+    def __init__(self, cluster: KubernetesClient, namespaces: Sequence[str], warn: Report) -> None:
+        self._cluster, self._namespaces, self._warn = cluster, namespaces, warn
+
+    def dump(self, target: IO[bytes]) -> Contents:
+        """See `Store`."""
+        counts: Counter[str] = Counter()
+        empty = set(self._namespaces)
+        with gzip.GzipFile(fileobj=target, mode="wb", compresslevel=6) as lines:
+            for body in read_objects(self._cluster, self._namespaces):
+                lines.write(json.dumps(body).encode() + b"\n")
+                counts[body["kind"]] += 1
+                empty.discard(namespace_of(body))
+        for name in sorted(empty):
+            self._warn(EMPTY_NAMESPACE.format(name=name))
+        return Contents(counts=counts)
+
+    def check(self, backup: Backup, file: File) -> None:
+        """Dry-run the creation of each missing object, and of one record per kind and namespace."""
+        tried: set[tuple[str, str]] = set()
+        for saved in _read(backup, file):
+            group = saved["kind"], namespace_of(saved)
+            if group in tried and KINDS[saved["kind"]] in RECORDS:
+                continue
+            present = self._get(saved)
+            if present is None and not self._is_platforms(saved):
+                self._try_to_create(saved, backup)
+                tried.add(group)
+            elif present and _is_deployment(saved) and _read_origin(present) != backup.name:
+                raise LiveDataError(
+                    f"ModelDeployment {format_name(saved)} already exists", self.part
+                )
+
+    def restore(self, backup: Backup, file: File) -> Restored:
+        """See `Store`."""
+        now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+        counts: Counter[str] = Counter()
+        notes: list[str] = []
+        for saved in _read(backup, file):
+            if _is_deployment(saved):
+                is_restored = self._restore_deployment(saved, backup, now)
+            elif KINDS[saved["kind"]] in RECORDS:
+                is_restored = self._restore_record(saved, backup, now)
+            else:
+                is_restored = self._restore_setting(saved, backup, notes)
+            counts[saved["kind"]] += is_restored
+        for saved in filter(_is_deployment, _read(backup, file)):
+            notes += self._release(saved, backup, now)
+        summary = ", ".join(f"{count} {kind}" for kind, count in counts.items() if count)
+        return Restored(summary=f"{summary or 'no objects'} restored", notes=tuple(notes))
+
+    def finish(self) -> None:
+        """Do nothing. The annotation is kept to show where a deployment came from."""
+
+    def _get(self, saved: Object) -> Object | None:
+        return self._cluster.get(KINDS[saved["kind"]], namespace_of(saved), name_of(saved))
+
+    def _is_platforms(self, saved: Object) -> bool:
+        """Return whether the object is cluster-scoped and this account may not create it."""
+        kind = KINDS[saved["kind"]]
+        return not namespace_of(saved) and not self._cluster.allowed("create", kind, "")
+
+    def _try_to_create(self, saved: Object, backup: Backup) -> None:
+        kind, namespace = KINDS[saved["kind"]], namespace_of(saved)
+        request = RequestInfo(verb="create", kind=kind, namespace=namespace)
+        title = f"Cannot restore {kind.kind} {format_name(saved)}"
+        try:
+            send(self._cluster, request, _DRY_RUN, self._build_object(saved, backup))
+        except NotFoundError as error:
+            raise BackupError(
+                f"{title}: create the namespace {namespace} first", code="NamespaceNotFound"
+            ) from error
+        except InvalidError as error:
+            raise BackupError(f"{title}: {error}", code=error.code) from error
+        updated = ("", "status") if _is_deployment(saved) else ("status",) * (kind in RECORDS)
+        for subresource in updated:
+            if not self._cluster.allowed("update", kind, namespace, subresource):
+                resource = f"{kind.plural}/{subresource}".rstrip("/")
+                raise BackupError(
+                    f"{title}: this account is not allowed to update {resource}; grant that"
+                    " permission",
+                    code="Forbidden",
+                )
+
+    def _build_object(self, saved: Object, backup: Backup) -> Plain:
+        """Return the object without its old UID, versions, owners, finalizers and status."""
+        kept = ("name", "namespace", "labels")
+        metadata = {key: value for key, value in saved["metadata"].items() if key in kept}
+        annotations = metadata["annotations"] = dict(saved["metadata"].get("annotations", {}))
+        body = {key: value for key, value in saved.items() if key != "status"}
+        if _is_deployment(saved):
+            annotations |= dict.fromkeys((RESTORING_ANNOTATION, RESTORED_ANNOTATION), backup.name)
+        if saved["kind"] == TRAINING_RUN.kind:
+            annotations.setdefault(OWNER_ANNOTATION, backup.name)
+            if requester := saved["spec"].get("by"):
+                annotations.setdefault(REQUESTER_ANNOTATION, requester)
+                body["spec"] = saved["spec"] | {"by": self._cluster.whoami()}
+        return body | {"metadata": metadata}
+
+    def _restore_deployment(self, saved: Object, backup: Backup, now: str) -> bool:
+        body = self._get(saved) or self._cluster.post(
+            MODEL_DEPLOYMENT, self._build_object(saved, backup)
+        )
+        if not is_restoring(body):
+            return False
+        if status := build_deployment_status(saved.get("status", {}), backup.name, now):
+            self._cluster.replace_status(MODEL_DEPLOYMENT, {**body, "status": status})
+        return True
+
+    def _restore_setting(self, saved: Object, backup: Backup, notes: list[str]) -> bool:
+        """Restore a template or Secret. An existing one is kept, because it may be newer."""
+        present = self._get(saved)
+        if present is None and self._is_platforms(saved):
+            notes.append(CANNOT_CREATE.format(kind=saved["kind"], name=format_name(saved)))
+            return False
+        if present is None:
+            self._cluster.post(KINDS[saved["kind"]], self._build_object(saved, backup))
+        elif any(present.get(key) != saved.get(key) for key in ("spec", "data")):
+            notes.append(
+                f"{saved['kind']} {format_name(saved)} already exists and differs from the backup;"
+                " it was not changed"
+            )
+        return present is None
+
+    def _restore_record(self, saved: Object, backup: Backup, now: str) -> bool:
+        kind, namespace = KINDS[saved["kind"]], namespace_of(saved)
+        deployment = self._cluster.get(MODEL_DEPLOYMENT, namespace, saved["spec"]["deployment"])
+        if deployment is None or not is_restoring(deployment):
+            return False
+        status = dict(saved.get("status", {}))
+        if kind == ROLLOUT_RUN:
+            # Skip an attempt that started during the backup, or the next would inherit its record.
+            if saved["spec"]["attempt"] > deployment.get("status", {}).get("attempt", 0):
+                return False
+            status.pop("checkpoint", None)
+        if kind == TRAINING_RUN:
+            status = build_training_status(status, backup.name, now)
+        body = self._get(saved)
+        if body is None:
+            new = self._build_object(saved, backup)
+            new["metadata"]["ownerReferences"] = list(self._find_owners(saved, deployment))
+            body = self._cluster.post(kind, new)
+        if status:
+            self._cluster.replace_status(kind, {**body, "status": status})
+        return True
+
+    def _find_owners(self, saved: Object, deployment: Object) -> Iterator[Plain]:
+        """Yield owner references with new UIDs, because Kubernetes deletes orphaned objects."""
+        for reference in saved["metadata"].get("ownerReferences", ()):
+            owner: Object | None = None
+            if reference["kind"] == MODEL_DEPLOYMENT.kind:
+                owner = deployment
+            elif reference["kind"] == ROLLOUT_RUN.kind:
+                owner = self._cluster.get(ROLLOUT_RUN, namespace_of(saved), reference["name"])
+            if owner is not None:
+                yield reference | {"uid": owner["metadata"]["uid"]}
+
+    def _release(self, saved: Object, backup: Backup, now: str) -> Iterator[str]:
+        """Release a deployment to the operator, and yield notes for the user."""
+        body, namespace = self._get(saved), namespace_of(saved)
+        if body is not None and is_restoring(body):
+            metadata = dict(body["metadata"])
+            del metadata["annotations"][RESTORING_ANNOTATION]
+            # Restore the field managers, or the next server-side apply would conflict.
+            metadata["managedFields"] = saved["metadata"].get("managedFields", [])
+            self._cluster.replace(MODEL_DEPLOYMENT, {**body, "metadata": metadata})
+        status = build_deployment_status(saved.get("status", {}), backup.name, now)
+        if status.get("retreat") != saved.get("status", {}).get("retreat"):
+            yield (
+                f"{format_name(saved)}: the rollout of {status['candidate']['uri']} was in progress"
+                f" and is being rolled back; {status['stable']['uri']} serves the traffic. To"
+                f" restart the rollout, run: sluice rollout retry {name_of(saved)} -n {namespace}"
+            )
+        if secret := saved["spec"]["model"].get("secretName"):
+            yield (
+                f"{format_name(saved)} needs the {SECRET.kind} {secret}, which backups do not"
+                " include; create it if it is missing"
+            )
+
+
+def count_objects(backup: Backup, file: File) -> int:
+    """Parse all saved objects, and return their number."""
+    return sum(saved["kind"] in KINDS for saved in _read(backup, file))
+
+
+def _read(backup: Backup, file: File) -> Iterator[Plain]:
+    with backup.read(file) as source, gzip.GzipFile(fileobj=source, mode="rb") as lines:
+        yield from map(json.loads, lines)
+
+
+def _is_deployment(body: Object) -> bool:
+    return bool(body["kind"] == MODEL_DEPLOYMENT.kind)
+
+
+def _read_origin(body: Object) -> str:
+    return str(body["metadata"].get("annotations", {}).get(RESTORED_ANNOTATION, ""))

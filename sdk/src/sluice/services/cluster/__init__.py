@@ -1,0 +1,1 @@
+"""Access to an installation on Kubernetes, for commands that take `--namespace`."""

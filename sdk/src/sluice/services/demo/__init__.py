@@ -1,0 +1,1 @@
+"""`sluice demo`: roll out three candidates under simulated user traffic."""

@@ -1,0 +1,178 @@
+"""Simulated users who send requests at a steady rate. Some of them use sticky routes.
+
+Responses are measured on the client side, independently of the components under test.
+"""
+
+import asyncio
+import math
+import random
+import re
+import threading
+import time
+from collections import deque
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from datetime import UTC, date, datetime
+
+import httpx
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.interface import Ledger
+from sluice_ledger.records import Label
+
+from sluice.services.demo.requests import Request
+from sluice.services.demo.scenario import Traffic
+
+ROUTE_HEADER = "x-sluice-route"
+SELDON_ROUTE = "x-seldon-route"
+"""Users do not send this header back, because Seldon returns 404 once its rollout has ended."""
+TIMEOUT_SECONDS = 10.0
+LABEL_INTERVAL_SECONDS = 0.25
+"""How often newly available labels are submitted."""
+MAX_IN_FLIGHT = 64
+"""The limit on concurrent requests. More would only add load to an overloaded machine."""
+MAX_LAG_SECONDS = 1.0
+"""The generator does not catch up on a backlog longer than this."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ResponseSeen:
+    """One response, as observed by a user."""
+
+    at: float
+    """When the response arrived, in seconds since the epoch."""
+    seconds: float
+    status: int
+    """The HTTP status, or 0 if there was no response."""
+    route: str
+    """The revision named in the response header, or empty if there is none."""
+
+    @property
+    def ok(self) -> bool:
+        """Whether the request succeeded."""
+        return 200 <= self.status < 300  # noqa: PLR2004 - HTTP status codes
+
+
+def _read_revision(headers: httpx.Headers) -> str:
+    """Return the revision that responded. Seldon writes it as `:REVISION_1:`."""
+    seldon = re.search(r":([\w-]+)_\d+:", headers.get(SELDON_ROUTE, ""))
+    return seldon[1] if seldon else str(headers.get(ROUTE_HEADER, ""))
+
+
+@dataclass(slots=True, kw_only=True)
+class LoadGenerator:
+    """Sends the simulated users' requests from a background thread."""
+
+    url: str
+    plan: Traffic
+    requests: Iterator[Request]
+    ledger: Ledger
+    responses: list[ResponseSeen] = field(default_factory=list)
+    labels: int = 0
+    label_errors: int = 0
+    exhausted: bool = False
+    """The table has no more rows."""
+    replay_time: float = 0.0
+    _skip_before: float = -math.inf
+    _unlabelled: deque[Request] = field(default_factory=deque)
+    _routes: dict[int, str] = field(default_factory=dict)
+    _stop: threading.Event = field(default_factory=threading.Event)
+    _thread: threading.Thread | None = None
+    _random: random.Random = field(default_factory=lambda: random.Random(7))
+
+    def start(self) -> None:
+        """Start sending requests from a daemon thread, which does not delay the program's exit."""
+        self._thread = threading.Thread(
+            target=lambda: asyncio.run(self._run()), name="load-generator", daemon=True
+        )
+        self._thread.start()
+
+    def stop(self) -> None:
+        """Stop sending requests, and wait for the last response."""
+        self._stop.set()
+        if self._thread is not None:
+            self._thread.join()
+            self._thread = None
+
+    @contextmanager
+    def run(self) -> Iterator[None]:
+        """Send requests inside the block."""
+        try:
+            self.start()
+            yield
+        finally:
+            self.stop()
+
+    def skip_to(self, day: date) -> None:
+        """Skip the rows before a day (UTC)."""
+        self._skip_before = datetime(day.year, day.month, day.day, tzinfo=UTC).timestamp()
+
+    async def _run(self) -> None:
+        limits = httpx.Limits(max_connections=128, max_keepalive_connections=32)
+        async with httpx.AsyncClient(timeout=TIMEOUT_SECONDS, limits=limits) as client:
+            labelling = asyncio.create_task(self._submit_labels_regularly())
+            async with asyncio.TaskGroup() as open_requests:
+                await self._send_at_rate(client, open_requests)
+            self._stop.set()
+            await labelling
+            self._submit_labels()
+
+    async def _send_at_rate(self, client: httpx.AsyncClient, tasks: asyncio.TaskGroup) -> None:
+        waiting = asyncio.Semaphore(MAX_IN_FLIGHT)
+        due = time.monotonic()
+        for request in self.requests:
+            if request.asked < self._skip_before:
+                continue
+            await asyncio.sleep(max(0.0, due - time.monotonic()))
+            await waiting.acquire()
+            if self._stop.is_set():
+                return
+            self.replay_time = request.asked
+            task = tasks.create_task(self._send(client, request))
+            task.add_done_callback(lambda _: waiting.release())
+            due = max(due + 1 / self.plan.per_second, time.monotonic() - MAX_LAG_SECONDS)
+        self.exhausted = True
+
+    async def _send(self, client: httpx.AsyncClient, request: Request) -> None:
+        user = self._user()
+        headers = {"content-type": "application/json", "x-request-id": request.id}
+        if user in self._routes:
+            headers[ROUTE_HEADER] = self._routes[user]
+        begin = time.monotonic()
+        try:
+            response = await client.post(self.url, content=request.body, headers=headers)
+        except httpx.HTTPError:
+            status, route = 0, ""
+        else:
+            status, route = response.status_code, _read_revision(response.headers)
+            if user and response.headers.get(ROUTE_HEADER):
+                self._routes[user] = route
+        took = time.monotonic() - begin
+        self.responses.append(
+            ResponseSeen(at=time.time(), seconds=took, status=status, route=route)
+        )
+        if request.label is not None:
+            self._unlabelled.append(request)
+
+    def _user(self) -> int:
+        """Return the number of a sticky user, or 0 for a user without a sticky route."""
+        if self._random.random() >= self.plan.sticky_share:
+            return 0
+        return self._random.randint(1, self.plan.sticky_users)
+
+    async def _submit_labels_regularly(self) -> None:
+        while not self._stop.is_set():
+            await asyncio.sleep(LABEL_INTERVAL_SECONDS)
+            await asyncio.to_thread(self._submit_labels)
+
+    def _submit_labels(self) -> None:
+        """Submit the labels that are due in replay time. The next call retries a failure."""
+        due = [r for r in tuple(self._unlabelled) if r.known <= self.replay_time]
+        labels = [Label(request_id=r.id, row=0, label=r.label or "", at=time.time()) for r in due]
+        try:
+            self.labels += self.ledger.append_labels(labels)
+        except LedgerError:
+            self.label_errors += 1
+            return
+        for request in due:
+            self._unlabelled.remove(request)

@@ -1,0 +1,1 @@
+"""`sluice doctor`: diagnose an installation and suggest commands to fix it."""

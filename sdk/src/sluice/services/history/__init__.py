@@ -1,0 +1,1 @@
+"""Replays and explains a rollout from its record."""

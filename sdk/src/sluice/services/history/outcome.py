@@ -1,0 +1,140 @@
+"""Summarizes an attempt's outcome in the sentence that opens every explanation."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from sluice_core.api.defaults import apply_defaults
+from sluice_core.api.v1alpha1 import Gate, GateRole, Spec
+from sluice_core.phase import Outcome
+from sluice_core.text import format_count, hide_passwords
+from sluice_core.types import Verdict
+from sluice_operator.judge.registry import choose_test
+from sluice_operator.judge.segment_findings import (
+    describe_gaps,
+    format_figures,
+    is_harmed_overall,
+    list_findings,
+)
+from sluice_operator.judge.segments import get_overall_test
+from sluice_operator.message import get_code
+from sluice_operator.rollout.gates import find_enforced_gates, find_harmful_gate, get_verdict
+from sluice_operator.rollout.quality import JUDGED_CODES, assess_quality, find_quality_gates
+from sluice_operator.rollout.replay import ReplayedDecision
+from sluice_operator.rollout.status import GateState, Status
+
+from sluice.services.hypotheses import describe_harm, describe_safety, describe_segment_harm
+
+_ENDINGS = {
+    Outcome.ROLLED_BACK: "was rolled back",
+    Outcome.UNDONE: "was rolled back after its promotion",
+    Outcome.SUPERSEDED: "was superseded",
+    Outcome.REVERTED: "was reverted",
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AttemptOutcome:
+    """The outcome of an attempt, or its current state."""
+
+    result: str
+    """An outcome such as `Promoted`, or the phase of an attempt that has not ended."""
+    candidate: str
+    stable: str
+    """The URI of the stable model, or empty if the candidate is the first model."""
+    gate: str
+    """The deciding gate; empty if no gate decided."""
+    sentence: str
+
+
+def find_outcome(replay: Sequence[ReplayedDecision], attempt: int) -> AttemptOutcome:
+    """Return the outcome of an attempt, given its replayed decisions."""
+    last = replay[-1].decision.status
+    ended = next((one for one in last.history if one.number == attempt), None)
+    judging = [one for one in replay if one.decision.status.judged_revision] or replay
+    spec, status = apply_defaults(judging[-1].spec), judging[-1].decision.status
+    judged = ended.revision if ended else status.judged_revision
+    baseline = status.baseline_revision
+    candidate = judged.uri if judged else ""
+    stable = baseline.uri if baseline and baseline != judged else ""
+    gate = None
+    if ended is None:
+        beside = f" beside {stable}" if stable else ""
+        sentence = f"{candidate} has no outcome yet{beside}: {_describe_wait(spec, last)}"
+    elif ended.outcome is not Outcome.PROMOTED:
+        gate = find_harmful_gate(spec, status) if get_code(ended.cause) == "GateHarm" else None
+        reason = _describe_harm(gate, status) if gate else ended.cause
+        sentence = f"{candidate} {_ENDINGS[ended.outcome]} and {stable} stays: {reason}"
+    elif stable:
+        gate, reason = _describe_promotion(spec, status, replay)
+        sentence = f"{candidate} was promoted and replaced {stable}: {reason}"
+    else:
+        sentence = f"{candidate} was promoted as the first model, with nothing to compare it with"
+    return AttemptOutcome(
+        result=ended.outcome.value if ended else last.shown_phase,
+        candidate=hide_passwords(candidate),
+        stable=hide_passwords(stable),
+        gate=gate.name if gate else "",
+        sentence=hide_passwords(f"{sentence}."),
+    )
+
+
+def _describe_wait(spec: Spec, status: Status) -> str:
+    gate = find_harmful_gate(spec, status)
+    return _describe_harm(gate, status) if gate else f"{status.shown_phase} ({status.message})"
+
+
+def _describe_harm(gate: Gate, status: Status) -> str:
+    harm = describe_proven_harm(gate, status.gates[gate.name])
+    return f"gate {gate.name} proved that the candidate {harm}"
+
+
+def describe_proven_harm(gate: Gate, state: GateState) -> str:
+    """Return the harm that a gate proved, without blaming one segment for a wider loss."""
+    test, evidence = state.test, state.evidence
+    harmed = [one for one in list_findings(test, evidence) if one.verdict is Verdict.HARM]
+    if not harmed:
+        return describe_harm(gate)
+    worst, *others = harmed
+    if is_harmed_overall(test, evidence):
+        return (
+            f"{describe_harm(gate)} overall. The segment with the strongest evidence is"
+            f" {worst.name}: {format_figures(test, worst)}"
+        )
+    also = f". It also proved harm in {format_count(len(others), 'other segment')}"
+    return describe_segment_harm(gate, worst) + (also if others else "")
+
+
+def describe_proven_safety(gate: Gate, state: GateState) -> str:
+    """Return the proven limit with the measurement, which can be far better than the limit."""
+    test, evidence = state.test, state.evidence
+    summary = choose_test(test).summary(get_overall_test(test, evidence), evidence)
+    return f"{describe_safety(gate)}. Measured {summary}"
+
+
+def _describe_promotion(
+    spec: Spec, status: Status, replay: Sequence[ReplayedDecision]
+) -> tuple[Gate | None, str]:
+    """Return the deciding gate and the reason for a promotion. Quality gates take precedence."""
+    awaited = {name for one in spec.strategy.plan if one.analysis for name in one.analysis.gates}
+    gate = next(
+        (
+            gate
+            for gate in (*find_quality_gates(spec), *find_enforced_gates(spec))
+            if (gate.name in awaited or gate.role is GateRole.OBJECTIVE)
+            and get_verdict(status, gate.name) is Verdict.SAFE
+        ),
+        None,
+    )
+    parts = []
+    if gate:
+        state = status.gates[gate.name]
+        safety = describe_proven_safety(gate, state)
+        parts.append(f"gate {gate.name} proved that the candidate {safety}")
+        if gaps := describe_gaps(state.test, state.evidence):
+            parts.append(gaps)
+    if any(event.reason == "SteppedByHand" for one in replay for event in one.decision.events):
+        parts.append("a user approved or skipped steps")
+    quality = assess_quality(spec, status)
+    if quality.code not in JUDGED_CODES:
+        parts.append(quality)
+    return gate, "; ".join(parts) or quality

@@ -1,0 +1,73 @@
+"""Opens the ledger that a command's options select: a URL, a cluster's, or the local one."""
+
+import os
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
+
+from sluice_components.predict.job import LEDGER_URL
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.interface import Ledger
+from sluice_ledger.url import find_sqlite_file, open_ledger
+from sluice_operator.laptop.home import Home
+
+from sluice.services.notices import warn, warn_about_variable
+from sluice.services.target import Target
+
+
+@contextmanager
+def open_named_ledger(
+    target: Target, url: str | None, role: str, *, may_create: bool = False
+) -> Iterator[Ledger]:
+    """Open the ledger at `url`, or else that of the target.
+
+    Args:
+        target: The installation.
+        url: The value of --ledger.
+        role: The cluster's token to use, such as `label`, unless the user has set one.
+        may_create: Whether to create a local ledger if the user clearly uses local mode.
+
+    Raises:
+        LedgerError: There is no such ledger.
+        ClusterError: The cluster's ledger cannot be reached.
+    """
+    with ExitStack() as resources:
+        if url:
+            _require_file(url, "--ledger")
+        elif not target.is_cluster:
+            url = _find_local(target, may_create=may_create)
+        elif url := os.environ.get(LEDGER_URL):
+            _require_file(url, LEDGER_URL)
+            warn_about_variable(LEDGER_URL, "ledger")
+        else:
+            from sluice.services.cluster.installation import connect  # noqa: PLC0415 - slow to import
+
+            url = resources.enter_context(connect(target)).open_ledger(role)
+        yield resources.enter_context(closing(open_ledger(url)))
+
+
+def _require_file(url: str, setting: str) -> None:
+    file = find_sqlite_file(url)
+    if file and not file.exists():
+        raise LedgerError(
+            f"there is no ledger at {file.resolve()}; check the path in {setting}, or omit"
+            f" {setting} to use the installation's ledger",
+            code="LedgerNotFound",
+        )
+
+
+def _find_local(target: Target, *, may_create: bool) -> str:
+    home = Home(root=target.home)
+    if not (home.root / "ledger.db").exists():
+        # Labels may arrive before the first `sluice up`.
+        if not (may_create and (target.is_home_given or home.deployments())):
+            raise LedgerError(
+                f"there is no ledger in {home.root.resolve()}; add -n NAMESPACE for a cluster,"
+                " specify the state directory with --home, or a remote ledger with --ledger",
+                code="LedgerNotFound",
+            )
+        warn(
+            f"creating a new ledger in {home.root.resolve()}; to use another one, add -n NAMESPACE"
+            " for a cluster, or specify the state directory with --home"
+        )
+    home.create()
+    return home.ledger_url

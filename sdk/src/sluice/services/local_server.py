@@ -1,0 +1,118 @@
+"""Runs a local installation in one process: engine, evidence, controller and monitor."""
+
+import json
+import logging
+import os
+import signal
+from collections.abc import Mapping
+from functools import partial
+from pathlib import Path
+from threading import Event
+
+from sluice_components.serving_test.runtime import find_serving_python
+from sluice_components.workspace import make_workspace
+from sluice_core.text import LineFormatter
+from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_ledger.url import open_ledger
+from sluice_operator.controller.clock import SteadyClock
+from sluice_operator.controller.settings import prometheus_settings
+from sluice_operator.evidence.by_metric import EvidenceByMetric
+from sluice_operator.evidence.by_user import EvidenceByUser
+from sluice_operator.evidence.comparison import UnknownInterface, compare_models
+from sluice_operator.evidence.envoy import EnvoyEvidence
+from sluice_operator.evidence.envoy_users import EnvoyUserCounters
+from sluice_operator.evidence.ledger import LedgerEvidence
+from sluice_operator.evidence.prometheus.client import PrometheusClient
+from sluice_operator.evidence.prometheus.metric_names import RUNTIME
+from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
+from sluice_operator.laptop.controller import Controller
+from sluice_operator.laptop.gateway_sync import GatewaySync
+from sluice_operator.laptop.home import Home
+from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.laptop.migration import migrate
+from sluice_operator.local.engine import LocalEngine, LocalEngineConfig
+from sluice_operator.local.free_ports import LOOPBACK
+from sluice_operator.local.mlserver import MlServerRuntime
+from sluice_operator.rollout.interfaces import Clients, EvidenceSource
+from sluice_operator.rollout.model_interface import ModelInterface
+from sluice_package.atomic_write import write_text_atomically
+
+from sluice.services.local_monitor import run_monitor
+from sluice.services.model_registry import WorkspaceRegistry, build_resolver, tracking_uri
+
+PROMETHEUS_SECONDS = 2.0
+"""The timeout per query. It is short because the only local controller blocks on it."""
+
+
+def serve(
+    folder: Path, port: int, workspace: Path, metrics_port: int | None = None, host: str = LOOPBACK
+) -> None:
+    """Serve until SIGTERM or SIGINT, then stop every child process before returning.
+
+    Raises:
+        AlreadyRunningError: The state directory is in use.
+        ExternalError: A port is in use.
+        ModelServerError: The serving runtime is not installed.
+    """
+    home = Home(root=folder)
+    logging.basicConfig(level=logging.INFO)
+    for handler in logging.getLogger().handlers:
+        handler.setFormatter(LineFormatter("%(asctime)s %(levelname)s %(message)s"))
+    logging.getLogger("httpx").setLevel(logging.WARNING)
+    stop = Event()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, lambda *_: stop.set())
+    make_workspace(workspace)
+    uri = tracking_uri(workspace)
+    with hold_lock(home):
+        home.endpoint.unlink(missing_ok=True)
+        migrate(home)
+        SqliteLedger(home.root / "ledger.db").close()
+        place = LocalEngineConfig(folder=home.root, port=port, ledger=home.ledger_url, host=host)
+        runtime = MlServerRuntime(python=find_serving_python())
+        with (
+            LocalEngine(place, runtime, build_resolver(uri)) as engine,
+            run_monitor(home, workspace, metrics_port),
+        ):
+            clients = _build_clients(engine, home)
+            gateway = GatewaySync(home, engine.configure, exposed=place.is_exposed)
+            controller = Controller(home, clients, registry=WorkspaceRegistry(uri), gateway=gateway)
+            controller.reconcile_due()  # refresh any status left by an earlier process
+            endpoint = {"port": port, "pid": os.getpid()}
+            named = {} if host == LOOPBACK else {"host": host}
+            write_text_atomically(home.endpoint, json.dumps(endpoint | named))
+            controller.run(stop)
+        home.endpoint.unlink(missing_ok=True)
+
+
+def _build_clients(engine: LocalEngine, home: Home) -> Clients:
+    """Build the clients. Evidence comes from Envoy, the ledger and, if set, Prometheus."""
+    envoy = EnvoyEvidence(engine.admin_url)
+    ledger = LedgerEvidence(lambda: open_ledger(home.ledger_url))
+    sources = build_prometheus_sources(os.environ)
+    sources |= {**dict.fromkeys(envoy.METRICS, envoy), **dict.fromkeys(ledger.METRICS, ledger)}
+
+    def read_interface(revision: str) -> ModelInterface | UnknownInterface:
+        found = engine.find_interface(revision)
+        return found or UnknownInterface(f"{revision} is not running or has no readable package")
+
+    evidence = EvidenceByUser(EvidenceByMetric(sources), EnvoyUserCounters(engine.admin_url))
+    return Clients(
+        serving=engine,
+        evidence=evidence,
+        clock=SteadyClock(),
+        compare_models=partial(compare_models, read_interface),
+        find_outage=envoy.find_outage,
+        find_user_traffic=evidence.find_user_traffic,
+        builtin_metrics=frozenset(sources),
+    )
+
+
+def build_prometheus_sources(environment: Mapping[str, str]) -> dict[str, EvidenceSource]:
+    """Return the evidence sources for the Prometheus configured in the environment, if any."""
+    settings = prometheus_settings(environment)
+    if not settings.prometheus_url:
+        return {}
+    api = PrometheusClient(settings.access(PROMETHEUS_SECONDS))
+    source = PrometheusEvidence(PrometheusCache(api, labels=settings.matchers), RUNTIME)
+    return dict.fromkeys(PrometheusEvidence.METRICS, source)

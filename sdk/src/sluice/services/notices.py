@@ -1,0 +1,71 @@
+"""Warnings and progress messages. A service reports them here, and the front end shows them.
+
+Without a listener, a warning becomes a `SluiceWarning`, and a progress message is logged to the
+logger `sluice` at the level INFO.
+"""
+
+import logging
+import warnings
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass
+
+
+def _issue_warning(text: str) -> None:
+    from sluice.errors import SluiceWarning  # noqa: PLC0415 - keeps `sluice --help` fast
+
+    warnings.warn(text, SluiceWarning, stacklevel=3)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Listener:
+    """The functions that receive notices, as plain text."""
+
+    warn: Callable[[str], None] = _issue_warning
+    inform: Callable[[str], None] = logging.getLogger("sluice").info
+
+
+_process_listeners = [Listener()]
+_listener: ContextVar[Listener] = ContextVar("listener")
+
+
+@contextmanager
+def listen(listener: Listener) -> Iterator[None]:
+    """Send the notices of the current thread or task to a listener."""
+    token = _listener.set(listener)
+    try:
+        yield
+    finally:
+        _listener.reset(token)
+
+
+@contextmanager
+def listen_to_process(listener: Listener) -> Iterator[None]:
+    """Send the notices of all threads to a listener, for a program that runs one command."""
+    _process_listeners.append(listener)
+    try:
+        yield
+    finally:
+        _process_listeners.remove(listener)
+
+
+def warn(text: str) -> None:
+    """Report a problem that does not stop the operation."""
+    _listener.get(_process_listeners[-1]).warn(text)
+
+
+def inform(text: str) -> None:
+    """Report the progress of a long operation."""
+    _listener.get(_process_listeners[-1]).inform(text)
+
+
+def warn_about_variable(variable: str, component: str) -> None:
+    """Warn that an environment variable overrides a component of the selected cluster."""
+    warn(f"using the {component} in {variable}; to use the cluster's, unset this variable")
+
+
+def warn_about_cluster(problems: Iterable[str]) -> None:
+    """Warn about problems that local mode accepts but a cluster would reject."""
+    for problem in problems:
+        warn(f"a cluster would reject {problem}")

@@ -1,0 +1,90 @@
+"""Finds the registry, store and ledger for a batch that runs here with a cluster's model."""
+
+import os
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+
+from sluice_components.predict.errors import UnknownModelError
+from sluice_components.predict.job import BatchJob, Locations
+from sluice_components.predict.model import REGISTRY_PREFIX
+from sluice_kube.errors import ClusterError
+
+from sluice.services.cluster.installation import ClusterInstallation, connect
+from sluice.services.cluster.presence import connect_if_installed
+from sluice.services.notices import warn
+from sluice.services.registry_access import provide_store
+from sluice.services.target import Target, format_hint
+
+_OPTIONAL = frozenset(
+    {"ComponentNotInstalled", "ServiceNotFound"}
+    | {"Forbidden", "SecretForbidden", "LedgerTokenNotFound"}
+)
+"""If the installation offers the user no ledger, the batch still runs, but is not recorded."""
+
+
+@contextmanager
+def complete_locations(named: Locations, job: BatchJob, target: Target) -> Iterator[Locations]:
+    """Yield the locations, with those of the installation wherever the user has specified none.
+
+    A registry that the user has specified also keeps the user's own object store settings.
+    """
+    models = [one.uri for one in (job.model, job.model.candidate) if one]
+    needs_registry = not named.tracking_uri and any(m.startswith(REGISTRY_PREFIX) for m in models)
+    needs_store = needs_registry or (not named.tracking_uri and _reads_store(job, models))
+    needs_ledger = bool(job.model.deployment and job.record and not named.ledger)
+    if not (needs_store or needs_ledger):
+        yield named
+        return
+    opened = _connect_for_registry(target) if needs_registry else connect_if_installed(target)
+    with opened as installation:
+        found = {}
+        if installation and needs_registry:
+            found["tracking_uri"] = installation.open_registry()
+        if installation and needs_store:
+            provide_store(installation)
+        if installation and needs_ledger:
+            found["ledger"] = _open_ledger(installation)
+        try:
+            yield named.model_copy(update=found)
+        except UnknownModelError as error:
+            if not (installation and needs_registry and error.code == "ModelVersionNotFound"):
+                raise
+            raise UnknownModelError(
+                f"{str(error).partition('; ')[0]}; {format_hint(target, 'runs')} lists the versions"
+                f" in {installation.place}",
+                code=error.code,
+            ) from error
+
+
+@contextmanager
+def _connect_for_registry(target: Target) -> Iterator[ClusterInstallation]:
+    """Open an installation that the batch requires, because its model is in the registry."""
+    with ExitStack() as resources:
+        try:
+            installation = resources.enter_context(connect(target))
+        except ClusterError as error:
+            if error.code not in {"NotInstalled", "Forbidden"}:
+                raise
+            raise ClusterError(
+                f"{error}; to use another model registry, add --registry", code=error.code
+            ) from error
+        yield installation
+
+
+def _reads_store(job: BatchJob, models: list[str]) -> bool:
+    """Return whether the job uses S3, and the user has set no credentials for it."""
+    has_login = any(map(os.environ.get, ("AWS_ACCESS_KEY_ID", "AWS_PROFILE")))
+    uris = (*models, job.source.path, job.target)
+    return not has_login and any(uri.startswith("s3://") for uri in uris)
+
+
+def _open_ledger(installation: ClusterInstallation) -> str:
+    try:
+        return installation.open_ledger("serving")
+    except ClusterError as error:
+        if error.code not in _OPTIONAL:
+            raise ClusterError(
+                f"{error}; to predict without the ledger, add --no-record", code=error.code
+            ) from error
+        warn(f"the batch will not be recorded: {error}")
+        return ""

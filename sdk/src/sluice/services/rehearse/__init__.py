@@ -1,0 +1,1 @@
+"""`sluice rehearse`: test a ModelDeployment against simulated candidates."""

@@ -1,0 +1,1 @@
+"""`sluice review`: manually label the predictions that were selected for review."""

@@ -1,0 +1,118 @@
+"""Access to the ledger's review queue for the CLI."""
+
+import getpass
+import json
+import time
+from collections.abc import Generator, Sequence
+from contextlib import contextmanager
+from typing import NamedTuple
+
+from sluice_components.predict.batch_revision import name_batch_revision
+from sluice_components.reviews.ledger import iterate_reviews
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.interface import Ledger
+from sluice_ledger.monitoring import DocumentKey, DocumentKind, ReviewRow
+from sluice_ledger.records import Label
+from sluice_package.contract import Contract
+
+from sluice.services.cluster.presence import warn_if_not_deployed
+from sluice.services.ledger_access import open_named_ledger
+from sluice.services.notices import warn
+from sluice.services.target import Target, format_hint
+
+
+class GivenLabel(NamedTuple):
+    """A label that a user gave to a row."""
+
+    row: ReviewRow
+    label: str
+    """The label, or empty if the row was skipped."""
+    by: str
+    location: str = ""
+    """The label's location in a file."""
+
+    def to_label(self, *, correct: bool) -> Label:
+        """Convert to a ledger `Label`."""
+        return Label(
+            request_id=self.row.request_id,
+            row=self.row.row,
+            label=self.label,
+            at=time.time(),
+            correction=correct,
+            by=self.by,
+        )
+
+
+class ReviewQueue:
+    """The review queue of a ledger. Each method may raise `LedgerError`."""
+
+    def __init__(self, ledger: Ledger, target: Target | None = None) -> None:
+        self.ledger = ledger
+        self.target = target or Target()
+        self._contracts: dict[DocumentKey, Contract | None] = {}
+
+    def explain_empty(self) -> str:
+        """Explain when the queue has rows."""
+        return (
+            "rows are queued while the ModelDeployment has `monitor: {review: {}}` and receives"
+            " requests, and leave the queue once labelled (see"
+            f" {format_hint(self.target, 'review', 'list', '--labelled')})"
+        )
+
+    def read(self, deployment: str, *, labelled: bool = False) -> list[ReviewRow]:
+        """Return a deployment's rows, newest first."""
+        return list(iterate_reviews(self.ledger, deployment, labelled=labelled))[::-1]
+
+    def find_contract(self, row: ReviewRow) -> Contract | None:
+        """Return the contract of the row's model, or None if the ledger has no reference for it."""
+        revision = row.revision.removesuffix(name_batch_revision(""))
+        key = DocumentKey(kind=DocumentKind.REFERENCE, deployment=row.deployment, name=revision)
+        if key not in self._contracts:
+            document = self.ledger.get_document(key)
+            contract = json.loads(document.body).get("contract") if document else None
+            self._contracts[key] = Contract.model_validate(contract) if contract else None
+        return self._contracts[key]
+
+    def restore(self, rows: Sequence[ReviewRow]) -> None:
+        """Store newly labelled rows again, because newer rows may have evicted their inputs."""
+        try:
+            self.ledger.append_reviews(row for row in rows if row.inputs)
+        except LedgerError as error:
+            warn(f"rows that have left the queue cannot be used for training: {error}")
+
+
+@contextmanager
+def open_queue(target: Target, url: str | None, deployment: str = "") -> Generator[ReviewQueue]:
+    """Open the review queue of the ledger at `url`, or of the target installation.
+
+    If a cluster has no `deployment`, print a warning, because the name is probably misspelt.
+
+    Raises:
+        LedgerError: There is no such ledger.
+    """
+    with open_named_ledger(target, url, "review") as ledger:
+        if deployment and not url:
+            warn_if_not_deployed(target, deployment)
+        yield ReviewQueue(ledger, target)
+
+
+def find_login() -> str:
+    """Return the user's login name.
+
+    Raises:
+        LedgerError: The user has no login name, as in some containers.
+    """
+    try:
+        return getpass.getuser()
+    except (KeyError, OSError):
+        raise LedgerError(
+            "this user has no login name; specify the labeller with --by", code="UnknownUser"
+        ) from None
+
+
+def format_inputs(row: ReviewRow) -> dict[str, str]:
+    """Return a row's inputs as display strings. Missing values are empty."""
+    return {
+        name: "" if value is None else str(value).encode(errors="replace").decode()
+        for name, value in json.loads(row.inputs).items()
+    }

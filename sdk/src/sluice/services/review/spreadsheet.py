@@ -1,0 +1,52 @@
+"""Exports review rows as CSV for a spreadsheet, and reads the labels back."""
+
+from collections.abc import Sequence
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import pandas as pd
+from sluice_components.quarantine import write_spreadsheet
+from sluice_ledger.monitoring import ReviewRow
+
+from sluice.services.csv_table import TableRow, read_csv_table
+from sluice.services.review.packed_row import FIELD, MAX_CELL, pack_row, unpack_row
+from sluice.services.review.queue import GivenLabel, find_login, format_inputs
+from sluice.services.thousands import read_thousands
+
+
+def write_rows(rows: Sequence[ReviewRow], file: Path) -> None:
+    """Write the rows with the editable columns first. Inputs are prefixed to avoid collisions."""
+    lines = [
+        {
+            "label": "",
+            "by": "",
+            "prediction": row.prediction,
+            "confidence": "" if row.confidence is None else f"{row.confidence:.2f}",
+            "reason": row.reason.value,
+            "request": row.request_id,
+            "position": row.row,
+            **{f"input.{name}": text[:MAX_CELL] for name, text in format_inputs(row).items()},
+        }
+        for row in rows
+    ]
+    file.parent.mkdir(parents=True, exist_ok=True)
+    with TemporaryDirectory(prefix=f".{file.name}.", dir=file.parent) as folder:
+        draft = Path(folder, file.name)
+        write_spreadsheet(pd.DataFrame(lines).assign(**{FIELD: list(map(pack_row, rows))}), draft)
+        draft.replace(file)
+
+
+def read_rows(file: Path, by: str, encoding: str | None) -> list[GivenLabel]:
+    """Read one label per row.
+
+    Raises:
+        LedgerError: A row is invalid.
+    """
+    lines = read_csv_table(file, (FIELD, "label"), encoding, optional=("label", "by"))
+    return [_parse_line(line, by) for line in read_thousands(lines, "label")]
+
+
+def _parse_line(line: TableRow, by: str) -> GivenLabel:
+    cells = line.values  # noqa: PD011 - not a DataFrame
+    row = unpack_row(cells[FIELD], line.location)
+    return GivenLabel(row, cells["label"], cells["by"] or by or find_login(), line.location)
