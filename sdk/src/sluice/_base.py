@@ -3,6 +3,8 @@
 import os
 from pathlib import Path
 
+from typing_extensions import override
+
 from sluice.errors import InvalidInputError
 from sluice.services.target import DEFAULT_WORKSPACE, HOME, Target
 
@@ -43,6 +45,7 @@ class ClientBase:
             is_home_given=True,
         )
 
+    @override
     def __repr__(self) -> str:
         target = self._target
         names = ("namespace", "context", "kubeconfig") if target.is_cluster else ("home",)

@@ -44,7 +44,7 @@ class Group(TyperGroup):
     def invoke(self, ctx: Any) -> Any:  # type: ignore[explicit-override]  # from 3.12 on
         """Print notices, and hide the secrets in usage errors, which quote the arguments."""
         try:
-            with listen_to_process(Listener(warn=_print_warning, inform=_print_progress)):
+            with listen_to_process(TERMINAL):
                 return super().invoke(ctx)
         except Exception as error:  # the base class of usage errors varies by Typer version
             if hasattr(error, "format_message"):
@@ -88,6 +88,10 @@ def _print_progress(text: str) -> None:
     from sluice_cli.output import print_progress
 
     print_progress(text)
+
+
+TERMINAL = Listener(warn=_print_warning, inform=_print_progress)
+"""Prints notices to standard error."""
 
 
 def _collect_values(ctx: Any, args: list[str]) -> dict[Any, list[str]]:
