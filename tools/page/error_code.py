@@ -20,21 +20,13 @@ without `Error`: `ConflictError` has the code `Conflict`.
 A pipeline step runs in another process, and only the class of its error reaches the command.
 A failed `sluice train` therefore shows the code of that class, such as `Source` or `Acceptance`.
 
-| unit | codes |
-| --- | --- |
 {rows}
 """
 
 
 def page() -> str:
-    """Return the page, with one row per unit."""
-    rows = (
-        f"| {source.parent.name} | {', '.join(f'`{code}`' for code in _find_codes(source))} |"
-        for source in sorted(ROOT.glob("*/src"))
-    )
-    return marked_page(PAGE.format(rows="\n".join(rows)), source="*/src/")
-
-
-def _find_codes(source: Path) -> list[str]:
-    texts = (path.read_text(encoding="utf-8") for path in source.rglob("*.py"))
-    return sorted({code for text in texts for code in CODE.findall(text)})
+    """Return the page, with the codes in alphabetical order."""
+    texts = (path.read_text(encoding="utf-8") for path in ROOT.glob("*/src/**/*.py"))
+    codes = sorted({code for text in texts for code in CODE.findall(text)})
+    rows = "\n".join(f"- `{code}`" for code in codes)
+    return marked_page(PAGE.format(rows=rows), source="*/src/")

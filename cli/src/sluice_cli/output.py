@@ -20,7 +20,7 @@ from rich.markup import escape
 from rich.panel import Panel
 from rich.segment import Segment
 from rich.text import Text
-from sluice_core.text import escape_controls
+from sluice.services.text import escape_controls
 from typing_extensions import override
 
 UNWRAPPED_WIDTH: Final = 100_000

@@ -48,7 +48,7 @@ class Group(TyperGroup):
                 return super().invoke(ctx)
         except Exception as error:  # the base class of usage errors varies by Typer version
             if hasattr(error, "format_message"):
-                from sluice_components.credentials import hide_passwords
+                from sluice.services.text import hide_passwords
 
                 vars(error)["message"] = hide_passwords(vars(error).get("message", ""))
             raise

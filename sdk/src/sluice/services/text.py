@@ -1,0 +1,6 @@
+"""The functions that a front end needs to show users' text safely."""
+
+from sluice_components.credentials import hide_passwords
+from sluice_core.text import escape_controls
+
+__all__ = ["escape_controls", "hide_passwords"]
