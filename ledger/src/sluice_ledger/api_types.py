@@ -5,7 +5,6 @@ from typing import Annotated
 from pydantic import BaseModel, ConfigDict, Field, RootModel
 
 from sluice_ledger.monitoring import Document, LabelledPage, ReviewPage, SummaryPage
-from sluice_ledger.segments import CohortSegments, PairedSegments
 from sluice_ledger.validation import (
     KpiEventRecord,
     LabelRecord,
@@ -19,19 +18,6 @@ PREDICTIONS = "/v1/predictions"
 LABELS = "/v1/labels"
 EVENTS = "/v1/events"
 TARGETS = "/v1/targets"
-PAIRED = "/v1/outcomes/paired"
-ARM = "/v1/outcomes/arm"
-KPI = "/v1/outcomes/kpi"
-COHORT = "/v1/outcomes/cohort"
-PAIRED_ERRORS = "/v1/outcomes/paired-errors"
-COHORT_ERRORS = "/v1/outcomes/cohort-errors"
-PAIRED_SEGMENTS = "/v1/outcomes/paired-segments"
-COHORT_SEGMENTS = "/v1/outcomes/cohort-segments"
-WORTH = "/v1/outcomes/worth"
-CLASSES = "/v1/outcomes/classes"
-DECILES = "/v1/outcomes/deciles"
-BINS = "/v1/outcomes/bins"
-AGREEMENT = "/v1/outcomes/agreement"
 ARRIVAL = "/v1/arrival"
 CONFLICTS = "/v1/conflicts"
 ERASURES = "/v1/erasures"
@@ -133,137 +119,6 @@ class TakenOut(_Said):
     """
     refused_in_all: int = 0
     """Total number of rejected records, if `refused` does not list them all."""
-
-
-class PairedOut(_Said):
-    """Outcomes of rows that two revisions predicted and that were labelled after the cursor."""
-
-    worse: int
-    same: int
-    better: int
-    unlabelled: int
-    cursor: int
-    both_wrong: int = 0
-    """The rows in `same` that both revisions predicted incorrectly."""
-
-
-class ArmOut(_Said):
-    """Labelled predictions of one revision after the cursor."""
-
-    total: int
-    wrong: int
-    cursor: int
-
-
-class KpiOut(_Said):
-    """KPI events that followed one revision's served predictions, after the cursor."""
-
-    count: int
-    total: float
-    squares: float
-    cursor: int
-
-
-class CohortOut(_Said):
-    """Predictions that matured after the cursor."""
-
-    matured: int
-    labelled: int
-    wrong: int
-    cursor: int
-    users: int = Field(default=0, exclude_if=lambda users: not users)
-    """Number of predictions with a subject, if `users_since` was set. Omitted if 0."""
-
-
-class ErrorSumsOut(_Said):
-    """Sums of absolute errors, each clipped to `highest` if it was given."""
-
-    total: float
-    squares: float
-    infinite: int
-    """Number of infinite errors, which are excluded from both sums."""
-
-
-class PairedErrorSumsOut(_Said):
-    """Error sums of two revisions on the same rows."""
-
-    stable: ErrorSumsOut
-    candidate: ErrorSumsOut
-    products: float
-
-
-class PairedErrorsOut(_Said):
-    """Errors of two revisions on rows that were labelled after the cursor."""
-
-    count: int
-    sums: PairedErrorSumsOut
-    unlabelled: int
-    cursor: int
-    classifiers: tuple[str, ...]
-    """The revisions that predict classes and therefore have no numeric errors."""
-
-
-class CohortErrorsOut(_Said):
-    """Errors of one revision's predictions that matured after the cursor."""
-
-    matured: int
-    labelled: int
-    sums: ErrorSumsOut
-    cursor: int
-    classifiers: tuple[str, ...]
-    users: int = Field(default=0, exclude_if=lambda users: not users)
-    """Number of predictions with a subject, if `users_since` was set. Omitted if 0."""
-
-
-class PairedSegmentsOut(RootModel[PairedSegments]):
-    """Pairs that were labelled after the cursor, in total and by segment."""
-
-
-class CohortSegmentsOut(RootModel[CohortSegments]):
-    """Predictions that matured after the cursor, in total and by segment."""
-
-
-class WorthOut(_Said):
-    """The KPI value of predictions that matured after the cursor, as of their maturity."""
-
-    count: int
-    total: float
-    squares: float
-    cursor: int
-
-
-class ClassesOut(_Said):
-    """Prediction counts by class after the cursor. Only the most common classes are named."""
-
-    counts: tuple[tuple[str, int], ...]
-    rest: int
-    cursor: int
-
-
-class DecilesOut(_Said):
-    """Deciles of the scores of the latest predictions."""
-
-    edges: tuple[float, ...]
-    scores: int
-    rest: int
-    """Number of predictions without a score."""
-
-
-class BinsOut(_Said):
-    """Number of predictions after the cursor in each bin, in ascending order."""
-
-    counts: tuple[int, ...]
-    rest: int
-    """Number of predictions without a score."""
-    cursor: int
-
-
-class AgreementOut(_Said):
-    """Agreement of two revisions on rows whose second prediction arrived after the cursor."""
-
-    same: int
-    different: int
-    cursor: int
 
 
 class ArrivalOut(_Said):

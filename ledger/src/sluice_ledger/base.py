@@ -6,10 +6,11 @@ from typing import Self
 
 from sluice_ledger.batch import BatchResult
 from sluice_ledger.errors import RefusedError
+from sluice_ledger.query_methods import QueryMethods
 from sluice_ledger.records import KpiEvent, Label, Prediction
 
 
-class ClosableLedger(ABC):
+class ClosableLedger(QueryMethods, ABC):
     """A ledger that is closed at the end of a `with` block."""
 
     @abstractmethod

@@ -11,12 +11,13 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
+from functools import cache
 from itertools import repeat
 from pathlib import Path
-from typing import Any, NamedTuple, Self, TypeVar
+from typing import Any, NamedTuple, Self, TypeVar, cast
 
 import httpx
-from pydantic import BaseModel, ValidationError
+from pydantic import TypeAdapter, ValidationError
 from pydantic_core import to_json
 from typing_extensions import override
 
@@ -34,32 +35,14 @@ from sluice_ledger.errors import (
 from sluice_ledger.http_monitoring import HttpMonitoring
 from sluice_ledger.monitoring import MAX_BODY_BYTES, ReviewRow, SummaryRecord
 from sluice_ledger.network import CA_FILE, find_proxy, format_proxy, load_authorities
+from sluice_ledger.queries import QUERIES, CohortSegmentsQuery, PairedSegmentsQuery, Query, Result
 from sluice_ledger.records import (
-    ArmOutcomes,
-    BinnedScores,
-    CohortErrors,
-    CohortOutcomes,
     Conflicts,
-    ErrorSums,
-    KpiDefinition,
     KpiEvent,
-    KpiOutcomes,
     Label,
-    MaturityQuery,
-    PairedErrors,
-    PairedErrorSums,
-    PairedOutcomes,
-    PairedPredictions,
-    PairQuery,
-    PredictedClasses,
     Prediction,
-    Score,
-    ScoreBins,
-    ScoreDeciles,
     Target,
-    WorthOutcomes,
 )
-from sluice_ledger.segments import CohortSegments, PairedSegments
 from sluice_ledger.validation import can_keep_blocks
 
 TOKEN_VARIABLE = "SLUICE_LEDGER_TOKEN"  # noqa: S105 - the name of a variable
@@ -84,13 +67,14 @@ RETRY_SEGMENTS_SECONDS = 60.0
 """How long segments are omitted after an older service has rejected them."""
 _LACKS = {
     **dict.fromkeys(api_types.MONITORING_PATHS, "does not support monitoring or review"),
-    api_types.PAIRED_SEGMENTS: "does not support segments",
-    api_types.COHORT_SEGMENTS: "does not support segments",
+    **{one.path: f"does not support the query {one.path}" for one in QUERIES},
+    PairedSegmentsQuery.path: "does not support segments",
+    CohortSegmentsQuery.path: "does not support segments",
 }
 _UNKNOWN_PATHS = {f"{path}: Not Found; see /v1/openapi.json": lack for path, lack in _LACKS.items()}
 """The 404 messages of an older service. A proxy or a wrong URL returns a different text."""
 _COUNTS = ("new", "known", "contradicting", "erased", "corrected", "unanswered")
-ResponseModel = TypeVar("ResponseModel", bound=BaseModel)
+ResponseModel = TypeVar("ResponseModel")
 Record = Prediction | Label | KpiEvent | SummaryRecord | ReviewRow
 logger = logging.getLogger(__name__)
 
@@ -219,121 +203,11 @@ class HttpLedger(HttpMonitoring, ClosableLedger):
             self._request("POST", api_types.TARGETS, content=content, headers=headers)
         )
 
-    def paired_outcomes(
-        self, deployment: str, stable: str, candidate: str, cursor: int
-    ) -> PairedOutcomes:
-        """See `Ledger.paired_outcomes`."""
-        params = {
-            "deployment": deployment,
-            "stable": stable,
-            "candidate": candidate,
-            "cursor": cursor,
-        }
-        return PairedOutcomes(
-            **self._get(api_types.PAIRED, api_types.PairedOut, params).model_dump()
-        )
-
-    def arm_outcomes(self, deployment: str, revision: str, cursor: int) -> ArmOutcomes:
-        """See `Ledger.arm_outcomes`."""
-        params = {
-            "deployment": deployment,
-            "revision": revision,
-            "cursor": cursor,
-        }
-        return ArmOutcomes(**self._get(api_types.ARM, api_types.ArmOut, params).model_dump())
-
-    def kpi_outcomes(self, deployment: str, revision: str, name: str, cursor: int) -> KpiOutcomes:
-        """See `Ledger.kpi_outcomes`."""
-        params = {
-            "deployment": deployment,
-            "revision": revision,
-            "name": name,
-            "cursor": cursor,
-        }
-        return KpiOutcomes(**self._get(api_types.KPI, api_types.KpiOut, params).model_dump())
-
-    def cohort_outcomes(self, due: MaturityQuery) -> CohortOutcomes:
-        """See `Ledger.cohort_outcomes`."""
-        found = self._get(api_types.COHORT, api_types.CohortOut, _format_due(due))
-        return CohortOutcomes(**found.model_dump())
-
-    def worth_outcomes(self, due: MaturityQuery, figure: KpiDefinition) -> WorthOutcomes:
-        """See `Ledger.worth_outcomes`."""
-        bounds = {name: value for name, value in asdict(figure).items() if value is not None}
-        found = self._get(api_types.WORTH, api_types.WorthOut, {**_format_due(due), **bounds})
-        return WorthOutcomes(**found.model_dump())
-
-    def paired_errors(self, pairs: PairQuery, highest: float | None = None) -> PairedErrors:
-        """See `Ledger.paired_errors`."""
-        params = {**asdict(pairs), **_format_highest(highest)}
-        found = self._get(api_types.PAIRED_ERRORS, api_types.PairedErrorsOut, params)
-        sums = found.sums
-        return PairedErrors(
-            **found.model_dump(exclude={"sums"}),
-            sums=PairedErrorSums(
-                stable=ErrorSums(**sums.stable.model_dump()),
-                candidate=ErrorSums(**sums.candidate.model_dump()),
-                products=sums.products,
-            ),
-        )
-
-    def cohort_errors(self, due: MaturityQuery, highest: float | None = None) -> CohortErrors:
-        """See `Ledger.cohort_errors`."""
-        params = {**_format_due(due), **_format_highest(highest)}
-        found = self._get(api_types.COHORT_ERRORS, api_types.CohortErrorsOut, params)
-        return CohortErrors(
-            **found.model_dump(exclude={"sums"}), sums=ErrorSums(**found.sums.model_dump())
-        )
-
-    def paired_segments(
-        self, pairs: PairQuery, columns: Sequence[str], highest: float | None = None
-    ) -> PairedSegments:
-        """See `Ledger.paired_segments`."""
-        params = {**asdict(pairs), "columns": list(columns), **_format_highest(highest)}
-        return self._get(api_types.PAIRED_SEGMENTS, api_types.PairedSegmentsOut, params).root
-
-    def cohort_segments(
-        self,
-        due: MaturityQuery,
-        defined_by: str,
-        columns: Sequence[str],
-        highest: float | None = None,
-    ) -> CohortSegments:
-        """See `Ledger.cohort_segments`."""
-        segments = {"defined_by": defined_by, "columns": list(columns)}
-        params = {**_format_due(due), **segments, **_format_highest(highest)}
-        return self._get(api_types.COHORT_SEGMENTS, api_types.CohortSegmentsOut, params).root
-
-    def predicted_classes(self, deployment: str, revision: str, cursor: int) -> PredictedClasses:
-        """See `Ledger.predicted_classes`."""
-        params = {"deployment": deployment, "revision": revision, "cursor": cursor}
-        return PredictedClasses(
-            **self._get(api_types.CLASSES, api_types.ClassesOut, params).model_dump()
-        )
-
-    def score_deciles(self, deployment: str, revision: str, score: Score) -> ScoreDeciles:
-        """See `Ledger.score_deciles`."""
-        params = {"deployment": deployment, "revision": revision, "score": score.value}
-        return ScoreDeciles(
-            **self._get(api_types.DECILES, api_types.DecilesOut, params).model_dump()
-        )
-
-    def binned_scores(
-        self, deployment: str, revision: str, bins: ScoreBins, cursor: int
-    ) -> BinnedScores:
-        """See `Ledger.binned_scores`."""
-        who = {"deployment": deployment, "revision": revision, "cursor": cursor}
-        where = {"score": bins.score.value, "edges": [repr(edge) for edge in bins.edges]}
-        found = self._get(api_types.BINS, api_types.BinsOut, {**who, **where})
-        return BinnedScores(**found.model_dump())
-
-    def paired_predictions(
-        self, deployment: str, stable: str, candidate: str, cursor: int
-    ) -> PairedPredictions:
-        """See `Ledger.paired_predictions`."""
-        pair = {"deployment": deployment, "stable": stable, "candidate": candidate}
-        found = self._get(api_types.AGREEMENT, api_types.AgreementOut, {**pair, "cursor": cursor})
-        return PairedPredictions(**found.model_dump())
+    @override
+    def query(self, query: Query[Result]) -> Result:
+        """See `Ledger.query`."""
+        params = {name: value for name, value in query.to_dict().items() if value is not None}
+        return self._get(query.path, cast("type[Result]", query.result_type), params)
 
     def present_tick(self) -> int:
         """See `Ledger.present_tick`."""
@@ -505,7 +379,9 @@ class HttpLedger(HttpMonitoring, ClosableLedger):
 
     def _parse(self, response: httpx.Response, kind: type[ResponseModel]) -> ResponseModel:
         try:
-            return kind.model_validate_json(response.content)
+            return cast(
+                "ResponseModel", _build_adapter(cast("type", kind)).validate_json(response.content)
+            )
         except ValidationError as error:
             raise StoreError(
                 f"{self._url}{self._via}: the response is not from a Sluice ledger"
@@ -568,17 +444,14 @@ def _omit_segments(line: str) -> str:
     return _LINE.encode(record)
 
 
-def _format_due(due: MaturityQuery) -> dict[str, Any]:
-    return {name: value for name, value in asdict(due).items() if value is not None}
-
-
 def _refuse_record(reason: str) -> api_types.TakenOut:
     refused = (api_types.RefusedOut(index=0, reason=reason, code="RecordTooLarge"),)
     return api_types.TakenOut(new=0, known=0, contradicting=0, erased=0, refused=refused)
 
 
-def _format_highest(highest: float | None) -> dict[str, str]:
-    return {} if highest is None else {"highest": repr(highest)}
+@cache
+def _build_adapter(kind: type) -> TypeAdapter[Any]:
+    return TypeAdapter(kind)
 
 
 def _parse_error(response: httpx.Response) -> str:

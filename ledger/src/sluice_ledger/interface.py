@@ -1,36 +1,20 @@
 """The ledger interface, independent of the storage backend."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import Protocol
 
 from sluice_ledger.batch import BatchResult
 from sluice_ledger.monitoring import MonitoringStore
+from sluice_ledger.query_methods import QueryMethods
 from sluice_ledger.records import (
-    ArmOutcomes,
-    BinnedScores,
-    CohortErrors,
-    CohortOutcomes,
-    KpiDefinition,
     KpiEvent,
-    KpiOutcomes,
     Label,
-    MaturityQuery,
-    PairedErrors,
-    PairedOutcomes,
-    PairedPredictions,
-    PairQuery,
-    PredictedClasses,
     Prediction,
-    Score,
-    ScoreBins,
-    ScoreDeciles,
     Target,
-    WorthOutcomes,
 )
-from sluice_ledger.segments import CohortSegments, PairedSegments
 
 
-class Ledger(MonitoringStore, Protocol):
+class Ledger(QueryMethods, MonitoringStore, Protocol):
     """Predictions joined with labels and events. Every write is idempotent."""
 
     def append_predictions(self, predictions: Iterable[Prediction]) -> int:
@@ -87,137 +71,6 @@ class Ledger(MonitoringStore, Protocol):
         Raises:
             StoreError: Nothing was stored. A retry may help.
             RefusedError: Some records were permanently rejected. All others were stored.
-        """
-        ...
-
-    def paired_outcomes(
-        self, deployment: str, stable: str, candidate: str, cursor: int
-    ) -> PairedOutcomes:
-        """Return the outcomes of pairs that became complete after the cursor.
-
-        Raises:
-            StoreError: The rows cannot be read. Retry with the same cursor.
-        """
-        ...
-
-    def arm_outcomes(self, deployment: str, revision: str, cursor: int) -> ArmOutcomes:
-        """Return the outcomes of one revision's predictions that were labelled after the cursor.
-
-        Raises:
-            StoreError: The rows cannot be read. Retry with the same cursor.
-        """
-        ...
-
-    def kpi_outcomes(self, deployment: str, revision: str, name: str, cursor: int) -> KpiOutcomes:
-        """Return the sums of KPI events joined to one revision's predictions after the cursor.
-
-        Raises:
-            StoreError: The rows cannot be read. Retry with the same cursor.
-        """
-        ...
-
-    def cohort_outcomes(self, due: MaturityQuery) -> CohortOutcomes:
-        """Count each prediction that matured after the cursor once, with its label if on time.
-
-        Whether a label is on time depends on when it and its prediction arrived, not on when the
-        query runs. A late label does not change the result.
-
-        Raises:
-            StoreError: The rows cannot be read. Retry with the same cursor.
-        """
-        ...
-
-    def worth_outcomes(self, due: MaturityQuery, figure: KpiDefinition) -> WorthOutcomes:
-        """Return the KPI value of mature predictions: the sum of their on-time events.
-
-        Raises:
-            StoreError: The rows cannot be read. Retry with the same cursor.
-        """
-        ...
-
-    def paired_errors(self, pairs: PairQuery, highest: float | None = None) -> PairedErrors:
-        """Return both revisions' errors on pairs that became complete after the cursor.
-
-        Args:
-            pairs: The pairs to count.
-            highest: Greater errors are clipped to this value.
-
-        Raises:
-            StoreError: The rows cannot be read. Retry with the same cursor.
-        """
-        ...
-
-    def cohort_errors(self, due: MaturityQuery, highest: float | None = None) -> CohortErrors:
-        """Return one revision's errors on the mature predictions that `cohort_outcomes` counts.
-
-        Raises:
-            StoreError: The rows cannot be read. Retry with the same cursor.
-        """
-        ...
-
-    def paired_segments(
-        self, pairs: PairQuery, columns: Sequence[str], highest: float | None = None
-    ) -> PairedSegments:
-        """Return the outcomes and errors of pairs, in total and by the candidate's segments.
-
-        Raises:
-            StoreError: The rows cannot be read. Retry with the same cursor.
-        """
-        ...
-
-    def cohort_segments(
-        self,
-        due: MaturityQuery,
-        defined_by: str,
-        columns: Sequence[str],
-        highest: float | None = None,
-    ) -> CohortSegments:
-        """Return the outcomes and errors of mature predictions, in total and by segment.
-
-        Args:
-            due: The predictions to count.
-            defined_by: The revision whose package defines the segments.
-            columns: The columns to count by.
-            highest: Greater errors are clipped to this value.
-
-        Raises:
-            StoreError: The rows cannot be read. Retry with the same cursor.
-        """
-        ...
-
-    def predicted_classes(self, deployment: str, revision: str, cursor: int) -> PredictedClasses:
-        """Count one revision's predictions by class after the cursor, including mirrored ones.
-
-        Raises:
-            StoreError: The rows cannot be read. Retry with the same cursor.
-        """
-        ...
-
-    def score_deciles(self, deployment: str, revision: str, score: Score) -> ScoreDeciles:
-        """Return the deciles of the scores of one revision's latest predictions.
-
-        Raises:
-            StoreError: The rows cannot be read.
-        """
-        ...
-
-    def binned_scores(
-        self, deployment: str, revision: str, bins: ScoreBins, cursor: int
-    ) -> BinnedScores:
-        """Count one revision's scores by bin after the cursor, including mirrored predictions.
-
-        Raises:
-            StoreError: The rows cannot be read. Retry with the same cursor.
-        """
-        ...
-
-    def paired_predictions(
-        self, deployment: str, stable: str, candidate: str, cursor: int
-    ) -> PairedPredictions:
-        """Count agreeing and differing pairs whose second prediction arrived after the cursor.
-
-        Raises:
-            StoreError: The rows cannot be read. Retry with the same cursor.
         """
         ...
 

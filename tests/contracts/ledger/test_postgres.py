@@ -9,10 +9,11 @@ import psycopg
 import pytest
 from sluice_ledger.batch import RecordBatch, RequestSubject, digest_user, sha256_digest
 from sluice_ledger.errors import LedgerError, RefusedError, StoreError
-from sluice_ledger.postgres import queries, segment_queries
+from sluice_ledger.postgres.snapshot import PostgresSnapshot
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.records import Conflicts, MaturityQuery, PairQuery
 from sluice_ledger.url import open_ledger
+from support.ledger.queries import build_queries
 from support.ledger.rows import answered, happened, truth
 from support.ledger.world import Hands, new_database, postgres_size, shared_postgres
 from support.messages import assert_message, raises
@@ -286,43 +287,20 @@ def test_the_longest_names_fit_into_every_index(ledger):
     assert ledger.kpi_outcomes(names[1], names[2], names[1], 0).count == 1
 
 
-QUESTIONS = {
-    "pairs": queries.PAIRS,
-    "waiting": queries.WAITING_PAIRS,
-    "answers": queries.ANSWERS,
-    "kpi": queries.KPI,
-    "cohort": queries.COHORT,
-    "worth": queries.WORTH,
-    "classes": queries.CLASSES,
-    "paired errors": queries.PAIRED_ERRORS,
-    "errors of age": queries.COHORT_ERRORS,
-    "agreement": queries.AGREEMENT,
-    "users": queries.USERS,
-    "segment pairs": segment_queries.PAIRS,
-    "segment waiting": segment_queries.WAITING_PAIRS,
-    "segment paired errors": segment_queries.PAIRED_ERRORS,
-    "segment cohort": segment_queries.COHORT,
-    "segment cohort errors": segment_queries.COHORT_ERRORS,
-    "since": queries.SINCE,
-    **{f"latest {score}": query for score, query in queries.LATEST.items()},
-    **{f"binned {score}": query for score, query in queries.BINNED.items()},
-}
+def test_no_gate_query_reads_a_prediction_or_scans_a_table(ledger, monkeypatch):
+    select, plans = PostgresSnapshot.select, []
 
+    def explain(snapshot, statement, values):
+        plans.append([line for (line,) in select(snapshot, f"EXPLAIN {statement}", values)])
+        return select(snapshot, statement, values)
 
-@pytest.mark.parametrize("query", QUESTIONS)
-def test_no_gate_query_reads_a_prediction_or_scans_a_table(ledger, database, query):
-    text = QUESTIONS[query]
-    values = {"deployment": "d", "first": "a", "second": "b", "revision": "a", "name": "n"}
-    values |= {"stable": "a", "candidate": "b", "keys": "{k}"}
-    numbers = {"cursor": "7", "horizon": "9", "age": "3", "lowest": "0", "highest": "1"}
-    numbers |= {"most": "9", "since": "7", "falling": "'{-1,-2}'"}
-    for name, value in {**{k: f"'{v}'" for k, v in values.items()}, **numbers}.items():
-        text = text.replace(f":{name}", value)
-    with psycopg.connect(database.replace("+psycopg", "")) as connection:
-        connection.execute("SET enable_seqscan = off")
-        plan = [line for (line,) in connection.execute(f"EXPLAIN {text}".encode())]
-    assert not [line for line in plan if "Seq Scan" in line or " on prediction" in line], plan
-    assert [line for line in plan if "Index Cond" in line]
+    monkeypatch.setattr(PostgresSnapshot, "select", explain)
+    for query in build_queries():
+        ledger.query(query)
+    assert len(plans) > 20
+    for plan in plans:
+        assert not [line for line in plan if "Seq Scan" in line or " on prediction" in line], plan
+        assert [line for line in plan if "Index Cond" in line], plan
 
 
 def test_a_ledger_of_a_newer_version_is_rejected(ledger, database):

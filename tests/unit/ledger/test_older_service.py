@@ -8,8 +8,8 @@ from sluice_ledger import http_client
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
 from sluice_ledger.errors import OutdatedServiceError
 from sluice_ledger.http_client import HttpLedger
-from sluice_ledger.records import PairQuery
 from sluice_ledger.spool import Spool
+from support.ledger.queries import build_queries
 from support.ledger.rows import answered
 
 OLD_FIELDS = {
@@ -73,9 +73,11 @@ def test_segments_are_sent_again_later_because_the_service_may_have_been_upgrade
 
 
 @pytest.mark.usefixtures("service")
-def test_a_query_by_segment_reports_the_older_service():
-    with HttpLedger("http://127.0.0.1:1") as ledger, pytest.raises(OutdatedServiceError):
-        ledger.paired_segments(PairQuery(deployment="d", stable="a", candidate="b", cursor=0), [])
+def test_a_query_that_the_service_lacks_reports_the_older_service():
+    with HttpLedger("http://127.0.0.1:1") as ledger:
+        for query in build_queries():
+            with pytest.raises(OutdatedServiceError):
+                ledger.query(query)
 
 
 def test_a_spool_writes_untagged_blocks_as_before_and_reads_both_kinds(tmp_path):

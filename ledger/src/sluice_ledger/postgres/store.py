@@ -1,10 +1,9 @@
 """The ledger on PostgreSQL, for any number of readers and writers on any number of machines."""
 
 import contextlib
-import math
 import time
-from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
-from dataclasses import asdict, replace
+from collections.abc import Callable, Generator, Iterable, Sequence
+from dataclasses import asdict
 from datetime import UTC, date, datetime, timedelta
 from typing import Any
 
@@ -16,7 +15,7 @@ from typing_extensions import override
 from sluice_ledger.base import DatabaseLedger
 from sluice_ledger.batch import BatchResult, ErasureResult, RecordBatch, add_refusals, find_subjects
 from sluice_ledger.errors import Refusal, RefusedError, StoreError
-from sluice_ledger.postgres import lookup, queries, segment_queries
+from sluice_ledger.postgres import lookup
 from sluice_ledger.postgres.aggregate import Aggregator
 from sluice_ledger.postgres.backfill import (
     MONITORING_VERSION,
@@ -29,33 +28,24 @@ from sluice_ledger.postgres.erase import erase
 from sluice_ledger.postgres.migrate import migrate
 from sluice_ledger.postgres.monitoring import PostgresMonitoring
 from sluice_ledger.postgres.partition import drop_days, make_days
+from sluice_ledger.postgres.snapshot import PostgresSnapshot
 from sluice_ledger.postgres.write import write_commit, write_subjects
+from sluice_ledger.queries import Query, Result
 from sluice_ledger.records import (
-    ArmOutcomes,
-    BinnedScores,
-    CohortErrors,
-    CohortOutcomes,
     Conflicts,
-    KpiDefinition,
     KpiEvent,
-    KpiOutcomes,
     Label,
-    MaturityQuery,
-    PairedErrors,
-    PairedOutcomes,
-    PairedPredictions,
-    PairQuery,
-    PredictedClasses,
     Prediction,
-    Score,
-    ScoreBins,
-    ScoreDeciles,
     Target,
-    WorthOutcomes,
 )
-from sluice_ledger.segments import CohortSegments, PairedSegments
-from sluice_ledger.ticks import SHOWN_CLASSES, maturity_values, to_tick
+from sluice_ledger.ticks import to_tick
 from sluice_ledger.validation import validate_records
+
+_CONFLICTS = """
+SELECT COUNT(*) FILTER (WHERE kind = 'prediction'), COUNT(*) FILTER (WHERE kind = 'label'),
+       COUNT(*) FILTER (WHERE kind = 'event')
+FROM conflict
+"""
 
 
 def utc_today() -> date:
@@ -131,174 +121,24 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
         if refusals:
             raise RefusedError(self._name, refusals)
 
-    def paired_outcomes(
-        self, deployment: str, stable: str, candidate: str, cursor: int
-    ) -> PairedOutcomes:
-        """See `Ledger.paired_outcomes`."""
-        first, second = sorted((stable, candidate))
-        asked = {"deployment": deployment, "first": first, "second": second, "cursor": cursor}
-        last, counts, waiting = self._query(asked, queries.PAIRS, queries.WAITING_PAIRS)
-        *outcomes, both_wrong = counts
-        worse, same, better = outcomes if candidate == second else reversed(outcomes)
-        return PairedOutcomes(
-            worse=int(worse),
-            same=int(same),
-            better=int(better),
-            unlabelled=int(waiting[0]),
-            cursor=last,
-            both_wrong=int(both_wrong),
-        )
-
-    def arm_outcomes(self, deployment: str, revision: str, cursor: int) -> ArmOutcomes:
-        """See `Ledger.arm_outcomes`."""
-        asked = {"deployment": deployment, "revision": revision, "cursor": cursor}
-        last, counts = self._query(asked, queries.ANSWERS)
-        return ArmOutcomes(total=int(counts[0]), wrong=int(counts[1]), cursor=last)
-
-    def kpi_outcomes(self, deployment: str, revision: str, name: str, cursor: int) -> KpiOutcomes:
-        """See `Ledger.kpi_outcomes`."""
-        asked = {"deployment": deployment, "revision": revision, "name": name, "cursor": cursor}
-        last, (count, total, squares) = self._query(asked, queries.KPI)
-        return KpiOutcomes(count=int(count), total=total, squares=squares, cursor=last)
-
-    def cohort_outcomes(self, due: MaturityQuery) -> CohortOutcomes:
-        """See `Ledger.cohort_outcomes`."""
-        with self._matured_snapshot(due) as (connection, asked):
-            matured, labelled, wrong = connection.execute(text(queries.COHORT), asked).one()
-            users = queries.count_users(connection, due, asked)
-        return CohortOutcomes(
-            matured=int(matured),
-            labelled=int(labelled),
-            wrong=int(wrong),
-            cursor=max(due.cursor, asked["horizon"]),
-            users=users,
-        )
-
-    def worth_outcomes(self, due: MaturityQuery, figure: KpiDefinition) -> WorthOutcomes:
-        """See `Ledger.worth_outcomes`."""
-        bounds = {
-            "name": figure.name,
-            "lowest": -math.inf if figure.lowest is None else figure.lowest,
-            "highest": math.inf if figure.highest is None else figure.highest,
-        }
-        cursor, (count, total, squares) = self._query_matured(due, queries.WORTH, bounds)
-        # Each prediction has this value before its first event.
-        nothing = figure.clip(0.0)
-        return WorthOutcomes(
-            count=int(count),
-            total=total + int(count) * nothing,
-            squares=squares + int(count) * nothing * nothing,
-            cursor=cursor,
-        )
-
-    def paired_errors(self, pairs: PairQuery, highest: float | None = None) -> PairedErrors:
-        """See `Ledger.paired_errors`."""
-        found = self.paired_segments(pairs, (), highest)
-        return PairedErrors(
-            count=0 if found.classifiers else found.total.labelled,
-            sums=found.total.sums,
-            unlabelled=found.total.unlabelled,
-            cursor=found.cursor,
-            classifiers=found.classifiers,
-        )
-
-    def cohort_errors(self, due: MaturityQuery, highest: float | None = None) -> CohortErrors:
-        """See `Ledger.cohort_errors`."""
-        found = self.cohort_segments(due, due.revision, (), highest)
-        return CohortErrors(
-            matured=found.total.matured,
-            labelled=found.total.labelled,
-            users=found.total.users,
-            sums=found.total.sums,
-            cursor=found.cursor,
-            classifiers=found.classifiers,
-        )
-
-    def paired_segments(
-        self, pairs: PairQuery, columns: Sequence[str], highest: float | None = None
-    ) -> PairedSegments:
-        """See `Ledger.paired_segments`."""
-        first, second = sorted((pairs.stable, pairs.candidate))
-        asked = {**asdict(pairs), "first": first, "second": second}
-        asked |= queries.highest_or_any(highest)
-        questions = (queries.PAIRS, queries.WAITING_PAIRS, queries.PAIRED_ERRORS)
-        with self._snapshot() as (connection, last, _):
-            counts, waiting, sums = (
-                tuple(connection.execute(text(one), asked).one()) for one in questions
-            )
-            who = (pairs.stable, pairs.candidate)
-            classifiers = queries.query_classifiers(connection, pairs.deployment, *who)
-            found = segment_queries.query_paired_segments(connection, asked, columns)
-        if pairs.stable != first:
-            counts, sums = (*counts[2::-1], counts[3]), (*sums[3:6], *sums[:3], sums[6])
-        total = segment_queries.to_paired_counts(counts, waiting[0], sums)
-        return PairedSegments(total=total, columns=found, cursor=last, classifiers=classifiers)
-
-    def cohort_segments(
-        self,
-        due: MaturityQuery,
-        defined_by: str,
-        columns: Sequence[str],
-        highest: float | None = None,
-    ) -> CohortSegments:
-        """See `Ledger.cohort_segments`."""
-        with self._matured_snapshot(due) as (connection, asked):
-            values = {**asked, **queries.highest_or_any(highest)}
-            counts = connection.execute(text(queries.COHORT), values).one()
-            sums = connection.execute(text(queries.COHORT_ERRORS), values).one()
-            classifiers = queries.query_classifiers(connection, due.deployment, due.revision)
-            found = segment_queries.query_cohort_segments(connection, values, defined_by, columns)
-            users = queries.count_users(connection, due, values)
-        return CohortSegments(
-            total=replace(segment_queries.to_cohort_counts(counts, sums), users=users),
-            columns=found,
-            cursor=max(due.cursor, asked["horizon"]),
-            classifiers=classifiers,
-        )
-
-    def predicted_classes(self, deployment: str, revision: str, cursor: int) -> PredictedClasses:
-        """See `Ledger.predicted_classes`."""
-        asked = {"deployment": deployment, "revision": revision, "cursor": cursor}
-        with self._snapshot() as (connection, last, _):
-            rows = connection.execute(text(queries.CLASSES), asked).all()
-        named = [(str(one), int(often)) for one, often in rows if one is not None]
-        others = sum(int(often) for one, often in rows if one is None)
-        others += sum(often for _, often in named[SHOWN_CLASSES:])
-        return PredictedClasses(counts=tuple(named[:SHOWN_CLASSES]), rest=others, cursor=last)
-
-    def score_deciles(self, deployment: str, revision: str, score: Score) -> ScoreDeciles:
-        """See `Ledger.score_deciles`."""
-        with self._snapshot() as (connection, _, _):
-            return queries.query_deciles(connection, deployment, revision, score)
-
-    def binned_scores(
-        self, deployment: str, revision: str, bins: ScoreBins, cursor: int
-    ) -> BinnedScores:
-        """See `Ledger.binned_scores`."""
-        asked = {"deployment": deployment, "revision": revision, "cursor": cursor}
-        with self._snapshot() as (connection, last, _):
-            counts, rest = queries.query_binned_scores(connection, asked, bins)
-        return BinnedScores(counts=counts, rest=rest, cursor=last)
-
-    def paired_predictions(
-        self, deployment: str, stable: str, candidate: str, cursor: int
-    ) -> PairedPredictions:
-        """See `Ledger.paired_predictions`."""
-        first, second = sorted((stable, candidate))
-        asked = {"deployment": deployment, "first": first, "second": second, "cursor": cursor}
-        last, (same, different) = self._query(asked, queries.AGREEMENT)
-        return PairedPredictions(same=int(same), different=int(different), cursor=last)
+    @override
+    def query(self, query: Query[Result]) -> Result:
+        """See `Ledger.query`."""
+        if query.needs_current_tick:
+            self._advance_tick()
+        with self._snapshot() as snapshot:
+            return query.evaluate(snapshot)
 
     def present_tick(self) -> int:
         """See `Ledger.present_tick`."""
         self._advance_tick()
-        with self._snapshot() as (_, _, tick):
-            return tick
+        with self._snapshot() as snapshot:
+            return snapshot.tick
 
     def last_arrival(self) -> int:
         """See `Ledger.last_arrival`."""
-        (last,) = self._query({})
-        return int(last)
+        with self._snapshot() as snapshot:
+            return snapshot.last
 
     def conflicts(self) -> Conflicts:
         """Return the number of records that conflicted with stored ones.
@@ -306,7 +146,8 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
         Raises:
             StoreError: The rows cannot be read.
         """
-        _, (predictions, labels, events) = self._query({}, queries.CONFLICTS)
+        with self._snapshot() as snapshot:
+            ((predictions, labels, events),) = snapshot.select(_CONFLICTS, {})
         return Conflicts(predictions=predictions, labels=labels, events=events)
 
     def erase(self, subject: str) -> ErasureResult:
@@ -375,42 +216,20 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
             tick = max(found.tick, to_tick(self._clock()))
             yield connection, LedgerPosition(found.last, today, tick)
 
-    def _query_matured(
-        self, due: MaturityQuery, one: str, more: Mapping[str, Any] | None = None
-    ) -> tuple[int, Sequence[Any]]:
-        """Run a query on mature predictions, and return the next cursor and the result row."""
-        with self._matured_snapshot(due) as (connection, asked):
-            row = connection.execute(text(one), {**asked, **(more or {})}).one()
-        return max(due.cursor, asked["horizon"]), row
-
-    @contextlib.contextmanager
-    def _matured_snapshot(self, due: MaturityQuery) -> Generator[tuple[Connection, dict[str, Any]]]:
-        """Yield a snapshot connection and the parameters for a maturity query."""
-        self._advance_tick()
-        with self._snapshot() as (connection, _, tick):
-            yield connection, maturity_values(due, tick)
-
     def _advance_tick(self) -> None:
         """Advance the tick, so that predictions mature even if nothing is written."""
         now = {"tick": to_tick(self._clock())}
-        with self._snapshot() as (_, _, tick):
-            is_behind = tick < now["tick"]
+        with self._snapshot() as snapshot:
+            is_behind = snapshot.tick < now["tick"]
         if is_behind:
             with self._transaction("update the ledger's clock") as connection:
-                connection.execute(text(queries.NOTE_TIME), now)
-
-    def _query(self, values: dict[str, Any], *questions: str) -> tuple[Any, ...]:
-        """Return the last sequence number and one row per query, all from one snapshot."""
-        with self._snapshot() as (connection, last, _):
-            rows = [tuple(connection.execute(text(one), values).one()) for one in questions]
-        return last, *rows
+                connection.execute(text("UPDATE arrival SET tick = GREATEST(tick, :tick)"), now)
 
     @contextlib.contextmanager
-    def _snapshot(self) -> Generator[tuple[Connection, int, int]]:
-        """Yield a snapshot connection, the last sequence number and the current tick."""
+    def _snapshot(self) -> Generator[PostgresSnapshot]:
         with self._transaction("read", "REPEATABLE READ") as connection:
-            last, tick = connection.execute(text(queries.PRESENT)).one()
-            yield connection, int(last), int(tick)
+            last, tick = connection.execute(text("SELECT last, tick FROM arrival")).one()
+            yield PostgresSnapshot(connection=connection, last=last, tick=tick)
 
     @override
     @contextlib.contextmanager

@@ -1,17 +1,20 @@
 """The ledger in one SQLite file, for any number of readers and writers on one machine."""
 
 import contextlib
+import inspect
 import json
 import math
 import os
+import re
 import shutil
 import sqlite3
 import threading
 import time
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
-from dataclasses import asdict, replace
+from dataclasses import asdict, fields, replace
 from functools import partial
 from pathlib import Path
+from typing import cast
 
 from typing_extensions import override
 
@@ -21,6 +24,7 @@ from sluice_ledger.batch import BatchResult, add_refusals
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
 from sluice_ledger.errors import RefusedError, StoreError
 from sluice_ledger.label_parser import LabelParser, is_right, parser_for
+from sluice_ledger.queries import Query, Result
 from sluice_ledger.records import (
     ArmOutcomes,
     BinnedScores,
@@ -139,6 +143,27 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         if refusals:
             raise RefusedError(self._name, refusals)
 
+    @override
+    def query(self, query: Query[Result]) -> Result:
+        """See `Ledger.query`. SQLite joins records on read, so it has its own statements."""
+        values = query.to_dict()
+        name = re.sub(r"(?<!^)([A-Z])", r"_\1", type(query).__name__.removesuffix("Query")).lower()
+        method = getattr(self, name)
+        groups = {
+            "pairs": PairQuery,
+            "due": MaturityQuery,
+            "figure": KpiDefinition,
+            "bins": ScoreBins,
+        }
+        arguments = [
+            groups[one](**{part.name: values[part.name] for part in fields(groups[one])})
+            if one in groups
+            else values[one]
+            for one in inspect.signature(method).parameters
+        ]
+        return cast("Result", method(*arguments))
+
+    @override
     def paired_outcomes(
         self, deployment: str, stable: str, candidate: str, cursor: int
     ) -> PairedOutcomes:
@@ -158,6 +183,7 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             both_wrong=both_wrong,
         )
 
+    @override
     def arm_outcomes(self, deployment: str, revision: str, cursor: int) -> ArmOutcomes:
         """See `Ledger.arm_outcomes`."""
         asked = {"deployment": deployment, "revision": revision, "cursor": cursor}
@@ -166,6 +192,7 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         total, wrong = counts
         return ArmOutcomes(total=total, wrong=wrong, cursor=last)
 
+    @override
     def kpi_outcomes(self, deployment: str, revision: str, name: str, cursor: int) -> KpiOutcomes:
         """See `Ledger.kpi_outcomes`."""
         asked = {"deployment": deployment, "revision": revision, "name": name, "cursor": cursor}
@@ -173,6 +200,7 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             count, total, squares = connection.execute(KPI, asked).fetchone()
         return KpiOutcomes(count=count, total=float(total), squares=float(squares), cursor=last)
 
+    @override
     def cohort_outcomes(self, due: MaturityQuery) -> CohortOutcomes:
         """See `Ledger.cohort_outcomes`."""
         with self._current_snapshot() as (connection, last, tick):
@@ -188,6 +216,7 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             cursor=max(due.cursor, asked["horizon"]),
         )
 
+    @override
     def worth_outcomes(self, due: MaturityQuery, figure: KpiDefinition) -> WorthOutcomes:
         """See `Ledger.worth_outcomes`."""
         with self._current_snapshot() as (connection, last, tick):
@@ -202,6 +231,7 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             cursor=max(due.cursor, asked["horizon"]),
         )
 
+    @override
     def paired_errors(self, pairs: PairQuery, highest: float | None = None) -> PairedErrors:
         """See `Ledger.paired_errors`."""
         asked = asdict(pairs)
@@ -222,6 +252,7 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             classifiers=classifiers,
         )
 
+    @override
     def cohort_errors(self, due: MaturityQuery, highest: float | None = None) -> CohortErrors:
         """See `Ledger.cohort_errors`."""
         with self._current_snapshot() as (connection, last, tick):
@@ -241,6 +272,7 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             classifiers=classifiers,
         )
 
+    @override
     def paired_segments(
         self, pairs: PairQuery, columns: Sequence[str], highest: float | None = None
     ) -> PairedSegments:
@@ -258,6 +290,7 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             ).count_pairs()
         return PairedSegments(total=total, columns=counts, cursor=last, classifiers=classifiers)
 
+    @override
     def cohort_segments(
         self,
         due: MaturityQuery,
@@ -282,6 +315,7 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         cursor = max(due.cursor, values["horizon"])
         return CohortSegments(total=total, columns=counts, cursor=cursor, classifiers=classifiers)
 
+    @override
     def predicted_classes(self, deployment: str, revision: str, cursor: int) -> PredictedClasses:
         """See `Ledger.predicted_classes`."""
         asked = {"deployment": deployment, "revision": revision, "cursor": cursor}
@@ -293,6 +327,7 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             counts=tuple(shown), rest=sum(often for _, often in others), cursor=last
         )
 
+    @override
     def score_deciles(self, deployment: str, revision: str, score: Score) -> ScoreDeciles:
         """See `Ledger.score_deciles`."""
         asked = {"deployment": deployment, "revision": revision, "most": MAX_SCORES}
@@ -303,6 +338,7 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             edges=compute_deciles(scores), scores=len(scores), rest=len(found) - len(scores)
         )
 
+    @override
     def binned_scores(
         self, deployment: str, revision: str, bins: ScoreBins, cursor: int
     ) -> BinnedScores:
@@ -313,6 +349,7 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             counts, rest = count_by_bin(map(parse_score, found), bins.edges)
         return BinnedScores(counts=counts, rest=rest, cursor=last)
 
+    @override
     def paired_predictions(
         self, deployment: str, stable: str, candidate: str, cursor: int
     ) -> PairedPredictions:

@@ -1,0 +1,90 @@
+"""Reads the arrays of errors and scores that PostgreSQL stores with each commit.
+
+Bins include their upper edge (`sluice_ledger.score`), whereas those of `width_bucket` include their
+lower edge. Scores and edges are therefore negated for counting.
+"""
+# ruff: noqa: S608 - all statements are built from constants
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from sqlalchemy import Connection, text
+from typing_extensions import override
+
+from sluice_ledger.records import Score, ScoreBins
+from sluice_ledger.score import MAX_SCORES
+from sluice_ledger.snapshot import OF_REVISION, Rows, Snapshot, StoredErrors, Values
+
+_ERROR_SUMS = """
+COALESCE(SUM(sign * {0}) FILTER (WHERE {0} < 'Infinity'), 0),
+COALESCE(SUM(sign * {0} * {0}) FILTER (WHERE {0} < 'Infinity'), 0),
+COALESCE(SUM(sign) FILTER (WHERE {0} = 'Infinity'), 0)
+"""
+_PRODUCTS = "COALESCE(SUM(sign * one * two) FILTER (WHERE GREATEST(one, two) < 'Infinity'), 0)"
+_NEW = f"{OF_REVISION} AND sequence > :cursor"
+_CLASSES = f"SELECT prediction, SUM(answers) FROM said WHERE {_NEW} GROUP BY prediction"
+_SINCE = f"""
+SELECT COALESCE(MAX(sequence) FILTER (WHERE reached >= :most), 0) FROM (
+    SELECT sequence, SUM(answers) OVER (ORDER BY sequence DESC) AS reached FROM (
+        SELECT sequence, answers FROM said WHERE {OF_REVISION} ORDER BY sequence DESC LIMIT :most
+    ) AS latest
+) AS so_far
+"""
+"""The commit from which there are enough predictions. It is unordered, so it is read whole."""
+_LATEST = f"SELECT answers, {{0}} FROM said WHERE {OF_REVISION} AND sequence >= :since"
+_BINNED = f"""
+SELECT NULL, COALESCE(SUM(answers - cardinality({{0}})), 0) FROM said WHERE {_NEW}
+UNION ALL
+SELECT width_bucket(-score, CAST(:falling AS double precision[])), COUNT(*)
+FROM said CROSS JOIN LATERAL unnest({{0}}) AS given (score) WHERE {_NEW}
+GROUP BY 1
+"""
+"""Counts by the number of edges at or above the score. NULL counts predictions without a score."""
+_COLUMNS = {Score.NUMBER: "numbers", Score.CONFIDENCE: "confidences"}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PostgresSnapshot(Snapshot):
+    """A `Snapshot` on a connection in a REPEATABLE READ transaction."""
+
+    connection: Connection
+
+    @override
+    def select(self, statement: str, values: Values) -> Rows:
+        return self.connection.execute(text(statement), values).all()
+
+    @override
+    def sum_errors(self, errors: StoredErrors, values: Values, highest: float) -> Rows:
+        names = ("one", "two")[: len(errors.columns)]
+        sign = f"CASE WHEN LEAST({', '.join(names)}) < 0 THEN -1 ELSE 1 END AS sign"
+        sizes = (f"LEAST(ABS({name}), :limit) AS {name}" for name in names)
+        sums = (*map(_ERROR_SUMS.format, names), *(_PRODUCTS for _ in names[1:]))
+        statement = f"""
+        WITH clipped AS (
+            SELECT {", ".join((*errors.groups, sign, *sizes))} FROM {errors.table}
+            CROSS JOIN LATERAL unnest({", ".join(errors.columns)}) AS error ({", ".join(names)})
+            WHERE {errors.condition}
+        )
+        SELECT {", ".join((*errors.groups, *sums))} FROM clipped
+        GROUP BY ({", ".join(errors.groups)})
+        """
+        return self.select(statement, {**values, "limit": highest})
+
+    @override
+    def count_classes(self, values: Values) -> Mapping[str | None, int]:
+        return {name: int(count) for name, count in self.select(_CLASSES, values)}
+
+    @override
+    def read_latest_scores(self, score: Score, values: Values) -> tuple[Sequence[float], int]:
+        ((since,),) = self.select(_SINCE, {**values, "most": MAX_SCORES})
+        rows = self.select(_LATEST.format(_COLUMNS[score]), {**values, "since": since})
+        scores = [one for _, some in rows for one in some]
+        return scores, sum(answers for answers, _ in rows) - len(scores)
+
+    @override
+    def count_bins(self, bins: ScoreBins, values: Values) -> tuple[tuple[int, ...], int]:
+        falling = [-edge for edge in reversed(bins.edges)]
+        rows = self.select(_BINNED.format(_COLUMNS[bins.score]), {**values, "falling": falling})
+        found = {place: int(count) for place, count in rows}
+        places = range(len(bins.edges), -1, -1)
+        return tuple(found.get(place, 0) for place in places), found[None]

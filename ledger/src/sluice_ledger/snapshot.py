@@ -1,0 +1,60 @@
+"""What a query can read: the counts in a database, as of one moment."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from sluice_ledger.records import Score, ScoreBins
+
+Rows = Sequence[Sequence[Any]]
+Values = Mapping[str, Any]
+"""The named parameters of a SQL statement."""
+OWNED = "deployment = :deployment"
+"""The SQL condition for the rows of one deployment."""
+OF_REVISION = f"{OWNED} AND revision = :revision"
+
+
+@dataclass(frozen=True, slots=True)
+class StoredErrors:
+    """Where lists of absolute errors are stored. A negative error cancels a positive one."""
+
+    table: str
+    condition: str
+    columns: tuple[str] | tuple[str, str]
+    """The errors of one revision, or of two revisions on the same rows."""
+    groups: tuple[str, ...] = ()
+    """The columns to group by."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Snapshot(ABC):
+    """A read transaction. Only arrays and scores need code that differs by database."""
+
+    last: int
+    """Sequence number of the latest record."""
+    tick: int
+
+    @abstractmethod
+    def select(self, statement: str, values: Values) -> Rows:
+        """Run a statement that both databases understand."""
+
+    @abstractmethod
+    def sum_errors(self, errors: StoredErrors, values: Values, highest: float) -> Rows:
+        """Sum errors, each clipped to `highest`. A group without errors may be left out.
+
+        Each row has the group, the fields of `ErrorSums` for each column, and the sum of the
+        products if there are two columns.
+        """
+
+    @abstractmethod
+    def count_classes(self, values: Values) -> Mapping[str | None, int]:
+        """Count a revision's predictions after the cursor. None counts those without a name."""
+
+    @abstractmethod
+    def read_latest_scores(self, score: Score, values: Values) -> tuple[Sequence[float], int]:
+        """Return the scores of a revision's latest predictions, and how many have none."""
+
+    @abstractmethod
+    def count_bins(self, bins: ScoreBins, values: Values) -> tuple[tuple[int, ...], int]:
+        """Count a revision's scores after the cursor by bin, and the predictions without one."""

@@ -1,0 +1,180 @@
+"""Sums the counts that commits have stored, in the SQL that SQLite and PostgreSQL have in common.
+
+A `limit` is the value that errors are clipped to. Without one, errors are not read.
+"""
+# ruff: noqa: S608 - all statements are built from constants
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any, TypeVar
+
+from sluice_ledger.records import ErrorSums, PairedErrorSums
+from sluice_ledger.segments import CohortCounts, PairedCounts, build_segment_key
+from sluice_ledger.snapshot import OF_REVISION, OWNED, Rows, Snapshot, StoredErrors, Values
+
+Counts = TypeVar("Counts")
+ByColumn = dict[str, dict[str, Counts]]
+_Tag = tuple[str, str]
+"""The key and the name of a segment."""
+_ZEROS = (0,) * 7
+
+
+def _sum(*columns: str) -> str:
+    return ", ".join(f"COALESCE(SUM({one}), 0)" for one in columns)
+
+
+def _clip(value: str) -> str:
+    return (
+        f"CASE WHEN {value} < :lowest THEN :lowest WHEN {value} > :highest THEN :highest"
+        f" ELSE {value} END"
+    )
+
+
+_NEW = "sequence > :cursor"
+_PAIR = f"{OWNED} AND first = :first AND second = :second"
+_TAGGED_PAIR = f"{OWNED} AND revision = :candidate AND other = :stable"
+_MATURE = f"{OF_REVISION} AND tick > :cursor AND tick <= :horizon AND seen <= :since"
+_ON_TIME = f"{_MATURE} AND known <= tick + :age"
+_OUTCOMES = _sum("worse", "same", "better", "both_wrong")
+_MATURED = f"SELECT {_sum('answers')} FROM cohort WHERE {_MATURE}"
+
+AGREEMENT = f"SELECT {_sum('same', 'different')} FROM agreed WHERE {_PAIR} AND {_NEW}"
+ARM = f"SELECT {_sum('total', 'wrong')} FROM arm WHERE {OF_REVISION} AND {_NEW}"
+KPI = f"""
+SELECT {_sum("count", "total", "squares")} FROM kpi WHERE {OF_REVISION} AND name = :name AND {_NEW}
+"""
+WORTH = f"""
+SELECT ({_MATURED}), {_sum("later - earlier", "later * later - earlier * earlier")} FROM (
+    SELECT {_clip("before")} AS earlier, {_clip("after")} AS later
+    FROM worth WHERE {_ON_TIME} AND name = :name
+) AS clipped
+"""
+"""The increments of each prediction's sum telescope, so they add up to its final value."""
+_PAIRS = f"""
+SELECT {_OUTCOMES}, (SELECT {_sum("pairs")} FROM waiting WHERE {_PAIR})
+FROM paired WHERE {_PAIR} AND {_NEW}
+"""
+_COHORT = f"SELECT ({_MATURED}), {_sum('answers', 'wrong')} FROM labelled WHERE {_ON_TIME}"
+_USERS = f"{_MATURED} AND seen <> 0"
+_HAS_CLASSES = f"""
+SELECT CAST(classes AS text) NOT IN ('{{}}', '[]') FROM target WHERE {OF_REVISION}
+"""
+
+
+def find_classifiers(snapshot: Snapshot, values: Values, *revisions: str) -> tuple[str, ...]:
+    """Return the revisions that are known to predict classes."""
+    found = {one: snapshot.select(_HAS_CLASSES, {**values, "revision": one}) for one in revisions}
+    return tuple(one for one in revisions if found[one] and found[one][0][0])
+
+
+def sum_pairs(snapshot: Snapshot, values: Values, limit: float | None = None) -> PairedCounts:
+    """Return the counts of all pairs."""
+    ((worse, same, better, both_wrong, waiting),) = snapshot.select(_PAIRS, values)
+    columns = ("first_errors", "second_errors")
+    if values["stable"] != values["first"]:
+        worse, better, columns = better, worse, (columns[1], columns[0])
+    stored = StoredErrors("paired", f"{_PAIR} AND {_NEW}", columns)
+    errors = _sum_errors(snapshot, stored, values, limit) or [_ZEROS]
+    return _to_paired_counts((worse, same, better, both_wrong), waiting, errors[0])
+
+
+def sum_cohort(snapshot: Snapshot, values: Values, limit: float | None = None) -> CohortCounts:
+    """Return the counts of all mature predictions."""
+    (counts,) = snapshot.select(_COHORT, values)
+    stored = StoredErrors("labelled", _ON_TIME, ("errors",))
+    errors = _sum_errors(snapshot, stored, values, limit) or [_ZEROS]
+    users = 0 if values["users_since"] is None else snapshot.select(_USERS, values)[0][0]
+    return replace(_to_cohort_counts(counts, errors[0]), users=int(users))
+
+
+def sum_pair_segments(
+    snapshot: Snapshot, values: Values, columns: Sequence[str], limit: float | None
+) -> ByColumn[PairedCounts]:
+    """Return the counts of pairs by column and segment."""
+    if not columns:
+        return {}
+    keys, tagged, values = _select_keys(values["candidate"], columns, values)
+    pair = f"{_TAGGED_PAIR} AND {tagged}"
+    new = f"{pair} AND {_NEW}"
+    outcomes, waiting = (
+        _index_by_tag(snapshot.select(f"SELECT key, segment, {one}", values))
+        for one in (
+            f"{_OUTCOMES} FROM segment_paired WHERE {new} GROUP BY 1, 2",
+            f"SUM(pairs) FROM segment_waiting WHERE {pair} GROUP BY 1, 2 HAVING SUM(pairs) > 0",
+        )
+    )
+    stored = StoredErrors("segment_paired", new, ("other_errors", "errors"), ("key", "segment"))
+    errors = _index_by_tag(_sum_errors(snapshot, stored, values, limit))
+    counts = {
+        tag: _to_paired_counts(
+            outcomes.get(tag, _ZEROS), waiting.get(tag, _ZEROS)[0], errors.get(tag, _ZEROS)
+        )
+        for tag in {*outcomes, *waiting}
+    }
+    return _group_by_column(counts, keys)
+
+
+def sum_cohort_segments(
+    snapshot: Snapshot, values: Values, columns: Sequence[str], limit: float | None
+) -> ByColumn[CohortCounts]:
+    """Return the counts of mature predictions by column and segment."""
+    if not columns:
+        return {}
+    keys, tagged, values = _select_keys(values["defined_by"], columns, values)
+    cohort, totals = f"{_ON_TIME} AND {tagged}", _sum("answers", "labelled", "wrong")
+    statement = f"SELECT key, segment, {totals} FROM segment_cohort WHERE {cohort} GROUP BY 1, 2"
+    found = _index_by_tag(snapshot.select(statement, values))
+    stored = StoredErrors("segment_cohort", cohort, ("errors",), ("key", "segment"))
+    errors = _index_by_tag(_sum_errors(snapshot, stored, values, limit))
+    counts = {tag: _to_cohort_counts(row, errors.get(tag, _ZEROS)) for tag, row in found.items()}
+    return _group_by_column(counts, keys)
+
+
+def _sum_errors(
+    snapshot: Snapshot, errors: StoredErrors, values: Values, limit: float | None
+) -> Rows:
+    return () if limit is None else snapshot.sum_errors(errors, values, limit)
+
+
+def _select_keys(
+    defined_by: str, columns: Sequence[str], values: Values
+) -> tuple[dict[str, str], str, Values]:
+    """Return each column's key, the SQL condition for these keys, and the values including them."""
+    keys = {column: build_segment_key(defined_by, column) for column in columns}
+    named = {f"key_{number}": key for number, key in enumerate(keys.values())}
+    return keys, f"key IN ({', '.join(f':{name}' for name in named)})", {**values, **named}
+
+
+def _index_by_tag(rows: Rows) -> dict[_Tag, Sequence[Any]]:
+    return {(key, segment): rest for key, segment, *rest in rows}
+
+
+def _group_by_column(counts: Mapping[_Tag, Counts], keys: Mapping[str, str]) -> ByColumn[Counts]:
+    tags = sorted(counts)
+    return {
+        column: {segment: counts[found, segment] for found, segment in tags if found == key}
+        for column, key in keys.items()
+    }
+
+
+def _to_paired_counts(outcomes: Sequence[Any], waiting: Any, sums: Sequence[Any]) -> PairedCounts:
+    worse, same, better, both_wrong = map(int, outcomes[:4])
+    return PairedCounts(
+        worse=worse,
+        same=same,
+        better=better,
+        both_wrong=both_wrong,
+        unlabelled=int(waiting),
+        sums=PairedErrorSums(
+            stable=_to_error_sums(sums), candidate=_to_error_sums(sums[3:]), products=float(sums[6])
+        ),
+    )
+
+
+def _to_cohort_counts(counts: Sequence[Any], sums: Sequence[Any]) -> CohortCounts:
+    matured, labelled, wrong = map(int, counts)
+    return CohortCounts(matured=matured, labelled=labelled, wrong=wrong, sums=_to_error_sums(sums))
+
+
+def _to_error_sums(row: Sequence[Any]) -> ErrorSums:
+    return ErrorSums(total=float(row[0]), squares=float(row[1]), infinite=int(row[2]))
