@@ -1,0 +1,111 @@
+"""Converts the in-memory tables of pandas, Polars and Arrow to one plain form."""
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Any
+
+import pandas as pd
+import pyarrow as pa
+from sluice_components.table.arrow_types import simplify_type
+
+from sluice.errors import InvalidInputError
+
+
+def is_table(value: object) -> bool:
+    """Return whether a value is a pandas or Polars DataFrame, or an Arrow table."""
+    if isinstance(value, pd.DataFrame | pa.Table | pa.RecordBatch | pa.RecordBatchReader):
+        return True
+    kind = type(value)
+    return kind.__module__.startswith("polars.") and kind.__name__ in {"DataFrame", "LazyFrame"}
+
+
+def to_frame(table: Any, argument: str = "data") -> pd.DataFrame:
+    """Return a table as a pandas DataFrame with unique string column names and plain types.
+
+    The index is kept, and each of its named levels also becomes a column. Categorical columns are
+    decoded. An integer or Boolean column with missing values holds Python objects and None, so
+    that no digits are lost. The input is not modified.
+
+    Args:
+        table: A pandas or Polars DataFrame, or an Arrow table.
+        argument: The name of the caller's argument, for error messages.
+
+    Raises:
+        InvalidInputError: The value is not a table, is empty, or has ambiguous column names.
+    """
+    if not is_table(table):
+        raise InvalidInputError(
+            f"`{argument}` must be a pandas or Polars DataFrame or an Arrow table, not"
+            f" {type(table).__name__}; convert it with `pandas.DataFrame(...)`",
+            code="NotATable",
+        )
+    frame = table if isinstance(table, pd.DataFrame) else _read_arrow(table, argument)
+    names = _name_columns(list(frame.columns), argument)
+    columns = {name: frame.iloc[:, number] for number, name in enumerate(names)}
+    levels = {
+        str(name): frame.index.get_level_values(number).to_series()
+        for number, name in enumerate(frame.index.names)
+        if name is not None and str(name) not in columns
+    }
+    if not len(frame) or not (columns or levels):
+        missing = "columns" if len(frame) else "rows"
+        raise InvalidInputError(
+            f"`{argument}` has no {missing}; check the filter or query that produced it",
+            code="EmptyTable",
+        )
+    plain = {
+        name: _simplify(column.reset_index(drop=True))
+        for name, column in (levels | columns).items()
+    }
+    return pd.DataFrame(plain).set_axis(frame.index)
+
+
+def _read_arrow(table: Any, argument: str) -> pd.DataFrame:
+    whole = pa.table(table.collect() if hasattr(table, "collect") else table)
+    _name_columns(whole.column_names, argument)
+    decoded = [_decode(column) for column in whole.columns]
+    plain = pa.table(decoded, names=whole.column_names, metadata=whole.schema.metadata)
+    frame: pd.DataFrame = plain.to_pandas(integer_object_nulls=True, date_as_object=False)
+    return frame
+
+
+def _decode(column: pa.ChunkedArray) -> pa.ChunkedArray:
+    if pa.types.is_dictionary(column.type) and pa.types.is_string_view(column.type.value_type):
+        # Polars writes categories in this form, which Arrow cannot decode in one step.
+        column = column.cast(pa.dictionary(column.type.index_type, pa.string()))
+    return simplify_type(column)
+
+
+def _name_columns(labels: Sequence[object], argument: str) -> list[str]:
+    if nested := [label for label in labels if isinstance(label, tuple)]:
+        raise InvalidInputError(
+            f"`{argument}` has column names with several levels, such as {nested[0]!r}; give each"
+            " column one name, for example with `df.columns = df.columns.map('_'.join)`",
+            code="NestedColumnNames",
+        )
+    names = [str(label) for label in labels]
+    if repeated := [name for name, count in Counter(names).items() if count > 1]:
+        raise InvalidInputError(
+            f"`{argument}` has several columns named {', '.join(map(repr, repeated))}; rename or"
+            " drop the duplicates",
+            code="DuplicateColumn",
+        )
+    return names
+
+
+def _simplify(column: "pd.Series[Any]") -> "pd.Series[Any]":
+    """Replace categorical, nullable, sparse and Arrow types with the default ones of pandas."""
+    kind = column.dtype
+    if isinstance(kind, pd.SparseDtype):
+        return _simplify(column.sparse.to_dense())
+    if isinstance(kind, pd.CategoricalDtype):
+        known = kind.categories
+        values = pd.array(known.to_numpy()) if known.dtype.kind in "iub" else known.array
+        return _simplify(pd.Series(values.take(column.cat.codes.to_numpy(), allow_fill=True)))
+    if isinstance(kind, pd.StringDtype):
+        return column.astype(object).where(column.notna(), None).infer_objects()
+    if isinstance(kind, pd.ArrowDtype) or hasattr(kind, "numpy_dtype"):
+        cells = _decode(pa.table({"cells": column})["cells"])
+        plain: pd.Series[Any] = cells.to_pandas(integer_object_nulls=True, date_as_object=False)
+        return plain
+    return column.where(column.notna(), None) if kind == "object" else column
