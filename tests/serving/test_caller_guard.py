@@ -25,9 +25,12 @@ def post(path, headers):
     async def send(message):
         sent.append(message)
 
+    async def find_model(_name, _version):
+        return None
+
     headers = {b"content-type": b"application/json", **headers}
     scope = {"type": "http", "method": "POST", "path": path, "headers": list(headers.items())}
-    asyncio.run(handle_request(app, scope, receive, send))
+    asyncio.run(handle_request(app, scope, receive, send, find_model))
     return sent[0]["status"]
 
 

@@ -89,8 +89,12 @@ def test_an_id_that_cannot_be_logged_or_stored_is_rejected_by_name(server, name)
         (b"[1]", "body"),
         (b'{"id": "\\ud83d", "inputs": []}', "body"),
         (b'{"id": 7, "inputs": []}', "id"),
-        (b'{"inputs": {"age": 7}}', "inputs"),
-        (b'{"inputs": [7]}', "inputs[0]"),
+        (b'{"inputs": {"name": "age", "shape": [1], "datatype": "INT64"}}', "inputs"),
+        (b'{"inputs": [7]}', "inputs"),
+        (
+            b'{"inputs": [{"name": "age", "shape": [], "datatype": "BOOL", "data": 1}, 7]}',
+            "inputs[1]",
+        ),
         (b'{"inputs": [{"name": "age"}]}', "inputs[0].shape"),
         (b'{"inputs": [], "outputs": [{}]}', "outputs[0].name"),
         (b'{"inputs": [], "parameters": {"content_type": 7}}', "parameters.content_type"),
@@ -101,7 +105,7 @@ def test_a_malformed_body_is_rejected_with_one_line(server, body, field):
     assert answer.status_code == 422
     assert answer.json()["error"].startswith(f"{field}: ")
     assert_message(answer.json()["error"], *([7] if field == "id" else []))
-    assert len(answer.content) < 400
+    assert len(answer.content) < 600
 
 
 @pytest.mark.parametrize("number", [b"NaN", b"Infinity", b"-Infinity"])
@@ -113,7 +117,7 @@ def test_a_number_that_json_does_not_support_is_rejected_with_a_remedy(server, n
 
 def test_a_rejection_does_not_echo_the_request(server):
     tensor = {"name": "age", "datatype": "INT64", "data": list(range(100_000))}
-    assert len(sent(server, json.dumps({"inputs": [tensor]})).content) < 400
+    assert len(sent(server, json.dumps({"inputs": [tensor]})).content) < 600
 
 
 def test_an_oversized_body_is_rejected_compressed_or_not(server):

@@ -1,5 +1,6 @@
 """A model server records the segments and the user of each prediction."""
 
+import json
 import sqlite3
 from contextlib import closing
 from hashlib import sha256
@@ -13,6 +14,7 @@ from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.url import sqlite_url
 from sluice_package.package import ModelPackage
 from sluice_serving.model_service import ModelService
+from sluice_serving.request_body import parse_body
 from sluice_serving.request_id import identify_request
 from sluice_serving.request_parser import RequestParser
 from sluice_serving.segment_tagger import SegmentTagger
@@ -63,6 +65,13 @@ def test_a_column_that_is_not_an_input_is_optional_and_never_fails_a_request(
         "new/region": ["north", "(other)"],
         "new/plan": expected,
     }
+
+
+def test_an_extra_field_of_plain_json_is_tagged(packages):
+    loan = {"amount": 1, "age": 40, "region": "north", "member": True}
+    rows = parse_body(json.dumps([loan | {"plan": "a"}, loan]).encode(), {}).tensors
+    tags = build_tagger(packages, "new").tag(rows, RequestParser(LOAN_CONTRACT).parse_columns(rows))
+    assert tags == {"new/region": ["north"] * 2, "new/plan": ["a", "(missing)"]}
 
 
 def test_an_older_stable_tags_the_columns_of_gates_as_the_candidate_does(packages, tmp_path):

@@ -103,6 +103,8 @@ def test_a_package_is_served_as_the_graph_names_it(container_of, tmp_path, with_
     assert answer["parameters"] == {"revision": "loans-4f2a91c3", "digest": digest}
     found = eventually(lambda: answers_to(ledger, "a"), within=30)
     assert found == [("loans", "loans-4f2a91c3", False)]
+    plain = container.infer({"amount": 5000.0, "age": 40, "region": "north", "member": True})
+    assert (plain.status_code, list(plain.json())) == (422, ["error"])
 
 
 def test_a_client_cannot_set_gateway_headers(container_of, tmp_path):

@@ -1,4 +1,4 @@
-"""Rewrites HTTP responses: binary outputs on request, and validation errors as one line."""
+"""Rewrites HTTP responses: binary outputs on request, and rejections with an example."""
 
 import gzip
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
@@ -9,11 +9,13 @@ import orjson
 
 from sluice_serving.binary_tensors import pack_tensor
 from sluice_serving.errors import MAX_PROBLEMS, RequestProblem, format_problems
+from sluice_serving.json_rows import BodyFormat
 from sluice_serving.plain_tensors import BINARY_SIZE
 from sluice_serving.request_body import JSON_LENGTH_HEADER, Document
 
 Message: TypeAlias = dict[str, Any]
 Send: TypeAlias = Callable[[Message], Awaitable[None]]
+FindExamples: TypeAlias = Callable[[], Awaitable[Mapping[BodyFormat, Any]]]
 JSON = b"application/json"
 RETRY_SECONDS = b"1"
 
@@ -21,16 +23,18 @@ RETRY_SECONDS = b"1"
 class ResponseSender:
     """Forwards the application's response, converting it if the client needs another format."""
 
-    def __init__(self, send: Send) -> None:
+    def __init__(self, send: Send, find_examples: FindExamples) -> None:
         self._send = send
+        self._find_examples = find_examples
+        self._body_format = BodyFormat.RECORD
         self._document: Document = {}
         self._start: Message | None = None
         self._body = b""
         self._begun = False
 
-    def set_request(self, document: Document) -> None:
-        """Remember the request, which may specify binary outputs."""
-        self._document = document
+    def set_request(self, document: Document, body_format: BodyFormat) -> None:
+        """Remember the request, which may specify binary outputs, and its format."""
+        self._document, self._body_format = document, body_format
 
     async def send(self, message: Message) -> None:
         """Forward an ASGI message. A response that needs conversion is buffered first."""
@@ -46,10 +50,20 @@ class ResponseSender:
 
     async def send_error(self, status: HTTPStatus, line: str) -> None:
         """Send an error response, unless a response has already started."""
+        is_rejection = status == HTTPStatus.UNPROCESSABLE_ENTITY
+        error = {"error": line}
+        await self.send_json(status, await self._add_example(error) if is_rejection else error)
+
+    async def send_json(self, status: HTTPStatus, document: Document) -> None:
+        """Send a JSON response, unless a response has already started."""
         if not self._begun:
             start = {"type": "http.response.start", "status": int(status), "headers": []}
-            body = orjson.dumps({"error": line})
-            await self._send_whole(start, body, {b"content-type": JSON})
+            await self._send_whole(start, orjson.dumps(document), {b"content-type": JSON})
+
+    async def _add_example(self, error: Document) -> Document:
+        """Add a valid body in the format that the client used."""
+        example = (await self._find_examples()).get(self._body_format)
+        return error if example is None else error | {"example": example}
 
     def _needs_change(self, status: int) -> bool:
         if status == HTTPStatus.OK:
@@ -66,11 +80,10 @@ class ResponseSender:
             kind = b"application/octet-stream"
             changes = {b"content-type": kind, JSON_LENGTH_HEADER.encode(): length}
             await self._send_whole(start, body, changes)
-        elif isinstance(document.get("detail"), list):
-            body = orjson.dumps({"error": _format_validation_errors(document["detail"])})
-            await self._send_whole(start, body, {})
-        else:
-            await self._send_whole(start, text, {})
+            return
+        if isinstance(document.get("detail"), list):
+            document = {"error": _format_validation_errors(document["detail"])}
+        await self._send_whole(start, orjson.dumps(await self._add_example(document)), {})
 
     async def _send_whole(
         self, start: Message, body: bytes, changes: Mapping[bytes, bytes]

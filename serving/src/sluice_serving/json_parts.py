@@ -11,17 +11,46 @@ PART_BYTES = 64 << 10
 MAX_ARRAYS = 25_000
 _DATA = re.compile(rb'"data"\s*+:\s*+\[')
 """In valid JSON this never matches inside a string, where the second quote would be escaped."""
+_ROWS = re.compile(
+    rb'(?:\A|"(?:dataframe_records|instances|inputs|data)"\s*+:)\s*+\[(?=\s*+([\[{]))'
+)
+"""The start of a list of objects or lists."""
+_ROW_ENDS = {b"{": re.compile(rb"}\s*+,"), b"[": re.compile(rb"]\s*+,")}
 
 
 def load_request(text: bytes, part_bytes: int = PART_BYTES) -> Any:
-    """Behave like `orjson.loads`, but parse the flat arrays of `inputs` in parts."""
+    """Behave like `orjson.loads`, but parse tensor data or a list of rows in parts."""
     if len(text) > part_bytes:
         skeleton, arrays = _extract_arrays(text, part_bytes)
         with suppress(orjson.JSONDecodeError, TypeError, KeyError, AttributeError):
+            if not arrays:
+                return _load_rows(text, part_bytes)
             document = orjson.loads(skeleton)
             _restore_arrays(document["inputs"], arrays)
             if not arrays:
                 return document
+    return orjson.loads(text)
+
+
+def _load_rows(text: bytes, part_bytes: int) -> Any:
+    """Parse the leading rows in parts, and the rest with a placeholder instead of them."""
+    if (found := _ROWS.search(text, 0, PART_BYTES)) is None:
+        return orjson.loads(text)
+    rows: list[Any] = []
+    start = found.end()
+    with suppress(orjson.JSONDecodeError):  # the split is inside a row, or after the last one
+        while end := _ROW_ENDS[found[1]].search(text, start + part_bytes):
+            rows += orjson.loads(b"[%b]" % text[start : end.end() - 1])
+            start = end.end()
+    name = uuid4().hex
+    document = orjson.loads(b'%b"%b",%b' % (text[: found.end()], name.encode(), text[start:]))
+    places = [document]
+    if isinstance(document, dict):
+        places = [*document.values(), document.get("dataframe_split", {}).get("data")]
+    for place in places:
+        if isinstance(place, list) and place[:1] == [name]:
+            place[:1] = rows
+            return document
     return orjson.loads(text)
 
 

@@ -6,21 +6,24 @@ errors therefore get a 4xx response with a one-line message.
 
 import asyncio
 import logging
+import os
 import re
 import time
 import zlib
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from contextvars import ContextVar
+from functools import cache, partial
 from http import HTTPStatus
 from typing import Any, TypeAlias
 from weakref import WeakValueDictionary
 
 from sluice_serving.body_limit import BODY_BYTES, read_body_limit
 from sluice_serving.caller_guard import find_refusal
-from sluice_serving.errors import OUT_OF_MEMORY, RejectedRequestError
+from sluice_serving.errors import OUT_OF_MEMORY
 from sluice_serving.http_response import JSON, Message, ResponseSender, Send, rewrite_headers
-from sluice_serving.request_body import RequestBody, parse_body
+from sluice_serving.request_body import InvalidBodyError, RequestBody, parse_body
+from sluice_serving.settings import is_under_seldon_v1
 from sluice_serving.text import format_value
 from sluice_serving.trace import TraceLog
 
@@ -32,7 +35,10 @@ TURN_SECONDS = 60.0
 BODY = "sluice.body"
 """The ASGI scope key of the parsed request, which avoids parsing it twice."""
 _METHODS = frozenset({"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"})
-_INFER_PATH = re.compile(r"/v2/models/[^/]+(/versions/[^/]+)?/(infer|generate)(?P<stream>_stream)?")
+_MODEL_PATH = r"/v2/models/(?P<name>[^/]+)(/versions/(?P<version>[^/]+))?"
+_INFER_PATH = re.compile(rf"{_MODEL_PATH}/(infer|generate)(?P<stream>_stream)?")
+_OPENAPI_PATH = re.compile(rf"{_MODEL_PATH}(/infer)?/openapi\.json")
+"""The gateway adds `/infer`, because the agent of Seldon Core 2.10 rejects all other paths."""
 MAX_MEMBERS = 16
 """The maximum number of gzip members. Each one copies the rest of the body."""
 _ENCODINGS = {"gzip": 31, "deflate": 47}
@@ -41,6 +47,8 @@ _ENCODINGS = {"gzip": 31, "deflate": 47}
 Scope: TypeAlias = dict[str, Any]
 Receive: TypeAlias = Callable[[], Awaitable[Message]]
 App: TypeAlias = Callable[[Scope, Receive, Send], Awaitable[None]]
+FindModel: TypeAlias = Callable[[str, str | None], Awaitable[Any]]
+"""Returns the model with a name and version, or None."""
 _turns = WeakValueDictionary[str, asyncio.Lock]()
 _log = TraceLog(logging.getLogger("mlserver.sluice"))
 
@@ -57,19 +65,25 @@ class DisconnectedError(Exception):
     """The client disconnected before the whole request was received."""
 
 
-async def handle_request(app: App, scope: Scope, receive: Receive, send: Send) -> None:
+async def handle_request(
+    app: App, scope: Scope, receive: Receive, send: Send, find_model: FindModel
+) -> None:
     """Handle one HTTP request. Other scope types pass through unchanged."""
     if scope["type"] != "http":
         await app(scope, receive, send)
         return
-    sender = ResponseSender(send)
+    sender = ResponseSender(send, partial(_find_examples, find_model, scope["path"]))
     try:
-        await _forward_request(app, scope, receive, sender)
+        if scope["method"] == "GET" and (path := _OPENAPI_PATH.fullmatch(scope["path"])):
+            await sender.send_json(HTTPStatus.OK, await _find_openapi(find_model, path))
+        else:
+            await _forward_request(app, scope, receive, sender)
     except DisconnectedError:
         return
     except HttpError as error:
         await sender.send_error(error.status, str(error))
-    except RejectedRequestError as error:
+    except InvalidBodyError as error:
+        sender.set_request({}, error.body_format)
         await sender.send_error(HTTPStatus.UNPROCESSABLE_ENTITY, str(error))
     except MemoryError as error:
         _log.note(f"{scope['method']} {scope['path']} failed: {OUT_OF_MEMORY}", error)
@@ -79,6 +93,30 @@ async def handle_request(app: App, scope: Scope, receive: Receive, send: Send) -
         await sender.send_error(
             HTTPStatus.INTERNAL_SERVER_ERROR, "internal error; see the model server's log"
         )
+
+
+async def _find_examples(find_model: FindModel, path: str) -> Mapping[Any, Any]:
+    found = _INFER_PATH.fullmatch(path)
+    model = found and await find_model(found["name"], found["version"])
+    return {} if _accepts_only_v2() else getattr(model, "examples", {})
+
+
+async def _find_openapi(find_model: FindModel, path: re.Match[str]) -> Any:
+    model = await find_model(path["name"], path["version"])
+    document = None if _accepts_only_v2() else getattr(model, "openapi", None)
+    if document is None:
+        raise HttpError(
+            HTTPStatus.NOT_FOUND,
+            f"no OpenAPI document for {format_value(path['name'])}; check the name, and that the"
+            " model is ready",
+        )
+    return document
+
+
+@cache
+def _accepts_only_v2() -> bool:
+    """Seldon Core 1 is frozen, and its wrapper can read only V2 responses."""
+    return is_under_seldon_v1(os.environ)
 
 
 async def _forward_request(
@@ -106,15 +144,16 @@ async def _forward_request(
         )
     ARRIVED_AT.set(time.perf_counter())
     asked = scope | {"headers": rewrite_headers(scope["headers"], body, {b"content-type": JSON})}
+    parse = partial(parse_body, body, headers, only_v2=_accepts_only_v2())
     if len(body) <= MAX_SMALL_BYTES:
-        await _infer(app, asked, parse_body(body, headers), sender)
+        await _infer(app, asked, parse(), sender)
         return
     async with _take_turn(scope["path"]):
-        await _infer(app, asked, await asyncio.to_thread(parse_body, body, headers), sender)
+        await _infer(app, asked, await asyncio.to_thread(parse), sender)
 
 
 async def _infer(app: App, scope: Scope, body: RequestBody, sender: ResponseSender) -> None:
-    sender.set_request(body.document)
+    sender.set_request(body.document, body.body_format)
     await app(scope | {BODY: body}, _replay_body(b"{"), sender.send)
 
 

@@ -42,7 +42,7 @@ from sluice_serving import middleware
 from sluice_serving.binary_tensors import InvalidBytesError, unpack_tensor
 from sluice_serving.errors import RequestProblem, format_problems
 from sluice_serving.http_parser import patch_http_parser
-from sluice_serving.infer_route import answer_request, read_request
+from sluice_serving.infer_route import answer_request, find_model, read_request
 from sluice_serving.model_threads import has_too_many_abandoned_threads, shield_quietly
 from sluice_serving.request_id import USER_HEADER, generate_request_id
 from sluice_serving.settings import OnRefusedPackage, read_on_refused_package
@@ -130,7 +130,12 @@ def _patch_http() -> None:
             if not await find_shortcut(self).answer(*now):
                 await original(self, *now)
 
-        await middleware.handle_request(app, scope, receive, send)
+        async def find(name: str, version: str | None) -> Any:
+            route = next((one for one in self.routes if one.path.endswith("/infer")), None)
+            data_plane = route and route.endpoint.__self__._data_plane  # noqa: SLF001
+            return data_plane and await find_model(data_plane, name, version)
+
+        await middleware.handle_request(app, scope, receive, send, find)
 
     FastAPI.__call__ = call  # type: ignore[method-assign]
 

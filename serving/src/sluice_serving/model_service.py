@@ -77,6 +77,8 @@ class ModelService:
     tagger: SegmentTagger
     recorder: PredictionRecorder | None
     traffic: TrafficRecorder | None = None
+    example: Sequence[dict[str, Any]] = ()
+    """The inputs of a V2 request that the model has predicted. Empty if none is known."""
 
     @classmethod
     def from_package(cls, folder: Path, settings: RuntimeSettings) -> Self:
@@ -90,7 +92,7 @@ class ModelService:
         contract = package.contract
         predictor = load_predictor(package, compiled=settings.compiled)
         parser = RequestParser(contract, package.profile)
-        require_working_model(package, parser, predictor)
+        example = find_working_example(package, parser, predictor)
         target = build_target(predictor, contract, settings.deployment, settings.revision)
         tagger = SegmentTagger(settings, package)
         recorder, traffic = None, None
@@ -111,6 +113,7 @@ class ModelService:
             tagger=tagger,
             recorder=recorder,
             traffic=traffic,
+            example=example,
         )
 
     @property
@@ -199,10 +202,10 @@ class ModelService:
             raise
 
 
-def require_working_model(
+def find_working_example(
     package: ModelPackage, parser: RequestParser, predictor: BasePredictor
-) -> None:
-    """Check that the model can predict at least one of the package's examples.
+) -> list[dict[str, Any]]:
+    """Return the first example that the model can predict, or none if all violate the contract.
 
     Raises:
         RefusedPackageError: All examples fail. The message includes the first error.
@@ -218,7 +221,7 @@ def require_working_model(
         except RejectedRequestError:
             continue  # an example that violates the contract does not test the model
         else:
-            return
+            return inputs
     if failures:
         raised = failures[0].__cause__ or failures[0]
         raise RefusedPackageError(
@@ -226,6 +229,7 @@ def require_working_model(
             f" {format_exception(raised)}; {format_versions(package)}",
             code="WarmUpFailed",
         ) from raised
+    return []
 
 
 def read_identity(request: InferenceRequest) -> RequestIdentity:

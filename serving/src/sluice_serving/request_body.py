@@ -1,9 +1,10 @@
-"""Parses a request body into a V2 document, or reports its problem in one line.
+"""Parses a request body, or reports its problem in one line.
 
 MLServer echoes an invalid body in its error response, which takes seconds for a large one. The
 structure is therefore validated here first, in linear time.
 """
 
+import re
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple, TypeAlias
 
@@ -12,53 +13,101 @@ import orjson
 from sluice_serving.binary_tensors import DATATYPES, InvalidBytesError, unpack_tensor
 from sluice_serving.errors import RejectedRequestError, RequestProblem
 from sluice_serving.json_parts import load_request
+from sluice_serving.json_rows import (
+    ENVELOPES,
+    MAX_INPUTS,
+    BodyFormat,
+    JsonRows,
+    detect_format,
+    read_json_rows,
+)
 from sluice_serving.plain_tensors import BINARY_SIZE, PlainTensors, read_plain_tensors
+from sluice_serving.response import PREDICTION
 from sluice_serving.text import format_value
 
 JSON_LENGTH_HEADER = "inference-header-content-length"
 """The header that gives the length of the JSON part of the body. Binary tensors follow it."""
-MAX_INPUTS = 25_000
 MAX_DIMENSIONS = 8
 _JSON = "application/json"
 _ACCEPTED_TYPES = frozenset({"", _JSON, "application/octet-stream"})
+_NAN = re.compile(rb'(?:"(?:[^"\\]++|\\.)*+"?|[^"N]++){1,1000}+|(NaN)', re.DOTALL)
+"""Matches either text to keep, including whole strings, or NaN outside a string."""
 
 Document: TypeAlias = dict[str, Any]
 
 
 class RequestBody(NamedTuple):
-    """A V2 request."""
+    """A parsed request."""
 
     document: Document
-    tensors: PlainTensors | None
-    """The inputs, if MLServer's validation would neither reject nor change any of them."""
+    """The V2 request. For other formats, it has no inputs."""
+    tensors: PlainTensors | JsonRows | None
+    """The inputs, unless they are tensors that MLServer's validation might reject or change."""
+    body_format: BodyFormat = BodyFormat.V2
 
 
-def parse_body(body: bytes, headers: Mapping[str, str]) -> RequestBody:
-    """Parse a V2 request, decoding binary tensors into their `data` field.
+class InvalidBodyError(RejectedRequestError):
+    """The body does not have the structure of the format that it resembles."""
+
+    def __init__(self, error: RejectedRequestError, body_format: BodyFormat) -> None:
+        super().__init__(list(error.problems))
+        self.body_format = body_format
+
+
+def parse_body(body: bytes, headers: Mapping[str, str], *, only_v2: bool = False) -> RequestBody:
+    """Parse a request in any format. Binary tensors are decoded into their `data` field.
 
     Raises:
-        RejectedRequestError: The body is not a valid V2 request.
+        InvalidBodyError: The body is not a valid request.
     """
     length = headers.get(JSON_LENGTH_HEADER)
-    if length is None:
-        _check_content_type(headers.get("content-type", ""))
-        head = len(body)
-    else:
-        head = int(length) if length.isascii() and length.isdigit() else -1
-        if not 0 < head <= len(body):
-            raise _rejected_error(
-                JSON_LENGTH_HEADER,
-                f"is {format_value(length)}, but the body has {len(body)} bytes; set it to the"
-                " length of the JSON part",
-                code="InvalidJsonLength",
-            )
-    document: Document = _parse_json(body[:head])
-    tensors = _read_plain_tensors(document, has_binary_data=False) if head == len(body) else None
+    only_v2 = only_v2 or length is not None
+    body_format = BodyFormat.V2 if only_v2 else BodyFormat.RECORD
+    try:
+        if length is None:
+            _check_content_type(headers.get("content-type", ""))
+        head = len(body) if length is None else _read_json_length(length, len(body))
+        document = _parse_json(body[:head], only_v2=only_v2)
+        body_format = BodyFormat.V2 if only_v2 else detect_format(document)
+        if body_format is BodyFormat.V2:
+            return _read_v2(document, body[head:])
+        return _read_plain_json(document, body_format)
+    except RejectedRequestError as error:
+        raise InvalidBodyError(error, body_format) from None
+
+
+def _read_json_length(length: str, body_bytes: int) -> int:
+    head = int(length) if length.isascii() and length.isdigit() else -1
+    if not 0 < head <= body_bytes:
+        raise _rejected_error(
+            JSON_LENGTH_HEADER,
+            f"is {format_value(length)}, but the body has {body_bytes} bytes; set it to the"
+            " length of the JSON part",
+            code="InvalidJsonLength",
+        )
+    return head
+
+
+def _read_plain_json(sent: Any, body_format: BodyFormat) -> RequestBody:
+    """Only an envelope has an `id` and `outputs`. In a record, they may be columns."""
+    rows = read_json_rows(sent, body_format)
+    document: Document = {"inputs": []}
+    if body_format in ENVELOPES:
+        document |= {key: sent[key] for key in ("id", "outputs") if key in sent}
+        if problem := next(_find_problems(document), None):
+            raise RejectedRequestError([problem])
+        if outputs := document.get("outputs"):
+            document["outputs"] = [{"name": PREDICTION}, *({"name": o["name"]} for o in outputs)]
+    return RequestBody(document, rows, body_format)
+
+
+def _read_v2(document: Any, raw: bytes) -> RequestBody:
+    tensors = None if raw else _read_plain_tensors(document, has_binary_data=False)
     problem = next(_find_problems(document if tensors is None else document | {"inputs": []}), None)
     if problem is not None:
         raise RejectedRequestError([problem])
     if tensors is None:
-        _fill_binary_data(document["inputs"], body[head:])
+        _fill_binary_data(document["inputs"], raw)
         tensors = _read_plain_tensors(document, has_binary_data=True)
     return RequestBody(document, tensors)
 
@@ -78,10 +127,13 @@ def _check_content_type(content_type: str) -> None:
         )
 
 
-def _parse_json(text: bytes) -> Any:
+def _parse_json(text: bytes, *, only_v2: bool) -> Any:
     try:
         return load_request(text)
     except orjson.JSONDecodeError as error:
+        has_nan = error.doc.startswith("NaN", error.pos)
+        if has_nan and not only_v2 and (document := _parse_with_nan(text)) is not None:
+            return document
         binary = f"set {JSON_LENGTH_HEADER} to the length of the JSON if binary tensors follow it"
         advice = f"send JSON, or {binary}"
         if error.doc.startswith(("NaN", "Infinity", "-Infinity"), error.pos):
@@ -93,6 +145,15 @@ def _parse_json(text: bytes) -> Any:
         raise _rejected_error(
             "body", f"is not valid JSON: {error}; {advice}", code="InvalidJson"
         ) from error
+
+
+def _parse_with_nan(text: bytes) -> Any:
+    """Read NaN as null, as MLflow's client sends it. Return None for V2 and for invalid JSON."""
+    try:
+        document = load_request(_NAN.sub(lambda found: b"null" if found[1] else found[0], text))
+    except orjson.JSONDecodeError:
+        return None
+    return None if detect_format(document) is BodyFormat.V2 else document
 
 
 def _find_problems(document: Any) -> Iterator[RequestProblem]:

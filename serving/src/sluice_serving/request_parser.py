@@ -1,4 +1,4 @@
-"""Converts the tensors of a request to a table, or reports all of its problems."""
+"""Converts the tensors or rows of a request to a table, or reports all of its problems."""
 
 from collections.abc import Sequence
 from typing import Any, Protocol, TypeAlias
@@ -14,6 +14,7 @@ from sluice_package.schema import ColumnType
 
 from sluice_serving.column_parser import InvalidValueError
 from sluice_serving.errors import RejectedRequestError, RequestProblem
+from sluice_serving.json_rows import JsonRows
 from sluice_serving.plain_tensors import PlainTensors
 from sluice_serving.text import format_value
 
@@ -38,6 +39,7 @@ class Tensor(Protocol):
 
 
 Tensors: TypeAlias = Sequence[Tensor] | PlainTensors
+Inputs: TypeAlias = Tensors | JsonRows
 
 
 class RequestParser:
@@ -61,23 +63,27 @@ class RequestParser:
         """
         return to_frame(self.parse_columns(tensors))
 
-    def parse_columns(self, tensors: Tensors) -> Columns:
+    def parse_columns(self, tensors: Inputs) -> Columns:
         """Return the input columns in contract order.
 
         Raises:
             RejectedRequestError: The request is invalid. The error lists every problem.
         """
         problems: list[RequestProblem] = []
-        values = self._take_plain_values(tensors) or self._collect_values(tensors, problems)
         try:
+            if isinstance(tensors, JsonRows):
+                return tensors.parse(self._table, self._names)
+            values = self._take_plain_values(tensors) or self._collect_values(tensors, problems)
             return self._table.parse_known(values, problems)
         except InvalidInputError as error:
             raise RejectedRequestError(list(error.problems)) from None
 
-    def count_rows(self, tensors: Tensors) -> int:
+    def count_rows(self, tensors: Inputs) -> int:
         """Return the longest column's length, at least 1. The request may be invalid."""
         if isinstance(tensors, PlainTensors) and tensors.rows and tensors.names[0] in self._types:
             return tensors.rows
+        if isinstance(tensors, JsonRows):
+            return tensors.count_rows(self._names)
         rows = 1
         for tensor in tensors:
             values = getattr(tensor.data, "root", tensor.data)

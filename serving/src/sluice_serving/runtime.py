@@ -12,6 +12,7 @@ import time
 from collections.abc import AsyncIterator
 from http import HTTPStatus
 from pathlib import Path
+from typing import Any
 
 from mlserver import MLModel, ModelSettings
 from mlserver.errors import MLServerError
@@ -26,6 +27,8 @@ from sluice_serving.errors import (
     RejectedRequestError,
     ServingError,
 )
+from sluice_serving.examples import build_examples
+from sluice_serving.json_rows import BodyFormat
 from sluice_serving.metrics import Outcome
 from sluice_serving.middleware import ARRIVED_AT
 from sluice_serving.mlserver_patches import is_standalone, patch_mlserver
@@ -36,6 +39,7 @@ from sluice_serving.model_service import (
     read_headers,
     read_identity,
 )
+from sluice_serving.openapi import build_openapi
 from sluice_serving.request_id import FALLBACK_HEADER
 from sluice_serving.response import build_parameters, describe_inputs, describe_outputs
 from sluice_serving.scheduler import Scheduler
@@ -67,6 +71,9 @@ class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
         self._watch: asyncio.TimerHandle | None = None
         self.refused = ""
         """Why the package was permanently refused. Empty if it was not."""
+        self.examples: dict[BodyFormat, Any] = {}
+        """A valid request in each format, which `middleware` adds to rejections."""
+        self.openapi: dict[str, Any] | None = None
         self._trace = TraceLog(logger)
         self._lacks_gateway = is_under_seldon_v1(os.environ)
 
@@ -193,6 +200,8 @@ class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
         service = await asyncio.to_thread(ModelService.from_package, folder, settings)
         self.inputs = describe_inputs(service.contract)
         self.outputs = describe_outputs(service.predictor)
+        self.examples = build_examples(service.example) if service.example else {}
+        self.openapi = build_openapi(settings, service.contract, self.outputs, self.examples)
         await asyncio.to_thread(publish_interface, folder, service, self.outputs)
         self._service, self._scheduler = service, Scheduler(service)
         level = logging.WARNING if service.predictor.warning else logging.INFO

@@ -19,7 +19,8 @@ from sluice_package.package import ModelPackage
 from sluice_package.portable.columns import Columns
 from sluice_package.segments import SegmentColumn, Segments, list_definitions, read_segments
 
-from sluice_serving.request_parser import Tensors
+from sluice_serving.json_rows import JsonRows
+from sluice_serving.request_parser import Inputs
 from sluice_serving.settings import RuntimeSettings
 from sluice_serving.text import escape_line
 
@@ -40,7 +41,7 @@ class SegmentTagger:
         self._policy: SegmentPolicy | None = None
         self._has_warned = False
 
-    def tag(self, tensors: Tensors, columns: Columns) -> dict[str, list[str]] | None:
+    def tag(self, tensors: Inputs, columns: Columns) -> dict[str, list[str]] | None:
         """Return the segment of each row by key, or None if no column is tagged."""
         if not (active := self._active):
             return None
@@ -102,7 +103,7 @@ def _key_columns(revision: str, columns: Iterable[SegmentColumn]) -> dict[str, S
     return {build_segment_key(revision, one.column): one for one in list(columns)[:MAX_COLUMNS]}
 
 
-def _assign(definition: SegmentColumn, tensors: Tensors, columns: Columns) -> list[str]:
+def _assign(definition: SegmentColumn, tensors: Inputs, columns: Columns) -> list[str]:
     if definition.column in columns:
         return definition.assign(columns[definition.column])
     rows = len(columns[next(iter(columns))])
@@ -110,8 +111,10 @@ def _assign(definition: SegmentColumn, tensors: Tensors, columns: Columns) -> li
     return definition.assign(values) if len(values) == rows else [ABSENT] * rows
 
 
-def _read_extra_input(tensors: Tensors, name: str) -> Sequence[Any]:
+def _read_extra_input(tensors: Inputs, name: str) -> Sequence[Any]:
     """Return the values of an input that the model does not use; none if it is malformed."""
+    if isinstance(tensors, JsonRows):
+        return tensors.read_column(name)
     data = next((tensor.data for tensor in tensors if tensor.name == name), None)
     values = getattr(data, "root", data)
     if not isinstance(values, list):

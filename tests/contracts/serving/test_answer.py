@@ -106,7 +106,7 @@ def test_only_the_header_of_the_router_marks_a_copy(shared_server, headers, mirr
 def test_an_invalid_value_is_rejected_with_its_field(shared_server, changes, names):
     response = shared_server.infer(one_loan(**changes))
     assert response.status_code == httpx.codes.UNPROCESSABLE_ENTITY
-    assert list(response.json()) == ["error"]
+    assert list(response.json()) == ["error", "example"]
     assert_message(response.json()["error"], *changes, "row 0", *names)
 
 
