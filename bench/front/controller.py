@@ -20,7 +20,7 @@ import kfp
 import pytest
 import yaml
 from mlflow import MlflowClient
-from sluice.services.doctor.checks import run_checks_with_login
+from sluice.services.doctor.diagnosis import diagnose
 from sluice.services.doctor.group import Group
 from sluice.services.doctor.suggested_commands import SuggestedCommands
 from sluice_core.local.process import Process
@@ -111,7 +111,7 @@ class Cluster:
         commands = SuggestedCommands(
             namespace="sluice", release="sluice", kubeconfig=self.plane.kubeconfig
         )
-        found = run_checks_with_login(commands, [Group.FRONT])
+        found = diagnose(commands, [Group.FRONT])
         return "\n".join(f"{one.status} {one.object}: {one.message}" for one in found)
 
 

@@ -22,7 +22,7 @@ from sluice.services.backup.cluster import CANNOT_CREATE, EMPTY_NAMESPACE, Clust
 from sluice.services.backup.repository import open_repository
 from sluice.services.backup.restored_status import DURING_BAKE, DURING_ROLLOUT
 from sluice.services.backup.saved_objects import PAGE_SIZE
-from sluice_cli.backup.command import CREATED, RESTORED
+from sluice_cli.backup import CREATED, RESTORED
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import UnavailableError
 from sluice_kube.login import login

@@ -15,8 +15,8 @@ from uuid import uuid4
 import httpx
 import pytest
 import yaml
-from sluice.services.doctor.checks import run_checks_with_login
 from sluice.services.doctor.crds import SELDON_2
+from sluice.services.doctor.diagnosis import diagnose
 from sluice.services.doctor.reader import Reader
 from sluice.services.doctor.result import CheckResult, CheckStatus, Group
 from sluice.services.doctor.suggested_commands import SuggestedCommands
@@ -152,7 +152,7 @@ def test_a_revoked_permission_is_reported(ward: Ward) -> None:
 
 def test_every_permission_in_the_table_is_checked_with_the_api_server(ward: Ward) -> None:
     somebody = replace(ward.remedy, kubeconfig=administrator(ward, "asker"))
-    run_checks_with_login(somebody, [Group.RIGHTS])
+    diagnose(somebody, [Group.RIGHTS])
     asked = [r for r in ward.plane.requests("asker") if r.resource == "subjectaccessreviews"]
     assert len(asked) >= sum(len(one.verbs) for one in PERMISSIONS)
 
@@ -350,7 +350,7 @@ def test_a_stalled_modeldeployment_is_reported(ward: Ward) -> None:
 
 def test_a_user_without_permissions_gets_only_the_permission_failure(ward: Ward) -> None:
     stranger = replace(ward.remedy, kubeconfig=ward.plane.kubeconfig_for("stranger"))
-    found = run_checks_with_login(stranger)
+    found = diagnose(stranger)
     mine = next(one for one in found if one.object == "your rights")
     assert mine.status is CheckStatus.FAILURE
     assert "list pods" in mine.message
@@ -360,7 +360,7 @@ def test_a_user_without_permissions_gets_only_the_permission_failure(ward: Ward)
 
 def test_a_release_with_another_name_is_reported(ward: Ward) -> None:
     other = replace(ward.remedy, release="production")
-    told = next(one for one in run_checks_with_login(other, [Group.RELEASE]))
+    told = next(one for one in diagnose(other, [Group.RELEASE]))
     assert_message(told.message, "sluice", "--release", mask=[ward.namespace])
     assert ward.helm(*shlex.split(told.next_command.partition(" --namespace ")[0])[1:])
 
@@ -368,7 +368,7 @@ def test_a_release_with_another_name_is_reported(ward: Ward) -> None:
 def test_an_unavailable_api_server_is_the_only_failure(ward: Ward) -> None:
     ward.plane.kill_api_server()
     try:
-        found = run_checks_with_login(ward.remedy)
+        found = diagnose(ward.remedy)
     finally:
         ward.plane.start_api_server()
     failed = [one for one in found if one.status is CheckStatus.FAILURE]
@@ -378,7 +378,7 @@ def test_an_unavailable_api_server_is_the_only_failure(ward: Ward) -> None:
 
 
 def test_the_doctor_changes_nothing(ward: Ward) -> None:
-    run_checks_with_login(replace(ward.remedy, kubeconfig=administrator(ward, "reader")))
+    diagnose(replace(ward.remedy, kubeconfig=administrator(ward, "reader")))
     made = list(ward.plane.requests("reader"))
     reviews = {"selfsubjectaccessreviews", "subjectaccessreviews"}
     assert len(made) > len(reviews)

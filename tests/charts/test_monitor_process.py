@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from sluice.services.doctor.checks import run_checks_with_login
+from sluice.services.doctor.diagnosis import diagnose
 from sluice.services.doctor.result import CheckResult, CheckStatus, Group
 from sluice.services.doctor.suggested_commands import SuggestedCommands
 from sluice_core.local.process import Process
@@ -101,7 +101,7 @@ class Site:
     def examine(self) -> dict[str, CheckResult]:
         login = self.plane.kubeconfig
         commands = SuggestedCommands(namespace="sluice", release="sluice", kubeconfig=login)
-        return {one.object: one for one in run_checks_with_login(commands, [Group.MONITOR])}
+        return {one.object: one for one in diagnose(commands, [Group.MONITOR])}
 
 
 @pytest.fixture(scope="module")

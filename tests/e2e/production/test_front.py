@@ -9,7 +9,7 @@ from dataclasses import dataclass
 import httpx
 import pytest
 from mlflow import MlflowClient
-from sluice.services.doctor.checks import run_checks_with_login
+from sluice.services.doctor.diagnosis import diagnose
 from sluice.services.doctor.group import Group
 from sluice.services.doctor.suggested_commands import SuggestedCommands
 from sluice_ledger.http_client import HttpLedger
@@ -62,7 +62,7 @@ class Site:
     def run_doctor(self) -> list[str]:
         """Run the doctor as a team member."""
         where = SuggestedCommands(namespace="shop", release="sluice", kubeconfig=self.team.member)
-        found = run_checks_with_login(where, [Group.FRONT])
+        found = diagnose(where, [Group.FRONT])
         return [f"{one.status} {one.object}: {one.message}" for one in found]
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import httpx
-from sluice.services.doctor.checks import run_checks_with_login
+from sluice.services.doctor.diagnosis import diagnose
 from sluice.services.doctor.result import CheckResult, CheckStatus, Group
 from sluice.services.doctor.suggested_commands import SuggestedCommands
 
@@ -36,7 +36,7 @@ class Ward:
 
     def findings(self, *groups: Group) -> list[CheckResult]:
         """Return the doctor's findings, and check that every suggested command is valid."""
-        found = list(run_checks_with_login(self.remedy, groups))
+        found = list(diagnose(self.remedy, groups))
         for one in found:
             assert one.next_command or one.status is not CheckStatus.FAILURE, one
             assert not one.next_command or self.obeys(one.next_command) == "", one

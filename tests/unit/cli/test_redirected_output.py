@@ -7,11 +7,12 @@ from types import SimpleNamespace
 import pytest
 from sluice.services.demo import rollout
 from sluice.services.demo.scenario import DemoScenario
+from sluice.services.rehearse.rehearsal import LOG_LINES
 from sluice_cli import output
 from sluice_cli.demo import command
 from sluice_cli.demo.workspace import prepare_data
 from sluice_cli.output import PlainConsole, TitledPanel, err_console, print_heading
-from sluice_cli.rehearse.progress import LOG_LINES, show_count
+from sluice_cli.rehearse import show_count
 from sluice_core.phase import Phase
 from sluice_pipelines.progress import Step, StepState, show_progress
 from support.cli.demo_played import act, answer

@@ -68,9 +68,11 @@ def create(  # noqa: PLR0913, PLR0917 - each is an option of the command
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Back up Kubernetes objects, databases and buckets without downtime."""
-    from sluice_cli.backup import command
+    from sluice.services.backup.tasks import Installation
 
-    installation = command.Installation(
+    from sluice_cli import backup
+
+    installation = Installation(
         databases={Part.LEDGER: ledger, Part.MLFLOW: mlflow},
         buckets=bucket or (),
         namespaces=namespace or (),
@@ -78,7 +80,7 @@ def create(  # noqa: PLR0913, PLR0917 - each is an option of the command
         kubeconfig=kubeconfig,
         context=context,
     )
-    command.create(location, installation, keep, method, output)
+    backup.create(location, installation, keep, method, output)
 
 
 @app.command("list")
@@ -97,9 +99,9 @@ def list_backups(
     output: OutputOption = Output.TEXT,
 ) -> None:
     """List the name, state, version, size, parts and verification of each backup."""
-    from sluice_cli.backup import command
+    from sluice_cli import backup
 
-    command.show(location, max_age, output)
+    backup.show(location, max_age, output)
 
 
 @app.command()
@@ -116,9 +118,9 @@ def verify(
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Verify a backup's checksums, restore its databases temporarily, and compare row counts."""
-    from sluice_cli.backup import command
+    from sluice_cli import backup
 
-    command.verify(location, name, method, output)
+    backup.verify(location, name, method, output)
 
 
 @app.command()
@@ -133,12 +135,14 @@ def restore(  # noqa: PLR0913, PLR0917 - each is an option of the command
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Restore a backup into a new installation. If it is interrupted, run it again."""
-    from sluice_cli.backup import command
+    from sluice.services.backup.tasks import Installation
 
-    installation = command.Installation(
+    from sluice_cli import backup
+
+    installation = Installation(
         databases={Part.LEDGER: ledger, Part.MLFLOW: mlflow},
         skipped=skip or (),
         kubeconfig=kubeconfig,
         context=context,
     )
-    command.restore(location, name, installation, output)
+    backup.restore(location, name, installation, output)

@@ -35,18 +35,16 @@ def doctor(  # noqa: PLR0913, PLR0917 - each is an option of the command
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Diagnose a cluster installation, and suggest a command to run for each failure."""
-    from sluice.services.doctor.checks import run_checks_with_login
+    from sluice.services.doctor.diagnosis import diagnose, has_failures, to_dict
     from sluice.services.doctor.suggested_commands import SuggestedCommands
 
-    from sluice_cli.doctor.report import has_failures, print_results, to_dict
-    from sluice_cli.doctor.wait import wait_with_login
+    from sluice_cli.doctor import print_results
     from sluice_cli.output import console, print_json
 
     commands = SuggestedCommands(
         namespace=namespace, release=release, kubeconfig=kubeconfig, context=context
     )
-    final = wait_with_login(commands, _parse_seconds(wait)) if wait else ()
-    results = final or run_checks_with_login(commands, only or ())
+    results = diagnose(commands, only or (), _parse_seconds(wait) if wait else None)
     if output is Output.JSON:
         print_json(to_dict(results))
     else:
@@ -56,9 +54,9 @@ def doctor(  # noqa: PLR0913, PLR0917 - each is an option of the command
 
 
 def _parse_seconds(duration: str) -> float:
-    from sluice_core.api.scalars import parse_duration
+    from sluice.services.doctor.wait import parse_seconds
 
     try:
-        return parse_duration(duration).total_seconds()
+        return parse_seconds(duration)
     except ValueError as error:
         raise typer.BadParameter(str(error), param_hint="--wait") from error

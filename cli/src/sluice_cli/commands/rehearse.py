@@ -1,13 +1,11 @@
 """`sluice rehearse`: simulate a rollout policy."""
 
-import os
 from pathlib import Path
 from typing import Annotated
 
 import typer
-from sluice.services.rehearse.default_candidates import DEFAULT_CANDIDATES
+from sluice.services.rehearse.choices import DEFAULT_CANDIDATES, Profile
 from sluice.services.target import Target
-from sluice_operator.simulation.profile import Profile
 
 from sluice_cli.commands.options import Output, OutputOption, is_typed, with_target_excluding
 
@@ -76,10 +74,11 @@ def rehearse(  # noqa: PLR0913, PLR0917 - each is an option of the command
     With -n, the cluster provides the gate templates and, unless you pass --rate, the traffic of the
     last day.
     """
-    from sluice_cli.rehearse.command import RehearseOptions, run_rehearsal
+    from sluice.services.rehearse.rehearsal import RehearseOptions
+
+    from sluice_cli.rehearse import run_rehearsal
 
     given = RehearseOptions(
-        file=file,
         rate=rate,
         error_rate=error_rate,
         slow_rate=slow_rate,
@@ -92,10 +91,10 @@ def rehearse(  # noqa: PLR0913, PLR0917 - each is an option of the command
         candidates=tuple(candidate or ()),
         runs=runs,
         seed=seed,
-        jobs=jobs or os.cpu_count() or 1,
+        jobs=jobs,
         keep=keep,
         mean_error=mean_error,
         target=target,
         typed=frozenset(name for name in line.params if is_typed(line, name)),
     )
-    run_rehearsal(given, html, output)
+    run_rehearsal(file, given, html, output)

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 from rich.console import Console
+from sluice.services.doctor.diagnosis import has_failures, to_dict
 from sluice.services.doctor.result import CheckResult, CheckStatus, Group, ResultFactory
-from sluice_cli.doctor.report import has_failures, print_results, to_dict
+from sluice_cli.doctor import print_results
 from support.kube.canned_api import site_of
 
 SLUICE = Path(sys.executable).with_name("sluice")

@@ -3,7 +3,7 @@
 from contextlib import ExitStack
 
 import pytest
-from sluice_cli.doctor import wait
+from sluice.services.doctor import wait
 from support.kube.canned_api import APPS, NAMESPACED, operator_deployment, refused, site_of
 
 CLASSES = "/apis/storage.k8s.io/v1/storageclasses"

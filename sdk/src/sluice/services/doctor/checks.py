@@ -3,10 +3,6 @@
 from collections.abc import Callable, Collection, Iterable, Mapping
 from types import MappingProxyType
 
-from sluice_kube.client import KubernetesClient
-from sluice_kube.errors import LoginError
-from sluice_kube.login import login
-
 from sluice.services.doctor import (
     api_server,
     crds,
@@ -25,9 +21,7 @@ from sluice.services.doctor import (
 )
 from sluice.services.doctor.group import Group
 from sluice.services.doctor.installation import Installation
-from sluice.services.doctor.reader import OPTIONS, Reader
 from sluice.services.doctor.result import CheckResult, CheckStatus, ResultFactory
-from sluice.services.doctor.suggested_commands import SuggestedCommands
 
 CHECKS: Mapping[Group, Callable[[Installation], Iterable[CheckResult]]] = MappingProxyType(
     {
@@ -48,18 +42,6 @@ CHECKS: Mapping[Group, Callable[[Installation], Iterable[CheckResult]]] = Mappin
         Group.FRONT: front.check,
     }
 )
-
-
-def run_checks_with_login(
-    commands: SuggestedCommands, groups: Collection[Group] = ()
-) -> tuple[CheckResult, ...]:
-    """Log in like the suggested commands, then run the given groups of checks, or all."""
-    try:
-        client = KubernetesClient(login(commands.kubeconfig, commands.context), OPTIONS)
-    except LoginError as error:
-        result = ResultFactory(Group.CLUSTER)
-        return (result.failure("kubeconfig", str(error), commands.list_contexts()),)
-    return run_checks(Installation(Reader(client), commands), groups)
 
 
 def run_checks(

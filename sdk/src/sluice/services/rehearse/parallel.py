@@ -7,11 +7,12 @@ import hashlib
 import json
 import os
 import signal
-from collections.abc import Iterable, Iterator, Sequence
-from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
+import time
+from collections.abc import Generator, Iterable, Iterator, Sequence
+from concurrent.futures import FIRST_COMPLETED, Executor, Future, wait
+from contextlib import closing
 from dataclasses import asdict, dataclass
 from itertools import islice
-from multiprocessing import get_context, parent_process
 from pathlib import Path
 from threading import Thread
 from typing import Any
@@ -22,6 +23,7 @@ from sluice_operator.simulation.trial import RolloutResult, Trial, run_trial
 
 BATCH_SIZE = 4
 """The number of rollouts that a worker receives at a time."""
+_PARENT_POLL_SECONDS = 0.2
 _ENDING = TypeAdapter(RolloutResult)
 TrialResult = tuple[int, int, RolloutResult]
 """The candidate index, the run index and the result."""
@@ -46,14 +48,15 @@ class TrialPlan:
         return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
-def run_trials(plan: TrialPlan) -> Iterator[TrialResult]:
+def run_trials(plan: TrialPlan) -> Generator[TrialResult, None, None]:
     """Yield the saved results, then each new result as it completes."""
     known = list(_load_results(plan))
     yield from known
     have = {(number, run) for number, run, _ in known}
-    for done in _run_batches(plan, _split_into_batches(plan, have)):
-        _save_results(plan, done)
-        yield from done
+    with closing(_run_batches(plan, _split_into_batches(plan, have))) as batches:
+        for done in batches:
+            _save_results(plan, done)
+            yield from done
 
 
 def derive_seed(seed: int, number: int, run: int) -> int:
@@ -74,20 +77,24 @@ def _run_batch(task: _Batch) -> list[TrialResult]:
     return [(number, run, run_trial(trial, derive_seed(seed, number, run))) for run in runs]
 
 
-def _run_batches(plan: TrialPlan, tasks: Iterator[_Batch]) -> Iterator[list[TrialResult]]:
+def _run_batches(
+    plan: TrialPlan, tasks: Iterator[_Batch]
+) -> Generator[list[TrialResult], None, None]:
     if plan.jobs == 1:
         yield from map(_run_batch, tasks)
         return
-    context = get_context("spawn")  # threads do not survive a fork
-    pool = ProcessPoolExecutor(plan.jobs, mp_context=context, initializer=_start_worker)
+    # Unlike the workers of multiprocessing, those of loky do not run the user's script again.
+    from joblib.externals.loky import ProcessPoolExecutor  # noqa: PLC0415 - slow to import
+
+    pool = ProcessPoolExecutor(plan.jobs, initializer=_start_worker, initargs=(os.getpid(),))
     try:
         yield from _as_completed(pool, tasks, ahead=2 * plan.jobs)
     finally:
-        pool.shutdown(wait=False, cancel_futures=True)
+        pool.shutdown()
 
 
 def _as_completed(
-    pool: ProcessPoolExecutor, tasks: Iterator[_Batch], ahead: int
+    pool: Executor, tasks: Iterator[_Batch], ahead: int
 ) -> Iterator[list[TrialResult]]:
     """Yield batches as they complete. Only a few are queued, as an interrupt waits for them."""
     running: set[Future[list[TrialResult]]] = {
@@ -100,16 +107,16 @@ def _as_completed(
             yield future.result()
 
 
-def _start_worker() -> None:
+def _start_worker(parent: int) -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    Thread(target=_end_with_parent, daemon=True).start()
+    Thread(target=_end_with_parent, args=(parent,), daemon=True).start()
 
 
-def _end_with_parent() -> None:
+def _end_with_parent(parent: int) -> None:
     """Exit when the parent dies, because the worker would otherwise wait forever."""
-    if (parent := parent_process()) is not None:
-        parent.join()
-        os._exit(1)
+    while os.getppid() == parent:
+        time.sleep(_PARENT_POLL_SECONDS)
+    os._exit(1)
 
 
 def _save_results(plan: TrialPlan, done: Iterable[TrialResult]) -> None:

@@ -1,4 +1,8 @@
-"""The candidates that are simulated if none is specified."""
+"""The traffic profiles, and the candidates that are simulated if none is specified."""
+
+from sluice_operator.simulation.profile import Profile
+
+__all__ = ["DEFAULT_CANDIDATES", "REGRESSION_CANDIDATES", "Profile"]
 
 DEFAULT_CANDIDATES = (
     "equal",

@@ -1,33 +1,16 @@
 """Renders a rehearsal as a self-contained HTML page."""
 
-from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import timedelta
 from importlib.resources import files
 from pathlib import Path
 
 from jinja2 import Environment, StrictUndefined
 from markupsafe import Markup
-from sluice.services.durations import format_seconds
-from sluice.services.rehearse.plot import plot_lost_answers, plot_outcomes, plot_times
-from sluice.services.rehearse.statistics import TrialStatistics
-from sluice_operator.simulation.time_to_verdict import StepFeasibility
 from sluice_package.atomic_write import write_text_atomically
 
-from sluice_cli.rehearse.table import COLUMNS, format_row
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RehearsalReport:
-    """The results of a rehearsal."""
-
-    name: str
-    setting: str
-    """A summary of the assumptions."""
-    policy: str
-    samples: Sequence[TrialStatistics]
-    prospects: Sequence[StepFeasibility]
-    advices: Sequence[tuple[bool, str]]
+from sluice.services.durations import format_seconds
+from sluice.services.rehearse.plot import plot_lost_answers, plot_outcomes, plot_times
+from sluice.services.rehearse.report import COLUMNS, RehearsalReport, format_row
 
 
 def write_report(path: Path, report: RehearsalReport) -> None:
@@ -35,7 +18,7 @@ def write_report(path: Path, report: RehearsalReport) -> None:
     samples = [sample for sample in report.samples if sample.runs]
     environment = Environment(autoescape=True, undefined=StrictUndefined)
     template = environment.from_string(
-        (files("sluice_cli.rehearse") / "report.html.jinja").read_text(encoding="utf-8")
+        (files("sluice.services.rehearse") / "page.html.jinja").read_text(encoding="utf-8")
     )
     text = template.render(
         name=report.name,

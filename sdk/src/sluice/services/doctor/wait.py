@@ -3,37 +3,31 @@
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from functools import partial
 from typing import Final
+
+from sluice_core.api.scalars import parse_duration
 
 from sluice.services.doctor.checks import run_checks
 from sluice.services.doctor.group import Group
 from sluice.services.doctor.images import find_unpulled, is_pull_hopeless
 from sluice.services.doctor.installation import PART_OF, SERVER_NAME, Installation
-from sluice.services.doctor.reader import OPTIONS, Plain, Reader, Unknown
+from sluice.services.doctor.reader import Plain, Unknown
 from sluice.services.doctor.result import CheckResult, CheckStatus
 from sluice.services.doctor.storage import DEFAULT_CLASS
-from sluice.services.doctor.suggested_commands import SuggestedCommands
 from sluice.services.doctor.workloads import RESULT, PodProblem, find_pod_problem
-from sluice_kube.client import KubernetesClient
-from sluice_kube.errors import LoginError
-from sluice_kube.login import login
-
-from sluice_cli.output import err_console
 
 POLL_SECONDS: Final = 3.0
 _SHOWN: Final = 2
 _STARTUP: Final = (Group.RELEASE, Group.STORAGE, Group.SELDON)
 
 
-def wait_with_login(commands: SuggestedCommands, seconds: float) -> tuple[CheckResult, ...]:
-    """Log in like the suggested commands, and run `wait_for_start` with progress on stderr."""
-    try:
-        reader = Reader(KubernetesClient(login(commands.kubeconfig, commands.context), OPTIONS))
-    except LoginError:
-        return ()  # the checks report it
-    show = partial(err_console.print, markup=False, soft_wrap=True)
-    return wait_for_start(lambda: Installation(reader, commands), seconds, show)
+def parse_seconds(duration: str) -> float:
+    """Return the seconds of a duration such as `10m`.
+
+    Raises:
+        ValueError: The text is not a duration.
+    """
+    return parse_duration(duration).total_seconds()
 
 
 def wait_for_start(

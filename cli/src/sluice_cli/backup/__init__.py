@@ -1,1 +1,0 @@
-"""`sluice backup`: back up and restore Kubernetes objects, databases and buckets."""

@@ -1,1 +1,0 @@
-"""`sluice doctor`: diagnose an installation and suggest commands to fix it."""

@@ -1,1 +1,0 @@
-"""`sluice rehearse`: test a ModelDeployment against simulated candidates."""

@@ -1,0 +1,195 @@
+"""The steps of `sluice backup`: open the stores, then create, verify, prune or restore a backup."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+from sluice_kube.client import ClientOptions, KubernetesClient
+from sluice_kube.login import login
+
+from sluice.services.backup.buckets import BucketStore
+from sluice.services.backup.catalog import (
+    LATEST,
+    Backup,
+    Entry,
+    build_name,
+    list_backups,
+    open_backup,
+)
+from sluice.services.backup.cluster import ClusterStore
+from sluice.services.backup.database import DatabaseStore
+from sluice.services.backup.errors import BackupError
+from sluice.services.backup.manifest import File
+from sluice.services.backup.part import Part
+from sluice.services.backup.procedure import Pruned, create_backup, expire_backups, restore_backup
+from sluice.services.backup.repository import BucketRepository, Repository, open_repository
+from sluice.services.backup.saved_objects import ROLE
+from sluice.services.backup.store import Restored, Store
+from sluice.services.backup.verification import verify_backup
+from sluice.services.backup.verification_record import Verification, read_verification
+from sluice.services.backup.verify_method import Method
+from sluice.services.notices import inform, warn
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Installation:
+    """The location of each part of an installation."""
+
+    databases: Mapping[Part, str]
+    skipped: Sequence[Part]
+    kubeconfig: Path | None
+    context: str
+    buckets: Sequence[str] = ()
+    namespaces: Sequence[str] = ()
+
+    def open_store(self, part: Part, bucket: str = "") -> Store:
+        """Open a part's store. `--skip` is required to omit one, to avoid unnoticed gaps."""
+        if part is Part.KUBERNETES:
+            options = ClientOptions(field_manager="sluice-restore", read_seconds=60, role=ROLE)
+            cluster = KubernetesClient(login(self.kubeconfig, self.context), options)
+            return ClusterStore(cluster, self.namespaces, warn)
+        if part is Part.BUCKETS:
+            if not bucket:
+                raise BackupError(
+                    "Specify the buckets with --bucket, or pass --skip buckets",
+                    code="MissingOption",
+                )
+            return BucketStore(bucket)
+        if not self.databases[part]:
+            raise BackupError(
+                f"Specify the database with --{part} URL, or pass --skip {part}",
+                code="MissingOption",
+            )
+        named = [url for one, url in self.databases.items() if one not in self.skipped]
+        if named.count(self.databases[part]) > 1:
+            raise BackupError(
+                "--ledger and --mlflow point to the same database, but each service has its own;"
+                " check both URLs",
+                code="SharedDatabase",
+            )
+        return DatabaseStore(part, self.databases[part])
+
+
+def create(location: str, installation: Installation) -> Backup:
+    """Back up all parts that are not skipped."""
+    repository = open_repository(location)
+    buckets = tuple(dict.fromkeys(installation.buckets)) or ("",)
+    stores = [
+        installation.open_store(part, bucket)
+        for part in Part
+        if part not in installation.skipped
+        for bucket in (buckets if part is Part.BUCKETS else ("",))
+    ]
+    _check_stores(repository, stores)
+    manifest = create_backup(repository, stores, _now, inform)
+    return Backup(repository=repository, manifest=manifest, report=inform)
+
+
+def find(location: str, name: str) -> Backup:
+    """Open a backup by its name, or the latest one."""
+    return open_backup(open_repository(location), name, inform)
+
+
+def list_entries(location: str) -> Sequence[Entry]:
+    """List the backups, including incomplete ones."""
+    return list_backups(open_repository(location))
+
+
+def require_recent(entries: Sequence[Entry], hours: float) -> None:
+    """Check that a usable backup is at most this old.
+
+    Raises:
+        BackupError: No complete backup is recent enough.
+    """
+    limit = _now() - timedelta(hours=hours)
+    whole = (one.manifest for one in entries if one.is_usable)
+    if not any(one and one.started_at >= limit for one in whole):
+        raise BackupError(
+            f"No complete backup was created in the last {hours:g}"
+            f" hour{'' if hours == 1 else 's'}{_describe_failures(entries, limit)}",
+            code="NoRecentBackup",
+        )
+
+
+def verify(backup: Backup, method: Method) -> Verification:
+    """Verify a backup, and warn if its databases could not be restored."""
+    verification = verify_backup(backup, method, _now)
+    if verification.problem:
+        warn(f"Only the checksums were verified. {verification.problem}")
+    return verification
+
+
+def prune(backup: Backup, keep: int | None, *, is_verified: bool) -> Pruned:
+    """Delete all but the newest `keep` backups. Without `keep`, delete none."""
+    pruned = expire_backups(backup, keep, _now(), is_verified=is_verified) if keep else Pruned()
+    _warn_about_pruning(pruned)
+    return pruned
+
+
+def restore(
+    location: str, name: str, installation: Installation
+) -> tuple[str, Mapping[str, Restored]]:
+    """Restore all parts that are not skipped. Return the backup's name and each file's result."""
+    backup = find(location, name)
+    last = read_verification(backup.repository, backup.name)
+    if name == LATEST and last and not last.passed:
+        raise BackupError(
+            f"The latest backup, {backup.name}, failed its verification; choose another one from"
+            " `sluice backup list`, or name this one to restore it anyway",
+            code="BackupFailedVerification",
+        )
+    plan: list[tuple[File, Store]] = [
+        (file, installation.open_store(file.part, file.bucket))
+        for file in backup.manifest.files
+        if file.part not in installation.skipped
+    ]
+    if not plan:
+        raise BackupError(
+            f"All parts of backup {backup.name} are skipped; there is nothing to restore",
+            code="AllPartsSkipped",
+        )
+    present = {file.part for file in backup.manifest.files}
+    if absent := [part for part in Part if part not in {*present, *installation.skipped}]:
+        raise BackupError(
+            f"Backup {backup.name} does not include {', '.join(absent)}; choose another backup, or"
+            f" pass {' '.join(f'--skip {part}' for part in absent)}",
+            code="PartNotInBackup",
+        )
+    return backup.name, restore_backup(backup, plan)
+
+
+def _check_stores(repository: Repository, stores: Sequence[Store]) -> None:
+    if not stores:
+        raise BackupError(
+            "All parts are skipped; there is nothing to back up", code="AllPartsSkipped"
+        )
+    copied = {store.bucket.address for store in stores if isinstance(store, BucketStore)}
+    if isinstance(repository, BucketRepository) and repository.bucket.address in copied:
+        raise BackupError(
+            f"Cannot keep backups in the bucket {repository.bucket.name}, which is itself backed"
+            " up; use another bucket, preferably in another object store",
+            code="InvalidBackupLocation",
+        )
+
+
+def _now() -> datetime:
+    return datetime.now(UTC)
+
+
+def _describe_failures(entries: Sequence[Entry], limit: datetime) -> str:
+    failed = [e.name for e in entries if e.has_failed and e.name >= build_name(limit)]
+    return f", except for {failed[-1]}, which failed its verification" if failed else ""
+
+
+def _warn_about_pruning(pruned: Pruned) -> None:
+    for name, reason in pruned.refused.items():
+        warn(
+            f"Backup {name} was not deleted, and the next backup will try again. This is expected"
+            f" while a retention policy protects it. {reason}"
+        )
+    if pruned.versions_remain:
+        warn(
+            "The bucket is versioned, so deleted backups use storage until a lifecycle rule"
+            " expires their noncurrent versions"
+        )

@@ -1,0 +1,60 @@
+"""Reads the ModelDeployment to rehearse from a file, a document or an installation."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import yaml
+from sluice_core.api.gate_templates import NO_TEMPLATES, Templates, resolve_spec
+from sluice_core.api.load import load, load_documents, parse
+from sluice_core.api.v1alpha1 import ModelDeployment, Spec
+
+from sluice.services.target import Target
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Policy:
+    """A ModelDeployment with its effective spec."""
+
+    deployment: ModelDeployment
+    spec: Spec
+    """The spec with gate templates and defaults applied."""
+    text: str
+    """The ModelDeployment in YAML, for the report."""
+
+
+def read_policy(source: Path | str | Mapping[str, Any], target: Target) -> Policy:
+    """Read a file, the deployment with a name, or a document.
+
+    Raises:
+        SpecError: The deployment or one of its gate templates is missing or invalid.
+    """
+    if isinstance(source, Path):
+        templates, deployment = load_documents(source).gates, load(source)
+        text = source.read_text(encoding="utf-8")
+    else:
+        templates = NO_TEMPLATES
+        deployment = _find_applied(source, target) if isinstance(source, str) else parse(source)
+        document = deployment.model_dump(mode="json", by_alias=True, exclude_unset=True)
+        text = yaml.safe_dump(document, sort_keys=False)
+    spec = _resolve_spec(target, deployment.spec, templates)
+    return Policy(deployment=deployment, spec=spec, text=text)
+
+
+def _find_applied(name: str, target: Target) -> ModelDeployment:
+    from sluice.services.rollouts import open_rollouts  # noqa: PLC0415 - slow to import
+
+    return open_rollouts(target).wanted(name)
+
+
+def _resolve_spec(target: Target, spec: Spec, templates: Templates) -> Spec:
+    if target.is_cluster:
+        from sluice.services.cluster.objects import ClusterObjects  # noqa: PLC0415 - slow to import
+
+        return ClusterObjects(target).in_force(spec, templates)
+    if target.is_home_given:
+        from sluice.services.home import open_home  # noqa: PLC0415 - slow to import
+
+        return open_home(target.home).in_force(spec, templates)
+    return resolve_spec(spec, templates)
