@@ -16,7 +16,7 @@ from typing import Any
 import httpx
 import pytest
 import yaml
-from sluice_cli.history.command import ALL_EQUAL
+from sluice_cli.history import ALL_EQUAL
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login

@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 import yaml
-from sluice_cli.history.command import ALL_EQUAL, DIFFERS
-from sluice_cli.history.explain import DIFFERENCE_LABEL
+from sluice.services.history.explain import DIFFERENCE_LABEL
+from sluice_cli.history import ALL_EQUAL, DIFFERS
 from sluice_kube.client import UNKNOWN_OUTCOME, KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_RUN, Kind, Object

@@ -1,57 +1,20 @@
 """`sluice rollout plan`: explain a deployment file before it is applied."""
 
-from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
 
 from rich.console import RenderableType
 from rich.table import Table
 from rich.text import Text
-from sluice.services.home import open_home
-from sluice.services.hypotheses import describe_harm, describe_safety, describe_segment_limits
-from sluice.services.notices import warn_about_cluster
-from sluice.services.target import Target, format_hint
-from sluice_core.api.defaults import DEFAULTS
-from sluice_core.api.load import load_documents
-from sluice_core.api.scalars import format_duration
-from sluice_core.api.v1alpha1 import (
-    Gate,
-    GateRole,
-    Metric,
-    ModelDeployment,
-    OnInconclusive,
-    Spec,
-    Step,
-    StrategyType,
-)
-from sluice_core.api.validation.cross_field import FAMILY_ALPHA, sum_guardrail_alpha
-from sluice_core.api.validation.deployment import find_invalid_names
-from sluice_core.errors import SpecError
-from sluice_operator.laptop.home import Home
-from sluice_operator.rollout.builtin_gates import CLASSIFICATION, add_builtin_gates
-from sluice_operator.rollout.gate_defaults import fill_gate
-from sluice_operator.rollout.gates import find_objectives
-from sluice_operator.rollout.quality import find_quality_gates
-from sluice_operator.rollout.segment_columns import supports_segments
-from sluice_operator.simulation.labels_needed import SEGMENTS, estimate_labels
+from sluice.services.plan import Plan, format_strategy, list_notes, plan_file
+from sluice.services.target import Target
 
 from sluice_cli.commands.options import Output
 from sluice_cli.output import TitledPanel, console, print_json
 
-if TYPE_CHECKING:
-    from sluice.services.cluster.objects import ClusterObjects
-
-Plan = dict[str, Any]
-
 
 def show_plans(file: Path, target: Target, output: Output) -> None:
     """Print the plan of each deployment in a file."""
-    if target.is_cluster:
-        from sluice.services.cluster.objects import ClusterObjects  # noqa: PLC0415 - slow to import
-
-        plans = build_plans(file, ClusterObjects(target), target)
-    else:
-        plans = build_plans(file, open_home(target.home), target)
+    plans = plan_file(file, target)
     if output is Output.JSON:
         print_json(plans[0] if len(plans) == 1 else plans)
         return
@@ -59,220 +22,12 @@ def show_plans(file: Path, target: Target, output: Output) -> None:
         console.print(_render_plan(one))
 
 
-def build_plans(file: Path, place: "Home | ClusterObjects", target: Target) -> list[Plan]:
-    """Return the plan of each ModelDeployment in a file, using its templates and applied ones.
-
-    Raises:
-        SpecError: The file is invalid, or has no ModelDeployment.
-    """
-    found = load_documents(file)
-    if not found.deployments:
-        raise SpecError(
-            f"{file}: the file has no ModelDeployment to plan; add one, or apply its templates with"
-            f" {format_hint(target, 'apply')}",
-            code="MissingDeployment",
-        )
-    warn_about_cluster(find_invalid_names(found.deployments, set(place.deployments())))
-    return [
-        _build_plan(wanted, place.in_force(wanted.spec, found.gates), target)
-        for wanted in found.deployments
-    ]
-
-
-def _build_plan(wanted: ModelDeployment, spec: Spec, target: Target) -> Plan:
-    own = {gate.name for gate in wanted.spec.gates}
-    whole = add_builtin_gates(spec, CLASSIFICATION, frozenset(Metric))
-    builtin = whole.gates[len(spec.gates) :]
-    return {
-        "name": wanted.metadata.name,
-        "strategy": spec.strategy.type.value,
-        "filled": spec.strategy.steps != wanted.spec.strategy.steps,
-        "steps": list(_list_steps(spec)),
-        "gates": [_gate_to_dict(gate, own, spec) for gate in spec.gates],
-        "builtinGates": [gate.name for gate in builtin],
-        "quality": _describe_quality(spec, builtin, target),
-        "guardrailAlpha": round(sum_guardrail_alpha(spec.gates), 6),
-        "totalGuardrailAlpha": round(sum_guardrail_alpha(whole.gates), 6),
-        "objectiveAlpha": round(sum(spec.gate(name).alpha for name in find_objectives(spec)), 6),
-        "guardrailAlphaBudget": FAMILY_ALPHA,
-        "bake": format_duration(spec.rollback.bake),
-    }
-
-
-def _describe_quality(spec: Spec, builtin: tuple[Gate, ...], target: Target) -> Plan:
-    """Return whether a promotion requires proof of prediction quality, and what happens if not."""
-    awaited = {name for one in spec.strategy.plan if one.analysis for name in one.analysis.gates}
-    gates = find_quality_gates(spec)
-    required = [one.name for one in gates if one.name in awaited or one.role is GateRole.OBJECTIVE]
-    if required and spec.strategy.type is not StrategyType.IMMEDIATE:
-        message = f"Prediction quality is judged by {', '.join(required)} before the promotion."
-        if any(
-            one.analysis.on_inconclusive is OnInconclusive.PROCEED
-            for one in spec.strategy.plan
-            if one.analysis and set(required) & set(one.analysis.gates)
-        ):
-            message += " With onInconclusive: Proceed, the rollout may continue without a verdict."
-        return {"required": True, "message": message}
-    guardrails = [one.name for one in (*gates, *builtin) if one.metric is not Metric.REJECTION_RATE]
-    message = (
-        "Prediction quality is not judged before the promotion: no gate that a step waits for"
-        " checks accuracy or error, so a worse model can be promoted."
-    )
-    if guardrails:
-        message += (
-            f" If labels arrive in time, {' or '.join(guardrails)} rolls back a model that is"
-            " proven worse."
-        )
-    advice = f"{format_hint(target, 'rollout', 'init')} writes a policy that waits for a verdict."
-    return {"required": False, "message": f"{message} {advice}"}
-
-
-def _list_steps(spec: Spec) -> Iterator[Plan]:
-    """Yield each step with its traffic, followed by the promotion."""
-    weight = mirror = 0
-    for number, step in enumerate(spec.strategy.plan, start=1):
-        weight = step.set_weight or weight
-        mirror = step.mirror.percent if step.mirror else 0 if step.set_weight else mirror
-        yield {
-            "step": number,
-            "title": step.title,
-            "weight": weight,
-            "mirror": mirror,
-            "ends": format_step_end(step),
-        }
-    yield {
-        "step": len(spec.strategy.plan) + 1,
-        "title": "promotion",
-        "weight": 100,
-        "mirror": 0,
-        "ends": _format_promotion(spec),
-    }
-
-
-def format_step_end(step: Step) -> str:
-    """Describe the condition that ends a step."""
-    if step.analysis is not None:
-        return _format_analysis_end(step)
-    if step.pause is not None:
-        rest = step.pause.duration
-        return "when a user resumes it" if rest is None else f"after {format_duration(rest)}"
-    if step.approval is not None:
-        timeout, then = step.approval.timeout, step.approval.on_timeout
-        limit = "" if timeout is None else f"; after {format_duration(timeout)}: {then}"
-        return f"when a user promotes it{limit}"
-    return "when the router confirms the new traffic split"
-
-
-def _format_analysis_end(step: Step) -> str:
-    analysis = step.analysis
-    assert analysis is not None
-    least = format_duration(analysis.min_duration)
-    most = format_duration(analysis.max_duration)
-    soonest = f", after at least {least}" if analysis.min_duration else ""
-    verb = "is" if len(analysis.gates) == 1 else "are"
-    proven = f"when {', '.join(analysis.gates)} {verb} Safe{soonest}"
-    return f"{proven}; if inconclusive after {most}: {analysis.on_inconclusive}"
-
-
-def _format_promotion(spec: Spec) -> str:
-    if not spec.rollback.bake:
-        return "immediately, because there is no bake period"
-    bake = format_duration(spec.rollback.bake)
-    return f"after a bake period of {bake}, in which the previous revision stays loaded"
-
-
-def _gate_to_dict(gate: Gate, own: set[str], spec: Spec) -> Plan:
-    awaited = [
-        number
-        for number, step in enumerate(spec.strategy.plan, start=1)
-        if step.analysis is not None and gate.name in step.analysis.gates
-    ]
-    return {
-        "name": gate.name,
-        "role": gate.role.value,
-        "metric": gate.metric.value,
-        "comparison": gate.comparison.value,
-        "margin": gate.margin,
-        "tolerance": gate.tolerance,
-        "maxBurst": fill_gate(gate).max_burst,
-        "detectLateHarm": bool(fill_gate(gate).detect_late_harm),
-        "minSamples": gate.min_samples,
-        "harmIf": describe_harm(gate),
-        "safeIf": describe_safety(gate),
-        **_describe_segments(gate),
-        "labelsNeeded": [one._asdict() for one in estimate_labels(gate)],
-        "alpha": gate.alpha,
-        "alphaSafe": gate.alpha_safe,
-        "awaitedIn": awaited,
-        "from": _gate_origin(gate, own),
-    }
-
-
-def _describe_segments(gate: Gate) -> Plan:
-    """Describe a gate's segments. `by` is None if the candidate's package sets the columns."""
-    if not supports_segments(gate):
-        return {}
-    by = None if gate.by is None else list(gate.by)
-    return {"by": by, "bySegment": "" if by == [] else describe_segment_limits(gate)}
-
-
-def _gate_origin(gate: Gate, own: set[str]) -> str:
-    if gate.name in own:
-        return "file"
-    return "strategy" if gate in DEFAULTS else "template"
-
-
 def _render_plan(one: Plan) -> RenderableType:
-    origin = f"{one['strategy']}; {_format_steps_origin(one)}"
+    origin = format_strategy(one)
     quality = Text(one["quality"]["message"], style="" if one["quality"]["required"] else "yellow")
-    notes = Text("\n".join((*_format_gate_notes(one), _format_error_rates(one))))
+    notes = Text("\n".join(list_notes(one)))
     return TitledPanel(
         one["name"], Text(origin), _step_table(one), _gate_table(one), quality, notes
-    )
-
-
-def _format_gate_notes(one: Plan) -> Iterator[str]:
-    for gate in one["gates"]:
-        harm, safe = gate["harmIf"], gate["safeIf"]
-        yield f"{gate['name']}: Harm if the candidate {harm}; Safe if it {safe}."
-        if gate.get("bySegment"):
-            columns = ", ".join(gate["by"] or ["the package's `slices` and `protected` columns"])
-            yield f"  By {columns}: {gate['bySegment']}."
-        if needed := gate["labelsNeeded"]:
-            counts = ", and ".join(map(_format_estimate, needed))
-            least = f"{gate['minSamples']:,}"
-            yield f"  An equally good model needs {counts}. A better one needs at least {least}."
-            if gate.get("by"):
-                yield f"  This includes the segments, assuming {SEGMENTS} equal ones per column."
-    limits = (f"{g['name']} {g['maxBurst']}" for g in one["gates"] if g["maxBurst"])
-    if bursts := ", ".join(limits):
-        yield f"Largest burst of failures that each gate allows for (maxBurst): {bursts}."
-    if one["builtinGates"]:
-        yield f"Built-in guardrails: {', '.join(one['builtinGates'])}."
-
-
-def _format_estimate(estimate: Plan) -> str:
-    count = f"about {estimate['labels']:,}" if estimate["labels"] else "over ten million"
-    return f"{count} labels if {estimate['assumption']}"
-
-
-def _format_error_rates(one: Plan) -> str:
-    total, budget = one["totalGuardrailAlpha"], one["guardrailAlphaBudget"]
-    by_objective = one["objectiveAlpha"]
-    also = f", and at most {by_objective:.2%} from Objective gates" if by_objective else ""
-    return (
-        f"The probability of rolling back a healthy candidate is at most {total:.2%} from"
-        f" guardrails (the limit is {budget:.0%}){also}."
-    )
-
-
-def _format_steps_origin(one: Plan) -> str:
-    if one["filled"]:
-        return "the file specifies no steps, so these are the strategy's defaults"
-    return (
-        "a new model receives all traffic at once, without checks"
-        if one["strategy"] == StrategyType.IMMEDIATE
-        else "the steps come from the file"
     )
 
 

@@ -11,7 +11,13 @@ import typer
 from pydantic import ValidationError
 from rich.table import Table
 from rich.text import Text
-from sluice.services.rollouts import open_cluster, open_rollouts
+from sluice.services.rollout_actions import ANSWER_SECONDS
+from sluice.services.rollouts import (
+    CLUSTER_REFRESH_SECONDS,
+    REFRESH_SECONDS,
+    open_cluster,
+    open_rollouts,
+)
 from sluice.services.target import Target
 from sluice_core.api.scalars import parse_duration
 from sluice_core.api.trainingrun import TrainingRunSpec, TrainingState
@@ -26,14 +32,7 @@ from sluice_operator.laptop.lock import lock_owner_pid
 from sluice_cli.commands.options import Output
 from sluice_cli.incidents import find_user
 from sluice_cli.output import console, err_console, print_json, print_warning
-from sluice_cli.rollouts import (
-    ANSWER_SECONDS,
-    CLUSTER_REFRESH_SECONDS,
-    PROMOTED,
-    REFRESH_SECONDS,
-    ROLLED_BACK,
-    UNDECIDED,
-)
+from sluice_cli.rollouts import PROMOTED, ROLLED_BACK, UNDECIDED
 
 _CREATE_ATTEMPTS: Final = 3
 

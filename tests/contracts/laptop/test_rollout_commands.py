@@ -4,7 +4,7 @@ import json
 import time
 
 import httpx
-from sluice_cli.history.command import ALL_EQUAL, DIFFERS
+from sluice_cli.history import ALL_EQUAL, DIFFERS
 from sluice_kube.resources import ROLLOUT_RUN
 from sluice_operator.controller.journal import compress, decompress
 from sluice_operator.message import get_code

@@ -58,7 +58,11 @@ def test_every_up_but_the_first_is_rejected_whether_simultaneous_or_later(nothin
     assert_code(said[1 - winner][1], "AlreadyRunning", pid, "`sluice down`")
     assert "Traceback" not in said[1 - winner][1]
     endpoint = json.loads(laptop.home.endpoint.read_text())
-    assert endpoint == {"port": laptop.port, "pid": pid}
+    assert endpoint == {
+        "port": laptop.port,
+        "pid": pid,
+        "workspace": str(laptop.folder / "workspace"),
+    }
 
     later = laptop.run(*laptop.up_words())
     assert (later.code, later.err.count("\n")) == (1, 1)

@@ -5,7 +5,8 @@ from datetime import UTC, datetime
 
 import pytest
 from sluice.services.model_registry import WorkspaceRegistry
-from sluice_cli.rollout_view import build_view
+from sluice.services.rollout_view import build_view
+from sluice.services.rollouts import Snapshot
 from sluice_cli.rollouts import PROMOTED, UNDECIDED, exit_code
 from sluice_core.api.trainingrun import TrainingRunSpec
 from sluice_core.phase import Phase
@@ -65,7 +66,7 @@ def conditions(laptop):
 
 def watch_result(laptop):
     body = laptop.home.rollouts.find(NAME)
-    return exit_code(body, build_view(body))
+    return exit_code(Snapshot(body=body, view=build_view(body)))
 
 
 @both

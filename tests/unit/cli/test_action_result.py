@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from sluice.services.action_result import reject_repeated_undo
+from sluice.services.rollout_actions import reject_repeated_undo, wait_for_result
 from sluice.services.target import Target
 from sluice_cli.rollouts import CARRIED_OUT, IGNORED, report_result
 from sluice_core.errors import SpecError
@@ -27,7 +27,7 @@ def request(laptop: SimulatedLaptop, verb: ActionVerb, seconds: float = 0.5) -> 
     rollouts = laptop.home.rollouts
     asked = laptop.home.ask(NAME, verb, rollouts.revision_for(NAME, verb), "")
     laptop.run(seconds)
-    return report_result(Target(), rollouts, NAME, asked)
+    return report_result(wait_for_result(Target(), rollouts, NAME, asked))
 
 
 def promote(laptop: SimulatedLaptop, version: str, phase: Phase) -> None:

@@ -363,7 +363,7 @@ def visit(monkeypatch):
             pages[component] = httpx.get(url, trust_env=False).text
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("sluice_cli.cluster.forwarding.wait_for_interrupt", request_pages)
+    monkeypatch.setattr("sluice_cli.commands.open_ui.wait_for_interrupt", request_pages)
     return pages
 
 

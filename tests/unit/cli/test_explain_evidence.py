@@ -3,9 +3,9 @@
 import pytest
 from sluice.services.demo.plot import draw_timeline
 from sluice.services.demo.time_series import AttemptTimeSeries, GateTimeSeries
+from sluice.services.history.explain import format_counts
 from sluice.services.history.outcome import describe_proven_harm, describe_proven_safety
 from sluice.services.hypotheses import describe_harm, describe_safety
-from sluice_cli.history.explain import format_counts
 from sluice_core.api.v1alpha1 import Gate, Spec
 from sluice_core.types import Arm, KpiSums, Window
 from sluice_operator.judge.evidence import Evidence

@@ -2,7 +2,7 @@
 
 import pytest
 from sluice.services import home as opened
-from sluice_cli import local
+from sluice.services import local
 from sluice_kube.errors import ExternalError
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import AlreadyRunningError

@@ -5,8 +5,9 @@ import sys
 from pathlib import Path
 
 import pytest
+from sluice.services.completion import complete_names
+from sluice.services.rollout_actions import wait_for_result
 from sluice.services.target import Target
-from sluice_cli.completion import complete_names
 from sluice_cli.rollouts import CARRIED_OUT, IGNORED, report_result
 from sluice_core.errors import DamagedError, SpecError
 from sluice_core.phase import Phase
@@ -26,7 +27,7 @@ def ask(laptop, verb, version):
     """Request an action and return its `--exit-code` result after one controller pass."""
     asked = laptop.home.ask(NAME, verb, revision_name(version), "")
     laptop.run(1)
-    return report_result(Target(), laptop.home.rollouts, NAME, asked)
+    return report_result(wait_for_result(Target(), laptop.home.rollouts, NAME, asked))
 
 
 def test_an_ignored_action_is_reported_with_the_reason(laptop, capsys):

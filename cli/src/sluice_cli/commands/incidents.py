@@ -17,9 +17,8 @@ app = typer.Typer(help="List, inspect, acknowledge and close incidents.")
 
 
 def _complete_incident(context: typer.Context, incomplete: str) -> list[str]:
+    from sluice.services.completion import complete_names
     from sluice_kube.resources import INCIDENT
-
-    from sluice_cli.completion import complete_names
 
     return complete_names(read_target(context), incomplete, INCIDENT)
 

@@ -47,17 +47,18 @@ def up(  # noqa: PLR0913, PLR0917 - each is an option of the command
         from sluice.services.local_server import serve
 
         serve(home, port, workspace, metrics_port, host)
-    else:
-        from sluice_cli.local import start
+        return
+    from sluice.services.local import start
 
-        start(home, port, workspace, metrics_port, host)
+    endpoint = start(home, port, workspace, metrics_port, host)
+    _print(f"Sluice is running at {endpoint.url}/v2/models/NAME/infer (pid {endpoint.pid})")
 
 
 def down(home: HomeOption = HOME) -> None:
     """Stop everything that `sluice up` started. Rollout state and evidence are kept on disk."""
-    from sluice_cli.local import stop
+    from sluice.services.local import stop
 
-    stop(home)
+    _print("Sluice has stopped" if stop(home) else f"{home}: Sluice is not running")
 
 
 @with_target_excluding()
@@ -67,16 +68,21 @@ def apply(
 ) -> None:
     """Apply a ModelDeployment, like kubectl. The controller then rolls out its model."""
     if target.is_cluster:
-        from sluice_cli.cluster.apply import apply_in_cluster
+        from sluice.services.cluster.apply import apply_file
 
-        apply_in_cluster(file, target)
+        for watch in apply_file(file, target, lambda name: _print(f"{name} applied")):
+            _print(f"to follow the rollout, run {watch}")
         return
+    from sluice.services import local
     from sluice.services.home import report_new_home
-
-    from sluice_cli.local import apply_file
+    from sluice.services.object_names import DEPLOYMENT
 
     with report_new_home(target):
-        apply_file(file, target.home)
+        names = local.apply_file(file, target.home)
+        for name in names:
+            _print(f"{name} applied")
+        if any(one.startswith(DEPLOYMENT) for one in names) and not local.is_running(target.home):
+            _print("Sluice is not running; start it with `sluice up`", "yellow")
 
 
 @with_target_excluding()
@@ -88,10 +94,16 @@ def delete(
 ) -> None:
     """Delete a ModelDeployment (its routes first, then its servers) or a gate template."""
     if target.is_cluster:
-        from sluice_cli.cluster.apply import delete_in_cluster
+        from sluice.services.cluster import apply as cluster
 
-        delete_in_cluster(name, target)
+        _print(cluster.delete_object(name, target))
         return
-    from sluice_cli.local import delete_object
+    from sluice.services.local import delete_object
 
-    delete_object(name, target.home)
+    _print(delete_object(name, target.home))
+
+
+def _print(text: str, style: str | None = None) -> None:
+    from sluice_cli.output import console
+
+    console.print(text, style=style, markup=False, soft_wrap=True)

@@ -1,6 +1,9 @@
 """`sluice open`: reach the web pages and APIs of an installation from this machine."""
 
+from contextlib import suppress
+from threading import Event
 from typing import Annotated
+from urllib.parse import urlsplit
 
 import typer
 from sluice.services.component import PORTS, Component
@@ -34,6 +37,22 @@ def open_components(
     """
     if port is not None and component is None:
         raise typer.BadParameter("--port requires a component, as in: sluice open mlflow")
-    from sluice_cli.cluster.forwarding import forward_until_interrupted
+    from sluice.services.cluster.forwarding import forward_ports
 
-    forward_until_interrupted(target, component, port, output)
+    from sluice_cli.output import console, print_json, print_progress
+
+    with suppress(KeyboardInterrupt), forward_ports(target, component, port) as urls:
+        if output is Output.JSON:
+            print_json(urls)
+        else:
+            width = max(map(len, urls))
+            for name, url in urls.items():
+                console.print(f"{name:<{width}}  {url}", markup=False, soft_wrap=True)
+        if any(urlsplit(url).hostname == "127.0.0.1" for url in urls.values()):
+            print_progress("forwarding; press Ctrl-C to stop")
+            wait_for_interrupt()
+
+
+def wait_for_interrupt() -> None:
+    """Block until Ctrl-C."""
+    Event().wait()

@@ -66,7 +66,7 @@ def read_target(context: typer.Context) -> Target:
 
 def complete_deployment(context: typer.Context, incomplete: str) -> list[str]:
     """Complete the name of a deployment."""
-    from sluice_cli.completion import complete_names
+    from sluice.services.completion import complete_names
 
     return complete_names(read_target(context), incomplete)
 

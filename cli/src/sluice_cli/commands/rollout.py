@@ -123,7 +123,7 @@ def replay(
     target: Target, name: NameArgument = "", attempt: AttemptOption = 0, file: FileOption = None
 ) -> None:
     """Replay every recorded decision and verify that the results match exactly."""
-    from sluice_cli.history.command import replay_attempt
+    from sluice_cli.history import replay_attempt
 
     replay_attempt(target, name, attempt, file)
 
@@ -142,16 +142,19 @@ def explain(  # noqa: PLR0913, PLR0917 - each is an option of the command
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Explain each decision of an attempt, and what would have changed it."""
-    from sluice_cli.history.command import explain_attempt
+    from sluice_cli.history import explain_attempt
 
     explain_attempt(target, name, attempt, file, at=at, html=html, output=output)
 
 
-def _request_action(target: Target, name: str, verb: str, reason: str, exit_code: bool) -> None:
-    from sluice_cli.rollouts import request_action
+def _request_action(
+    target: Target, name: str, verb: str, reason: str, *, force: bool = False
+) -> int:
+    from sluice.services.rollout_actions import request_action
 
-    code = request_action(target, name, verb, reason)
-    raise typer.Exit(code if exit_code else 0)
+    from sluice_cli.rollouts import report_result
+
+    return report_result(request_action(target, name, verb, reason, force=force))
 
 
 def _add_command(command: str, verb: str, text: str) -> None:
@@ -165,7 +168,8 @@ def _add_command(command: str, verb: str, text: str) -> None:
         reason: ReasonOption = "",
         exit_code: ActionExitCodeOption = False,
     ) -> None:
-        _request_action(target, name, verb, reason, exit_code)
+        code = _request_action(target, name, verb, reason)
+        raise typer.Exit(code if exit_code else 0)
 
 
 _add_command("pause", "Pause", "Pause the rollout at its current traffic. Guardrails stay active.")
@@ -182,7 +186,8 @@ def promote(
     exit_code: ActionExitCodeOption = False,
 ) -> None:
     """Approve the waiting step or, with --full, give the candidate all traffic."""
-    _request_action(target, name, "PromoteFull" if full else "Promote", reason, exit_code)
+    code = _request_action(target, name, "PromoteFull" if full else "Promote", reason)
+    raise typer.Exit(code if exit_code else 0)
 
 
 _add_command("skip", "SkipStep", "Skip the current step, including its analysis.")
@@ -202,7 +207,5 @@ def undo(
     ] = False,
 ) -> None:
     """Roll back to the previous stable revision."""
-    from sluice_cli.rollouts import request_action
-
-    code = request_action(target, name, "Undo", reason, force=force)
+    code = _request_action(target, name, "Undo", reason, force=force)
     raise typer.Exit(code if exit_code else 0)

@@ -16,6 +16,7 @@ from sluice.services.demo.rollout import FinishedRollout, run_rollout
 from sluice.services.demo.scenario import DemoScenario, ScenarioRollout
 from sluice.services.demo.site import Site
 from sluice.services.demo.summary import build_summary
+from sluice.services.local import child_server
 from sluice.services.target import Target
 from sluice_kube.errors import ExternalError
 from sluice_ledger.sqlite.store import SqliteLedger
@@ -29,7 +30,6 @@ from sluice_cli.demo.workspace import (
     reserve_folder,
     reserve_folder_and_port,
 )
-from sluice_cli.local import child_server
 from sluice_cli.output import console, err_console, print_heading, print_line
 
 REFRESH_PER_SECOND = 4

@@ -10,9 +10,10 @@ from sluice.services.demo.load_generator import LoadGenerator, ResponseSeen
 from sluice.services.demo.rollout import FinishedRollout
 from sluice.services.demo.scenario import ScenarioRollout
 from sluice.services.demo.site import Site
+from sluice.services.rollout_view import RolloutView, build_view
 
 from sluice_cli.output import TitledPanel, console, print_heading
-from sluice_cli.rollout_view import RolloutView, build_view, render_rollout
+from sluice_cli.rollout_view import render_rollout
 from sluice_cli.rollouts import show_changes
 
 RECENT_SECONDS = 5.0

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
 
+from sluice.services.local import FULL_BYTES
 from sluice.services.monitor.objects import list_objects, parse_object, suggest_names
 from sluice.services.monitor.wording import format_time
 from sluice.services.target import Target
@@ -15,8 +16,6 @@ from sluice_kube.resources import MODEL_DEPLOYMENT, MODEL_MONITOR, Object
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid
-
-from sluice_cli.local import FULL_BYTES
 
 MAX_AGE = timedelta(minutes=35)
 """Older findings are outdated, because two of the 15-minute refreshes were missed."""

@@ -1,9 +1,13 @@
 """Runs a local installation in one process: engine, evidence, controller and monitor."""
 
+import argparse
+import atexit
+import gc
 import json
 import logging
 import os
 import signal
+import sys
 from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
@@ -37,6 +41,7 @@ from sluice_operator.rollout.interfaces import Clients, EvidenceSource
 from sluice_operator.rollout.model_interface import ModelInterface
 from sluice_package.atomic_write import write_text_atomically
 
+from sluice.services.error_messages import KNOWN_ERRORS, format_error
 from sluice.services.local_monitor import run_monitor
 from sluice.services.model_registry import WorkspaceRegistry, build_resolver, tracking_uri
 
@@ -78,7 +83,7 @@ def serve(
             gateway = GatewaySync(home, engine.configure, exposed=place.is_exposed)
             controller = Controller(home, clients, registry=WorkspaceRegistry(uri), gateway=gateway)
             controller.reconcile_due()  # refresh any status left by an earlier process
-            endpoint = {"port": port, "pid": os.getpid()}
+            endpoint = {"port": port, "pid": os.getpid(), "workspace": str(workspace.resolve())}
             named = {} if host == LOOPBACK else {"host": host}
             write_text_atomically(home.endpoint, json.dumps(endpoint | named))
             controller.run(stop)
@@ -116,3 +121,23 @@ def build_prometheus_sources(environment: Mapping[str, str]) -> dict[str, Eviden
     api = PrometheusClient(settings.access(PROMETHEUS_SECONDS))
     source = PrometheusEvidence(PrometheusCache(api, labels=settings.matchers), RUNTIME)
     return dict.fromkeys(PrometheusEvidence.METRICS, source)
+
+
+def main() -> None:
+    """Serve as the background process of `local.start`, which reads errors from the log."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--home", type=Path, required=True)
+    parser.add_argument("--port", type=int, required=True)
+    parser.add_argument("--workspace", type=Path, required=True)
+    parser.add_argument("--metrics-port", type=int)
+    parser.add_argument("--host", default=LOOPBACK)
+    given = parser.parse_args()
+    atexit.register(gc.freeze)  # saves a second of garbage collection at exit
+    try:
+        serve(given.home, given.port, given.workspace, given.metrics_port, given.host)
+    except KNOWN_ERRORS as error:
+        sys.exit(f"sluice: {format_error(error)}")
+
+
+if __name__ == "__main__":
+    main()

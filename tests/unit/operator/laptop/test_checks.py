@@ -5,7 +5,9 @@ from dataclasses import replace
 import pytest
 from rich.console import Console
 from sluice.services.history.outcome import find_outcome
-from sluice_cli.rollout_view import build_view, render_rollout
+from sluice.services.rollout_view import build_view
+from sluice.services.rollouts import Snapshot
+from sluice_cli.rollout_view import render_rollout
 from sluice_cli.rollouts import ROLLED_BACK, exit_code
 from sluice_core.api.v1alpha1 import Metric
 from sluice_core.phase import Phase
@@ -134,7 +136,7 @@ def test_a_deployment_that_rejects_nearly_everything_is_degraded(laptop):
     view = laptop.run(6).view
     assert (view["phase"], laptop.reason("Ready")) == ("Degraded", "RequestsFailing")
     assert_message(view["outage"], revision_name("1"), "19", "20")
-    assert exit_code(laptop.home.rollouts.find(NAME), view) == ROLLED_BACK
+    assert exit_code(Snapshot(body=laptop.home.rollouts.find(NAME), view=view)) == ROLLED_BACK
     laptop.outage = None
     assert (laptop.run(6).view["phase"], laptop.view["outage"]) == ("Healthy", "")
 

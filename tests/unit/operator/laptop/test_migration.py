@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from sluice.services.home import open_home
-from sluice_cli.rollout_view import build_view
+from sluice.services.rollout_view import build_view
 from sluice_core.errors import SpecError
 from sluice_core.phase import Outcome, Phase
 from sluice_core.types import ActionVerb

@@ -6,10 +6,12 @@ from io import StringIO
 
 import pytest
 from rich.console import Console
+from sluice.services.history.explain import decisions_to_dict, select_decisions
+from sluice.services.history.report import write_report
 from sluice.services.history.source import load_attempt
-from sluice_cli.history.explain import decisions_to_dict, print_decisions, select_decisions
-from sluice_cli.history.report import write_report
-from sluice_cli.rollout_view import build_view, render_rollout
+from sluice.services.rollout_view import build_view
+from sluice_cli.history import print_decisions
+from sluice_cli.rollout_view import render_rollout
 from sluice_core.api.gate import MAX_TOTAL_SEGMENT_COLUMNS
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.api.v1alpha1 import Metric

@@ -58,6 +58,11 @@ def load_attempt(source: Target | Path, name: str, attempt: int) -> ReplayedAtte
     """
     if isinstance(source, Path):
         return _attempt_from_runs(_read_runs(source), name, attempt, str(source))
+    if not name:
+        raise SpecError(
+            "specify a ModelDeployment, or pass a file with its RolloutRun to -f",
+            code="MissingArgument",
+        )
     if source.is_cluster:
         from sluice.services.history.cluster import list_runs  # noqa: PLC0415 - slow to import
 

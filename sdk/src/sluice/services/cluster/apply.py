@@ -1,34 +1,49 @@
-"""`sluice apply` and `sluice delete` in a cluster."""
+"""Applies and deletes the ModelDeployments and gate templates of a cluster."""
 
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
-from rich.markup import escape
-from sluice.services.cluster.objects import ClusterObjects
-from sluice.services.cluster.presence import warn_if_not_installed
-from sluice.services.object_names import DEPLOYMENT, parse_object_name
-from sluice.services.target import Target, format_hint
 from sluice_core.api.gate_templates import Template
-from sluice_core.api.load import load_documents
+from sluice_core.api.load import Documents, load_documents
 from sluice_core.api.v1alpha1 import ModelDeployment, TemplateKind
 from sluice_core.errors import SpecError
 from sluice_kube.resources import CLUSTER_GATE_TEMPLATE, MODEL_DEPLOYMENT, name_of, namespace_of
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.laptop.home import TEMPLATES
 
-from sluice_cli.output import print_line
+from sluice.services.cluster.objects import ClusterObjects
+from sluice.services.cluster.presence import warn_if_not_installed
+from sluice.services.object_names import DEPLOYMENT, parse_object_name
+from sluice.services.target import Target, format_hint
 
 
-def apply_in_cluster(file: Path, target: Target) -> None:
-    """Apply the objects in a file, templates first, and print their names.
+def apply_file(file: Path, target: Target, on_applied: Callable[[str], None]) -> list[str]:
+    """Apply the objects in a file, and return a command to watch each deployment."""
+    wanted = load_documents(file)
+    target = apply_documents(wanted, str(file), target, on_applied)
+    return [
+        format_hint(target, "rollout", "watch", one.metadata.name) for one in wanted.deployments
+    ]
+
+
+def apply_documents(
+    wanted: Documents, source: str, target: Target, on_applied: Callable[[str], None]
+) -> Target:
+    """Apply objects, templates first, and return the target with the namespace that they specify.
+
+    Args:
+        wanted: The objects.
+        source: Where they come from, for messages.
+        target: The cluster.
+        on_applied: Receives `KIND/NAME` of each object as soon as it is applied.
 
     Raises:
-        SpecError: The file is invalid, is for another namespace, or references a missing template.
-            Nothing is applied in that case.
+        SpecError: An object is for another namespace, or references a missing template. Nothing
+            is applied in that case.
     """
-    wanted = load_documents(file)
     documents: list[ModelDeployment | Template] = [*wanted.templates, *wanted.deployments]
-    target = replace(target, namespace=_choose_namespace(file, documents, target.namespace))
+    target = replace(target, namespace=_choose_namespace(source, documents, target.namespace))
     objects = ClusterObjects(target)
     for one in wanted.deployments:
         try:
@@ -44,13 +59,11 @@ def apply_in_cluster(file: Path, target: Target) -> None:
             mode="json", by_alias=True, exclude_none=True, exclude_unset=True
         )
         objects.put(kind, body)
-        print_line(f"{kind.kind.lower()}/{document.metadata.name} applied")
-    for one in wanted.deployments:
-        watch = format_hint(target, "rollout", "watch", one.metadata.name)
-        print_line(escape(f"to follow the rollout, run {watch}"))
+        on_applied(f"{kind.kind.lower()}/{document.metadata.name}")
+    return target
 
 
-def _choose_namespace(file: Path, documents: list[ModelDeployment | Template], given: str) -> str:
+def _choose_namespace(source: str, documents: list[ModelDeployment | Template], given: str) -> str:
     """Return the namespace that -n and the file agree on, or an empty string if there is none."""
     for one in documents:
         stated = str((one.metadata.model_extra or {}).get("namespace") or "")
@@ -58,7 +71,7 @@ def _choose_namespace(file: Path, documents: list[ModelDeployment | Template], g
             continue
         if given not in {"", stated}:
             raise SpecError(
-                f"{file}: {one.metadata.name} has metadata.namespace {stated}, but the file is"
+                f"{source}: {one.metadata.name} has metadata.namespace {stated}, but the file is"
                 f" being applied to {given}; change or remove that field, or use `-n {stated}`",
                 code="NamespaceMismatch",
             )
@@ -66,8 +79,8 @@ def _choose_namespace(file: Path, documents: list[ModelDeployment | Template], g
     return given
 
 
-def delete_in_cluster(name: str, target: Target) -> None:
-    """Delete a deployment or a template.
+def delete_object(name: str, target: Target) -> str:
+    """Delete a deployment or a template, and describe the result.
 
     Raises:
         SpecError: There is no such object, or a deployment still references the template.
@@ -76,8 +89,7 @@ def delete_in_cluster(name: str, target: Target) -> None:
     objects = ClusterObjects(target)
     if template is not None:
         _delete_template(objects, template, plain)
-        print_line(f"{template.lower()}/{plain} deleted")
-        return
+        return f"{template.lower()}/{plain} deleted"
     rollouts = Rollouts(cluster=objects.api, namespace=objects.namespace)
     if plain not in rollouts.names():
         warn_if_not_installed(target)
@@ -87,7 +99,7 @@ def delete_in_cluster(name: str, target: Target) -> None:
             code="DeploymentNotFound",
         )
     objects.api.delete(MODEL_DEPLOYMENT, objects.namespace, plain)
-    print_line(f"{DEPLOYMENT}/{plain} is being deleted")
+    return f"{DEPLOYMENT}/{plain} is being deleted"
 
 
 def _delete_template(objects: ClusterObjects, kind: TemplateKind, name: str) -> None:

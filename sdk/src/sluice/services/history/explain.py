@@ -5,12 +5,6 @@ from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from typing import Any
 
-from rich.console import Console
-from rich.markup import escape
-from sluice.services.history.counterfactual import changed_anything, find_counterfactuals
-from sluice.services.history.outcome import find_outcome
-from sluice.services.history.source import ReplayedAttempt
-from sluice.services.hypotheses import describe_harm, describe_safety
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.v1alpha1 import Gate
 from sluice_core.errors import SpecError
@@ -30,6 +24,11 @@ from sluice_operator.rollout.rules import NAMES_IN_JSON
 from sluice_operator.rollout.status import GateState
 from sluice_operator.rollout.status_update import update_status
 from sluice_operator.rollout.users import explain_gate
+
+from sluice.services.history.counterfactual import changed_anything, find_counterfactuals
+from sluice.services.history.outcome import find_outcome
+from sluice.services.history.source import ReplayedAttempt
+from sluice.services.hypotheses import describe_harm, describe_safety
 
 DIFFERENCE_LABEL = "DIFFERS from what was recorded"
 
@@ -200,23 +199,20 @@ def format_question(gate: Gate, question: GateQuery) -> str:
     return f"{gate.metric} of {question.candidate}: Harm if it {harm}; Safe if it {safety}"
 
 
-def print_decisions(
-    record: ReplayedAttempt, decisions: Sequence[NumberedDecision], console: Console
-) -> None:
-    """Print the decisions as text."""
-    began = record.replay[0].seen.now
-    outcome = escape_controls(find_outcome(record.replay, record.attempt).sentence)
-    console.print(f"[bold]{escape(outcome)}[/]\n", soft_wrap=True)
-    for note in record.notes:
-        console.print(f"[yellow]{escape(note)}[/]", soft_wrap=True)
-    for one in decisions:
-        after = (one.replayed.seen.now - began).total_seconds()
-        lines = "\n".join(_format_decision(record, one))
-        title = f"decision {one.number}, {one.replayed.seen.now:%Y-%m-%d %H:%M:%S} (+{after:.0f} s)"
-        console.print(f"[bold]{title}[/]\n{escape(lines)}\n", soft_wrap=True)
+def format_outcome(record: ReplayedAttempt) -> str:
+    """Return one sentence on how the attempt ended, or where it is now."""
+    return escape_controls(find_outcome(record.replay, record.attempt).sentence)
 
 
-def _format_decision(record: ReplayedAttempt, decision: NumberedDecision) -> Iterator[str]:
+def format_decision(record: ReplayedAttempt, decision: NumberedDecision) -> tuple[str, str]:
+    """Return the title and the text of a decision."""
+    now = decision.replayed.seen.now
+    after = (now - record.replay[0].seen.now).total_seconds()
+    title = f"decision {decision.number}, {now:%Y-%m-%d %H:%M:%S} (+{after:.0f} s)"
+    return title, "\n".join(_list_lines(record, decision))
+
+
+def _list_lines(record: ReplayedAttempt, decision: NumberedDecision) -> Iterator[str]:
     replayed = decision.replayed
     status = replayed.decision.status
     for event in replayed.decision.events:

@@ -1,47 +1,36 @@
-"""`sluice open`: forwards ports, prints their URLs, and waits for Ctrl-C."""
+"""Forwards local ports to the components of a cluster."""
 
-from collections.abc import Mapping
-from contextlib import suppress
-from threading import Event
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Final
-from urllib.parse import urlsplit
 
-from rich.markup import escape
-from sluice.services.cluster.installation import ClusterInstallation, connect
-from sluice.services.component import PORTS, Component
-from sluice.services.target import Target, format_hint
 from sluice_core.text import hide_passwords
 from sluice_kube.errors import ClusterError
 
-from sluice_cli.commands.options import Output
-from sluice_cli.output import err_console, print_json, print_line, print_warning
+from sluice.services.cluster.installation import ClusterInstallation, connect
+from sluice.services.component import PORTS, Component
+from sluice.services.notices import warn
+from sluice.services.target import Target, format_hint
 
 WEB_UIS: Final = (Component.KUBEFLOW, Component.MLFLOW, Component.PROMETHEUS)
 _ABSENT: Final = frozenset({"ComponentNotInstalled", "ServiceNotFound"})
 
 
-def forward_until_interrupted(
-    target: Target, component: Component | None, port: int | None, output: Output
-) -> None:
-    """Forward one component, or all installed web UIs.
+@contextmanager
+def forward_ports(
+    target: Target, component: Component | None, port: int | None
+) -> Iterator[dict[str, str]]:
+    """Forward one component, or all installed web UIs, and yield their URLs without passwords.
 
     Raises:
         ClusterError: No component could be opened.
     """
-    with connect(target) as installation, suppress(KeyboardInterrupt):
+    with connect(target) as installation:
         if component:
             urls = {component: _open(installation, component, port)}
         else:
             urls = _open_web_uis(installation, target)
-        _print_urls(urls, output)
-        if any(urlsplit(url).hostname == "127.0.0.1" for url in urls.values()):
-            err_console.print("forwarding; press Ctrl-C to stop")
-            wait_for_interrupt()
-
-
-def wait_for_interrupt() -> None:
-    """Block until Ctrl-C."""
-    Event().wait()
+        yield {one.value: hide_passwords(url) for one, url in urls.items()}
 
 
 def _open_web_uis(installation: ClusterInstallation, target: Target) -> dict[Component, str]:
@@ -53,7 +42,7 @@ def _open_web_uis(installation: ClusterInstallation, target: Target) -> dict[Com
         except ClusterError as error:
             failures += [] if error.code in _ABSENT else [error]
     for failure in failures if urls else failures[1:]:
-        print_warning(str(failure))
+        warn(str(failure))
     if urls:
         return urls
     if failures:
@@ -75,7 +64,7 @@ def _open(installation: ClusterInstallation, component: Component, port: int | N
                 f"--port {port}: {error.strerror}; choose another port, or use --port 0",
                 code="PortTaken",
             ) from error
-    print_warning(f"port {wanted} is in use, so {component} gets another one")
+    warn(f"port {wanted} is in use, so {component} gets another one")
     return _forward(installation, component, 0)
 
 
@@ -91,12 +80,3 @@ def _forward(installation: ClusterInstallation, component: Component, port: int)
             return installation.open_gateway(port)
         case Component.LEDGER:
             return installation.open_ledger("", port)
-
-
-def _print_urls(urls: Mapping[Component, str], output: Output) -> None:
-    shown = {component.value: hide_passwords(url) for component, url in urls.items()}
-    if output is Output.JSON:
-        print_json(shown)
-        return
-    for name, url in shown.items():
-        print_line(escape(f"{name:<{max(map(len, shown))}}  {url}"))

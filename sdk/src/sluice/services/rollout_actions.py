@@ -1,14 +1,28 @@
-"""Describes the result of a rollout action, and what to do if it had no effect."""
+"""Requests rollout actions, and describes their results and what to do if they had no effect."""
 
+import time
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Literal
+
+from sluice_core.api.rolloutaction import ActionState
 from sluice_core.errors import SpecError
 from sluice_core.phase import IDLE_PHASES, Outcome, Phase
-from sluice_core.types import ActionVerb, Revision
-from sluice_operator.controller.model_names import name_model
+from sluice_core.types import Action, ActionVerb, Revision
+from sluice_kube.errors import ClusterError, SluiceError
+from sluice_operator.controller.model_names import add_model_names, name_model
+from sluice_operator.controller.restore import parse_status
+from sluice_operator.controller.rollouts import Rollouts
+from sluice_operator.laptop.lock import lock_owner_pid
 from sluice_operator.rollout.rules.actions import find_previous_stable
 from sluice_operator.rollout.status import Status
 
+from sluice.services.home import open_home
+from sluice.services.rollouts import open_cluster
 from sluice.services.target import Target, format_hint
 
+ANSWER_SECONDS, ANSWER_POLL_SECONDS = 5.0, 0.1
+"""How long a command waits for an action's result, which covers several controller passes."""
 _CANDIDATE_VERBS = {
     ActionVerb.ABORT: "abort",
     ActionVerb.PAUSE: "pause",
@@ -22,6 +36,81 @@ _PROMOTE_ADVICE = (
     ". `promote` only approves a step that is waiting for approval; use `skip` to end any other"
     " step, or `promote --full` to skip all remaining steps"
 )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ActionResult:
+    """The result of an action."""
+
+    state: Literal["done", "ignored", "pending"]
+    summary: str
+    """The action with its effect so far. It is empty if the action was ignored."""
+    warning: str = ""
+    """Why the action was ignored or is pending, or a risk of a completed one."""
+
+
+def request_action(
+    target: Target, name: str, verb: str, reason: str, *, force: bool = False
+) -> ActionResult:
+    """Request an action, and return its result.
+
+    Wait briefly for the result, so that an ignored action is not mistaken for a completed one.
+
+    Raises:
+        SpecError: The action repeats an undo, and `force` is not set.
+    """
+
+    def choose_revision(rollouts: Rollouts) -> str:
+        # Read first: if stable changes before the check, the controller ignores the action.
+        revision = rollouts.revision_for(name, ActionVerb(verb))
+        if verb == ActionVerb.UNDO and not force:
+            reject_repeated_undo(target, parse_status(rollouts.find(name)))
+        return revision
+
+    if target.is_cluster:
+        cluster, rollouts = open_cluster(target)
+        revision = choose_revision(rollouts)
+        asked = rollouts.ask(name, ActionVerb(verb), revision, reason, cluster.whoami())
+        return wait_for_result(target, rollouts, name, asked)
+    home = open_home(target.home)
+    asked = home.ask(name, ActionVerb(verb), choose_revision(home.rollouts), reason)
+    if lock_owner_pid(home) is None:
+        why = "Sluice is not running; the action takes effect after `sluice up`"
+        return _build_pending(name, asked, why)
+    return wait_for_result(target, home.rollouts, name, asked)
+
+
+def wait_for_result(target: Target, rollouts: Rollouts, name: str, asked: Action) -> ActionResult:
+    """Return the result of an action. It is pending if the controller does not respond in time."""
+    deadline = time.monotonic() + ANSWER_SECONDS
+    while time.monotonic() < deadline:
+        try:
+            result = rollouts.result_of(name, asked)
+        except ClusterError as error:  # the user may lack read permission
+            why = f"the action was requested, but its result cannot be read: {error}"
+            return _build_pending(name, asked, why)
+        if result.state is ActionState.IGNORED:
+            status = _read_status(rollouts, name, asked)
+            why = explain_ignored(target, asked.verb, status, result.message)
+            return ActionResult(state="ignored", summary="", warning=why)
+        if result.state is ActionState.DONE:
+            subject = add_model_names(asked.revision, {asked.revision: result.model})
+            status = _read_status(rollouts, name, asked)
+            effect = format_effect(target, asked.verb, status)
+            return ActionResult(
+                state="done",
+                summary=f"{asked.verb} of {subject}{effect and f'; {effect}'}",
+                warning=find_undo_warning(asked.verb, status),
+            )
+        time.sleep(ANSWER_POLL_SECONDS)
+    hint = format_hint(target, "rollout", "get", name)
+    return _build_pending(
+        name, asked, f"the controller has not processed the action yet; see {hint}"
+    )
+
+
+def _build_pending(name: str, asked: Action, why: str) -> ActionResult:
+    return ActionResult(state="pending", summary=f"{asked.verb} for {name}", warning=why)
 
 
 def reject_repeated_undo(target: Target, status: Status) -> None:
@@ -114,3 +203,12 @@ def _explain_other(
 
 def _format_revision(revision: Revision) -> str:
     return f"{name_model(revision)} ({revision.name})"
+
+
+def _read_status(rollouts: Rollouts, name: str, asked: Action) -> Status:
+    """Return the status after an action, or an empty one if it is unreadable or not yet saved."""
+    with suppress(SluiceError):
+        status = parse_status(rollouts.find(name))
+        if status.last_action >= asked.id:
+            return status
+    return Status(deployment=name)

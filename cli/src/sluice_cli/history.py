@@ -1,15 +1,22 @@
 """`sluice rollout replay` and `explain`."""
 
+from collections.abc import Sequence
 from pathlib import Path
 
 import typer
+from rich.console import Console
 from rich.markup import escape
+from sluice.services.history.explain import (
+    NumberedDecision,
+    decisions_to_dict,
+    format_decision,
+    format_outcome,
+    select_decisions,
+)
 from sluice.services.history.source import ReplayedAttempt, load_attempt
 from sluice.services.target import Target
-from sluice_core.errors import SpecError
 
 from sluice_cli.commands.options import Output
-from sluice_cli.history.explain import decisions_to_dict, print_decisions, select_decisions
 from sluice_cli.output import console, err_console, print_json, print_line
 
 ALL_EQUAL = "all match the record"
@@ -18,7 +25,7 @@ DIFFERS = "differs from the record"
 
 def replay_attempt(target: Target, name: str, attempt: int, file: Path | None) -> None:
     """Replay every decision, and exit with 1 at the first one that differs."""
-    record = _load_attempt(target, name, attempt, file)
+    record = load_attempt(file or target, name, attempt)
     for note in record.notes:
         print_line(f"[yellow]{escape(note)}[/]")
     for number in record.mismatched:
@@ -40,10 +47,10 @@ def explain_attempt(  # noqa: PLR0913 - as many as the command has options
     output: Output,
 ) -> None:
     """Explain each decision and what would have changed it."""
-    record = _load_attempt(target, name, attempt, file)
+    record = load_attempt(file or target, name, attempt)
     decisions = select_decisions(record, at)
     if html is not None:
-        from sluice_cli.history.report import write_report  # noqa: PLC0415 - slow to import
+        from sluice.services.history.report import write_report  # noqa: PLC0415 - slow to import
 
         write_report(html, record, decisions)
     if output is Output.JSON:
@@ -54,10 +61,13 @@ def explain_attempt(  # noqa: PLR0913 - as many as the command has options
         err_console.print(f"wrote {html}", markup=False, soft_wrap=True)
 
 
-def _load_attempt(target: Target, name: str, attempt: int, file: Path | None) -> ReplayedAttempt:
-    if not name and file is None:
-        raise SpecError(
-            "specify a ModelDeployment, or pass a file with its RolloutRun to -f",
-            code="MissingArgument",
-        )
-    return load_attempt(file or target, name, attempt)
+def print_decisions(
+    record: ReplayedAttempt, decisions: Sequence[NumberedDecision], console: Console
+) -> None:
+    """Print the decisions as text."""
+    console.print(f"[bold]{escape(format_outcome(record))}[/]\n", soft_wrap=True)
+    for note in record.notes:
+        console.print(f"[yellow]{escape(note)}[/]", soft_wrap=True)
+    for one in decisions:
+        title, text = format_decision(record, one)
+        console.print(f"[bold]{title}[/]\n{escape(text)}\n", soft_wrap=True)

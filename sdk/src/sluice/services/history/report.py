@@ -6,12 +6,12 @@ from pathlib import Path
 
 from jinja2 import Environment, StrictUndefined
 from markupsafe import Markup
-from sluice.services.demo.plot import plot_timeline
-from sluice.services.demo.time_series import build_time_series
-from sluice.services.history.source import ReplayedAttempt
 from sluice_package.atomic_write import write_text_atomically
 
-from sluice_cli.history.explain import NumberedDecision, decisions_to_dict
+from sluice.services.demo.plot import plot_timeline
+from sluice.services.demo.time_series import build_time_series
+from sluice.services.history.explain import NumberedDecision, decisions_to_dict
+from sluice.services.history.source import ReplayedAttempt
 
 
 def write_report(
@@ -20,7 +20,7 @@ def write_report(
     """Write the page."""
     environment = Environment(autoescape=True, undefined=StrictUndefined)
     template = environment.from_string(
-        (files("sluice_cli.history") / "report.html.jinja").read_text(encoding="utf-8")
+        (files("sluice.services.history") / "report.html.jinja").read_text(encoding="utf-8")
     )
     statuses = [replayed.decision.status for replayed in record.replay]
     candidate = next((s.candidate.name for s in statuses if s.candidate is not None), "")

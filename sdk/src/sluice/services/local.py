@@ -7,16 +7,14 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from pathlib import Path
+from threading import Thread
+from typing import Any
 
-from rich.markup import escape
-from sluice.services.home import open_home
-from sluice.services.notices import warn_about_cluster
-from sluice.services.object_names import DEPLOYMENT, parse_object_name
 from sluice_core.api.access import Access
 from sluice_core.api.load import Documents, load_documents
 from sluice_core.api.v1alpha1 import ModelDeployment
@@ -32,18 +30,52 @@ from sluice_operator.laptop.home import Home, read_json
 from sluice_operator.laptop.lock import already_running_error, lock_owner_pid
 from sluice_operator.local.free_ports import LOOPBACK, format_url
 
-from sluice_cli.output import print_line, print_warning
+from sluice.services.home import open_home
+from sluice.services.notices import warn, warn_about_cluster
+from sluice.services.object_names import DEPLOYMENT, parse_object_name
 
+DEFAULT_PORT = 9000
 START_SECONDS = 120.0
 STOP_SECONDS = 30.0
 FULL_BYTES = 1_000_000
 """A disk with less free space counts as full. An installation can neither start nor log there."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Endpoint:
+    """A running local installation."""
+
+    url: str
+    pid: int
+    workspace: Path | None
+    """The workspace whose models it serves. Earlier versions did not record it."""
+
+
+def find_endpoint(home: Home) -> Endpoint | None:
+    """Return the endpoint of an installation, or None unless it is running and has started."""
+    pid, found = lock_owner_pid(home), read_json(home.endpoint) or {}
+    if pid is None or found.get("pid") != pid:
+        return None
+    return _parse_endpoint(found)
+
+
+def _parse_endpoint(found: Mapping[str, Any]) -> Endpoint:
+    return Endpoint(
+        url=format_url(found.get("host", LOOPBACK), found["port"]),
+        pid=found["pid"],
+        workspace=Path(found["workspace"]) if "workspace" in found else None,
+    )
+
+
 def start(
     folder: Path, port: int, workspace: Path, metrics_port: int | None = None, host: str = LOOPBACK
-) -> None:
-    """Start an installation in the background."""
+) -> Endpoint:
+    """Start an installation in the background. It outlives this process.
+
+    Raises:
+        AlreadyRunningError: An installation is already running.
+        ExternalError: It failed to start. The message includes the end of its log.
+    """
     home = Home(root=folder)
     log = _prepare_log(home)
     metrics = ["--metrics-port", str(metrics_port)] if metrics_port else []
@@ -57,27 +89,24 @@ def start(
             start_new_session=True,
         )
     try:
-        wait_until_listening(
+        endpoint = wait_until_listening(
             home, child.pid, lambda: child.poll() is not None, ServerLog(log, begin)
         )
     except BaseException:
         child.terminate()
         child.wait(STOP_SECONDS)
         raise
-    print_line(
-        escape(
-            f"Sluice is running at {format_url(host, port)}/v2/models/NAME/infer (pid {child.pid})"
-        )
-    )
+    Thread(target=child.wait, name="sluice-reaper", daemon=True).start()  # leaves no zombie
     if _is_exposed(home):
-        print_warning(
+        warn(
             f"Sluice serves plain HTTP on {host}, so tokens can be intercepted; put a TLS proxy in"
             " front of it"
         )
     for body in home.objects.list(MODEL_DEPLOYMENT):
         for one in (body.get("status") or {}).get("conditions", ()):
             if (one["type"], one["status"]) == (ACCESS_ENFORCED, "False"):
-                print_warning(f"{name_of(body)}: {one['message']}")
+                warn(f"{name_of(body)}: {one['message']}")
+    return endpoint
 
 
 def _is_exposed(home: Home) -> bool:
@@ -87,16 +116,20 @@ def _is_exposed(home: Home) -> bool:
     return not ip_address((read_json(home.endpoint) or {}).get("host", LOOPBACK)).is_loopback
 
 
-def stop(folder: Path) -> None:
-    """Stop the installation, if it is running."""
+def stop(folder: Path) -> bool:
+    """Stop the installation, and return whether it was running."""
     home = Home(root=folder)
     pid = lock_owner_pid(home)
     if pid is None:
-        print_line(f"{home.root}: Sluice is not running")
-        return
+        return False
     with suppress(ProcessLookupError):
         _stop_process(pid, home)
-    print_line("Sluice has stopped")
+    return True
+
+
+def is_running(folder: Path) -> bool:
+    """Return whether an installation is running or starting in a state directory."""
+    return lock_owner_pid(Home(root=folder)) is not None
 
 
 def _stop_process(pid: int, home: Home) -> None:
@@ -118,22 +151,27 @@ def _stop_process(pid: int, home: Home) -> None:
         os.close(process)
 
 
-def apply_file(file: Path, folder: Path) -> None:
-    """Apply the objects in a file, and print their names."""
-    wanted, home = load_documents(file), open_home(folder)
-    resolved = tuple(_resolve_project(one, file) for one in wanted.deployments)
-    for name in apply_all(home, replace(wanted, deployments=resolved)):
-        print_line(f"{name} applied")
+def apply_file(file: Path, folder: Path) -> list[str]:
+    """Apply the objects in a file, and return their names as `KIND/NAME`."""
+    wanted = load_documents(file)
+    is_stream = not file.is_file() or file.is_relative_to("/dev")
+    return apply_documents(wanted, folder, Path.cwd() if is_stream else file.parent)
+
+
+def apply_documents(wanted: Documents, folder: Path, base: Path) -> list[str]:
+    """Apply objects, and return their names. Their relative paths start at `base`."""
+    home = open_home(folder)
+    resolved = tuple(_resolve_project(one, base) for one in wanted.deployments)
+    names = list(apply_all(home, replace(wanted, deployments=resolved)))
     for one in wanted.deployments:
         if rejection := _find_earlier_rejection(home, one):
-            print_warning(f"no rollout starts: {rejection}")
+            warn(f"no rollout starts: {rejection}")
         if one.spec.autoscaling is not None:
-            print_warning(
+            warn(
                 f"{one.metadata.name}: spec.autoscaling is ignored in local mode, where each"
                 " revision has one replica; it takes effect in a cluster"
             )
-    if wanted.deployments and lock_owner_pid(home) is None:
-        print_line("[yellow]Sluice is not running; start it with `sluice up`[/]")
+    return names
 
 
 def _find_earlier_rejection(home: Home, wanted: ModelDeployment) -> str:
@@ -144,7 +182,7 @@ def _find_earlier_rejection(home: Home, wanted: ModelDeployment) -> str:
     return format_earlier_rejection(wanted.spec, status)
 
 
-def _resolve_project(wanted: ModelDeployment, file: Path) -> ModelDeployment:
+def _resolve_project(wanted: ModelDeployment, base: Path) -> ModelDeployment:
     """Make `retraining.project` absolute, because the monitor runs in another directory.
 
     Raises:
@@ -152,8 +190,7 @@ def _resolve_project(wanted: ModelDeployment, file: Path) -> ModelDeployment:
     """
     if wanted.spec.retraining is None:
         return wanted
-    is_stream = not file.is_file() or file.is_relative_to("/dev")
-    retraining = wanted.spec.retraining.resolve_project(Path.cwd() if is_stream else file.parent)
+    retraining = wanted.spec.retraining.resolve_project(base)
     if retraining.project and not Path(retraining.project).is_file():
         raise SpecError(
             f"{wanted.metadata.name}: spec.retraining.project: {retraining.project} is not a file;"
@@ -204,8 +241,8 @@ def _affected_deployments(home: Home, wanted: Documents) -> Iterator[ModelDeploy
             yield other
 
 
-def delete_object(name: str, folder: Path) -> None:
-    """Delete a deployment or a template.
+def delete_object(name: str, folder: Path) -> str:
+    """Delete a deployment or a template, and describe the result.
 
     Raises:
         SpecError: No object has that kind and name.
@@ -216,12 +253,10 @@ def delete_object(name: str, folder: Path) -> None:
         home.delete(plain)
         if lock_owner_pid(home) is None:  # no servers are running that must be stopped first
             home.remove_deployment(plain)
-            print_line(f"{DEPLOYMENT}/{plain} deleted")
-            return
-        print_line(f"{DEPLOYMENT}/{plain} is being deleted")
-        return
+            return f"{DEPLOYMENT}/{plain} deleted"
+        return f"{DEPLOYMENT}/{plain} is being deleted"
     home.delete_template(template, plain)
-    print_line(f"{template.lower()}/{plain} deleted")
+    return f"{template.lower()}/{plain} deleted"
 
 
 @contextmanager
@@ -251,7 +286,8 @@ def _prepare_log(home: Home) -> Path:
 
 def _server_command(home: Home, port: int, workspace: Path) -> list[str]:
     options = ["--home", str(home.root), "--port", str(port), "--workspace", str(workspace)]
-    return [sys.executable, "-m", "sluice_cli.main", "up", "--foreground", *options]
+    # With -P, a file in the working directory, such as `sluice.py`, cannot shadow a module.
+    return [sys.executable, "-P", "-m", "sluice.services.local_server", *options]
 
 
 @dataclass(frozen=True, slots=True)
@@ -272,14 +308,16 @@ class ServerLog:
         return "\n".join(words) + f"\n(full log: {self.path})"
 
 
-def wait_until_listening(home: Home, pid: int, ended: Callable[[], bool], log: ServerLog) -> None:
+def wait_until_listening(
+    home: Home, pid: int, ended: Callable[[], bool], log: ServerLog
+) -> Endpoint:
     """Wait until the installation with this PID has published its endpoint.
 
     Raises:
         ExternalError: It exited or timed out. The message includes the end of its log.
     """
     deadline = time.monotonic() + START_SECONDS
-    while (read_json(home.endpoint) or {}).get("pid") != pid:
+    while (found := read_json(home.endpoint) or {}).get("pid") != pid:
         if ended():
             raise ExternalError(f"Sluice failed to start:\n{log.last_lines()}", code="StartFailed")
         if time.monotonic() > deadline:
@@ -290,3 +328,4 @@ def wait_until_listening(home: Home, pid: int, ended: Callable[[], bool], log: S
                 code="StartTimeout",
             )
         time.sleep(0.05)
+    return _parse_endpoint(found)

@@ -1,1 +1,0 @@
-"""Replays and explains a rollout from its record."""
