@@ -30,7 +30,7 @@ from pathlib import Path
 from child import SUPPORT
 from rest import client_of
 from rig import Rig, rig
-from sluice import Sluice
+from sluice_subject import Sluice
 from support.kube.control_plane_namespace import make  # type: ignore[import-not-found]
 from support.operator.rig_judgement import JUDGED, Journal  # type: ignore[import-not-found]
 from user import User

@@ -30,7 +30,7 @@ from pathlib import Path
 
 from argo import Argo
 from rig import rig
-from sluice import Sluice
+from sluice_subject import Sluice
 from subject import Subject
 from target import Judged, judged
 from workload import (

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 
 import httpx
 from rest import create, patch
-from sluice import HEALTHY_SHARE, Sluice, uri_of
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION
+from sluice_subject import HEALTHY_SHARE, Sluice, uri_of
 from subject import BAD_SHARE, Body
 
 REST_SECONDS = (0.0, 2.0)

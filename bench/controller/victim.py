@@ -11,9 +11,9 @@ from typing import Any
 
 from rest import path_of
 from rig import Rig
-from sluice import Sluice
 from sluice_core.local.process import Process
 from sluice_kube.resources import LEASE
+from sluice_subject import Sluice
 from support.eventually import eventually  # type: ignore[import-not-found]
 from support.operator.rig_judgement import Journal  # type: ignore[import-not-found]
 from user import User

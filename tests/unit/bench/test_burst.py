@@ -1,11 +1,11 @@
 """The benchmarks' error burst gives the controller's gates conclusive evidence immediately."""
 
 import pytest
-from sluice import GATES, REQUESTS_PER_SECOND
 from sluice_core.types import Arm, Verdict, Window
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
 from sluice_operator.judge.update import update
+from sluice_subject import GATES, REQUESTS_PER_SECOND
 from subject import BURST
 
 ERROR_GATES = [g for g in GATES if g["metric"] == "ErrorRate" and g.get("role") != "Observe"]
