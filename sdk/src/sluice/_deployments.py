@@ -1,7 +1,207 @@
 """Deployments and rollouts."""
 
-from sluice._base import ClientBase
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from sluice._base import ClientBase, PathLike, make_absolute
+from sluice._boundary import public
+from sluice._rollout import Rollout, check_timeout
+from sluice._rollout_results import RolloutPlan, RolloutStatus, build_status
+from sluice.errors import InvalidInputError
+from sluice.services.model_version import ModelVersion
+
+if TYPE_CHECKING:
+    from sluice_core.api.load import Documents
+
+Manifest = PathLike | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 
 
 class Deployments(ClientBase):
     """The methods of `Client` for deployments and rollouts."""
+
+    @public
+    def deploy(
+        self,
+        model: ModelVersion | str,
+        *,
+        name: str | None = None,
+        labels: bool = True,
+        policy: Mapping[str, Any] | None = None,
+    ) -> Rollout:
+        """Start the rollout of a model, and return without waiting for it.
+
+        A new deployment gets the policy of `sluice rollout init`, and its first model serves as
+        soon as it is ready. An existing deployment keeps its policy, which decides whether the
+        model is promoted.
+
+        In local mode, this starts Sluice if it is not running. In a cluster, a model that was
+        trained locally is first copied to the cluster's registry, where it may get another version
+        number.
+
+        Args:
+            model: A version such as `run.model`, or a URI such as `models:/churn/3`. With
+                `models:/NAME@ALIAS`, the deployment follows the alias.
+            name: The name of the deployment. Defaults to the name of the model.
+            labels: Whether the policy of a new deployment waits for labels. With False, it only
+                compares the predictions of both models.
+            policy: Fields of a ModelDeployment's `spec`, such as `strategy` and `gates`. Each
+                replaces the same field of the default or current policy, and None removes it.
+
+        Raises:
+            InvalidInputError: The policy is invalid, or the model is in another workspace.
+            NotFoundError: The model is not registered.
+        """
+        from sluice.services.deploy import DeployRequest, deploy_model
+
+        if not isinstance(model, ModelVersion | str):
+            raise InvalidInputError(
+                f"`model` is a {type(model).__name__}; pass a ModelVersion, such as `run.model`, or"
+                " a URI, such as models:/churn/3",
+                code="InvalidType",
+            )
+        if not isinstance(policy, Mapping | None):
+            raise InvalidInputError(
+                f"`policy` is a {type(policy).__name__}; pass a dict with fields of the spec, or"
+                " use `apply()` for a file",
+                code="InvalidType",
+            )
+        request = DeployRequest(
+            model=model, name=name or "", has_labels=labels, policy=policy or {}
+        )
+        name, exact = deploy_model(self._target, self._workspace, request)
+        return Rollout(name=name, _target=self._target, _model=exact)
+
+    @public
+    def apply(self, manifest: Manifest) -> list[Rollout]:
+        """Apply ModelDeployments and gate templates, and return the rollout of each deployment.
+
+        In local mode, this starts Sluice if there is a deployment and it is not running.
+
+        Args:
+            manifest: The path of a YAML file, one object as a dict, or a list of objects.
+        """
+        from sluice.services import local
+        from sluice.services.notices import inform
+        from sluice.services.rollout_wait import find_desired
+
+        (wanted, file), target = _load(manifest), self._target
+        if target.is_cluster:
+            from sluice.services.cluster.apply import apply_documents
+
+            target = apply_documents(wanted, str(file or "manifest"), target, inform)
+        elif wanted.deployments:
+            local.check_workspace(target.home, self._workspace)
+            local.apply_documents(wanted, target.home, file.parent if file else Path.cwd())
+            local.ensure_running(target.home, self._workspace)
+        else:
+            local.apply_documents(wanted, target.home, Path.cwd())
+        return [
+            Rollout(name=one.metadata.name, _target=target, _model=find_desired(one.to_dict()))
+            for one in wanted.deployments
+        ]
+
+    @public
+    def plan(self, manifest: Manifest) -> list[RolloutPlan]:
+        """Return the steps and gates of each ModelDeployment in a manifest, without applying it."""
+        from sluice.services.plan import build_plans, list_notes
+
+        wanted, file = _load(manifest)
+        return [
+            RolloutPlan(
+                name=one["name"],
+                strategy=one["strategy"],
+                judges_quality=one["quality"]["required"],
+                notes=tuple(list_notes(one)),
+                details=one,
+            )
+            for one in build_plans(wanted, str(file or "manifest"), self._target)
+        ]
+
+    @public
+    def delete(self, name: str, *, timeout: float | None = 120) -> None:
+        """Delete a deployment or a gate template, and wait until it is gone.
+
+        Args:
+            name: The name of a deployment, or `gatetemplate/NAME` or `clustergatetemplate/NAME`.
+            timeout: The limit for the wait in seconds, or None for no limit.
+        """
+        from sluice.services import local
+        from sluice.services.cluster import apply as cluster
+        from sluice.services.object_names import parse_object_name
+        from sluice.services.rollout_wait import wait_for_deletion
+
+        check_timeout(timeout)
+        if self._target.is_cluster:
+            cluster.delete_object(name, self._target)
+        else:
+            local.delete_object(name, self._target.home)
+        template, plain = parse_object_name(name)
+        if template is None:
+            wait_for_deletion(self._target, plain, timeout)
+
+    @public
+    def deployments(self) -> list[RolloutStatus]:
+        """Return the status of each deployment."""
+        from sluice.services.rollouts import list_current_views
+
+        return [build_status(view) for view in list_current_views(self._target)]
+
+    @public
+    def rollout(self, name: str) -> Rollout:
+        """Return the rollout of an existing deployment.
+
+        Raises:
+            NotFoundError: The deployment does not exist.
+        """
+        from sluice.services.rollouts import open_rollouts
+
+        open_rollouts(self._target).find(name)
+        return Rollout(name=name, _target=self._target)
+
+    @public
+    def up(self, *, port: int | None = None) -> str:
+        """Start local mode unless it is running, and return its URL.
+
+        Sluice keeps running after this process exits, until `down` or `sluice down` stops it.
+
+        Args:
+            port: The port for prediction requests. Defaults to 9000, or a free port if that is
+                in use.
+        """
+        from sluice.services.local import ensure_running
+
+        self._require_local("up")
+        if port is not None and port not in range(1, 2**16):
+            raise InvalidInputError(
+                f"`port` is {port!r}; pass a number from 1 to 65535, or omit it",
+                code="InvalidValue",
+            )
+        return ensure_running(self._target.home, self._workspace, port).url
+
+    @public
+    def down(self) -> None:
+        """Stop local mode, if it is running. Deployments and evidence are kept on disk."""
+        from sluice.services.local import stop
+
+        self._require_local("down")
+        stop(self._target.home)
+
+    def _require_local(self, method: str) -> None:
+        if self._target.is_cluster:
+            raise InvalidInputError(
+                f"`{method}()` controls local mode, but this client uses a cluster, where Helm"
+                " installs and removes Sluice",
+                code="ConflictingArguments",
+            )
+
+
+def _load(manifest: Manifest) -> tuple["Documents", Path | None]:
+    """Return the objects of a manifest, and its file if it has one."""
+    from sluice_core.api.load import load_documents, parse_documents
+
+    if isinstance(manifest, str | os.PathLike):
+        file = make_absolute(manifest)
+        return load_documents(file), file
+    return parse_documents(list(manifest) if isinstance(manifest, Sequence) else [manifest]), None

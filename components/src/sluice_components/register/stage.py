@@ -99,6 +99,21 @@ def register(
     return version
 
 
+def copy_version(folder: Path, location: RegistryLocation) -> RegisteredVersion:
+    """Register the package of a version from another registry. This operation is idempotent.
+
+    The package passed its serving test when it was first registered. No alias is moved, because
+    that would start rollouts in the deployments that follow it.
+
+    Raises:
+        RegistrationError: The package is incomplete or was modified after sealing.
+    """
+    package = open_complete_package(folder)
+    client = _connect_with_retry(location.tracking_uri)
+    known = _find_reusable_version(client, package, location, is_accepted=False)
+    return known or _log_and_register(client, package, location, None, None)
+
+
 def _is_active(client: Any, run: str) -> bool:
     """Return whether a run is active. A version can outlive its run, which then rejects logs."""
     from mlflow.exceptions import MlflowException  # noqa: PLC0415 - slow to import

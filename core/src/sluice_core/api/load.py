@@ -72,7 +72,7 @@ def load_documents(path: Path) -> Documents:
     """
     documents = _read_yaml(path)
     try:
-        return _parse_documents([document for document in documents if document is not None])
+        return parse_documents([document for document in documents if document is not None])
     except SpecError as error:
         raise SpecError.from_problems(
             one.with_prefix(f"{path}: ") for one in error.problems
@@ -114,7 +114,7 @@ def _describe_syntax(broken: yaml.YAMLError) -> str:
     return said
 
 
-def _parse_documents(documents: list[Any]) -> Documents:
+def parse_documents(documents: list[Any]) -> Documents:
     """Parse all documents, or raise all their problems, numbered if there are several documents."""
     parsed, problems = list[ModelDeployment | Template](), list[Problem]()
     for number, document in enumerate(documents or [None], start=1):

@@ -10,6 +10,7 @@ from sluice_components.registry import newest_version
 from sluice_core.api.load import load
 from sluice_core.api.v1alpha1 import Model
 from sluice_core.errors import ModelNotFoundError, SpecError
+from sluice_package.package import ModelPackage
 from sluice_package.segments import read_segments
 
 from sluice.services.default_policy import (
@@ -92,9 +93,8 @@ def write_deployment(
     with open_registry(target, workspace, "" if target.is_cluster else None) as registry:
         uri = _find_newest(registry, name)
         with registry.open_package(uri) as package:
-            gate = build_quality_gate(package) if has_labels else build_prediction_gate(package)
-            gate = add_segments(gate, read_segments(package)) if has_labels else gate
-        namespace, needs_token = _inspect_cluster(registry)
+            gate = build_default_gate(package, has_labels=has_labels)
+        namespace, needs_token = inspect_cluster(registry)
     file = file or Path(f"{name}.yaml")
     text = format_deployment(
         name,
@@ -122,6 +122,13 @@ def write_deployment(
     steps += [("token", "create", name, "CLIENT")] if needs_token else []
     hints = (format_hint(target, *words) for words in (*steps, ("apply", "-f", str(file))))
     return f"created {file}; run {', then '.join(hints)}"
+
+
+def build_default_gate(package: ModelPackage, *, has_labels: bool) -> QualityGate:
+    """Return the gate that the shadow step of the default policy waits for."""
+    if not has_labels:
+        return build_prediction_gate(package)
+    return add_segments(build_quality_gate(package), read_segments(package))
 
 
 def format_deployment(  # noqa: PLR0913 - four are keyword-only
@@ -162,7 +169,7 @@ def _find_newest(registry: Registry, name: str) -> str:
     )
 
 
-def _inspect_cluster(registry: Registry) -> tuple[str, bool]:
+def inspect_cluster(registry: Registry) -> tuple[str, bool]:
     """Return the namespace, if any, and whether its gateway may require `spec.access`."""
     if registry.installation is None:
         return "", False

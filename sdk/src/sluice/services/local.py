@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from pathlib import Path
-from threading import Thread
+from threading import Lock, Thread
 from typing import Any
 
 from sluice_core.api.access import Access
@@ -28,10 +28,10 @@ from sluice_operator.controller.status import format_earlier_rejection
 from sluice_operator.gateway.policy import ACCESS_ENFORCED, UNDECLARED, normalize_oidc
 from sluice_operator.laptop.home import Home, read_json
 from sluice_operator.laptop.lock import already_running_error, lock_owner_pid
-from sluice_operator.local.free_ports import LOOPBACK, format_url
+from sluice_operator.local.free_ports import LOOPBACK, PortPool, format_url, is_free
 
 from sluice.services.home import open_home
-from sluice.services.notices import warn, warn_about_cluster
+from sluice.services.notices import inform, warn, warn_about_cluster
 from sluice.services.object_names import DEPLOYMENT, parse_object_name
 
 DEFAULT_PORT = 9000
@@ -39,6 +39,7 @@ START_SECONDS = 120.0
 STOP_SECONDS = 30.0
 FULL_BYTES = 1_000_000
 """A disk with less free space counts as full. An installation can neither start nor log there."""
+_STARTING = Lock()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -107,6 +108,66 @@ def start(
             if (one["type"], one["status"]) == (ACCESS_ENFORCED, "False"):
                 warn(f"{name_of(body)}: {one['message']}")
     return endpoint
+
+
+def ensure_running(folder: Path, workspace: Path, port: int | None = None) -> Endpoint:
+    """Return the endpoint of the installation, after starting it if necessary.
+
+    Without a port, it starts on the default one, or on a free one if that is in use.
+
+    Raises:
+        SpecError: It is running with another workspace or port.
+        ExternalError: It failed to start.
+    """
+    home = Home(root=folder)
+    with _STARTING:
+        endpoint = _wait_for_endpoint(home) or _start_or_join(home, workspace, port)
+    check_workspace(folder, workspace)
+    if port and not endpoint.url.endswith(f":{port}"):
+        raise SpecError(
+            f"Sluice is already running at {endpoint.url}; to use port {port}, stop it first",
+            code="AlreadyRunning",
+        )
+    return endpoint
+
+
+def _start_or_join(home: Home, workspace: Path, port: int | None) -> Endpoint:
+    chosen = port or (DEFAULT_PORT if is_free(DEFAULT_PORT) else PortPool().acquire())
+    try:
+        endpoint = start(home.root, chosen, workspace)
+    except ExternalError as error:
+        if other := _wait_for_endpoint(home):  # another process started it at the same time
+            return other
+        if port or "[PortTaken]" not in str(error):
+            raise
+        endpoint = start(home.root, PortPool().acquire(), workspace)
+    inform(f"Sluice is running at {endpoint.url} (pid {endpoint.pid})")
+    return endpoint
+
+
+def _wait_for_endpoint(home: Home) -> Endpoint | None:
+    """Return the endpoint of an installation that is running or starting, or else None."""
+    deadline = time.monotonic() + START_SECONDS
+    while (endpoint := find_endpoint(home)) is None and (pid := lock_owner_pid(home)):
+        if time.monotonic() > deadline:
+            raise already_running_error(home, pid)
+        time.sleep(0.05)
+    return endpoint
+
+
+def check_workspace(folder: Path, workspace: Path) -> None:
+    """Check that a running installation serves the models of this workspace.
+
+    Raises:
+        SpecError: It serves another workspace, where the same URIs refer to other models.
+    """
+    endpoint = find_endpoint(Home(root=folder))
+    if endpoint and endpoint.workspace not in {None, workspace.resolve()}:
+        raise SpecError(
+            f"the Sluice that is running in {folder} serves the models in {endpoint.workspace}, not"
+            f" those in {workspace}; stop it first, or use its workspace or another `home`",
+            code="WorkspaceMismatch",
+        )
 
 
 def _is_exposed(home: Home) -> bool:

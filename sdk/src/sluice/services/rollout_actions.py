@@ -49,12 +49,13 @@ class ActionResult:
     """Why the action was ignored or is pending, or a risk of a completed one."""
 
 
-def request_action(
-    target: Target, name: str, verb: str, reason: str, *, force: bool = False
+def request_action(  # noqa: PLR0913 - two are keyword-only
+    target: Target, name: str, verb: str, reason: str, *, force: bool = False, revision: str = ""
 ) -> ActionResult:
     """Request an action, and return its result.
 
     Wait briefly for the result, so that an ignored action is not mistaken for a completed one.
+    With `revision`, the controller ignores the action unless it applies to that revision.
 
     Raises:
         SpecError: The action repeats an undo, and `force` is not set.
@@ -62,15 +63,15 @@ def request_action(
 
     def choose_revision(rollouts: Rollouts) -> str:
         # Read first: if stable changes before the check, the controller ignores the action.
-        revision = rollouts.revision_for(name, ActionVerb(verb))
+        chosen = revision or rollouts.revision_for(name, ActionVerb(verb))
         if verb == ActionVerb.UNDO and not force:
             reject_repeated_undo(target, parse_status(rollouts.find(name)))
-        return revision
+        return chosen
 
     if target.is_cluster:
         cluster, rollouts = open_cluster(target)
-        revision = choose_revision(rollouts)
-        asked = rollouts.ask(name, ActionVerb(verb), revision, reason, cluster.whoami())
+        chosen = choose_revision(rollouts)
+        asked = rollouts.ask(name, ActionVerb(verb), chosen, reason, cluster.whoami())
         return wait_for_result(target, rollouts, name, asked)
     home = open_home(target.home)
     asked = home.ask(name, ActionVerb(verb), choose_revision(home.rollouts), reason)

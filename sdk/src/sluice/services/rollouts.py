@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from sluice_kube.client import KubernetesClient
 
 REFRESH_SECONDS, CLUSTER_REFRESH_SECONDS = 0.5, 2.0
+PENDING_MESSAGE = "The controller has not processed the latest change yet"
 STOPPED = "Stopped"
 """The phase shown for every deployment while the local installation is not running."""
 
@@ -75,6 +76,21 @@ def list_views(target: Target, rollouts: Rollouts) -> list[RolloutView]:
         _observed_view(target, body) if "status" in body else _pending_view(body)
         for body in rollouts.cluster.list(MODEL_DEPLOYMENT, rollouts.namespace)
     ]
+
+
+def list_current_views(target: Target) -> list[RolloutView]:
+    """Return the view of each deployment, as `build_current_view` does."""
+    rollouts = open_rollouts(target)
+    bodies = rollouts.cluster.list(MODEL_DEPLOYMENT, rollouts.namespace)
+    return [build_current_view(target, body) for body in bodies]
+
+
+def build_current_view(target: Target, body: Object) -> RolloutView:
+    """Return a view whose phase is `Pending` while the status is about an earlier spec."""
+    view = build_view(body) if "status" in body else _pending_view(body)
+    if "status" not in body or not is_up_to_date(body):
+        view |= {"phase": "Pending", "message": PENDING_MESSAGE}
+    return view if target.is_cluster else mark_if_stopped(view, Home(root=target.home))
 
 
 def read_snapshot(target: Target, rollouts: Rollouts, name: str) -> Snapshot:

@@ -41,7 +41,9 @@ class NumberedDecision:
     replayed: ReplayedDecision
 
 
-def select_decisions(record: ReplayedAttempt, at: str) -> tuple[NumberedDecision, ...]:
+def select_decisions(
+    record: ReplayedAttempt, at: str, option: str = "--at"
+) -> tuple[NumberedDecision, ...]:
     """Return the decision with the number or time `at`, or else all that changed something.
 
     Raises:
@@ -56,21 +58,21 @@ def select_decisions(record: ReplayedAttempt, at: str) -> tuple[NumberedDecision
     if at.isdecimal():
         if not 1 <= int(at) <= len(numbered):
             raise SpecError(
-                f"--at {at}: no such decision; the record has decisions 1 to {len(numbered)}",
+                f"{option} {at}: no such decision; the record has decisions 1 to {len(numbered)}",
                 code="DecisionNotFound",
             )
         return (numbered[int(at) - 1],)
-    moment = _parse_moment(at, numbered[0].replayed.seen.now)
+    moment = _parse_moment(at, numbered[0].replayed.seen.now, option)
     before = [one for one in numbered if one.replayed.seen.now <= moment]
     if not before:
         raise SpecError(
-            f"--at {at}: the record begins at {numbered[0].replayed.seen.now}",
+            f"{option} {at}: the record begins at {numbered[0].replayed.seen.now}",
             code="DecisionNotFound",
         )
     return (before[-1],)
 
 
-def _parse_moment(text: str, day: datetime) -> datetime:
+def _parse_moment(text: str, day: datetime, option: str) -> datetime:
     """Parse a full timestamp, or a time of day on the date that the attempt started."""
     try:
         if "-" not in text:
@@ -78,7 +80,7 @@ def _parse_moment(text: str, day: datetime) -> datetime:
         moment = datetime.fromisoformat(text)
     except ValueError as error:
         raise SpecError(
-            f"--at {text}: expected a decision number, or a time such as 14:03:27 or"
+            f"{option} {text}: expected a decision number, or a time such as 14:03:27 or"
             " 2026-01-31T14:03:27Z",
             code="InvalidTimestamp",
         ) from error

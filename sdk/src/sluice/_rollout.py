@@ -1,0 +1,242 @@
+"""The rollout of a deployment, with its status, history and explanation."""
+
+import math
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+
+from typing_extensions import override
+
+from sluice._base import PathLike, make_absolute
+from sluice._boundary import public
+from sluice._rollout_results import Attempt, Explanation, RolloutStatus, build_history, build_status
+from sluice.errors import (
+    InvalidInputError,
+    NotFoundError,
+    RolloutError,
+    SluiceError,
+    WaitTimeoutError,
+)
+from sluice.services import notices
+from sluice.services.target import Target
+
+if TYPE_CHECKING:
+    from sluice.services.history.source import ReplayedAttempt
+    from sluice.services.rollout_wait import Model
+
+WAIT_SECONDS = 600.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True, repr=False)
+class Rollout:
+    """The rollout of a deployment. Every method reads the current state.
+
+    A rollout from `Client.deploy` stands for the model that was deployed: it never waits for,
+    explains or controls another one. A rollout from `Client.rollout` stands for whichever model
+    the deployment specifies.
+
+    The actions, from `pause` to `undo`, return the new status. They raise `RolloutError` if the
+    controller ignores them, and `WaitTimeoutError` if they are still pending after five seconds.
+    Their argument `reason` is stored in the record of the rollout.
+
+    Attributes:
+        name: The name of the deployment.
+    """
+
+    name: str
+    _target: Target
+    _model: "Model | None" = field(default=None)
+
+    @public
+    def status(self) -> RolloutStatus:
+        """Return the current status of the deployment."""
+        from sluice.services.rollouts import build_current_view
+
+        return build_status(build_current_view(self._target, self._read()))
+
+    @public
+    def wait(
+        self, *, timeout: float | None = WAIT_SECONDS, progress: bool = False, bake: bool = False
+    ) -> RolloutStatus:
+        """Wait until the model serves all requests, and return the status.
+
+        A `SluiceWarning` reports when the rollout needs traffic, labels or a user's decision. A
+        timeout or Ctrl-C ends only the wait, and the rollout continues.
+
+        Args:
+            timeout: The limit in seconds, or None for no limit.
+            progress: Whether to print each step to standard error.
+            bake: Whether to also wait for the end of the bake period after the promotion, in which
+                guardrails can still roll the model back.
+
+        Raises:
+            RolloutError: The model was rolled back or superseded, or cannot serve requests.
+            UnavailableError: Sluice is not running.
+            WaitTimeoutError: The timeout expired.
+        """
+        from sluice.services.rollout_wait import wait_for_model
+
+        check_timeout(timeout)
+        with _show_progress(is_shown=progress):
+            wait_for_model(self._target, self.name, self._model, timeout, bake=bake)
+        return self.status()
+
+    @public
+    def history(self) -> tuple[Attempt, ...]:
+        """Return the deployment's finished attempts, oldest first."""
+        return build_history(self._read())
+
+    @public
+    def explain(
+        self, *, attempt: int | None = None, at: int | str = "", html: PathLike | None = None
+    ) -> Explanation:
+        """Explain each decision of an attempt, and what would have changed it.
+
+        Args:
+            attempt: The number of the attempt. Defaults to the latest one of this rollout.
+            at: Selects one decision, by its number or by a time such as `14:03:27` (UTC).
+            html: A file to which an HTML report is written.
+        """
+        from sluice.services.history import explain
+
+        record = self._load(attempt)
+        decisions = explain.select_decisions(record, str(at), "at")
+        if html is not None:
+            from sluice.services.history.report import write_report
+
+            write_report(make_absolute(html), record, decisions)
+        found: Mapping[str, Any] = explain.decisions_to_dict(record, decisions)
+        return Explanation(
+            name=record.name,
+            attempt=record.attempt,
+            outcome=found["outcome"]["result"],
+            summary=explain.format_outcome(record),
+            notes=tuple(record.notes),
+            decisions=tuple(found["decisions"]),
+            _texts=tuple(explain.format_decision(record, one) for one in decisions),
+        )
+
+    @public
+    def replay(self, *, attempt: int | None = None) -> int:
+        """Replay every recorded decision of an attempt, and return how many there are.
+
+        Raises:
+            RolloutError: A replayed decision differs from the record.
+        """
+        record = self._load(attempt)
+        for number in record.mismatched:
+            raise RolloutError(
+                f"{self.name}: decision {number} of attempt {record.attempt} differs from the"
+                f" record: {record.difference(number)}",
+                code="ReplayMismatch",
+            )
+        return len(record.replay)
+
+    def pause(self, reason: str = "") -> RolloutStatus:
+        """Pause the rollout at its current traffic. Guardrails stay active."""
+        return self._act("Pause", reason)
+
+    def resume(self, reason: str = "") -> RolloutStatus:
+        """Resume a paused rollout."""
+        return self._act("Resume", reason)
+
+    def promote(self, reason: str = "", *, full: bool = False) -> RolloutStatus:
+        """Approve the waiting step or, with `full`, skip all remaining steps and their gates."""
+        return self._act("PromoteFull" if full else "Promote", reason)
+
+    def skip(self, reason: str = "") -> RolloutStatus:
+        """Skip the current step, including its analysis."""
+        return self._act("SkipStep", reason)
+
+    def abort(self, reason: str = "") -> RolloutStatus:
+        """Roll back the candidate now."""
+        return self._act("Abort", reason)
+
+    def retry(self, reason: str = "") -> RolloutStatus:
+        """Roll out a model again after it failed or was rolled back."""
+        return self._act("Retry", reason)
+
+    def undo(self, reason: str = "", *, force: bool = False) -> RolloutStatus:
+        """Roll back to the previous stable model.
+
+        A second undo, or one that restores a rolled-back model, requires `force`.
+        """
+        try:
+            return self._act("Undo", reason, force=force)
+        except InvalidInputError as error:
+            if error.code != "RepeatedUndo":
+                raise
+            why = str(error).rpartition(" run `")[0]
+            raise InvalidInputError(f"{why} pass `force=True`", code=error.code) from None
+
+    @public
+    def _act(self, verb: str, reason: str, *, force: bool = False) -> RolloutStatus:
+        from sluice.services.rollout_actions import request_action
+        from sluice.services.rollout_wait import wait_for_revision
+
+        revision = wait_for_revision(self._target, self.name, self._model) if self._model else ""
+        result = request_action(
+            self._target, self.name, verb, reason, force=force, revision=revision
+        )
+        if result.state == "ignored":
+            raise RolloutError(f"{verb} was ignored: {result.warning}", code="ActionIgnored")
+        if result.state == "pending":
+            raise WaitTimeoutError(
+                f"requested {result.summary}, but {result.warning}", code="ActionPending"
+            )
+        if result.warning:
+            notices.warn(result.warning)
+        return self.status()
+
+    def _read(self) -> dict[str, Any]:
+        from sluice.services.rollouts import open_rollouts
+
+        return dict(open_rollouts(self._target).find(self.name))
+
+    def _load(self, attempt: int | None) -> "ReplayedAttempt":
+        from sluice.services.history.source import load_attempt
+        from sluice.services.rollout_wait import find_attempt
+
+        if attempt is None and self._model is not None:
+            attempt = find_attempt(self._read(), self._model)
+            if not attempt:
+                raise NotFoundError(
+                    f"{self.name}: the deployment's history has no attempt of this model; if it was"
+                    " just deployed, call `wait()` first",
+                    code="AttemptNotFound",
+                )
+        return load_attempt(self._target, self.name, attempt or 0)
+
+    @override
+    def __repr__(self) -> str:
+        from sluice_core.text import hide_passwords
+
+        model = f", model={hide_passwords(self._model.uri)!r}" if self._model else ""
+        return f"Rollout(name={self.name!r}{model})"
+
+    def _repr_html_(self) -> str | None:
+        try:
+            return self.status()._repr_html_()
+        except SluiceError:  # the notebook then shows the plain `repr`
+            return None
+
+
+def check_timeout(timeout: float | None) -> None:
+    """Reject a timeout that is neither a number of seconds nor None."""
+    is_number = isinstance(timeout, int | float) and not math.isnan(timeout) and timeout >= 0
+    if timeout is not None and not is_number:
+        raise InvalidInputError(
+            f"`timeout` is {timeout!r}; pass a number of seconds, or None for no limit",
+            code="InvalidValue",
+        )
+
+
+@contextmanager
+def _show_progress(*, is_shown: bool) -> Iterator[None]:
+    if not is_shown:
+        yield
+        return
+    with notices.listen(notices.Listener(inform=lambda text: print(text, file=sys.stderr))):  # noqa: T201 - requested
+        yield

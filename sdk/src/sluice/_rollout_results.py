@@ -1,0 +1,192 @@
+"""The values that describe a rollout: its status, attempts, explanation and plan."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from html import escape
+from typing import Any
+
+from typing_extensions import override
+
+from sluice._display import format_card, format_table
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GateStatus:
+    """The evidence of one gate in the current or latest attempt.
+
+    Attributes:
+        name: The name of the gate.
+        verdict: `Safe`, `Harm` or `Inconclusive`.
+        samples: The number of observations so far.
+        explanation: The evidence in words.
+    """
+
+    name: str
+    verdict: str
+    samples: int
+    explanation: str = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RolloutStatus:
+    """The status of a deployment at one moment.
+
+    Attributes:
+        name: The name of the deployment.
+        phase: The phase, such as `Healthy`. It is `Pending` until the controller has processed the
+            latest change, and `Stopped` while local mode is not running.
+        message: The current problem, or what the rollout is waiting for.
+        stable: The URI of the stable model, if there is one.
+        candidate: The URI of the model that is being rolled out, if there is one.
+        weight: The percentage of the traffic that is assigned to the candidate.
+        gates: The evidence of each gate.
+        details: The complete status, with the keys of `sluice rollout get -o json`.
+    """
+
+    name: str
+    phase: str
+    message: str
+    stable: str | None
+    candidate: str | None
+    weight: int
+    gates: tuple[GateStatus, ...] = field(repr=False)
+    details: Mapping[str, Any] = field(repr=False, compare=False)
+
+    def _repr_html_(self) -> str:
+        fields = {"phase": self.phase, "message": self.message, "stable": self.stable or "none"}
+        if self.candidate:
+            fields["candidate"] = f"{self.candidate} ({self.weight}% of the traffic)"
+        rows = [(one.name, one.verdict, one.explanation) for one in self.gates if one.samples]
+        gates = [format_table(("gate", "verdict", "evidence"), rows)] if rows else []
+        return format_card(f"Deployment {self.name}", fields, *gates)
+
+
+def build_status(view: Mapping[str, Any]) -> RolloutStatus:
+    """Convert the view of a deployment."""
+    from sluice_core.text import hide_passwords
+
+    from sluice.services.rollout_view import name_models
+
+    uris = {revision: hide_passwords(uri) for revision, uri in view.get("models", {}).items()}
+    return RolloutStatus(
+        name=view["name"],
+        phase=view["phase"],
+        message=name_models(dict(view), view["message"]),
+        stable=uris.get(view["stable"]),
+        candidate=uris.get(view["candidate"]),
+        weight=view["weight"],
+        gates=tuple(
+            GateStatus(
+                name=one["name"],
+                verdict=one["verdict"],
+                samples=one.get("samples", 0),
+                explanation=one["explanation"],
+            )
+            for one in view.get("gates", ())
+        ),
+        details=view,
+    )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Attempt:
+    """A finished attempt to roll out a model.
+
+    Attributes:
+        number: The number of the attempt, for `Rollout.explain`.
+        model: The URI of the model.
+        outcome: `Promoted`, `RolledBack`, `Superseded`, `Reverted` or `Undone`.
+        cause: Why the attempt ended.
+        peak_weight: The highest percentage of the traffic that the model received.
+        ended_at: When the attempt ended.
+    """
+
+    number: int
+    model: str
+    outcome: str
+    cause: str
+    peak_weight: int = field(repr=False)
+    ended_at: datetime = field(repr=False)
+
+
+def build_history(body: Mapping[str, Any]) -> tuple[Attempt, ...]:
+    """Return the finished attempts of a ModelDeployment."""
+    from sluice_core.text import hide_passwords
+
+    return tuple(
+        Attempt(
+            number=past["number"],
+            model=hide_passwords(past["revision"]["uri"]),
+            outcome=past["outcome"],
+            cause=past["cause"],
+            peak_weight=past["peakWeight"],
+            ended_at=datetime.fromisoformat(past["endedAt"]),
+        )
+        for past in (body.get("status") or {}).get("history", ())
+    )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True, repr=False)
+class Explanation:
+    """Why an attempt went as it did. `str()` returns the text of `sluice rollout explain`.
+
+    Attributes:
+        name: The name of the deployment.
+        attempt: The number of the attempt.
+        outcome: An outcome such as `Promoted`, or the phase of an attempt that has not ended.
+        summary: The outcome and its reason in one sentence.
+        notes: Notes on missing parts of the record.
+        decisions: The decisions, with the keys of `sluice rollout explain -o json`.
+    """
+
+    name: str
+    attempt: int
+    outcome: str
+    summary: str
+    notes: tuple[str, ...]
+    decisions: tuple[Mapping[str, Any], ...]
+    _texts: tuple[tuple[str, str], ...]
+
+    @override
+    def __repr__(self) -> str:
+        return f"Explanation(name={self.name!r}, attempt={self.attempt}, summary={self.summary!r})"
+
+    @override
+    def __str__(self) -> str:
+        return "\n\n".join((self.summary, *self.notes, *map("\n".join, self._texts)))
+
+    def _repr_html_(self) -> str:
+        notes = (f"<p>{escape(note)}</p>" for note in self.notes)
+        decisions = (
+            f"<details><summary>{escape(title)}</summary><pre>{escape(text)}</pre></details>"
+            for title, text in self._texts
+        )
+        title = f"Attempt {self.attempt} of {self.name}"
+        return format_card(title, {self.outcome: self.summary}, *notes, *decisions)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RolloutPlan:
+    """The steps and gates that a ModelDeployment would run.
+
+    Attributes:
+        name: The name of the deployment.
+        strategy: The type of the strategy, such as `Canary`.
+        judges_quality: Whether a promotion requires proof of prediction quality.
+        notes: The hypotheses of each gate, and the probability of a false rollback.
+        details: The complete plan, with the keys of `sluice rollout plan -o json`.
+    """
+
+    name: str
+    strategy: str
+    judges_quality: bool
+    notes: tuple[str, ...] = field(repr=False)
+    details: Mapping[str, Any] = field(repr=False)
+
+    def _repr_html_(self) -> str:
+        keys = ("step", "title", "weight", "mirror", "ends")
+        steps = format_table(keys, ([one[key] for key in keys] for one in self.details["steps"]))
+        fields = {"strategy": self.strategy, "quality": self.details["quality"]["message"]}
+        notes = (f"<p>{escape(note)}</p>" for note in self.notes)
+        return format_card(f"Plan of {self.name}", fields, steps, *notes)

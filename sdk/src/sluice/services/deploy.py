@@ -1,0 +1,250 @@
+"""Deploys one model: creates its ModelDeployment, or changes the model of an existing one."""
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager, suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+from sluice_components.errors import RegistrationError
+from sluice_components.project.yaml_document import parse_value
+from sluice_components.register.stage import RegistryLocation, copy_version
+from sluice_core.api.load import Documents, parse_documents
+from sluice_core.errors import ModelNotFoundError, SpecError
+from sluice_core.types import REGISTRY_PREFIX
+from sluice_kube.errors import ConflictError
+from sluice_kube.resources import MODEL_DEPLOYMENT, Object
+from sluice_operator.controller.rollouts import Rollouts
+from sluice_operator.registry.uri import format_version, parse_alias, parse_version
+from sluice_operator.rollout.quality import find_quality_gates
+from sluice_package.package import ModelPackage
+
+from sluice.services import local
+from sluice.services.cluster import apply as cluster
+from sluice.services.deployment_file import build_default_gate, format_deployment, inspect_cluster
+from sluice.services.model_version import ModelVersion
+from sluice.services.notices import inform, warn
+from sluice.services.project import require_name
+from sluice.services.registry_access import Registry, open_registry
+from sluice.services.rollout_wait import Model, list_revisions
+from sluice.services.rollouts import open_rollouts
+from sluice.services.target import Target, format_hint
+
+_ATTEMPTS: Final = 10
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeployRequest:
+    """A model, and how to deploy it."""
+
+    model: ModelVersion | str
+    name: str
+    """The name of the deployment. If it is empty, the model's name is used."""
+    has_labels: bool
+    policy: Mapping[str, Any]
+    """Fields of the spec that replace the default or current ones. None removes a field."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Release:
+    """A model that the installation can load."""
+
+    uri: str
+    """The URI for the spec, which may be an alias."""
+    model: Model
+    open_package: Callable[[], AbstractContextManager[ModelPackage]]
+
+
+def deploy_model(target: Target, workspace: Path, request: DeployRequest) -> tuple[str, Model]:
+    """Deploy a model, and return the deployment's name and the exact model.
+
+    In local mode, this starts Sluice if necessary.
+
+    Raises:
+        SpecError: The request is invalid, or the model is in another workspace or cluster.
+        ModelNotFoundError: The model is not registered.
+        RegistrationError: The registry has another package under the model's URI.
+    """
+    name = _choose_name(request)
+    if "model" in request.policy and {"uri", "digest"} & set(request.policy["model"] or ()):
+        raise SpecError(
+            "`policy` must not specify model.uri or model.digest; pass the model as the first"
+            " argument",
+            code="ConflictingArguments",
+        )
+    if not target.is_cluster:
+        _check_local(target, workspace, request.model)
+    rollouts = open_rollouts(target)
+    with open_registry(target, workspace, None) as registry:
+        release = _prepare(registry, request.model)
+        if rollouts.cluster.get(MODEL_DEPLOYMENT, rollouts.namespace, name) is None:
+            _create(registry, name, release, request)
+        else:
+            _update(registry, rollouts, name, release, request)
+    if not target.is_cluster:
+        local.ensure_running(target.home, workspace)
+    return name, release.model
+
+
+def _choose_name(request: DeployRequest) -> str:
+    uri = str(request.model)
+    named = parse_version(uri) or parse_alias(uri)
+    if named is None and (uri.startswith(REGISTRY_PREFIX) or "://" not in uri):
+        raise SpecError(
+            f"{uri}: invalid model URI; use models:/NAME/NUMBER, models:/NAME@ALIAS, or the URL of"
+            " a package, such as file:///FOLDER",
+            code="InvalidModelUri",
+        )
+    if not (name := request.name or (named.name if named else "")):
+        raise SpecError(
+            "a model outside the registry has no name; pass `name`", code="MissingArgument"
+        )
+    require_name(name)
+    return name
+
+
+def _check_local(target: Target, workspace: Path, model: ModelVersion | str) -> None:
+    if isinstance(model, ModelVersion) and model.workspace is None:
+        raise SpecError(
+            f"{model} is registered in a cluster, but this client uses local mode; use"
+            " Client(namespace=...)",
+            code="ModelInCluster",
+        )
+    own = model.workspace if isinstance(model, ModelVersion) else None
+    if own and own.resolve() != workspace.resolve():
+        raise SpecError(
+            f"{model} is registered in the workspace {own}, but this client uses {workspace}; use"
+            f" Client(workspace={str(own)!r})",
+            code="WorkspaceMismatch",
+        )
+    local.check_workspace(target.home, workspace)
+
+
+def _prepare(registry: Registry, model: ModelVersion | str) -> _Release:
+    """Resolve a model to a version in the registry, after copying a local one to a cluster."""
+    if isinstance(model, str) and not model.startswith(REGISTRY_PREFIX):
+        opener = partial(_open_location, model, registry)
+        return _Release(uri=model, model=Model(uri=model), open_package=opener)
+    uri, digest = (model, "") if isinstance(model, str) else (model.uri, model.digest)
+    if isinstance(model, ModelVersion) and model.workspace and registry.target.is_cluster:
+        uri = _publish(model, model.workspace, registry)
+    found = registry.find_version(uri)
+    _check_digest(registry, uri, found.digest, digest)
+    exact = Model(uri=format_version(found.name, found.version), digest=found.digest)
+    return _Release(uri=uri, model=exact, open_package=partial(registry.open_package, exact.uri))
+
+
+@contextmanager
+def _open_location(uri: str, registry: Registry) -> Iterator[ModelPackage]:
+    from sluice_components.predict.job import ModelChoice  # noqa: PLC0415 - slow to import
+    from sluice_components.predict.model import open_model  # noqa: PLC0415 - slow to import
+
+    with open_model(ModelChoice(uri=uri), registry.uri) as (_, package):
+        yield package
+
+
+def _publish(model: ModelVersion, workspace: Path, registry: Registry) -> str:
+    """Copy a local version to a cluster's registry, and return its URI there."""
+    with open_registry(Target(), workspace, None) as own, own.open_package(model.uri) as package:
+        _check_digest(own, model.uri, package.digest, model.digest)
+        place = RegistryLocation(tracking_uri=registry.uri, name=model.name, alias="")
+        copied = copy_version(package.folder, place)
+    uri = format_version(copied.name, copied.version)
+    with registry.open_package(uri) as stored:  # verifies the files that model servers will load
+        _check_digest(registry, uri, stored.digest, model.digest)
+    inform(f"published {model} as {uri} in {registry.place}")
+    return uri
+
+
+def _check_digest(registry: Registry, uri: str, found: str, expected: str) -> None:
+    if expected not in {"", found}:
+        raise RegistrationError(
+            f"{registry.place}: {uri} is another model there, with the digest {found or 'unknown'}"
+            f" instead of {expected}; train the model again, or pass the URI to deploy that one",
+            code="DigestMismatch",
+        )
+
+
+def _create(registry: Registry, name: str, release: _Release, request: DeployRequest) -> None:
+    _, needs_token = inspect_cluster(registry)
+    spec: Object = {}
+    if not {"strategy", "gates"} <= request.policy.keys():
+        with release.open_package() as package:
+            gate = build_default_gate(package, has_labels=request.has_labels)
+        spec = parse_value(format_deployment(name, format_version(name, "1"), gate))["spec"]
+        for warning in () if "gates" in request.policy else gate.warnings:
+            warn(f"{name}: {warning}")
+    spec |= {"access": {"tokens": {}}} if needs_token else {}
+    # With the digest, a version number that a recreated registry reuses is another revision.
+    digest = "" if parse_alias(release.uri) else release.model.digest
+    spec = _merge_spec(spec | {"model": {}}, request.policy, Model(uri=release.uri, digest=digest))
+    wanted = _parse({"name": name}, spec)
+    if not registry.target.is_cluster:
+        local.apply_documents(wanted, registry.target.home, Path.cwd())
+        return
+    cluster.apply_documents(wanted, "policy", registry.target, lambda one: inform(f"{one} created"))
+    if needs_token and "access" not in request.policy:
+        hint = format_hint(registry.target, "token", "create", name, "CLIENT")
+        warn(f"{name} requires a token, because the cluster's gateway may require one; run {hint}")
+
+
+def _update(
+    registry: Registry, rollouts: Rollouts, name: str, release: _Release, request: DeployRequest
+) -> None:
+    def write() -> None:
+        body = rollouts.find(name)
+        if "deletionTimestamp" in body["metadata"]:
+            raise SpecError(
+                f"{name} is still being deleted; deploy it again once it is gone",
+                code="ObjectBeingDeleted",
+            )
+        model = _choose_model(registry, body, release)
+        spec = _merge_spec(body["spec"], request.policy, model)
+        kept = {key: body["metadata"].get(key) for key in ("name", "labels", "annotations")}
+        wanted = _parse(kept, spec)
+        if registry.target.is_cluster:
+            rollouts.cluster.replace(MODEL_DEPLOYMENT, {"metadata": body["metadata"], "spec": spec})
+        else:
+            local.apply_documents(wanted, registry.target.home, Path.cwd())
+        if parse_alias(before := body["spec"]["model"]["uri"]) and model.uri != before:
+            warn(f"{name} no longer follows {before}; to follow it again, deploy that URI")
+        if not request.has_labels and find_quality_gates(wanted.deployments[0].spec):
+            warn(f"{name} keeps its policy, which needs labels; to change it, pass `policy`")
+
+    for _ in range(_ATTEMPTS - 1):
+        with suppress(ConflictError):  # the operator also writes to the object
+            write()
+            return
+    write()
+
+
+def _choose_model(registry: Registry, body: Object, release: _Release) -> Model:
+    """Return the URI and the digest for the spec of an existing deployment."""
+    current = body["spec"]["model"]
+    if parse_alias(release.uri):
+        return Model(uri=release.uri)
+    if parse_alias(current["uri"]) and not current.get("digest"):
+        with suppress(ModelNotFoundError):
+            found = registry.find_version(current["uri"])
+            if format_version(found.name, found.version) == release.model.uri:
+                return Model(uri=current["uri"])
+    # The digest is part of a revision's identity. A model that is serving or was rolled back must
+    # keep its revision, or it would be rolled out again.
+    known = (one for one in list_revisions(body) if release.model.matches(one))
+    if (revision := next(known, None)) is not None:
+        return Model(uri=release.uri, digest=revision.get("digest", ""))
+    # A digest that the owner did not specify would block the owner's next change of the URI.
+    return release.model if current.get("digest") else Model(uri=release.uri)
+
+
+def _merge_spec(spec: Object, policy: Mapping[str, Any], model: Model) -> Object:
+    merged = {key: value for key, value in {**spec, **policy}.items() if value is not None}
+    fields = {**spec["model"], **(policy.get("model") or {}), "uri": model.uri}
+    fields["digest"] = model.digest or None
+    return merged | {"model": {key: value for key, value in fields.items() if value is not None}}
+
+
+def _parse(metadata: Object, spec: Object) -> Documents:
+    kind = {"apiVersion": MODEL_DEPLOYMENT.api_version, "kind": MODEL_DEPLOYMENT.kind}
+    return parse_documents([{**kind, "metadata": metadata, "spec": spec}])
