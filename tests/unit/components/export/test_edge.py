@@ -75,7 +75,9 @@ def ask(url, row):
         for name, value in row.items()
     ]
     answer = urllib3.request("POST", url, json={"inputs": inputs}, timeout=120).json()
-    return {one["name"]: one["data"][0] for one in answer.get("outputs", ())} or answer
+    if "error" in answer:
+        return {"error": answer["error"]}  # only the server adds an example of a request body
+    return {one["name"]: one["data"][0] for one in answer["outputs"]}
 
 
 def test_predictions_and_errors_match_the_model_server(package, run):
