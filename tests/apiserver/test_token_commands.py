@@ -5,8 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from sluice.services.target import Target
-from sluice_cli.commands.options import Output
-from sluice_cli.tokens import create_token
+from sluice.services.tokens import create_token
 from support.cli.command_line import sluice
 from support.kube.sluice_kinds import install_kinds
 
@@ -20,7 +19,7 @@ def test_deployments_share_a_secret_and_no_edit_undoes_another(control_plane, na
     install_kinds(control_plane)
     target = Target(kubeconfig=control_plane.kubeconfig, namespace=namespace)
     with ThreadPoolExecutor(4) as pool:
-        create = partial(create_token, target, output=Output.JSON)
+        create = partial(create_token, target)
         list(pool.map(create, ("churn", "fraud") * 2, "aabb"))
     assert run("revoke", "churn", "a") == ["a"]
     assert (run("list", "churn"), run("list", "fraud")) == (["b"], ["a", "b"])

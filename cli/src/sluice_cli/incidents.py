@@ -1,69 +1,32 @@
-"""Shows and updates the incidents of a local installation or a cluster."""
+"""Prints the results of `sluice incidents`."""
 
-import getpass
-import os
-from contextlib import suppress
 from typing import Any
 
 from rich.console import RenderableType
 from rich.text import Text
-from sluice.services.monitor.objects import list_objects, parse_object, suggest_names
+from sluice.services.monitor.incidents import (
+    Incident,
+    get_incident,
+    list_incidents,
+    record_action,
+    suggest_commands,
+)
 from sluice.services.monitor.wording import (
     TIMELINE_HEAD,
     format_facts,
     format_time,
     format_timeline,
 )
-from sluice.services.rollouts import open_cluster, open_rollouts
 from sluice.services.target import Target
-from sluice_core.api.incident import (
-    MAX_ACTIONS,
-    MAX_REASON,
-    Incident,
-    IncidentAction,
-    IncidentState,
-    IncidentVerb,
-)
-from sluice_core.errors import DamagedError, SpecError
-from sluice_kube.errors import ConflictError, ForbiddenError
-from sluice_kube.resources import DEPLOYMENT_LABEL, INCIDENT, Object
-from sluice_operator.controller.rollouts import Rollouts
 
 from sluice_cli.commands.options import Output
 from sluice_cli.monitor.screen import render_columns, render_state, render_table
-from sluice_cli.monitor.view import is_down
-from sluice_cli.output import TitledPanel, console, print_json, print_warning
-
-ATTEMPTS = 10
-"""The number of write attempts, because the monitor and other users update the same object."""
-_DOWN = "Sluice is not running, so incidents are not opened or updated; run `sluice up`"
-
-
-def read_incidents(place: Rollouts, deployment: str = "") -> tuple[list[Incident], list[str]]:
-    """Return the incidents (open first, then newest first) and the errors of unreadable ones."""
-    incidents, problems = [], []
-    selector = f"{DEPLOYMENT_LABEL}={deployment}" if deployment else ""
-    for body in list_objects(place, INCIDENT, selector).values():
-        try:
-            if isinstance(body, DamagedError):
-                problems.append(str(body))
-            else:
-                incidents.append(parse_object(Incident, body))
-        except DamagedError as error:
-            problems.append(str(error))
-    incidents.sort(
-        key=lambda one: (_is_open(one), format_time(one.status.opened_at), one.spec.number)
-    )
-    return incidents[::-1], problems
+from sluice_cli.output import TitledPanel, console, print_json
 
 
 def show_incidents(target: Target, deployment: str, output: Output, *, only_open: bool) -> None:
     """Print one line per incident."""
-    place = open_rollouts(target)
-    incidents, problems = read_incidents(place, deployment)
-    if deployment and not incidents:
-        place.find(deployment)
-    incidents = [one for one in incidents if _is_open(one) or not only_open]
+    incidents, problems = list_incidents(target, deployment, only_open=only_open)
     if output is Output.JSON:
         print_json([_to_dict(one) for one in incidents])
     elif incidents:
@@ -71,146 +34,27 @@ def show_incidents(target: Target, deployment: str, output: Output, *, only_open
         console.print(render_table(head, map(_format_row, incidents)))
     elif not problems:
         console.print("no open incidents" if only_open else "no incidents")
-    for warning in (*problems, *([_DOWN] if is_down(target) else [])):
-        print_warning(warning)
 
 
 def show_incident(target: Target, name: str, output: Output) -> None:
     """Print an incident with its evidence and timeline."""
-    incident = parse_object(Incident, _find_incident(open_rollouts(target), name))
+    incident = get_incident(target, name)
+    if output is Output.JSON:
+        print_json(_to_dict(incident))
+        return
+    console.print(_render_incident(incident))
+    for words in suggest_commands(incident):
+        console.print(f"next: {target.format_command(*words)}", markup=False, soft_wrap=True)
+
+
+def act_on_incident(target: Target, name: str, verb: str, reason: str, output: Output) -> None:
+    """Record the user's action on an incident, and confirm it."""
+    incident = record_action(target, name, verb, reason)
     if output is Output.JSON:
         print_json(_to_dict(incident))
     else:
-        console.print(_render_incident(incident))
-        for words in _suggest_commands(incident):
-            console.print(f"next: {target.format_command(*words)}", markup=False, soft_wrap=True)
-    if is_down(target) and _is_open(incident):
-        print_warning(_DOWN)
-
-
-def record_action(target: Target, name: str, verb: str, reason: str, output: Output) -> None:
-    """Record a user's action on an incident.
-
-    Raises:
-        SpecError: The reason is missing or too long, or the incident does not accept the action.
-    """
-    if verb == IncidentVerb.NOTE and not reason.strip():
-        raise SpecError(f"{name}: a note needs text; pass it with -m", code="MissingOption")
-    reason = os.fsencode(reason).decode(errors="backslashreplace")
-    if len(reason) > MAX_REASON:
-        raise SpecError(
-            f"-m has {len(reason):,} characters; the limit is {MAX_REASON:,}, so shorten it",
-            code="MessageTooLong",
-        )
-    if target.is_cluster:
-        cluster, place = open_cluster(target)
-        user = cluster.whoami()
-    else:
-        place, user = open_rollouts(target), find_user()
-    action = IncidentAction(verb=IncidentVerb(verb), by=user, reason=reason)
-    incident = append_action(place, name, action)
-    if output is Output.JSON:
-        print_json(_to_dict(incident))
-    else:
+        user = incident.spec.actions[-1].by
         console.print(f"{name}: recorded {verb} by {user}", markup=False, soft_wrap=True)
-    if is_down(target):
-        print_warning("Sluice is not running; the action takes effect after `sluice up`")
-
-
-def append_action(place: Rollouts, name: str, action: IncidentAction) -> Incident:
-    """Append an action and return the incident. Repeating a pending action has no effect.
-
-    Raises:
-        SpecError: The incident does not exist, is closed or is full.
-        ClusterError: The incident cannot be written.
-    """
-    for _ in range(ATTEMPTS):
-        body = _find_incident(place, name)
-        incident = parse_object(Incident, body)
-        if action in _list_pending(incident)[-1:]:
-            return incident
-        _check_action(incident, action.verb)
-        spec = {**body["spec"], "actions": [*body["spec"].get("actions", ()), action.to_dict()]}
-        try:
-            with suppress(ConflictError):
-                written = place.cluster.replace(INCIDENT, {**body, "spec": spec})
-                return parse_object(Incident, written)
-        except ForbiddenError as error:
-            if error.code != "Forbidden":
-                raise
-            raise ForbiddenError(
-                f"{error}; the role sluice-releaser grants this permission", code=error.code
-            ) from error
-    raise ConflictError(
-        f"{name}: the action was not recorded because of concurrent updates; try again"
-    )
-
-
-def _check_action(incident: Incident, verb: IncidentVerb) -> None:
-    name, actions = incident.metadata.name, incident.spec.actions
-    is_closed = _is_ending(incident)
-    if is_closed and verb is not IncidentVerb.NOTE:
-        raise SpecError(
-            f"{name}: the incident is already closed; you can still add a note with `sluice"
-            " incidents note`",
-            code="IncidentClosed",
-        )
-    if len(actions) >= MAX_ACTIONS:
-        raise SpecError(
-            f"{name}: the incident has reached its limit of {MAX_ACTIONS} actions and accepts no"
-            " more",
-            code="TooManyActions",
-        )
-    if len(actions) == MAX_ACTIONS - 1 and not is_closed and verb is not IncidentVerb.CLOSE:
-        raise SpecError(
-            f"{name}: an incident holds at most {MAX_ACTIONS} actions, and the last one is reserved"
-            " for `close`",
-            code="TooManyActions",
-        )
-
-
-def _find_incident(place: Rollouts, name: str) -> Object:
-    body = place.cluster.get(INCIDENT, place.namespace, name)
-    if body is None:
-        known = list_objects(place, INCIDENT)
-        raise SpecError(
-            f"{name}: no such incident; {suggest_names(name, known)}", code="IncidentNotFound"
-        )
-    return body
-
-
-def find_user() -> str:
-    """Return the user name to record with actions in local mode."""
-    try:
-        return getpass.getuser()
-    except (KeyError, OSError):  # a container may run under a UID that has no name
-        return f"uid {os.getuid()}"
-
-
-def _list_pending(incident: Incident) -> tuple[IncidentAction, ...]:
-    return incident.spec.actions[incident.status.actions_seen :]
-
-
-def _is_open(incident: Incident) -> bool:
-    return incident.status.state is not IncidentState.CLOSED
-
-
-def _is_ending(incident: Incident) -> bool:
-    """Return whether the incident is closed, or will be in the monitor's next pass."""
-    return not _is_open(incident) or IncidentVerb.CLOSE in {a.verb for a in incident.spec.actions}
-
-
-def _suggest_commands(incident: Incident) -> list[tuple[str, ...]]:
-    if _is_ending(incident):
-        return []
-    name = incident.metadata.name
-    is_taken = incident.status.state is IncidentState.ACKNOWLEDGED or any(
-        one.verb is IncidentVerb.ACKNOWLEDGE for one in _list_pending(incident)
-    )
-    return [
-        ("monitor", incident.spec.deployment, "--report", "report.html"),
-        ("incidents", "close", name, "-m", "REASON") if is_taken else ("incidents", "ack", name),
-    ]
 
 
 def _to_dict(incident: Incident) -> dict[str, Any]:

@@ -1,142 +1,43 @@
-"""`sluice token`: add, list and remove the entries of a deployment's token file."""
+"""Prints the results of `sluice token`."""
 
-import secrets
-from collections.abc import Iterable
-from datetime import UTC, datetime
+from collections.abc import Sequence
 
 from rich.table import Table
-from sluice.services.cluster.presence import warn_if_not_installed
-from sluice.services.home import report_new_home
-from sluice.services.rollouts import open_rollouts
-from sluice.services.target import Target
-from sluice.services.token_store import FileStore, SecretStore
-from sluice_core.api.access import TokenSource
-from sluice_core.errors import SpecError
-from sluice_kube.errors import SluiceError
-from sluice_kube.resources import MODEL_DEPLOYMENT
-from sluice_operator.gateway import token_file
-from sluice_operator.gateway.token_file import TokenRecord
-from sluice_operator.laptop.home import Home
+from sluice.services.tokens import NewToken, TokenRecord
 
 from sluice_cli.commands.options import Output
-from sluice_cli.output import console, err_console, print_json, print_line, print_warning
+from sluice_cli.output import console, print_json, print_line, print_progress, print_warning
 
 
-def create_token(target: Target, name: str, client: str, output: Output) -> None:
-    """Store the digest of a new token, and print only the token to standard output."""
-    _require_name("client", client)
-    store, warning = _open_store(target, name)
-    entropy = secrets.token_bytes(token_file.ID_BYTES + token_file.SECRET_BYTES)
-    token, record = token_file.build_token(client, entropy, f"{datetime.now(UTC):%FT%TZ}")
-
-    def append(content: bytes) -> bytes:
-        lines = token_file.decode_lines(content) or [token_file.HEADING]
-        return _join_lines([*lines, record.format_line()])
-
-    with report_new_home(target):
-        store.update(append)
+def print_created(token: NewToken, output: Output) -> None:
+    """Print only the token to standard output, so that a script can capture it."""
     if output is Output.JSON:
-        print_json(_to_dict(record) | {"token": token})
+        print_json(_to_dict(token.record) | {"token": token.secret})
     else:
-        print_line(token)
-        note = f"The token cannot be shown again; its digest is in {store.describe()}"
-        err_console.print(note, markup=False, soft_wrap=True)
-    _warn(warning)
+        print_line(token.secret)
+        print_progress(f"The token cannot be shown again; its digest is in {token.place}")
+    if token.warning:
+        print_warning(token.warning)
 
 
-def show_tokens(target: Target, name: str, output: Output) -> None:
-    """Print one line per token."""
-    store, warning = _open_store(target, name)
-    records, problem = token_file.parse_tokens(store.read())
-    if not records:
-        warn_if_not_installed(target)
+def print_tokens(name: str, records: Sequence[TokenRecord], output: Output) -> None:
+    """Print one line per token of a deployment."""
+    if output is Output.JSON:
+        print_json([_to_dict(record) for record in records])
+        return
+    table = Table("client", "id", "created", box=None, padding=(0, 2, 0, 0))
+    for record in records:
+        table.add_row(*_to_dict(record).values())
+    console.print(table if records else f"{name} has no API tokens")
+
+
+def print_revoked(records: Sequence[TokenRecord], output: Output) -> None:
+    """Print one line per revoked token."""
     if output is Output.JSON:
         print_json([_to_dict(record) for record in records])
     else:
-        table = Table("client", "id", "created", box=None, padding=(0, 2, 0, 0))
-        for record in records:
-            table.add_row(*_to_dict(record).values())
-        console.print(table if records else f"{name} has no API tokens")
-    _warn(warning, problem and f"{store.describe()}: {problem}")
-
-
-def revoke_tokens(
-    target: Target, name: str, client: str, token_id: str | None, output: Output
-) -> None:
-    """Remove all of a client's tokens, or one of them. Other lines are preserved.
-
-    Raises:
-        SpecError: There is no such token.
-    """
-    store, warning = _open_store(target, name)
-    revoked: list[TokenRecord] = []
-
-    def remove(content: bytes) -> bytes:
-        lines = token_file.decode_lines(content)
-        records = filter(None, map(token_file.parse_line, lines))
-        revoked[:] = [one for one in records if one.client == client and token_id in {None, one.id}]
-        if not revoked:
-            which = "token" if token_id is None else "token with that ID"
-            raise SpecError(
-                f"{name}: the client has no {which} in {store.describe()}; see"
-                f" `{target.format_command('token', 'list', name)}`",
-                code="TokenNotFound",
-            )
-        return _join_lines(line for line in lines if token_file.parse_line(line) not in revoked)
-
-    store.update(remove)
-    if output is Output.JSON:
-        print_json([_to_dict(record) for record in revoked])
-    else:
-        print_line("\n".join(f"revoked token {one.id} of {one.client}" for one in revoked))
-    _warn(warning)
-
-
-def complete_clients(target: Target, name: str, incomplete: str) -> list[str]:
-    """Return the client names with this prefix, or an empty list if they cannot be read."""
-    try:
-        records, _ = token_file.parse_tokens(_open_store(target, name)[0].read())
-    except (SluiceError, OSError):
-        return []
-    return sorted({one.client for one in records if one.client.startswith(incomplete)})
-
-
-def _open_store(target: Target, name: str) -> tuple[FileStore | SecretStore, str]:
-    """Return the token store that a deployment specifies, or the default one and a warning."""
-    _require_name("deployment", name)
-    rollouts = open_rollouts(target)
-    exists = rollouts.cluster.get(MODEL_DEPLOYMENT, rollouts.namespace, name) is not None
-    access = rollouts.wanted(name).spec.access if exists else None
-    source, warning = access.tokens if access else None, ""
-    if source is None:
-        state = "does not require API tokens" if exists else "is not deployed yet"
-        source, warning = (
-            TokenSource(),
-            f"{name} {state}; to require tokens, apply it with `access: {{tokens: {{}}}}`",
-        )
-    if target.is_cluster:
-        return SecretStore(rollouts.cluster, rollouts.namespace, *source.locate(name)), warning
-    home = Home(root=target.home)
-    return FileStore(home, home.locate_tokens(*source.locate(name))), warning
-
-
-def _require_name(what: str, name: str) -> None:
-    if not token_file.CLIENT.fullmatch(name):
-        raise SpecError(
-            f"{name!r} is not a valid {what} name; use up to 63 lower-case letters and digits, with"
-            " hyphens between them",
-            code="InvalidName",
-        )
-
-
-def _join_lines(lines: Iterable[str]) -> bytes:
-    return "".join(f"{line}\n" for line in lines).encode()
+        print_line("\n".join(f"revoked token {one.id} of {one.client}" for one in records))
 
 
 def _to_dict(record: TokenRecord) -> dict[str, str]:
     return {"client": record.client, "id": record.id, "created": record.created}
-
-
-def _warn(*warnings: str) -> None:
-    for warning in filter(None, warnings):
-        print_warning(warning)

@@ -4,7 +4,7 @@ import json
 import re
 
 import pytest
-from sluice_cli.incidents import append_action
+from sluice.services.monitor.incidents import append_action
 from sluice_core.api.incident import MAX_ACTIONS, IncidentAction, IncidentVerb
 from sluice_kube.resources import INCIDENT
 from sluice_operator.controller.rollouts import Rollouts

@@ -6,10 +6,9 @@ import sys
 from pathlib import Path
 
 import pytest
+from sluice.services.monitor.view import MonitorView, follow_changes
 from sluice.services.monitor.wording import COLUMN_HEAD, format_inputs
-from sluice_cli.monitor.command import follow_changes
 from sluice_cli.monitor.screen import render_state
-from sluice_cli.monitor.view import MonitorView
 from sluice_core.api.modelmonitor import ColumnStatus
 from sluice_core.phase import Phase
 from sluice_kube.errors import UnavailableError
@@ -115,7 +114,7 @@ def test_segments_are_shown_everywhere_with_escaped_names(home, tmp_path):
 
 def test_findings_on_a_full_disk_are_not_ok(home, monkeypatch):
     write_monitor(home.objects, state="Ok")
-    monkeypatch.setattr("sluice_cli.monitor.view.FULL_BYTES", 2**62)
+    monkeypatch.setattr("sluice.services.monitor.view.FULL_BYTES", 2**62)
     view = json.loads(show(home, "churn", "-o", "json"))
     assert view["state"] == "Outdated"
     assert_message(view["message"], mask=[MOMENT])

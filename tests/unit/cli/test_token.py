@@ -9,8 +9,7 @@ from functools import partial
 import pytest
 from sluice.services.served_model import find_router
 from sluice.services.target import Target
-from sluice_cli.commands.options import Output
-from sluice_cli.tokens import complete_clients, create_token, revoke_tokens
+from sluice.services.tokens import complete_clients, create_token, revoke_tokens
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
 from support.cli.command_line import sluice
@@ -79,7 +78,7 @@ def test_one_or_all_tokens_of_a_client_are_revoked_and_other_lines_are_kept(run,
 
 
 def test_concurrently_created_tokens_are_all_kept(run, home):
-    create = partial(create_token, Target(home=home.root), "churn", output=Output.JSON)
+    create = partial(create_token, Target(home=home.root), "churn")
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(create, "abcdefgh"))
     assert len(list_tokens(run)) == 8
@@ -122,8 +121,8 @@ def test_on_a_full_disk_tokens_can_be_revoked_but_not_created(run, home):
         run("token", "create", "churn", client)
     fresh = home.locate_tokens("sluice-tokens", "churn").with_name(f".churn.{os.getpid()}.new")
     fresh.symlink_to("/dev/full")
-    revoke_tokens(Target(home=home.root), "churn", "shop", None, Output.JSON)
+    revoke_tokens(Target(home=home.root), "churn", "shop", None)
     fresh.symlink_to("/dev/full")
     with pytest.raises(OSError, match="No space"):
-        create_token(Target(home=home.root), "churn", "web", Output.JSON)
+        create_token(Target(home=home.root), "churn", "web")
     assert [one["client"] for one in list_tokens(run)] == ["crm"]

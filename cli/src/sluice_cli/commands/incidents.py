@@ -17,10 +17,9 @@ app = typer.Typer(help="List, inspect, acknowledge and close incidents.")
 
 
 def _complete_incident(context: typer.Context, incomplete: str) -> list[str]:
-    from sluice.services.completion import complete_names
-    from sluice_kube.resources import INCIDENT
+    from sluice.services.completion import complete_incidents
 
-    return complete_names(read_target(context), incomplete, INCIDENT)
+    return complete_incidents(read_target(context), incomplete)
 
 
 IncidentArgument = Annotated[
@@ -76,9 +75,9 @@ def _add_command(command: str, verb: str, text: str) -> None:
         reason: ReasonOption = "",
         output: OutputOption = Output.TEXT,
     ) -> None:
-        from sluice_cli.incidents import record_action
+        from sluice_cli.incidents import act_on_incident
 
-        record_action(target, name, verb, reason, output)
+        act_on_incident(target, name, verb, reason, output)
 
 
 _add_command("ack", "Acknowledge", "Acknowledge an incident to show that you are handling it.")

@@ -12,7 +12,7 @@ app = typer.Typer(help="Create, list and revoke a deployment's API tokens.", no_
 
 
 def _complete_client(context: typer.Context, incomplete: str) -> list[str]:
-    from sluice_cli.tokens import complete_clients
+    from sluice.services.tokens import complete_clients
 
     return complete_clients(read_target(context), context.params.get("name") or "", incomplete)
 
@@ -29,18 +29,22 @@ def create(
     target: Target, name: NameArgument, client: ClientArgument, output: OutputOption = Output.TEXT
 ) -> None:
     """Create and print a token for a client. Only its digest is stored."""
-    from sluice_cli.tokens import create_token
+    from sluice.services.tokens import create_token
 
-    create_token(target, name, client, output)
+    from sluice_cli.tokens import print_created
+
+    print_created(create_token(target, name, client), output)
 
 
 @app.command("list")
 @with_target
-def list_tokens(target: Target, name: NameArgument, output: OutputOption = Output.TEXT) -> None:
+def show_tokens(target: Target, name: NameArgument, output: OutputOption = Output.TEXT) -> None:
     """List the client, ID and creation time of each token."""
-    from sluice_cli.tokens import show_tokens
+    from sluice.services.tokens import list_tokens
 
-    show_tokens(target, name, output)
+    from sluice_cli.tokens import print_tokens
+
+    print_tokens(name, list_tokens(target, name), output)
 
 
 @app.command()
@@ -55,6 +59,8 @@ def revoke(
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Revoke a client's tokens."""
-    from sluice_cli.tokens import revoke_tokens
+    from sluice.services.tokens import revoke_tokens
 
-    revoke_tokens(target, name, client, token_id, output)
+    from sluice_cli.tokens import print_revoked
+
+    print_revoked(revoke_tokens(target, name, client, token_id), output)

@@ -6,10 +6,9 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 from sluice.services.monitor import wording
-from sluice_core.api.modelmonitor import ColumnStatus, MonitorStatus
-from sluice_core.text import hide_passwords, to_one_line
+from sluice.services.monitor.view import OUTDATED, ColumnStatus, MonitorStatus, MonitorView
+from sluice.services.text import hide_passwords, to_one_line
 
-from sluice_cli.monitor.view import OUTDATED, MonitorView
 from sluice_cli.output import TitledPanel, console
 
 MAX_COLUMNS = 8

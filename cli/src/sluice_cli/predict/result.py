@@ -37,10 +37,13 @@ def print_result(
     else:
         _print_text(report, drift, options)
     if options.report:
-        from sluice_cli.monitor.report import write_batch_report  # noqa: PLC0415 - slow to import
+        from sluice.services.monitor import report as pages  # noqa: PLC0415 - slow to import
 
         with name_full_disk(options.report):
-            write_batch_report(options.report, f"{report.model.uri} on {report.source}", drift)
+            pages.write_page(
+                options.report,
+                pages.render_batch_report(f"{report.model.uri} on {report.source}", drift),
+            )
     report.require_success()
     needs_attention = report.reasons or any(finding.alarm for finding in drift.findings)
     return NEEDS_ATTENTION if options.exit_code and needs_attention else 0

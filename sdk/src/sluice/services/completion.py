@@ -1,7 +1,7 @@
 """Lists object names for shell completion. It avoids slow imports, to respond promptly."""
 
 from sluice_kube.errors import SluiceError
-from sluice_kube.resources import MODEL_DEPLOYMENT, Kind, name_of
+from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, Kind, name_of
 
 from sluice.services.target import Target
 
@@ -12,6 +12,11 @@ def complete_names(target: Target, incomplete: str, kind: Kind = MODEL_DEPLOYMEN
         return [name for name in _list_names(target, kind) if name.startswith(incomplete)]
     except (SluiceError, OSError):
         return []
+
+
+def complete_incidents(target: Target, incomplete: str) -> list[str]:
+    """Return the names of the incidents with this prefix."""
+    return complete_names(target, incomplete, INCIDENT)
 
 
 def _list_names(target: Target, kind: Kind) -> list[str]:

@@ -1,1 +1,1 @@
-"""`sluice monitor`: show the monitor's findings on the terminal or as an HTML report."""
+"""The monitor's findings, incidents and retraining."""

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
+from typing import TYPE_CHECKING
 
 from sluice_core.api.incident import Incident
 from sluice_core.api.modelmonitor import (
@@ -15,6 +16,9 @@ from sluice_core.api.modelmonitor import (
     rank_column,
 )
 from sluice_core.text import format_count
+
+if TYPE_CHECKING:
+    from sluice_monitor.finding import Finding
 
 Row = tuple[str, ...]
 ALARM, SUSPECTED, INFO, OK, UNKNOWN = "alarm", "suspected", "info", "ok", "unknown"
@@ -59,6 +63,15 @@ def format_signals(status: MonitorStatus, *, is_outdated: bool) -> list[Row]:
         rows[one.type] = (one.type, state, one.message or one.reason)
     ranked = sorted(rows.values(), key=lambda row: _URGENCY.index(row[1]))
     return [(name, f"was {state}" if is_outdated else state, text) for name, state, text in ranked]
+
+
+def format_findings(findings: Iterable["Finding"]) -> list[Row]:
+    """Return one row per signal of a batch."""
+    states = {True: ALARM, None: UNKNOWN, False: OK}
+    return [
+        (one.signal.value, STATES_BY_REASON.get(one.reason, states[one.alarm]), one.message)
+        for one in findings
+    ]
 
 
 def rank_columns(columns: Iterable[ColumnStatus]) -> list[ColumnStatus]:

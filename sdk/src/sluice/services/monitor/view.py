@@ -2,30 +2,48 @@
 
 import shlex
 import shutil
-from dataclasses import dataclass
-from datetime import datetime, timedelta
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from sluice.services.local import FULL_BYTES
-from sluice.services.monitor.objects import list_objects, parse_object, suggest_names
-from sluice.services.monitor.wording import format_time
-from sluice.services.target import Target
-from sluice_core.api.modelmonitor import ModelMonitor, MonitorStatus
+from sluice_core.api.modelmonitor import ColumnStatus, ModelMonitor, MonitorStatus
 from sluice_core.errors import DamagedError, SpecError
+from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import MODEL_DEPLOYMENT, MODEL_MONITOR, Object
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import lock_owner_pid
 
+from sluice.services.cluster.presence import warn_if_not_installed
+from sluice.services.local import FULL_BYTES
+from sluice.services.monitor.objects import list_objects, parse_object, suggest_names
+from sluice.services.monitor.wording import format_time
+from sluice.services.rollouts import open_rollouts
+from sluice.services.target import Target
+
+__all__ = [
+    "OUTDATED",
+    "ColumnStatus",
+    "MonitorStatus",
+    "MonitorView",
+    "follow_changes",
+    "is_down",
+    "read_views",
+    "watch_views",
+]
+
 MAX_AGE = timedelta(minutes=35)
 """Older findings are outdated, because two of the 15-minute refreshes were missed."""
+REFRESH_SECONDS, CLUSTER_REFRESH_SECONDS = 1.0, 10.0
 UNWATCHED, OUTDATED, UNKNOWN = "Unwatched", "Outdated", "Unknown"
 _URGENCY = {"Alarm": 0, "Suspected": 1, "Waiting": 3, "Ok": 4}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MonitorView:
-    """One deployment as `sluice monitor` shows it."""
+    """One deployment with its findings, if there are any."""
 
     name: str
     state: str
@@ -50,7 +68,43 @@ def is_down(target: Target) -> bool:
     return not target.is_cluster and lock_owner_pid(Home(root=target.home)) is None
 
 
-def read_view(target: Target, place: Rollouts, name: str, now: datetime) -> MonitorView:
+def watch_views(target: Target, name: str) -> Iterator[list[MonitorView]]:
+    """Yield the view of one deployment, or of all if `name` is empty, now and after each change."""
+    place = open_rollouts(target)
+
+    def read() -> list[MonitorView]:
+        now = datetime.now(UTC)
+        return [_read_view(target, place, name, now)] if name else _list_views(target, place, now)
+
+    seconds = CLUSTER_REFRESH_SECONDS if target.is_cluster else REFRESH_SECONDS
+    for views in follow_changes(read, seconds):
+        if not views:
+            warn_if_not_installed(target)
+        yield views
+
+
+def read_views(target: Target, name: str) -> list[MonitorView]:
+    """Return the current view of one deployment, or of all if `name` is empty."""
+    return next(watch_views(target, name))
+
+
+def follow_changes(
+    read: Callable[[], list[MonitorView]], seconds: float
+) -> Iterator[list[MonitorView]]:
+    """Yield the views now and after each change, marked outdated during an API server outage."""
+    shown = read()
+    yield shown
+    while True:
+        time.sleep(seconds)
+        try:
+            views = read()
+        except UnavailableError as error:
+            views = [replace(view, state=OUTDATED, message=str(error)) for view in shown]
+        if views != shown:
+            yield (shown := views)
+
+
+def _read_view(target: Target, place: Rollouts, name: str, now: datetime) -> MonitorView:
     """Return the view of one deployment.
 
     Raises:
@@ -66,7 +120,7 @@ def read_view(target: Target, place: Rollouts, name: str, now: datetime) -> Moni
     return _build_view(target, name, deployment, monitor, now)
 
 
-def list_views(target: Target, place: Rollouts, now: datetime) -> list[MonitorView]:
+def _list_views(target: Target, place: Rollouts, now: datetime) -> list[MonitorView]:
     """Return the views of all deployments, monitored or not, with alarms first."""
     monitors = list_objects(place, MODEL_MONITOR)
     views = (

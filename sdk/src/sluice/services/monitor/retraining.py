@@ -1,0 +1,161 @@
+"""Requests, lists and follows the TrainingRuns of a local installation or a cluster."""
+
+import math
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Final
+
+from pydantic import ValidationError
+from sluice_core.api.scalars import parse_duration
+from sluice_core.api.trainingrun import TrainingRunSpec, TrainingState
+from sluice_core.errors import SpecError
+from sluice_kube.errors import AlreadyExistsError, UnavailableError
+from sluice_kube.interface import KubernetesApi
+from sluice_kube.resources import MODEL_DEPLOYMENT, TRAINING_RUN, namespace_of
+from sluice_monitor.retraining.runs import Run, create_run, list_runs
+
+from sluice.services.monitor.incidents import find_user
+from sluice.services.monitor.view import is_down
+from sluice.services.notices import warn
+from sluice.services.rollouts import (
+    CLUSTER_REFRESH_SECONDS,
+    REFRESH_SECONDS,
+    open_cluster,
+    open_rollouts,
+)
+from sluice.services.target import Target
+
+__all__ = [
+    "InvalidReasonError",
+    "Run",
+    "explain_stop",
+    "follow_run",
+    "format_cause",
+    "format_detail",
+    "list_news",
+    "parse_timeout",
+    "read_runs",
+    "request_run",
+]
+
+_CREATE_ATTEMPTS: Final = 3
+
+
+class InvalidReasonError(ValueError):
+    """The reason for a run cannot be stored."""
+
+
+def request_run(target: Target, name: str, reason: str, *, force: bool) -> Run:
+    """Create a TrainingRun, which the monitor then starts.
+
+    Raises:
+        SpecError: The deployment cannot be retrained.
+        InvalidReasonError: The reason is invalid.
+    """
+    if target.is_cluster:
+        cluster, rollouts = open_cluster(target)
+        by = cluster.whoami()
+    else:
+        rollouts, by = open_rollouts(target), find_user()
+    api, deployment = rollouts.cluster, rollouts.find(name)
+    if not deployment["spec"].get("retraining"):
+        example = "cronJob: NAME" if target.is_cluster else "project: sluice.yaml"
+        raise SpecError(
+            f"{name}: retraining is not configured for this deployment; add `retraining:"
+            f" {{{example}}}` to its spec, and apply it again",
+            code="RetrainingNotConfigured",
+        )
+    try:
+        spec = TrainingRunSpec(deployment=name, by=by, reason=reason, force=force)
+    except ValidationError as error:
+        raise InvalidReasonError(error.errors()[0]["msg"]) from error
+    for _ in range(_CREATE_ATTEMPTS - 1):
+        with suppress(AlreadyExistsError):
+            return create_run(api, deployment, spec, list_runs(api, deployment))
+    return create_run(api, deployment, spec, list_runs(api, deployment))
+
+
+def read_runs(target: Target, name: str) -> list[Run]:
+    """Return the training runs of a deployment, oldest first."""
+    rollouts = open_rollouts(target)
+    runs = list_runs(rollouts.cluster, rollouts.find(name))
+    if any(run.settled_at is None for run in runs) and is_down(target):
+        up = target.format_command("up")
+        warn(f"Sluice is not running, so training runs make no progress; run `{up}` to update them")
+    return runs
+
+
+def parse_timeout(text: str) -> float:
+    """Return the seconds of a duration such as `30m`. An empty text means no limit.
+
+    Raises:
+        ValueError: The text is not a duration.
+    """
+    return parse_duration(text).total_seconds() if text else math.inf
+
+
+def follow_run(target: Target, run: Run, seconds: float) -> Iterator[Run]:
+    """Yield the run's current state repeatedly, until the time is up or Sluice is not running.
+
+    Raises:
+        SpecError: The run or its deployment was deleted.
+    """
+    api, deadline = open_rollouts(target).cluster, time.monotonic() + seconds
+    while True:
+        yield (run := _read_again(api, run))
+        if is_down(target) or time.monotonic() >= deadline:
+            return
+        time.sleep(CLUSTER_REFRESH_SECONDS if target.is_cluster else REFRESH_SECONDS)
+
+
+def explain_stop(target: Target, run: Run) -> str:
+    """Explain why `follow_run` ended before the run did."""
+    if is_down(target):
+        up = target.format_command("up")
+        return f"Sluice is not running; the training run continues after `{up}`"
+    command = target.format_command("retrain", run.spec.deployment, "--list")
+    return f"stopped waiting, but the training run continues; check its status with `{command}`"
+
+
+def format_cause(run: Run) -> str:
+    """Describe what requested a run, with the user and the reason if there are any."""
+    spec = run.spec
+    cause = f"{spec.cause} by {spec.by}" if spec.by else spec.cause.value
+    return f"{cause}: {spec.reason}" if spec.reason else cause
+
+
+def list_news(target: Target, run: Run, shown: str) -> Iterator[str]:
+    """Yield the progress lines that follow the line that was shown last."""
+    if run.status.verdict and run.status.message not in shown:  # both arrived since the last poll
+        yield f"{run.name}: {run.status.state}: {run.status.message}"
+    if (line := _format_progress(target, run)) != shown:
+        yield line
+
+
+def _format_progress(target: Target, run: Run) -> str:
+    line = ": ".join(filter(None, (run.name, run.outcome, format_detail(run))))
+    if run.outcome == TrainingState.SUCCEEDED:
+        command = target.format_command("rollout", "watch", run.spec.deployment)
+        return f"{line}; `{command}` shows its rollout"
+    return line
+
+
+def format_detail(run: Run) -> str:
+    """Return the latest message about a run, or else the location of its log."""
+    status = run.status
+    return status.verdict_message or status.message or (status.log and f"log: {status.log}")
+
+
+def _read_again(api: KubernetesApi, run: Run) -> Run:
+    try:
+        body = api.get(TRAINING_RUN, namespace_of(run.body), run.name)
+        deployment = api.get(MODEL_DEPLOYMENT, namespace_of(run.body), run.spec.deployment)
+    except UnavailableError as error:
+        warn(f"{error}; trying again")
+        return run
+    if body is None or deployment is None:
+        raise SpecError(
+            f"{run.name}: the run or its deployment was deleted", code="TrainingRunDeleted"
+        )
+    return Run.parse(body)
