@@ -12,7 +12,7 @@ import threshold
 from candidates import Candidate
 from installation import Installation, View
 from results import HELD, PROMOTED, ROLLED_BACK, UNDECIDED, Result
-from sluice.services.v2_request import build_inputs
+from sluice_client.v2 import build_inputs
 
 SHADOW_RATE, IDLE_RATE = 25, 2
 """Requests per second of one trial. The lower rate is for steps below 5%, which only wait."""

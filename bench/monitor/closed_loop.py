@@ -20,7 +20,7 @@ from typing import Any, Final
 import httpx
 import yaml
 from results import CONSOLE, ROOT, Row, build_parser, publish
-from sluice.services.v2_request import build_inputs
+from sluice_client.v2 import build_inputs
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, MODEL_MONITOR, TRAINING_RUN, Kind
 from sluice_ledger.records import Label
 from sluice_ledger.url import open_ledger

@@ -27,3 +27,7 @@ class AccessError(SluiceError):
 
 class UnavailableError(SluiceError):
     """A server is not running, is unreachable or is overloaded. A retry may succeed."""
+
+
+class SluiceWarning(UserWarning):
+    """A problem that did not stop the operation."""

@@ -5,6 +5,7 @@ from sluice_client.errors import (
     InvalidInputError,
     NotFoundError,
     SluiceError,
+    SluiceWarning,
     UnavailableError,
 )
 
@@ -31,7 +32,3 @@ class RolloutError(SluiceError):
 
 class WaitTimeoutError(SluiceError, TimeoutError):
     """A wait reached its timeout. The operation itself continues."""
-
-
-class SluiceWarning(UserWarning):
-    """A problem that did not stop the operation."""

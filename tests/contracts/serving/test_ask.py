@@ -2,10 +2,11 @@
 
 import json
 import os
+from functools import partial
 from uuid import UUID
 
+import httpx
 import pytest
-from sluice.services.served_model import ServedModel
 from sluice_cli.main import app
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
@@ -103,13 +104,10 @@ def test_ask_without_a_running_installation_shows_what_to_do(tmp_path):
     assert_message(told.exception, "sluice up", "--url")
 
 
-def test_outputs_that_do_not_fit_the_model_are_reported_once(url, table, capsys):
-    asked = json.loads(ask("loans.csv", "--url", url, "-o", "json").output)
-    with ServedModel(f"http://{url}", "loans") as served:
-        served._client.headers["x-sluice-outputs"] = '{"minimum": 0}'  # as the gateway adds it
-        for one in asked:
-            served.infer(one["request"]["inputs"])
-    reported = capsys.readouterr().err
+def test_outputs_that_do_not_fit_the_model_are_reported_once(url, table, monkeypatch):
+    headers = {"x-sluice-outputs": '{"minimum": 0}'}  # as the gateway adds it
+    monkeypatch.setattr(httpx, "Client", partial(httpx.Client, headers=headers))
+    reported = ask("loans.csv", "--url", url).stderr
     assert reported.count("spec.outputs") == 1
     assert_message(" ".join(reported.split()), "minimum", "maximum")
 

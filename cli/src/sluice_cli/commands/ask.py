@@ -67,7 +67,9 @@ def ask(  # noqa: PLR0913, PLR0917 - each is an option of the command
     Prints each row's file and line, the prediction, its confidence or interval, and the revision
     that served it.
     """
-    from sluice_cli.ask import Question, ask_model
+    from sluice.services.ask import Question, ask_model, format_cells, require_answers, to_dict
+
+    from sluice_cli.output import print_json
 
     question = Question(
         name=name,
@@ -80,4 +82,23 @@ def ask(  # noqa: PLR0913, PLR0917 - each is an option of the command
         probabilities=probabilities,
         user=user,
     )
-    ask_model(question, output)
+    results = ask_model(question, _print_text if output is Output.TEXT else None)
+    if output is Output.JSON:
+        print_json([to_dict(result) for result in results])
+    elif cells := format_cells(results):
+        _print_text(_align(cells))
+    require_answers(results)
+
+
+def _align(rows: list[tuple[str, ...]]) -> str:
+    """Pad the columns. They are never truncated, because a label needs the full request ID."""
+    from rich.cells import cell_len, set_cell_size
+
+    widths = [max(map(cell_len, column)) for column in zip(*rows, strict=True)]
+    return "\n".join("  ".join(map(set_cell_size, row, widths)).rstrip() for row in rows)
+
+
+def _print_text(text: str) -> None:
+    from sluice_cli.output import console
+
+    console.print(text, markup=False, soft_wrap=True)

@@ -45,6 +45,24 @@ def open_named_ledger(
         yield resources.enter_context(closing(open_ledger(url)))
 
 
+@contextmanager
+def open_target_ledger(target: Target, role: str) -> Iterator[Ledger]:
+    """Open the existing ledger of an installation, for the Python API.
+
+    Raises:
+        LedgerError: There is no such ledger.
+        ClusterError: The cluster's ledger cannot be reached.
+    """
+    if not target.is_cluster and not (target.home / "ledger.db").exists():
+        raise LedgerError(
+            f"there is no ledger in {target.home}; deploy a model first, specify the state"
+            " directory with `Client(home=...)`, or use `Client(namespace=...)` for a cluster",
+            code="LedgerNotFound",
+        )
+    with open_named_ledger(target, None, role) as ledger:
+        yield ledger
+
+
 def _require_file(url: str, setting: str) -> None:
     file = find_sqlite_file(url)
     if file and not file.exists():

@@ -1,59 +1,25 @@
-"""A V2 protocol client for a served model."""
+"""Finds the router of a deployment, and connects a predictor to it."""
 
-import json
 import os
 import re
-import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, Self
+from typing import Any, Final
 
 import httpx
+from sluice_client import Prediction, Predictor
+from sluice_client.v2 import PROBABILITIES
 from sluice_kube.errors import ExternalError, SluiceError
-from sluice_ledger.network import find_proxy, format_proxy, load_authorities
-from sluice_operator.gateway.fallback import FALLBACK_HEADER
+from sluice_ledger.network import find_proxy, load_authorities
 from sluice_operator.gateway.token_file import decode_lines
-from sluice_operator.gateway.users import USER_HEADER
 from sluice_operator.laptop.home import Home, read_json
 from sluice_operator.laptop.lock import lock_owner_pid
 from sluice_operator.local.free_ports import LOOPBACK, format_url
 
-from sluice.services.notices import warn
-
-TIMEOUT_SECONDS: Final = 30.0
-"""Longer than the routers' timeouts, so that their more specific error arrives first."""
 TOKEN_VARIABLE: Final = "SLUICE_TOKEN"  # noqa: S105 - a variable name, not a secret
-RETRIES, MAX_WAIT_SECONDS = 3, 10
-"""The retry limits for 429 responses. A longer `Retry-After` is reported as an error."""
-PROBABILITIES: Final = "probabilities"
-_ALL_OUTPUTS: Final = ("prediction", "confidence", "lower", "upper", PROBABILITIES)
-
-
-class RefusedRequestError(SluiceError):
-    """The model or its router responded with an error."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ModelInputs:
-    """The input metadata that a model reports."""
-
-    datatypes: Mapping[str, str]
-    """The V2 protocol datatype of each input."""
-    revision: str
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Answer:
-    """A model's response for one row."""
-
-    id: str
-    """The request ID, which is used to submit a label for this prediction."""
-    revision: str
-    outputs: Mapping[str, Any]
-    """The `prediction` and any other outputs, such as `confidence`, or `lower` and `upper`."""
-    fallback: str = ""
-    """The fallback that responded when the model failed: a revision, or `default`."""
+RETRIES: Final = 3
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,120 +35,36 @@ class Router:
     """The command that provides `lasting_url`."""
 
 
-class ServedModel:
-    """One model behind a router."""
+@contextmanager
+def open_predictor(
+    url: str, name: str, on_rate_limit: Callable[[], None] = lambda: None, **options: Any
+) -> Iterator[Predictor]:
+    """Open a predictor that uses the same proxy and CAs as Sluice's other clients.
 
-    def __init__(self, router: str, name: str, token: str = "", user: str = "") -> None:
-        """Create the client. It connects on the first request."""
-        headers = {"authorization": f"Bearer {token}".encode()} if token else {}
-        if user:
-            headers[USER_HEADER] = _encode_user(user)
-        self.name = name
-        self.has_token = bool(token)
-        self._warnings: set[str] = set()
-        self.url = f"{router.rstrip('/')}/v2/models/{name}"
-        proxy = find_proxy(self.url, os.environ)
-        self._shown = f"{self.url}{format_proxy(proxy)}"
-        self._client = httpx.Client(
-            timeout=TIMEOUT_SECONDS,
-            headers={name.encode(): value for name, value in headers.items()},
-            proxy=proxy,
-            verify=load_authorities(os.environ),
-            trust_env=False,
-        )
+    It allows extra fields, because a candidate may need columns that the stable revision does not.
+    """
 
-    def __enter__(self) -> Self:
-        return self
+    def observe(response: httpx.Response) -> None:
+        if response.status_code == httpx.codes.TOO_MANY_REQUESTS:
+            on_rate_limit()
 
-    def __exit__(self, *_: object) -> None:
-        self._client.close()
+    with httpx.Client(
+        proxy=find_proxy(url, os.environ),
+        verify=load_authorities(os.environ),
+        trust_env=False,
+        event_hooks={"response": [observe]},
+    ) as http:
+        yield Predictor(url, name, retries=RETRIES, allow_extra=True, http_client=http, **options)
 
-    def read_inputs(self) -> ModelInputs:
-        """Fetch the model's input metadata.
 
-        Raises:
-            RefusedRequestError: The model does not exist or is not ready.
-            ExternalError: The URL is unreachable, or does not serve a model.
-        """
-        document, _ = self._request("GET", self.url)
-        try:
-            datatypes = {one["name"]: one["datatype"] for one in document["inputs"]}
-            return ModelInputs(datatypes=datatypes, revision=_read_parameter(document, "revision"))
-        except (KeyError, TypeError) as error:
-            raise self._unexpected_response() from error
-
-    def infer(self, inputs: list[dict[str, Any]], *, probabilities: bool = False) -> Answer:
-        """Request a prediction for one row, optionally with the probability of each class.
-
-        Raises:
-            RefusedRequestError: The row is invalid, or the model failed.
-            ExternalError: The URL is unreachable, or does not serve a model.
-        """
-        body = build_request(inputs, probabilities=probabilities)
-        document, headers = self._request("POST", f"{self.url}/infer", body)
-        if problem := _read_parameter(document, "outputs_problem"):
-            self._warn_once(problem)
-        try:
-            answer = Answer(
-                id=str(document.get("id", "")),
-                revision=_read_parameter(document, "revision"),
-                outputs={one["name"]: _read_output(one) for one in document["outputs"]},
-                fallback=headers.get(FALLBACK_HEADER, ""),
-            )
-        except (KeyError, TypeError, IndexError, ValueError) as error:
-            raise self._unexpected_response() from error
-        if probabilities and PROBABILITIES not in answer.outputs:
-            self._warn_once(
-                f"{self.name} returned no class probabilities: the model has none, a fallback"
-                " responded, or the model server needs an upgrade"
-            )
-        return answer
-
-    def _request(
-        self, method: str, url: str, body: Any = None
-    ) -> tuple[dict[str, Any], httpx.Headers]:
-        try:
-            answer = self._send(method, url, body)
-        except (httpx.HTTPError, httpx.InvalidURL) as error:
-            raise ExternalError(
-                f"{self._shown} is unreachable: {error or type(error).__name__}; check the URL and"
-                " that the server is running",
-                code="EndpointUnavailable",
-            ) from error
-        try:
-            document = answer.json()
-        except ValueError:
-            document = None
-        if not answer.is_success:
-            message = document.get("error") if isinstance(document, dict) else None
-            message = str(message or f"{self._shown} returned HTTP {answer.status_code}")
-            if answer.status_code == httpx.codes.UNAUTHORIZED:
-                message += f" (set {TOKEN_VARIABLE}, or pass --token-file)"
-            raise RefusedRequestError(message)
-        if not isinstance(document, dict):
-            raise self._unexpected_response()
-        return document, answer.headers
-
-    def _send(self, method: str, url: str, body: Any) -> httpx.Response:
-        for _ in range(RETRIES):
-            answer = self._client.request(method, url, json=body)
-            wait = answer.headers.get("retry-after", "")
-            is_limited = answer.status_code == httpx.codes.TOO_MANY_REQUESTS
-            if not (is_limited and wait.isdecimal() and int(wait) <= MAX_WAIT_SECONDS):
-                return answer
-            self._warn_once(f"{self.name} is rate limiting requests; retrying after a delay")
-            time.sleep(int(wait))
-        return self._client.request(method, url, json=body)
-
-    def _warn_once(self, text: str) -> None:
-        if text not in self._warnings:
-            warn(text)
-        self._warnings.add(text)
-
-    def _unexpected_response(self) -> ExternalError:
-        return ExternalError(
-            f"{self._shown} did not return a valid V2 inference protocol response; check the URL",
-            code="UnexpectedResponse",
+def find_problems(name: str, prediction: Prediction, *, probabilities: bool) -> Iterator[str]:
+    """Yield warnings about a successful response."""
+    if problem := prediction.parameters.get("outputs_problem"):
+        yield str(problem)
+    if probabilities and PROBABILITIES not in prediction.outputs:
+        yield (
+            f"{name} returned no class probabilities: the model has none, a fallback responded, or"
+            " the model server needs an upgrade"
         )
 
 
@@ -203,16 +85,6 @@ def find_router(folder: Path) -> str:
     return format_url(endpoint.get("host", LOOPBACK), endpoint["port"])
 
 
-def _encode_user(user: str) -> bytes:
-    if user != user.strip() or not user.isprintable():
-        raise SluiceError(
-            "--user has a control character, or begins or ends with a space; remove it, because an"
-            " HTTP header cannot contain it",
-            code="InvalidUser",
-        )
-    return user.encode()
-
-
 def read_token(file: Path | None) -> str:
     """Return the token from a file or else the environment, or an empty string if neither is set.
 
@@ -230,20 +102,3 @@ def read_token(file: Path | None) -> str:
             code="InvalidToken",
         )
     return token
-
-
-def build_request(inputs: list[dict[str, Any]], *, probabilities: bool) -> dict[str, Any]:
-    """Return the body of an inference request."""
-    outputs = {"outputs": [{"name": name} for name in _ALL_OUTPUTS]} if probabilities else {}
-    return {"inputs": inputs, **outputs}
-
-
-def _read_output(output: Mapping[str, Any]) -> Any:
-    """Return the value of the only row. Probabilities are keyed by class."""
-    if output["name"] != PROBABILITIES:
-        return output["data"][0]
-    return dict(zip(json.loads(output["parameters"]["classes"]), output["data"], strict=True))
-
-
-def _read_parameter(document: Mapping[str, Any], name: str) -> str:
-    return str((document.get("parameters") or {}).get(name, ""))

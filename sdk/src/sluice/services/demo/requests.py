@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Any
 
 import pandas as pd
+from sluice_client.v2 import build_inputs, to_json_value
 from sluice_ledger.records import canonical_text
 
 from sluice.services.demo.scenario import Traffic
-from sluice.services.v2_request import build_inputs, to_json_value
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,29 +1,19 @@
-"""`sluice ask`: send the rows of a table to a model and print its predictions."""
+"""Sends the rows of a file, or an example row, to a served model for `sluice ask`."""
 
 import json
+import os
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, Final
 
 import pandas as pd
-from rich.cells import cell_len, set_cell_size
-from sluice.services.served_model import (
-    PROBABILITIES,
-    TOKEN_VARIABLE,
-    Answer,
-    RefusedRequestError,
-    Router,
-    ServedModel,
-    build_request,
-    find_router,
-    read_token,
-)
-from sluice.services.target import Target
-from sluice.services.v2_request import build_inputs
+from sluice_client import Prediction, Predictor
+from sluice_client.endpoints import USER_HEADER
+from sluice_client.v2 import PROBABILITIES, build_inputs, build_request
 from sluice_components.errors import DataError
 from sluice_components.ingest.reader import column_names
 from sluice_components.ingest.stage import build_table
@@ -32,7 +22,8 @@ from sluice_components.project.load import load_project
 from sluice_components.table.convert import find_deciding_key
 from sluice_components.table.format import TableFormat
 from sluice_components.table.origin import read_origin
-from sluice_operator.gateway.users import USER_HEADER
+from sluice_kube.errors import ExternalError, SluiceError
+from sluice_ledger.network import find_proxy, format_proxy
 from sluice_operator.local.mlserver import read_model_folder
 from sluice_package.contract import Contract
 from sluice_package.example_requests import DATATYPES, build_example_inputs
@@ -40,9 +31,18 @@ from sluice_package.package import ModelPackage
 from sluice_package.portable.output_rule import PROBABILITY_PREFIX
 from sluice_package.schema import Column, ColumnType, Schema
 
-from sluice_cli.commands.options import Output
-from sluice_cli.draft import parse_source
-from sluice_cli.output import console, print_json
+from sluice import errors
+from sluice.services.notices import warn
+from sluice.services.served_model import (
+    TOKEN_VARIABLE,
+    Router,
+    find_problems,
+    find_router,
+    open_predictor,
+    read_token,
+)
+from sluice.services.table_file import locate_source
+from sluice.services.target import Target
 
 PROJECT: Final = Path("sluice.yaml")
 _MAX_SHOWN: Final = 10
@@ -53,6 +53,11 @@ _TYPES: Final = {
     "BOOL": ColumnType.BOOLEAN,
     "BYTES": ColumnType.STRING,
 }
+_NO_RESPONSE: Final = frozenset({"EndpointUnavailable", "RequestTimeout", "InvalidUrl"})
+
+
+class RefusedRequestError(SluiceError):
+    """The model or its router responded with an error."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -90,42 +95,77 @@ class Result:
     """The response for a row, or the reason why there is none."""
 
     row: Row
-    answer: Answer | None = None
+    answer: Prediction | None = None
     error: str = ""
 
 
-def ask_model(question: Question, output: Output) -> None:
-    """Send one request per row and print the predictions.
+def ask_model(question: Question, show_curl: Callable[[str], None] | None = None) -> list[Result]:
+    """Send one request per row. If an example is sent, first pass its curl command to `show_curl`.
 
     Raises:
         DataError: The table lacks a model input, or a cell has the wrong type.
-        RefusedRequestError: Some rows were rejected. The message lists their lines.
+        RefusedRequestError: The model does not exist, is not ready or requires a token.
         ExternalError: The model is unreachable.
     """
-    project = _find_project(question)
-    token = read_token(question.token_file)
+    project, token, name = _find_project(question), read_token(question.token_file), question.name
+    _check_user(question.user)
+    warn_once = cache(warn)
+    limited = partial(warn_once, f"{name} is rate limiting requests; retrying after a delay")
     with (
         _open_router(question) as router,
-        ServedModel(router.url, question.name, token, question.user) as model,
+        _use_command_errors(router.url),
+        open_predictor(router.url, name, limited, token=token) as model,
     ):
-        known = model.read_inputs()
-        columns = describe_columns(known.datatypes, project)
+        known = model.metadata()
+        columns = describe_columns(known.inputs, project)
         if question.table is None:
             example = router.find_example(known.revision) or _invent_example(columns)
             rows = [Row(line="example", inputs=example)]
-            if output is Output.TEXT:
-                curl = _format_curl(model, router, rows[0], question)
-                console.print(curl, markup=False, soft_wrap=True)
+            if show_curl:
+                show_curl(_format_curl(router, rows[0], question, has_token=bool(token)))
         else:
             frame = _read_table(question, question.table, columns, project)
-            rows = list(_build_rows(frame, question.rows, columns, known.datatypes))
-        results = [_ask(model, row, question) for row in rows]
-    if output is Output.JSON:
-        print_json([_to_dict(result) for result in results])
-    else:
-        _print_answers(results)
+            rows = list(_build_rows(frame, question.rows, columns, known.inputs))
+        results = [_ask(model, router.url, row, question) for row in rows]
+    for answer in (one.answer for one in results if one.answer):
+        for problem in find_problems(name, answer, probabilities=question.probabilities):
+            warn_once(problem)
+    return results
+
+
+def require_answers(results: Sequence[Result]) -> None:
+    """Check that every row has a prediction.
+
+    Raises:
+        RefusedRequestError: Some rows were rejected. The message lists their lines.
+    """
     if refused := [f"{one.row.line}: {one.error}" for one in results if one.answer is None]:
         raise RefusedRequestError(_join_problems(refused))
+
+
+def _check_user(user: str) -> None:
+    if user != user.strip() or not user.isprintable():
+        raise SluiceError(
+            "--user has a control character, or begins or ends with a space; remove it, because an"
+            " HTTP header cannot contain it",
+            code="InvalidUser",
+        )
+
+
+@contextmanager
+def _use_command_errors(url: str) -> Iterator[None]:
+    """Raise the predictor's exceptions with the codes and the advice of the command."""
+    try:
+        yield
+    except errors.SluiceError as error:
+        message = f"{error}{format_proxy(find_proxy(url, os.environ))}"
+        if error.code in _NO_RESPONSE:
+            raise ExternalError(message, code="EndpointUnavailable") from error
+        if error.code == "UnexpectedResponse":
+            raise ExternalError(message, code=error.code) from error
+        if error.code == "Unauthorized":
+            message += f" (set {TOKEN_VARIABLE}, or pass --token-file)"
+        raise RefusedRequestError(message) from error
 
 
 @contextmanager
@@ -184,7 +224,7 @@ def _read_table(
 ) -> pd.DataFrame:
     """Return the columns that the model needs, read and joined as in training."""
     folder = (question.project or PROJECT).parent
-    source = parse_source({"path": table}, folder)
+    source = locate_source(table, folder)
     if project is None:
         return build_table(source, (), columns, base=folder)
     # Use the project's format options, but detect the file type from the file.
@@ -224,12 +264,15 @@ def _find_unreadable(
                 yield f"{line}: {column.name}: {cell!r} is not of type {column.type}; {advice}"
 
 
-def _ask(model: ServedModel, row: Row, question: Question) -> Result:
+def _ask(model: Predictor, url: str, row: Row, question: Question) -> Result:
+    record = {one["name"]: one["data"][0] for one in row.inputs}
     try:
-        return Result(row=row, answer=model.infer(row.inputs, probabilities=question.probabilities))
+        with _use_command_errors(url):
+            answer = model.predict(record, user=question.user, probabilities=question.probabilities)
     except RefusedRequestError as error:
         # Each request has one row, so the file and line are more useful than "row 0".
         return Result(row=row, error=str(error).replace(": row 0: ", ": "))
+    return Result(row=row, answer=answer)
 
 
 def _join_problems(problems: Sequence[str]) -> str:
@@ -237,34 +280,41 @@ def _join_problems(problems: Sequence[str]) -> str:
     return "\n".join([*problems[:_MAX_SHOWN], *([f"and {more} more"] if more > 0 else [])])
 
 
-def _format_curl(model: ServedModel, router: Router, row: Row, question: Question) -> str:
+def _format_curl(router: Router, row: Row, question: Question, *, has_token: bool) -> str:
     """Return the request as a curl command, in which the shell substitutes the token."""
     request = build_request(row.inputs, probabilities=question.probabilities)
     body, token_file = json.dumps(request, ensure_ascii=False), question.token_file
     header = "-H 'content-type: application/json'"
-    if model.has_token:
+    if has_token:
         source = f"(cat {shlex.quote(str(token_file))})" if token_file else TOKEN_VARIABLE
         header += f' -H "authorization: Bearer ${source}"'
     if question.user:
         header += f" -H {shlex.quote(f'{USER_HEADER}: {question.user}')}"
-    url = model.url.replace(router.url, router.lasting_url or router.url, 1)
+    url = f"{(router.lasting_url or router.url).rstrip('/')}/v2/models/{question.name}"
     first = f"# while `{router.opened_by}` is running:\n" if router.opened_by else ""
     return f"{first}curl {shlex.quote(f'{url}/infer')} {header} -d {shlex.quote(body)}"
 
 
-def _to_dict(result: Result) -> dict[str, Any]:
+def to_dict(result: Result) -> dict[str, Any]:
+    """Return a result as it appears in the JSON output."""
     asked = {"line": result.row.line, "request": {"inputs": result.row.inputs}}
     if result.answer is None:
         return asked | {"error": result.error}
     answer = result.answer
     marked = {"fallback": answer.fallback} if answer.fallback else {}
-    return asked | {"id": answer.id, "revision": answer.revision, **marked, **answer.outputs}
+    return asked | {
+        "id": answer.request_id,
+        "revision": answer.revision,
+        **marked,
+        **answer.outputs,
+    }
 
 
-def _print_answers(results: Sequence[Result]) -> None:
+def format_cells(results: Sequence[Result]) -> list[tuple[str, ...]]:
+    """Return a header and a row for each prediction, or nothing if there are no predictions."""
     answers = [(one.row.line, one.answer) for one in results if one.answer is not None]
     if not answers:
-        return
+        return []
     has_interval = any("lower" in answer.outputs for _, answer in answers)
     certainty = "interval" if has_interval else "confidence"
     # Revisions can have different classes.
@@ -276,20 +326,17 @@ def _print_answers(results: Sequence[Result]) -> None:
         source = f"fallback:{answer.fallback}" if answer.fallback else answer.revision
         known = answer.outputs.get(PROBABILITIES, {})
         shares = [_format_value(known.get(name, "")) for name in classes]
-        rows.append((*cells, *shares, source, answer.id))
-    # Do not truncate to the terminal width, because labelling needs the full request ID.
-    widths = [max(map(cell_len, column)) for column in zip(*rows, strict=True)]
-    lines = ("  ".join(map(set_cell_size, row, widths)).rstrip() for row in rows)
-    console.print("\n".join(lines), markup=False, soft_wrap=True)
+        rows.append((*cells, *shares, source, answer.request_id))
+    return rows
 
 
-def _format_prediction(answer: Answer) -> str:
+def _format_prediction(answer: Prediction) -> str:
     """Format a prediction, and note whether `spec.outputs` replaced or flagged it."""
     marks = (f" ({mark})" for mark in ("replaced", "flagged") if answer.outputs.get(mark))
     return _format_value(answer.outputs.get("prediction")) + next(marks, "")
 
 
-def _format_certainty(answer: Answer) -> str:
+def _format_certainty(answer: Prediction) -> str:
     outputs = answer.outputs
     if "lower" in outputs:
         return f"{_format_value(outputs['lower'])} to {_format_value(outputs['upper'])}"

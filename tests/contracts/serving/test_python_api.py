@@ -1,0 +1,89 @@
+"""`Client.predict`, `label` and `event` with a real model server and its ledger."""
+
+import json
+import os
+
+import pandas as pd
+import polars as pl
+import pyarrow as pa
+import pytest
+import sluice
+from sluice_operator.laptop.home import Home
+from sluice_operator.laptop.lock import hold_lock
+from support.messages import raises
+from support.models.packages import loans
+
+pytestmark = pytest.mark.filterwarnings("error::sluice.SluiceWarning")
+
+
+@pytest.fixture(scope="module")
+def client(shared_server):
+    home = Home(root=shared_server.folder.parent)
+    with hold_lock(home):
+        home.endpoint.write_text(json.dumps({"port": shared_server.http, "pid": os.getpid()}))
+        yield sluice.Client(home=home.root)
+
+
+@pytest.fixture
+def table():
+    return loans(4).set_axis(pd.Index(["d", "b", "a", "c"], name="customer"))
+
+
+def test_predictions_keep_the_index_and_can_be_labelled(client, table, model):
+    result = client.predict("loans", table)
+    assert list(result.columns) == ["prediction", "confidence", "revision", "request_id"]
+    assert result.index.equals(table.index)
+    assert result.prediction.tolist() == model.predict(table).tolist()
+    assert client.label(result.request_id, [0, 1, 1, 0]).new == 4
+    assert client.label(result.request_id, [0, 1, 1, 0]).duplicate == 4
+
+
+@pytest.mark.parametrize(
+    "convert",
+    [
+        pl.from_pandas,
+        pa.Table.from_pandas,
+        lambda table: table.convert_dtypes(),
+        lambda table: table.convert_dtypes(dtype_backend="pyarrow"),
+        lambda table: table.astype("category"),
+        lambda table: table.astype(str).where(table.notna()),
+        lambda table: table.set_index("region"),
+        lambda table: table.set_axis([7, 7, 7, 7]),
+        lambda table: table.assign(tags=[[1]] * 4, note="x").rename(columns={"note": 0}),
+    ],
+    ids=["polars", "arrow", "nullable", "pyarrow", "category", "text", "index", "same", "extra"],
+)
+def test_other_forms_of_a_table_get_the_same_predictions(client, table, model, convert):
+    table.loc["a", "amount"] = None
+    result = client.predict("loans", convert(table), probabilities=True)
+    assert result.probability_1.tolist() == pytest.approx(model.predict_proba(table)[:, 1])
+
+
+@pytest.mark.parametrize(
+    ("spoil", "code", "words"),
+    [
+        (lambda table: table.drop(columns="age"), "MissingField", ["'age'", "add it"]),
+        (lambda table: table.rename(columns={"region": "regoin"}), "MissingField", ["'regoin'"]),
+        (lambda table: table.rename(columns={"amount": "age"}), "DuplicateColumn", ["'age'"]),
+        (lambda table: table.head(0), "EmptyTable", ["no rows"]),
+        (lambda table: table.to_dict("records"), "NotATable", ["list"]),
+        (lambda table: table.assign(age=[30, "old", 30, 30]), "TypeMismatch", ["row b", "'old'"]),
+        (lambda table: table.assign(age=[30, 30, 350, 30]), "InvalidInput", ["row a", "350"]),
+    ],
+    ids=["missing", "misspelt", "duplicate", "empty", "list", "type", "range"],
+)
+def test_an_invalid_table_is_reported_with_the_cause(client, table, spoil, code, words):
+    with raises(sluice.InvalidInputError, code, *words):
+        client.predict("loans", spoil(table))
+
+
+def test_an_unknown_deployment_is_not_found(client, table):
+    with raises(sluice.NotFoundError, "NotFound", "lones"):
+        client.predict("lones", table)
+
+
+def test_an_installation_that_is_not_running_is_reported(tmp_path, table):
+    with raises(sluice.UnavailableError, "NotRunning", "Client.deploy"):
+        sluice.Client(home=tmp_path).predict("loans", table)
+    with raises(sluice.NotFoundError, "LedgerNotFound", "home="):
+        sluice.Client(home=tmp_path).label("r1", 1)
