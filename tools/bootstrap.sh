@@ -1,13 +1,10 @@
 #!/bin/sh
 # Install uv into .uv/ using only Python. On Debian, install python3-venv first if it is missing.
+# Any Python 3 will do, because uv finds or downloads the version in .python-version.
 set -eu
 uv_version=0.13.9
 python=${PYTHON:-python3}
 
-if ! "$python" -c 'import sys; raise SystemExit(not (3, 11) <= sys.version_info[:2] < (3, 13))'; then
-    echo "bootstrap: Sluice needs Python 3.11 or 3.12; set PYTHON to one" >&2
-    exit 1
-fi
 if ! "$python" -c 'import ensurepip, venv' 2>/dev/null; then
     if [ "$(id -u)" -ne 0 ]; then
         echo "bootstrap: run 'apt-get install python3-venv' as root, then try again" >&2

@@ -54,7 +54,7 @@ class Segment:
         """
         try:
             _write_all(self._descriptor, lines)
-            os.fdatasync(self._descriptor)
+            getattr(os, "fdatasync", os.fsync)(self._descriptor)  # macOS has only fsync
         except OSError:
             os.ftruncate(self._descriptor, self.size_bytes)
             raise

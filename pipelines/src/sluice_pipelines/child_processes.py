@@ -8,15 +8,13 @@ import contextlib
 import os
 import signal
 import time
-from collections.abc import Iterator
-from pathlib import Path
+from collections.abc import Iterable, Iterator
 from typing import Final
 
-_PROCESSES: Final = Path("/proc")
+import psutil
+
 _PATIENCE: Final = 5.0
 """The grace period in seconds before a process is killed."""
-_STATE, _PARENT = 0, 1
-"""Fields of /proc/PID/stat, counted after the name of the program."""
 
 
 @contextlib.contextmanager
@@ -34,30 +32,19 @@ def stop_children_on_interrupt() -> Iterator[None]:
 
 def find_descendants(root: int) -> set[int]:
     """Return the IDs of all running descendants of a process."""
-    parents = _list_processes()
-    found: set[int] = set()
-    added = {root}
-    while added:
-        added = {pid for pid, parent in parents.items() if parent in added} - found
-        found |= added
-    return found
-
-
-def _list_processes() -> dict[int, int]:
-    """Return the parent ID of every running process, or nothing if there is no /proc."""
-    if not _PROCESSES.is_dir():
-        return {}
-    numbers = (folder for folder in _PROCESSES.iterdir() if folder.name.isdigit())
-    read = ((int(folder.name), _read_stat(folder)) for folder in numbers)
-    return {pid: int(fields[_PARENT]) for pid, fields in read if fields and fields[_STATE] != "Z"}
-
-
-def _read_stat(folder: Path) -> list[str]:
     try:
-        text = (folder / "stat").read_text(encoding="utf-8", errors="replace")
-    except OSError:  # the process has exited in the meantime
-        return []
-    return text.rpartition(") ")[2].split()
+        return _select_running(one.pid for one in psutil.Process(root).children(recursive=True))
+    except psutil.NoSuchProcess:
+        return set()
+
+
+def _select_running(processes: Iterable[int]) -> set[int]:
+    running = set()
+    for process in processes:
+        with contextlib.suppress(psutil.Error):
+            if psutil.Process(process).status() != psutil.STATUS_ZOMBIE:
+                running.add(process)
+    return running
 
 
 def _stop(processes: set[int]) -> None:
@@ -65,10 +52,10 @@ def _stop(processes: set[int]) -> None:
     end = time.monotonic() + _PATIENCE
     try:
         # An orphaned process is no longer a descendant, but it is still running.
-        while processes & _list_processes().keys() and time.monotonic() < end:
+        while _select_running(processes) and time.monotonic() < end:
             time.sleep(0.05)
     finally:  # a second Ctrl-C ends the grace period early
-        _signal(processes & _list_processes().keys(), signal.SIGKILL)
+        _signal(_select_running(processes), signal.SIGKILL)
 
 
 def _signal(processes: set[int], number: signal.Signals) -> None:

@@ -343,6 +343,9 @@ PARENT = """
     import sys, time
     from pathlib import Path
     from support.local.engine_world import standin_world
+    if sys.argv[2] == "portable":
+        import pytest, support.portable
+        support.portable.remove_linux_calls(pytest.MonkeyPatch())
     with standin_world(Path(sys.argv[1])) as world:
         world.settle(world.both())
         print(world.url, flush=True)
@@ -350,10 +353,13 @@ PARENT = """
 """
 
 
-@pytest.mark.parametrize("ending", [signal.SIGKILL, signal.SIGINT])
-def test_no_process_is_left_when_the_parent_ends(tmp_path, ending):
+@pytest.mark.parametrize(
+    ("ending", "system"),
+    [(signal.SIGKILL, "linux"), (signal.SIGINT, "linux"), (signal.SIGKILL, "portable")],
+)
+def test_no_process_is_left_when_the_parent_ends(tmp_path, ending, system):
     parent = subprocess.Popen(
-        [sys.executable, "-c", textwrap.dedent(PARENT), str(tmp_path)],
+        [sys.executable, "-c", textwrap.dedent(PARENT), str(tmp_path), system],
         stdout=subprocess.PIPE,
         stderr=subprocess.DEVNULL,
         text=True,

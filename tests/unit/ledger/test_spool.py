@@ -13,6 +13,7 @@ from sluice_ledger.spool import Spool
 from support.eventually import eventually
 from support.ledger.rows import answered
 from support.messages import assert_message, raises
+from support.portable import each_system  # noqa: F401
 
 
 def requests_in(spool: Spool) -> list[str]:
@@ -31,6 +32,7 @@ def child(program: str, *arguments: str) -> subprocess.Popen[str]:
     )
 
 
+@pytest.mark.usefixtures("each_system")
 def test_what_is_written_is_read_back_in_order(tmp_path):
     spool = Spool(tmp_path)
     batches = [[answered("r1"), answered("r2", confidence=None)], [answered("ü\n")]]

@@ -34,6 +34,15 @@ def runner(tmp_path_factory):
             yield runner
 
 
+def test_on_macos_a_module_runs_in_a_new_interpreter(monkeypatch):
+    monkeypatch.setattr(sys, "platform", "darwin")
+    monkeypatch.delattr("socket.send_fds")  # the only way to reach a fork server
+    lines = []
+    with start_module_runner() as runner:
+        assert runner.run(["calendar", "2024", "2"], lines.append) == 0
+    assert lines[0].strip() == "February 2024"
+
+
 @pytest.mark.parametrize(
     ("code", "status"),
     [

@@ -15,6 +15,7 @@ from sluice_components.plural import format_count
 from sluice_components.table.file import TableFile, find_type, format_size, read_head
 from sluice_components.table.format import FileType
 
+PROC: Final = Path("/proc")
 _CELL_BYTES: Final = 40
 """A lower bound on the bytes per cell in the most memory-intensive step. Validation takes 56 for
 small integers and 78 with dates, measured on 0.8 and 1.5 million rows."""
@@ -58,7 +59,7 @@ def require_memory(files: Sequence[TableFile], columns: int) -> None:
     free = find_free_memory()
     rows = sum(_estimate_rows(file) for file in files)
     needed = rows * columns * _CELL_BYTES
-    if free is not None and needed > free:
+    if needed > free:
         raise SourceError(
             f"{files[0].name}: not enough memory: about {rows:,} rows of "
             f"{format_count(columns, 'column')} need at least {format_size(needed)}, but only "
@@ -68,23 +69,25 @@ def require_memory(files: Sequence[TableFile], columns: int) -> None:
         )
 
 
-def find_free_memory() -> int | None:
-    """Return the bytes that this process can still allocate, or None if that is unknown."""
-    return min(_iter_free(), default=None)
+def find_free_memory() -> int:
+    """Return the bytes that this process can still allocate."""
+    return min(_iter_free())
 
 
 def _iter_free() -> Iterator[int]:
     """Yield the free memory under the limits of the machine, `ulimit -v` and the container."""
-    with contextlib.suppress(OSError):
-        known = dict(re.findall(r"(\w+): +(\d+) kB", Path("/proc/meminfo").read_text()))
+    try:
+        known = dict(re.findall(r"(\w+): +(\d+) kB", (PROC / "meminfo").read_text()))
         yield 1024 * (int(known["MemAvailable"]) + int(known["SwapFree"]))
+    except OSError:  # macOS compresses and swaps other programs on demand, so all memory counts
+        yield os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     with contextlib.suppress(OSError):
-        limit = re.search(r"Max address space +(\d+)", Path("/proc/self/limits").read_text())
-        pages = int(Path("/proc/self/statm").read_text().split()[0])
+        limit = re.search(r"Max address space +(\d+)", (PROC / "self/limits").read_text())
+        pages = int((PROC / "self/statm").read_text().split()[0])
         if limit is not None:
             yield max(0, int(limit[1]) - pages * os.sysconf("SC_PAGE_SIZE"))
     with contextlib.suppress(OSError):
-        groups = Path("/proc/self/cgroup").read_text()
+        groups = (PROC / "self/cgroup").read_text()
         yield from iter_group_room(groups, Path("/sys/fs/cgroup"))
 
 

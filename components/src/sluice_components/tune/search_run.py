@@ -3,6 +3,7 @@
 import contextlib
 import math
 import os
+import sys
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Executor, Future, ProcessPoolExecutor, wait
@@ -25,6 +26,8 @@ from sluice_components.tune.findings import Result, identify
 from sluice_components.tune.proposals import Proposals
 from sluice_components.tune.trial import LESS_IS_BETTER, Bar, Scores, Trials, run_trial
 
+START_METHOD: Final = "forkserver" if sys.platform == "linux" else "spawn"
+"""A fork server imports libraries once, before any thread starts. On macOS, forking is unsafe."""
 _ONE_THREAD: Final = {"OMP_NUM_THREADS": "1", "LOKY_MAX_CPU_COUNT": "1"}
 """OpenMP reads the first variable on load. LightGBM uses joblib, which reads the second."""
 
@@ -138,7 +141,7 @@ def _start_workers(cores: int) -> Iterator[Executor]:
         return
     before = {name: os.environ.get(name) for name in _ONE_THREAD}
     os.environ |= _ONE_THREAD
-    context = get_context("forkserver")  # imports libraries once, before any thread starts
+    context = get_context(START_METHOD)
     context.set_forkserver_preload(["sluice_components.tune.trial"])
     try:
         with ProcessPoolExecutor(cores, mp_context=context) as workers:

@@ -1,14 +1,18 @@
 """Measures CPU usage, to distinguish a hung process from one that is starved of CPU.
 
 Source: proc(5) and Documentation/scheduler/sched-stats.rst: `schedstat` of a thread counts the
-nanoseconds that it ran, and those that it was ready to run and had to wait.
+nanoseconds that it ran, and those that it was ready to run and had to wait. Other systems report
+only the time that a process ran, so it never counts as starved there.
 """
 
 import os
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
 from typing import Final
+
+import psutil
 
 PROC: Final = Path("/proc")
 IDLE_SHARE: Final = 0.05
@@ -47,7 +51,9 @@ class CpuTime:
 
 
 def read_cpu_time(pid: int, at: float) -> CpuTime:
-    """Read a process's CPU time. It is zero after exit or without kernel statistics."""
+    """Read a process's CPU time. It is zero after the process has been reaped."""
+    if not (PROC / "self" / "schedstat").exists():
+        return CpuTime(at=at, worked=_read_run_seconds(pid), waited=0)
     worked = waited = 0
     for thread in _threads(pid):
         try:
@@ -64,12 +70,26 @@ def scale_timeout(seconds: float) -> float:
     The timeout grows while there are more runnable threads than CPUs, because every process is slow
     then.
     """
-    try:
-        running = int((PROC / "loadavg").read_text().split()[3].partition("/")[0])
-    except (OSError, ValueError, IndexError):
-        return seconds
-    crowd = running / (os.cpu_count() or 1)
+    crowd = _count_runnable() / (os.cpu_count() or 1)
     return seconds * min(max(crowd, 1.0), MAX_TIMEOUT_FACTOR)
+
+
+def _count_runnable() -> float:
+    """Return the current number of runnable threads, or else its average over a minute."""
+    try:
+        return int((PROC / "loadavg").read_text().split()[3].partition("/")[0])
+    except (OSError, ValueError, IndexError):
+        with suppress(OSError):
+            return os.getloadavg()[0]
+    return 0
+
+
+def _read_run_seconds(pid: int) -> float:
+    try:
+        times = psutil.Process(pid).cpu_times()
+    except psutil.Error:
+        return 0
+    return times.user + times.system
 
 
 def _threads(pid: int) -> list[Path]:

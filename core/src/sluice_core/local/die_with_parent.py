@@ -1,4 +1,9 @@
-"""Starts a program that dies with its parent: `die_with_parent.py PARENT PROGRAM ARGUMENT...`.
+"""Starts a program that dies with its parent: `die_with_parent.py METHOD NUMBER PROGRAM ...`.
+
+| METHOD | NUMBER | What kills the program |
+| --- | --- | --- |
+| `signal` | the parent's process ID | the Linux kernel |
+| `pipe` | a pipe whose other end only the parent holds | a watchdog in its process group |
 
 This is a separate program instead of a hook between fork and exec, because the parent has threads.
 A hook would run with whatever locks they held at the fork.
@@ -12,15 +17,30 @@ import signal
 import sys
 
 PR_SET_PDEATHSIG = 1
+WATCHDOG = ("/bin/sh", "-c", "read line; kill -s KILL 0", "sluice-watchdog")
+"""Kills its process group at the end of its input."""
 
 
-def exec_with_parent_death_signal(parent: int, command: list[str]) -> None:
-    """Execute the command, and have the kernel kill it when the parent exits."""
+def request_death_signal(parent: int) -> None:
+    """Have the kernel kill this process when the parent exits."""
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL) != 0:
         sys.exit(f"prctl: {os.strerror(ctypes.get_errno())}")
     if os.getppid() != parent:
         sys.exit("the parent process exited before this program could start")
+
+
+def start_watchdog(pipe: int) -> None:
+    """Start a process that kills this process group when the other end of the pipe is closed."""
+    before = signal.signal(signal.SIGTERM, signal.SIG_IGN)  # so it outlasts a graceful shutdown
+    os.posix_spawn(WATCHDOG[0], WATCHDOG, {}, file_actions=[(os.POSIX_SPAWN_DUP2, pipe, 0)])
+    signal.signal(signal.SIGTERM, before)
+    os.close(pipe)
+
+
+def main(method: str, number: str, *command: str) -> None:
+    """Tie this process to its parent, and execute the command."""
+    {"signal": request_death_signal, "pipe": start_watchdog}[method](int(number))
     try:
         os.execv(command[0], command)  # noqa: S606 - executing the command is the purpose
     except OSError as error:
@@ -30,4 +50,4 @@ def exec_with_parent_death_signal(parent: int, command: list[str]) -> None:
 
 
 if __name__ == "__main__":
-    exec_with_parent_death_signal(int(sys.argv[1]), sys.argv[2:])
+    main(*sys.argv[1:])

@@ -1,13 +1,12 @@
 """A child process that dies with its parent, and has its own process group and log file.
 
-The group shields children from Ctrl-C in a terminal, so that the parent can stop them in order. The
-kernel kills them if the parent is killed.
+The group shields children from Ctrl-C in a terminal, so that the parent can stop them in order. If
+the parent is killed, the Linux kernel kills them. On other systems, a watchdog process does.
 """
 
 import contextlib
 import os
 import re
-import select
 import signal
 import subprocess
 import sys
@@ -17,7 +16,9 @@ from pathlib import Path
 
 from sluice_core.local import die_with_parent
 from sluice_core.local.cpu_usage import CpuTime, read_cpu_time
+from sluice_core.local.exit_watch import watch_exit
 
+HAS_DEATH_SIGNAL = sys.platform == "linux"
 TAIL_BYTES = 16_384
 MAX_LINE_LENGTH = 300
 _ERROR = re.compile(
@@ -60,13 +61,21 @@ class Process:
         """
         log.parent.mkdir(parents=True, exist_ok=True)
         self._log = log
-        with log.open("ab") as output:
+        with contextlib.ExitStack() as starting, contextlib.ExitStack() as kept:
+            output = starting.enter_context(log.open("ab"))
             self._log_start = output.tell()
+            tie, inherited = ("signal", str(os.getpid())), []
+            if not HAS_DEATH_SIGNAL:
+                theirs, ours = os.pipe()
+                starting.callback(os.close, theirs)
+                kept.callback(os.close, ours)
+                tie, inherited = ("pipe", str(theirs)), [theirs]
             self._child = subprocess.Popen(
-                [sys.executable, "-I", "-S", die_with_parent.__file__, str(os.getpid()), *command],
+                [sys.executable, "-I", "-S", die_with_parent.__file__, *tie, *command],
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=subprocess.STDOUT,
+                pass_fds=inherited,
                 env={
                     name: value
                     for name, value in os.environ.items()
@@ -74,7 +83,8 @@ class Process:
                 },
                 process_group=0,
             )
-        self._ended = os.pidfd_open(self._child.pid)
+            self._exit = kept.enter_context(contextlib.closing(watch_exit(self._child.pid)))
+            self._resources = kept.pop_all()
 
     @property
     def pid(self) -> int:
@@ -83,14 +93,11 @@ class Process:
 
     def wait(self, seconds: float, wake_fd: int) -> bool:
         """Wait for exit, a write to `wake_fd` or the timeout. Return whether it has exited."""
-        poll = select.poll()
-        poll.register(self._ended, select.POLLIN)
-        poll.register(wake_fd, select.POLLIN)
-        return any(descriptor == self._ended for descriptor, _ in poll.poll(seconds * 1000))
+        return self._exit.wait(seconds, wake_fd)
 
     def ended(self) -> bool:
         """Return whether the process has exited."""
-        return bool(select.select([self._ended], [], [], 0)[0])
+        return self._exit.wait(0)
 
     def cpu_time(self) -> CpuTime:
         """Return the CPU time of the process so far."""
@@ -109,11 +116,11 @@ class Process:
         try:
             if grace_seconds:
                 self._signal(signal.SIGTERM)
-                select.select([self._ended], [], [], grace_seconds)
+                self._exit.wait(grace_seconds)
         finally:
             self._signal(signal.SIGKILL)
             self._child.wait()
-            os.close(self._ended)
+            self._resources.close()
 
     def exit_reason(self) -> str:
         """Describe how the process exited, with its last error line unless it was killed."""
@@ -124,5 +131,6 @@ class Process:
         return f"exited with code {code}: {said or 'no output'} (see {self._log})"
 
     def _signal(self, number: int) -> None:
-        with contextlib.suppress(ProcessLookupError):
+        # macOS reports a permission error if all processes of the group are zombies
+        with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(self._child.pid, number)

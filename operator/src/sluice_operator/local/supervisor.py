@@ -164,8 +164,9 @@ class Supervisor:
         self._program = program
         self._changed = changed
         self._state = ProgramState()
-        self._wake_fd = os.eventfd(0)
+        self._wake_fd, self._stop_fd = os.pipe()
         weakref.finalize(self, os.close, self._wake_fd)
+        weakref.finalize(self, os.close, self._stop_fd)
         self._thread = threading.Thread(target=self._run, name=f"keep-{name}", daemon=True)
 
     @property
@@ -184,7 +185,8 @@ class Supervisor:
 
     def stop(self) -> None:
         """Request that the program stops, without waiting. See `has_stopped`."""
-        os.eventfd_write(self._wake_fd, 1)
+        if not self._wait_for_wake_up(0):  # the pipe is never read, so it must not fill up
+            os.write(self._stop_fd, b".")
 
     def join(self) -> None:
         """Wait until the program has exited, which takes at most its grace period."""

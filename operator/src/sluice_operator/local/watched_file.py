@@ -62,8 +62,8 @@ def _create_reserve(file: Path) -> None:
     if reserve.exists():
         return
     unfinished = reserve.with_name(f"{reserve.name}.new")
-    with contextlib.suppress(OSError), unfinished.open("wb") as room:
-        os.posix_fallocate(room.fileno(), 0, RESERVE_BYTES)
+    with contextlib.suppress(OSError):
+        unfinished.write_bytes(os.urandom(RESERVE_BYTES))  # a file system could compress zeros
         unfinished.replace(reserve)
 
 

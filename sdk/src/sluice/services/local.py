@@ -1,14 +1,11 @@
 """Starts and stops a local installation, and applies and deletes its objects."""
 
-import os
-import select
 import shutil
-import signal
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from pathlib import Path
@@ -20,6 +17,7 @@ from sluice_core.api.load import Documents, load_documents
 from sluice_core.api.v1alpha1 import ModelDeployment
 from sluice_core.api.validation.deployment import find_invalid_names
 from sluice_core.errors import SpecError
+from sluice_core.local.exit_watch import watch_exit
 from sluice_core.local.process import Process
 from sluice_kube.errors import ExternalError
 from sluice_kube.resources import MODEL_DEPLOYMENT, name_of
@@ -183,8 +181,7 @@ def stop(folder: Path) -> bool:
     pid = lock_owner_pid(home)
     if pid is None:
         return False
-    with suppress(ProcessLookupError):
-        _stop_process(pid, home)
+    _stop_process(pid, home)
     return True
 
 
@@ -194,22 +191,15 @@ def is_running(folder: Path) -> bool:
 
 
 def _stop_process(pid: int, home: Home) -> None:
-    """Terminate a process and wait for it to exit, because it releases its lock before that.
-
-    Raises:
-        ProcessLookupError: The process has already exited.
-    """
-    process = os.pidfd_open(pid)
-    try:
-        signal.pidfd_send_signal(process, signal.SIGTERM)
-        if not select.select([process], [], [], STOP_SECONDS)[0]:
+    """Terminate a process and wait for it to exit, because it releases its lock before that."""
+    with closing(watch_exit(pid)) as process:
+        process.terminate()
+        if not process.wait(STOP_SECONDS):
             raise ExternalError(
                 f"Sluice (pid {pid}) did not stop within {STOP_SECONDS:.0f} seconds; see the logs"
                 f" in {home.root / 'logs'}",
                 code="StopTimeout",
             )
-    finally:
-        os.close(process)
 
 
 def apply_file(file: Path, folder: Path) -> list[str]:

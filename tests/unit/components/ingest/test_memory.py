@@ -3,6 +3,7 @@
 import resource
 from pathlib import Path
 
+import psutil
 import pytest
 from sluice_components.errors import SourceError
 from sluice_components.ingest import memory
@@ -24,6 +25,11 @@ def test_a_table_too_large_for_memory_is_refused_immediately(tmp_path, monkeypat
         ingest(Source(path="in.csv"), [], columns, base=tmp_path, raw=tmp_path / "raw")
 
     assert not (tmp_path / "raw").exists()
+
+
+def test_without_proc_all_physical_memory_counts_as_free(tmp_path, monkeypatch):
+    monkeypatch.setattr(memory, "PROC", tmp_path)
+    assert memory.find_free_memory() == psutil.virtual_memory().total
 
 
 def test_the_process_memory_limit_is_respected():

@@ -205,6 +205,12 @@ def test_a_trial_can_be_rerun_after_a_memory_error_or_an_empty_result_file(tmp_p
     assert len(run_trial(*arguments).folds) == 2
 
 
+def test_search_processes_are_single_threaded_without_a_fork_server(monkeypatch):
+    monkeypatch.setattr("sluice_components.tune.search_run.START_METHOD", "spawn")
+    with _start_workers(2) as workers:
+        assert workers.submit(os.getenv, "OMP_NUM_THREADS").result() == "1"
+
+
 def test_a_process_that_is_killed_is_explained():
     with raises(TrainingError, "SearchProcessKilled", mask=[r"\d+"]), _start_workers(2) as workers:
         workers.submit(os._exit, 9).result()

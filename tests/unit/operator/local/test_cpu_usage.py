@@ -8,6 +8,8 @@ from sluice_core.local.cpu_usage import CpuActivity, CpuTime, read_cpu_time, sca
 from sluice_core.local.process import Process
 from sluice_operator.local.model_servers import health_timeout
 from sluice_operator.local.supervisor import MISSES_HUNG
+from support.eventually import eventually
+from support.portable import each_system  # noqa: F401
 
 SPIN = "import os\nos.sched_setaffinity(0, {min(os.sched_getaffinity(0))})\nwhile True: pass"
 
@@ -53,10 +55,18 @@ def test_a_process_that_waits_more_than_it_runs_is_starved(worked, waited, strai
     assert CpuTime(at=1, worked=5 + worked, waited=5 + waited).activity_since(before) is strain
 
 
+@pytest.mark.usefixtures("each_system")
+def test_the_cpu_time_of_a_busy_program_grows(started):
+    process = started("/bin/sh", "-c", "while :; do :; done")
+    eventually(lambda: process.cpu_time().worked > 0.05)
+
+
+@pytest.mark.usefixtures("each_system")
 def test_a_process_that_has_exited_has_zero_cpu_time():
     assert read_cpu_time(2**22 + 1, 1) == CpuTime(at=1, worked=0, waited=0)
 
 
+@pytest.mark.usefixtures("each_system")
 def test_timeouts_are_scaled_at_most_fivefold_on_a_busy_machine():
     assert 1 <= scale_timeout(1.0) <= 5
 

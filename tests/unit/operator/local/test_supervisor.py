@@ -17,6 +17,7 @@ from sluice_operator.local.supervisor import (
 )
 from support.eventually import eventually
 from support.messages import assert_message
+from support.portable import each_system  # noqa: F401
 
 READY, SILENT = Health(ready=True), Health(ready=False)
 
@@ -110,6 +111,7 @@ class Sleeper:
         return READY
 
 
+@pytest.mark.usefixtures("each_system")
 def test_a_supervised_program_is_restarted_and_its_last_exit_is_recorded(tmp_path):
     changes = threading.Semaphore(0)
     command = ("/bin/sh", "-c", "echo 'IOError: no such thing'; exit 3")
@@ -123,6 +125,7 @@ def test_a_supervised_program_is_restarted_and_its_last_exit_is_recorded(tmp_pat
     assert changes.acquire(blocking=False)
 
 
+@pytest.mark.usefixtures("each_system")
 def test_a_program_that_ignores_sigterm_is_killed_after_the_grace_period(tmp_path):
     command = ("/bin/sh", "-c", "trap '' TERM; echo deaf; while :; do sleep 0.1; done")
     process = Process(command, tmp_path / "log")
@@ -151,6 +154,7 @@ def impatience():
     signal.signal(signal.SIGUSR1, before)
 
 
+@pytest.mark.usefixtures("each_system")
 def test_child_processes_end_with_the_program(tmp_path):
     command = ("/bin/sh", "-c", "sleep 600 & echo $!; wait")
     process = Process(command, tmp_path / "log")
@@ -159,6 +163,7 @@ def test_child_processes_end_with_the_program(tmp_path):
     eventually(lambda: "Z" in _state(child) or not _state(child))
 
 
+@pytest.mark.usefixtures("each_system")
 def test_a_program_that_cannot_be_started_is_a_crash_with_a_reason(tmp_path):
     supervisor = Supervisor("nothing", Sleeper(tmp_path / "log", "/no/such/program"), lambda: None)
     supervisor.start()

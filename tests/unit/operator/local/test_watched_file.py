@@ -6,6 +6,7 @@ import pytest
 from sluice_core.errors import ServingEngineError
 from sluice_operator.local.watched_file import write_watched_json
 from support.messages import raises
+from support.portable import each_system  # noqa: F401
 
 
 def fill_disk(file: Path) -> None:
@@ -35,6 +36,7 @@ def test_equal_content_is_written_again_because_a_watcher_may_have_missed_it(fil
     os.close(before)
 
 
+@pytest.mark.usefixtures("each_system")
 def test_a_full_disk_does_not_prevent_a_change(file):
     fill_disk(file)
     write_watched_json(file, {"weight": 0, "long": "x" * 5000})
