@@ -11,7 +11,12 @@ import sys
 
 _PRELOADED = (
     *("pandas", "pyarrow.parquet", "scipy.stats", "sklearn.compose", "sklearn.ensemble"),
-    *("sluice_cli.main", "sluice_cli.ledger", "sluice_cli.rollouts", "sluice_cli.training"),
+    *(
+        "sluice_cli.main",
+        "sluice_cli.ledger",
+        "sluice_cli.rollouts",
+        "sluice.services.training.summary",
+    ),
     *("mlflow", "mlflow.store.model_registry.sqlalchemy_store"),
     "mlflow.store.tracking.sqlalchemy_store",
 )

@@ -9,7 +9,7 @@ from sluice.services.kubeflow_ui.pipelines import (
     build_prediction_pipeline,
     build_training_pipeline,
 )
-from sluice_cli.draft import write_draft
+from sluice.services.project import write_draft
 from sluice_components.project.load import load_project
 from sluice_components.registry import connect, newest_version
 from sluice_pipelines.forked_steps import run_steps_in_forks

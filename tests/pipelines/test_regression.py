@@ -7,7 +7,7 @@ import pandas as pd
 import pytest
 import yaml
 from sklearn.datasets import load_diabetes
-from sluice_cli.draft import write_draft
+from sluice.services.project import write_draft
 from sluice_components.model_inputs import select_inputs
 from sluice_components.project.load import load_project
 from sluice_components.registry import folder_at

@@ -1,12 +1,10 @@
 """Review labels reach the model, its card and its cache, and the model can be reproduced."""
 
-import io
 from contextlib import closing
 
 import pandas as pd
 import pytest
-from rich.console import Console
-from sluice_cli.training import print_result
+from sluice.services.training.summary import summarize
 from sluice_ledger.records import Label
 from sluice_ledger.url import open_ledger, sqlite_url
 from sluice_package.package import ModelPackage
@@ -38,11 +36,11 @@ def test_reviewed_rows_are_learned_from_and_accounted_for(tmp_path, runner):
         enqueue(ledger, rows)
         for number, by in enumerate(("ann", "ann", "bo", "")):
             label(number, by)
-        first, text = train(), io.StringIO()
+        first = train()
         package = ModelPackage.open(first.package_path)
-        told = print_result(first, Console(file=text), project)
-        assert told["reviewed"]["by"] == {"ann": 2, "bo": 1}
-        for said in (text.getvalue(), package.card):
+        summary = summarize(first, project)
+        assert summary.data["reviewed"]["by"] == {"ann": 2, "bo": 1}
+        for said in (summary.text, package.card):
             use = next(line for line in said.splitlines() if {"398", "171"} <= set(line.split()))
             reviews = next(line for line in said.splitlines() if "ann (2 " in line)
             assert_message(use, 398, 171)

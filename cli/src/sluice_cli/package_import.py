@@ -13,7 +13,7 @@ import typer
 from pydantic import ValidationError
 from sluice.services.deployment_file import advise_on_file
 from sluice.services.model_registry import tracking_uri
-from sluice.services.project import require_name
+from sluice.services.project import parse_source, require_name
 from sluice.services.registry_access import open_registry
 from sluice.services.target import DEFAULT_WORKSPACE, Target, format_hint
 from sluice_components.errors import ModelServerError
@@ -32,7 +32,6 @@ from sluice_package.imported.trial import try_package
 from sluice_package.package import ModelPackage
 
 from sluice_cli.commands.options import Output
-from sluice_cli.draft import parse_source
 from sluice_cli.output import console, err_console, print_json, print_warning
 
 

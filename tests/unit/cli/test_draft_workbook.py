@@ -1,4 +1,4 @@
-from sluice_cli.draft import write_draft
+from sluice.services.project import write_draft
 from support.cli.printed import assert_line
 from support.data.workbooks import workbook
 

@@ -3,7 +3,7 @@
 import sqlite3
 
 import pytest
-from sluice_cli.draft import write_draft
+from sluice.services.project import write_draft
 from sluice_components.errors import ProjectError
 from sluice_components.project.load import load_project
 from support.cli.command_line import sluice

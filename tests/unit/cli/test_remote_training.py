@@ -92,7 +92,7 @@ def test_a_token_that_expires_while_waiting_shows_how_to_reattach(
     def refuse(*_: object) -> None:
         raise KubeflowAccessError("no login")
 
-    monkeypatch.setattr("sluice_cli.remote_training.wait_for_run", refuse)
+    monkeypatch.setattr("sluice.services.training.remote.wait_for_run", refuse)
     done = CliRunner().invoke(app, ["train", "--cluster", "-f", str(project)])
     assert isinstance(done.exception, KubeflowAccessError)
     (started,) = double.runs

@@ -4,8 +4,8 @@ import json
 from dataclasses import dataclass, field
 
 import pytest
-from sluice_cli.cluster.training_job import TrainingJob
-from sluice_cli.cluster.training_worker import MARK
+from sluice.services.training.job import TrainingJob
+from sluice.services.training.worker import MARK
 from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import POD
 from sluice_pipelines.errors import PipelineError

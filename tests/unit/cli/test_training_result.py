@@ -1,12 +1,10 @@
 """What `sluice train` reports about a registered model."""
 
-from io import StringIO
 from pathlib import Path
 
 import pytest
-from rich.console import Console
 from sluice.services.deployment_file import advise_on_file
-from sluice_cli.training import print_result
+from sluice.services.training.summary import summarize
 from sluice_pipelines.runner import RowCounts, TrainingResult
 from support.cli.printed import find_numbers
 from support.messages import assert_message
@@ -32,11 +30,11 @@ def test_metrics_are_shown_next_to_the_baseline_with_warnings_below():
         seconds={},
         log=HERE,
     )
-    text = StringIO()
+    summary = summarize(result)
 
-    told = print_result(result, Console(file=text, width=60))
+    told = summary.data
 
-    lines = text.getvalue().splitlines()
+    lines = summary.text.splitlines()
     assert_message("\n".join(lines))
     assert [line.split() for line in lines[2:5]] == [
         ["balanced_accuracy", "0.3125", "0.25"],

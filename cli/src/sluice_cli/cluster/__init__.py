@@ -1,1 +1,1 @@
-"""Access to an installation on Kubernetes, for commands that take `--namespace`."""
+"""Programs that run in the Pods of a cluster."""

@@ -90,7 +90,15 @@ def _print_progress(text: str) -> None:
     print_progress(text)
 
 
-TERMINAL = Listener(warn=_print_warning, inform=_print_progress)
+def _show_steps() -> Any:
+    from sluice.services.training.local import show_progress
+
+    from sluice_cli.output import err_console
+
+    return show_progress(err_console)
+
+
+TERMINAL = Listener(warn=_print_warning, inform=_print_progress, show_steps=_show_steps)
 """Prints notices to standard error."""
 
 

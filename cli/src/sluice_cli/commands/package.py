@@ -30,7 +30,7 @@ _RegistryOption = Annotated[
 
 def _complete_model(context: typer.Context, incomplete: str) -> list[str]:
     """Complete a registered version. The shell completes folder names."""
-    from sluice_cli.runs import complete_versions  # slow to import
+    from sluice.services.runs import complete_versions  # slow to import
 
     if read_target(context).is_cluster:
         return []

@@ -38,9 +38,10 @@ def compile_pipeline(  # noqa: PLR0913, PLR0917 - each is an option of the comma
     to: Annotated[Path | None, typer.Option("--to", help="output file; defaults to stdout")] = None,
 ) -> None:
     """Compile the project's pipeline for Kubeflow."""
-    from sluice_cli.cluster.training import resolve_options
+    from sluice.services.training.installation import resolve_options
+    from sluice.services.training.remote import PipelineOptions, compile_for_cluster
+
     from sluice_cli.output import print_line
-    from sluice_cli.remote_training import PipelineOptions, compile_for_cluster
 
     given = PipelineOptions(file=file, settings=settings, image=image, target=target)
     with resolve_options(given, kubeflow=False) as options:
@@ -65,9 +66,10 @@ def upload_raw_data(
     the store and its credentials are read from AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and
     AWS_SECRET_ACCESS_KEY.
     """
-    from sluice_cli.cluster.training import upload_to_installation
+    from sluice.services.training.installation import upload_to_installation
+    from sluice.services.training.remote import PipelineOptions, upload_sources
+
     from sluice_cli.output import print_line
-    from sluice_cli.remote_training import PipelineOptions, upload_sources
 
     upload = upload_to_installation if target.is_cluster else upload_sources
     for uri in upload(PipelineOptions(file=file, settings=settings, target=target)):
@@ -90,9 +92,10 @@ def schedule_pipeline(  # noqa: PLR0913, PLR0917 - each is an option of the comm
 
     Kubeflow interprets the time as UTC, unless its cronScheduleTimezone specifies another zone.
     """
-    from sluice_cli.cluster.training import resolve_options
+    from sluice.services.training.installation import resolve_options
+    from sluice.services.training.remote import PipelineOptions, replace_schedule
+
     from sluice_cli.output import print_json, print_line
-    from sluice_cli.remote_training import PipelineOptions, replace_schedule
 
     given = PipelineOptions(file=file, settings=settings, host=host, target=target)
     with resolve_options(given, kubeflow=True) as options:
@@ -114,9 +117,10 @@ def list_schedules(  # noqa: PLR0913, PLR0917 - each is an option of the command
     output: OutputOption = Output.TEXT,
 ) -> None:
     """List the project's schedules."""
-    from sluice_cli.cluster.training import resolve_options
+    from sluice.services.training.installation import resolve_options
+    from sluice.services.training.remote import PipelineOptions, find_schedules
+
     from sluice_cli.output import print_json, print_line
-    from sluice_cli.remote_training import PipelineOptions, find_schedules
 
     given = PipelineOptions(file=file, settings=settings, host=host, target=target)
     with resolve_options(given, kubeflow=True) as options:
@@ -150,11 +154,11 @@ def unschedule_pipeline(
     host: HostOption = "",
 ) -> None:
     """Delete the project's schedules. Active runs continue."""
-    from sluice_core.text import format_count
+    from sluice.services.text import format_count
+    from sluice.services.training.installation import resolve_options
+    from sluice.services.training.remote import PipelineOptions, delete_schedules
 
-    from sluice_cli.cluster.training import resolve_options
     from sluice_cli.output import print_line
-    from sluice_cli.remote_training import PipelineOptions, delete_schedules
 
     given = PipelineOptions(file=file, settings=settings, host=host, target=target)
     with resolve_options(given, kubeflow=True) as options:

@@ -1,7 +1,7 @@
 """`sluice init` and `sluice train`: create a project, then train and register its model."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated
 
 import typer
 from sluice.services.target import Target
@@ -18,9 +18,6 @@ from sluice_cli.commands.options import (
     SettingsOption,
     WorkspaceOption,
 )
-
-if TYPE_CHECKING:
-    from rich.console import Console
 
 
 def init(  # noqa: PLR0913, PLR0917 - each is an option of the command
@@ -64,20 +61,28 @@ def init(  # noqa: PLR0913, PLR0917 - each is an option of the command
     ] = None,
 ) -> None:
     """Create a commented sluice.yaml, from a template or inferred from a table."""
+    from sluice_cli.output import console
+
     if table is not None:
-        from sluice_cli.draft import write_draft
+        from sluice.services.project import write_draft
 
         stated = dict(_split_pair(pair) for pair in source or ())
         found = {"path": table, **stated, **({"query": query} if query else {})}
-        write_draft(name, file, found, target)
+        for finding in write_draft(name, file, found, target):
+            console.print(finding, markup=False, soft_wrap=True)
+        console.print(f"created {file}; run `sluice train`, or edit it first", markup=False)
         return
     if target or query or source:
         raise typer.BadParameter(
             "--target, --query and --source require a table; specify it with --from"
         )
-    from sluice_cli.project import write_template
+    from sluice.services.project import write_template
 
-    write_template(name, file)
+    schema = write_template(name, file)
+    console.print(f"created {file}; edit it, then run `sluice train`", markup=False)
+    console.print(
+        f"created {schema}, a JSON Schema for completion and validation in editors", markup=False
+    )
 
 
 def _split_pair(pair: str) -> tuple[str, str]:
@@ -122,8 +127,8 @@ def train(  # noqa: PLR0913, PLR0917 - each is an option of the command
     from sluice_cli.output import console, err_console, print_json
 
     if is_installed or cluster or pods:
-        from sluice_cli.cluster.training import train_in_installation
-        from sluice_cli.remote_training import PipelineOptions, RemoteMode, train_remote
+        from sluice.services.training.installation import train_in_installation
+        from sluice.services.training.remote import PipelineOptions, RemoteMode, train_remote
 
         target = Target(kubeconfig=kubeconfig, context=context, namespace=namespace)
         options = PipelineOptions(
@@ -134,21 +139,13 @@ def train(  # noqa: PLR0913, PLR0917 - each is an option of the command
         )
         result = (train_in_installation if is_installed else train_remote)(options, mode)
     else:
-        # With JSON output, progress goes to stderr so that scripts can parse stdout.
-        progress_console = err_console if output is Output.JSON else console
-        result = _train_here(file, workspace, progress_console)
-    if output is Output.JSON:
-        print_json(result)
-
-
-def _train_here(file: Path, workspace: Path, progress_console: "Console") -> dict[str, Any]:
-    from sluice_pipelines.module_runner import fork_module_runner
-
-    # The fork imports the steps' libraries while this process imports the pipeline runner.
-    with fork_module_runner() as runner:
         from sluice_cli.training import train_with_progress
 
-        return train_with_progress(file, workspace, progress_console, runner)
+        # With JSON output, progress goes to stderr so that scripts can parse stdout.
+        progress_console = err_console if output is Output.JSON else console
+        result = train_with_progress(file, workspace, progress_console)
+    if output is Output.JSON:
+        print_json(result)
 
 
 def _check_options(modes: tuple[bool, ...], *, run: str, can_follow: bool) -> None:

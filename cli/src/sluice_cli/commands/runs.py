@@ -16,7 +16,7 @@ from sluice_cli.commands.options import (
 
 def _complete_run(context: typer.Context, incomplete: str) -> list[str]:
     """Complete the ID of a run."""
-    from sluice_cli.runs import complete_runs  # slow to import
+    from sluice.services.runs import complete_runs  # slow to import
 
     if read_target(context).is_cluster:
         return []

@@ -17,7 +17,7 @@ from sluice_cli.commands.options import (
 
 def _complete_version(context: typer.Context, incomplete: str) -> list[str]:
     """Complete a registered model version."""
-    from sluice_cli.runs import complete_versions  # slow to import
+    from sluice.services.runs import complete_versions  # slow to import
 
     if read_target(context).is_cluster:
         return []
@@ -40,10 +40,22 @@ def verify(
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Reproduce a model from its record, and report the first step whose result differs."""
+    from rich.markup import escape
     from sluice.services.registry_access import open_registry
+    from sluice.services.verification import verify_model
 
-    from sluice_cli.verify_model import verify_model
+    from sluice_cli.output import console, err_console, print_json, print_line
+    from sluice_cli.training import show_steps_on
 
-    with open_registry(target, workspace) as registry:
-        is_same = verify_model(model, folder, registry, output)
+    # With JSON output, progress goes to stderr so that scripts can parse stdout.
+    progress_console = err_console if output is Output.JSON else console
+    with show_steps_on(progress_console), open_registry(target, workspace) as registry:
+        found = verify_model(model, folder, registry)
+    is_same = found.data["same"]
+    if output is Output.JSON:
+        print_json(found.data)
+    else:
+        print_line(escape(found.verdict) if is_same else f"[red]{escape(found.verdict)}[/]")
+        for note in found.notes:
+            print_line(escape(note))
     raise typer.Exit(0 if is_same else 1)

@@ -14,14 +14,14 @@ from sluice.services.demo.rollout import run_rollout
 from sluice.services.demo.scenario import DemoScenario, ScenarioRollout
 from sluice.services.demo.site import ClusterSite
 from sluice.services.target import Target
+from sluice.services.training.installation import ClusterTraining
+from sluice.services.training.remote import PipelineOptions, RemoteMode
 from sluice_core.api.load import load
 from sluice_kube.errors import ExternalError
 from sluice_ledger.url import open_ledger
 from sluice_operator.controller.rollouts import Rollouts
 
-from sluice_cli.cluster.training import ClusterTraining
 from sluice_cli.output import print_heading, print_line
-from sluice_cli.remote_training import PipelineOptions, RemoteMode
 
 
 class ClusterDemo:

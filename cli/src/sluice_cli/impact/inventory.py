@@ -14,6 +14,7 @@ from sluice.services.monitor.objects import list_objects, parse_object
 from sluice.services.registry_access import open_registry
 from sluice.services.rollouts import open_rollouts
 from sluice.services.target import Target
+from sluice.services.training.remote import PipelineOptions
 from sluice_components.project.config import Project
 from sluice_components.project.load import load_project
 from sluice_components.registry_address import find_default_uri, sqlite_file
@@ -27,7 +28,6 @@ from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_pipelines.train import ClusterTarget
 
 from sluice_cli.impact.models import Model, is_local, read_lineage, read_registry
-from sluice_cli.remote_training import PipelineOptions
 
 MAX_NAMED = 3
 """The number of models that are listed when many have the same problem."""

@@ -4,12 +4,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import typer
+from sluice.services.project import parse_source
 from sluice.services.target import Target
 from sluice_components.predict.job import BatchJob, ModelChoice
 from sluice_components.predict.target import check_target
 from sluice_package.digest import MANIFEST
-
-from sluice_cli.draft import parse_source
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

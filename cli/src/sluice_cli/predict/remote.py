@@ -7,6 +7,8 @@ from pathlib import Path
 from rich.markup import escape
 from sluice.services.cluster.presence import connect_if_installed
 from sluice.services.target import Target, format_hint
+from sluice.services.training.installation import add_installed_settings
+from sluice.services.training.remote import PipelineOptions, parse_times, schedule_runs, start_run
 from sluice_components.cluster import OPTIONS
 from sluice_components.predict.job import BatchJob
 from sluice_components.predict.target import check_target
@@ -20,12 +22,10 @@ from sluice_pipelines.progress import show_progress
 from sluice_pipelines.settings import FILE
 from sluice_pipelines.train import ClusterTarget
 
-from sluice_cli.cluster.training import add_installed_settings
 from sluice_cli.commands.pipeline import format_schedule
 from sluice_cli.output import err_console, print_json, print_line
 from sluice_cli.predict.options import PredictOptions
 from sluice_cli.predict.result import print_result
-from sluice_cli.remote_training import PipelineOptions, parse_times, schedule_runs, start_run
 
 
 def predict_remote(options: PredictOptions) -> int:

@@ -7,9 +7,13 @@ logger `sluice` at the level INFO.
 import logging
 import warnings
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from sluice_pipelines.progress import OnProgress
 
 
 def _issue_warning(text: str) -> None:
@@ -18,12 +22,17 @@ def _issue_warning(text: str) -> None:
     warnings.warn(text, SluiceWarning, stacklevel=3)
 
 
+def _ignore_steps() -> "AbstractContextManager[OnProgress]":
+    return nullcontext(lambda _: None)
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Listener:
-    """The functions that receive notices, as plain text."""
+    """The functions that receive notices."""
 
     warn: Callable[[str], None] = _issue_warning
     inform: Callable[[str], None] = logging.getLogger("sluice").info
+    show_steps: "Callable[[], AbstractContextManager[OnProgress]]" = _ignore_steps
 
 
 _process_listeners = [Listener()]
@@ -58,6 +67,11 @@ def warn(text: str) -> None:
 def inform(text: str) -> None:
     """Report the progress of a long operation."""
     _listener.get(_process_listeners[-1]).inform(text)
+
+
+def show_steps() -> "AbstractContextManager[OnProgress]":
+    """Open a display for the steps of a pipeline, and yield the callback that updates it."""
+    return _listener.get(_process_listeners[-1]).show_steps()
 
 
 def warn_about_variable(variable: str, component: str) -> None:

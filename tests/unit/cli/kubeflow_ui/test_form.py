@@ -6,7 +6,7 @@ import pytest
 import yaml
 from sluice.services.kubeflow_ui.form import TrainingForm, read_form
 from sluice.services.kubeflow_ui.steps import prepare_training
-from sluice_cli.draft import write_draft
+from sluice.services.project import write_draft
 from sluice_components.errors import ComponentError
 from support.messages import raises
 

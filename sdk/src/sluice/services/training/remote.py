@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from sluice.services.target import DEFAULT_WORKSPACE, Target
 from sluice_components.cluster import connect
 from sluice_components.errors import ProjectError
 from sluice_components.ingest.source_file import find_files, join_address, upload_file
@@ -24,7 +23,6 @@ from sluice_pipelines.kubeflow.run_status import RunStatus
 from sluice_pipelines.kubeflow.wait import PollSettings, wait_for_run
 from sluice_pipelines.manifest import compile_pipeline, manifest_objects
 from sluice_pipelines.pod.run import PodRun, require_remote_sources, run_pods
-from sluice_pipelines.progress import show_progress
 from sluice_pipelines.settings import (
     FILE,
     ClusterSettings,
@@ -34,8 +32,9 @@ from sluice_pipelines.settings import (
 )
 from sluice_pipelines.train import ClusterTarget
 
-from sluice_cli.output import err_console
-from sluice_cli.training import print_hints, print_result
+from sluice.services.notices import inform, show_steps
+from sluice.services.target import DEFAULT_WORKSPACE, Target
+from sluice.services.training.summary import summarize
 
 Plain = dict[str, Any]
 NO_TARGET = Target()
@@ -81,7 +80,7 @@ class PipelineOptions:
     def _note_once(self, text: str) -> None:
         if text not in self.notes:
             self.notes.add(text)
-            print_note(text)
+            inform(text)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -118,10 +117,11 @@ def train_in_pods(options: PipelineOptions, workspace: Path, api: KubernetesClie
         workspace=workspace,
         claim=cluster.settings.outputs_claim,
     )
-    with show_progress(err_console) as on_progress:
+    with show_steps() as on_progress:
         result = run_pods(project, run, folder=options.file.parent, on_progress=on_progress)
-    print_hints(project, result, err_console)
-    return print_result(result, err_console, project)
+    summary = summarize(result, project)
+    inform(summary.text)
+    return summary.data
 
 
 def train_in_kubeflow(options: PipelineOptions, *, wait: bool) -> Plain:
@@ -153,7 +153,7 @@ def start_run(  # noqa: PLR0913 - two are keyword-only
     kubeflow = _connect(settings)
     uploaded = kubeflow.upload(name, text)
     run = kubeflow.start(uploaded, parameters, experiment=name, account=settings.service_account)
-    print_note(f"{uploaded.name}: run {run}")
+    inform(f"{uploaded.name}: run {run}")
     return _follow_run(kubeflow, run, target, wait=wait)
 
 
@@ -185,7 +185,7 @@ def compile_for_cluster(options: PipelineOptions, *, objects: bool) -> str:
     """Compile a project's pipeline to IR YAML, or to objects for Kubeflow's Kubernetes mode."""
     project, cluster = load_project(options.file), options.load_cluster()
     if not cluster.settings.base and any(one.is_local for one in project.sources):
-        print_note("the project has local sources, so every run must set the parameter `base`")
+        inform("the project has local sources, so every run must set the parameter `base`")
     if objects:
         return str(yaml.safe_dump_all(manifest_objects(project, cluster), sort_keys=False))
     return compile_pipeline(project, cluster)
@@ -260,12 +260,12 @@ def _pipeline_name(project: Project) -> str:
 
 
 def _follow_run(kubeflow: Kubeflow, run: str, target: Target, *, wait: bool) -> Plain:
-    print_note(kubeflow.find_run_url(run))
+    inform(kubeflow.find_run_url(run))
     if not wait:
         return _run_to_dict(kubeflow, kubeflow.get_run_status(run))
-    with _detached_hint(run, target), show_progress(err_console) as on_progress:
+    with _detached_hint(run, target), show_steps() as on_progress:
         return _run_to_dict(
-            kubeflow, wait_for_run(kubeflow, run, on_progress, PollSettings(notify=print_note))
+            kubeflow, wait_for_run(kubeflow, run, on_progress, PollSettings(notify=inform))
         )
 
 
@@ -275,13 +275,8 @@ def _detached_hint(run: str, target: Target) -> Iterator[None]:
         yield
     except (KeyboardInterrupt, KubeflowAccessError, KubeflowUnavailableError):
         command = target.format_command("train", "--cluster", "--run", run)
-        print_note(f"the run continues in Kubeflow; to follow it again, run `{command}`")
+        inform(f"the run continues in Kubeflow; to follow it again, run `{command}`")
         raise
-
-
-def print_note(text: str) -> None:
-    """Print a line of plain text to stderr."""
-    err_console.print(text, markup=False, soft_wrap=True)
 
 
 def _run_to_dict(kubeflow: Kubeflow, run: RunStatus) -> Plain:

@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from typing import Any, Final
 from uuid import uuid4
 
-from sluice.services.doctor.images import PULL_ERRORS, is_pull_hopeless
 from sluice_components.parameter import pack
 from sluice_components.project.config import Project, as_parameter
 from sluice_kube.client import KubernetesClient
@@ -23,11 +22,14 @@ from sluice_pipelines.progress import OnProgress, Step, StepState
 from sluice_pipelines.settings import ClusterSettings, StepSettings
 from sluice_pipelines.train import ClusterTarget
 
-from sluice_cli.cluster import training_worker
+from sluice.services.doctor.images import PULL_ERRORS, is_pull_hopeless
+from sluice.services.training.worker import MARK
 
 Plain = dict[str, Any]
 KEEP_SECONDS: Final = 24 * 3600
 """How long a finished Job and its log are kept."""
+_WORKER: Final = "sluice_cli.cluster.training_worker"
+"""The program of the Job. Images of every release have it under this name."""
 _REQUEST: Final = "/etc/sluice/request.json"
 _LOG_QUERY: Final = {"container": CONTAINER, "tailLines": "20"}
 _LONGEST_NAME: Final = 63
@@ -95,7 +97,7 @@ def _build_container(settings: ClusterSettings, limits: StepSettings) -> Plain:
     return {
         "name": CONTAINER,
         "image": settings.image,
-        "command": ["python", "-m", training_worker.__name__, _REQUEST],
+        "command": ["python", "-m", _WORKER, _REQUEST],
         "envFrom": [
             {"configMapRef": {"name": settings.config_map, "optional": True}},
             {"secretRef": {"name": settings.secret, "optional": True}},
@@ -195,9 +197,9 @@ class TrainingJob:
 
     def _read_report(self, pod: Object) -> Plain:
         for line in reversed(self._read_log(pod)):
-            if line.startswith(training_worker.MARK):
+            if line.startswith(MARK):
                 with suppress(ValueError):  # the last line may be incomplete
-                    return dict(json.loads(line.removeprefix(training_worker.MARK)))
+                    return dict(json.loads(line.removeprefix(MARK)))
         return {}
 
     def _read_log(self, pod: Object) -> list[str]:

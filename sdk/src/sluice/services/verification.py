@@ -1,29 +1,39 @@
-"""`sluice verify`: reproduce a registered model from its record."""
+"""Reproduces a registered model from its record."""
 
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from rich.markup import escape
-from sluice.services.registry_access import Registry
 from sluice_components.predict.job import LEDGER_URL
 from sluice_core.text import hide_passwords
 from sluice_core.types import REGISTRY_PREFIX
 from sluice_package.package import ModelPackage
 from sluice_pipelines.module_runner import PATIENT_THREADS, import_kfp_without_client
-from sluice_pipelines.progress import show_progress
 
-from sluice_cli.commands.options import Output
-from sluice_cli.output import console, err_console, print_json, print_line
+from sluice.services.notices import show_steps
+from sluice.services.registry_access import Registry
 
 if TYPE_CHECKING:
     from sluice_pipelines.verification import Verification
 
 
-def verify_model(model: str, folder: Path, registry: Registry, output: Output) -> bool:
-    """Reproduce a model, print any differences, and return whether the result matches.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Reproduction:
+    """The result of training a model again from its record."""
+
+    verdict: str
+    """One sentence that says whether the model was reproduced."""
+    notes: list[str]
+    """Possible causes of a difference, and what was not compared."""
+    data: dict[str, Any]
+    """The result in a form that JSON can represent."""
+
+
+def verify_model(model: str, folder: Path, registry: Registry) -> Reproduction:
+    """Reproduce a model, and compare each step with its record.
 
     Raises:
         ModelNotFoundError: The version does not exist.
@@ -31,32 +41,25 @@ def verify_model(model: str, folder: Path, registry: Registry, output: Output) -
     """
     uri = f"{REGISTRY_PREFIX}{model.removeprefix(REGISTRY_PREFIX)}"
     with registry.open_package(uri) as recorded, _provide_ledger(recorded, registry):
-        found = _make_again(recorded, folder, output)
+        found = _make_again(recorded, folder)
     differences = [hide_passwords(one) for one in found.differences]
-    if output is Output.JSON:
-        print_json(
-            {
-                "model": uri,
-                "same": not found.step,
-                "step": found.step or None,
-                "differences": differences,
-                "changes": found.changes,
-                "unrecorded": found.unrecorded,
-                "digest": {"recorded": recorded.digest, "made": found.digest or None},
-            }
-        )
-    elif found.step:
-        message = (
-            f"{uri}: not reproduced, because the step {found.step} gives a different result:"
-            f" {'; '.join(differences)}"
-        )
-        print_line(f"[red]{escape(message)}[/]")
-    else:
-        print_line(escape(f"{uri}: {_describe_match(found, recorded)}"))
-    if output is Output.TEXT:
-        for note in _list_notes(found, folder):
-            print_line(escape(note))
-    return not found.step
+    verdict = (
+        f"not reproduced, because the step {found.step} gives a different result:"
+        f" {'; '.join(differences)}"
+        if found.step
+        else _describe_match(found, recorded)
+    )
+    data = {
+        "model": uri,
+        "same": not found.step,
+        "step": found.step or None,
+        "differences": differences,
+        "changes": found.changes,
+        "unrecorded": found.unrecorded,
+        "digest": {"recorded": recorded.digest, "made": found.digest or None},
+    }
+    notes = list(_list_notes(found, folder))
+    return Reproduction(verdict=f"{uri}: {verdict}", notes=notes, data=data)
 
 
 @contextmanager
@@ -74,13 +77,12 @@ def _provide_ledger(recorded: ModelPackage, registry: Registry) -> Iterator[None
         del os.environ[LEDGER_URL]
 
 
-def _make_again(recorded: ModelPackage, folder: Path, output: Output) -> "Verification":
+def _make_again(recorded: ModelPackage, folder: Path) -> "Verification":
     os.environ.setdefault(*PATIENT_THREADS)  # read when the libraries are imported
     import_kfp_without_client()
     from sluice_pipelines.verification import make_again  # noqa: PLC0415 - slow to import
 
-    # With JSON output, progress goes to stderr so that scripts can parse stdout.
-    with show_progress(err_console if output is Output.JSON else console) as on_progress:
+    with show_steps() as on_progress:
         return make_again(recorded, base=folder, on_progress=on_progress)
 
 

@@ -7,28 +7,26 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 import yaml
-from rich.filesize import decimal
-from sluice.services.cluster.installation import ClusterInstallation, connect
-from sluice.services.cluster.sources import LocalSources, find_local_sources, upload_unchanged
-from sluice.services.component import PORTS, Component
 from sluice_components.errors import ProjectError
 from sluice_components.ingest.source_file import join_address
 from sluice_components.project.config import Project
 from sluice_components.project.load import load_project
 from sluice_components.registry import DIGEST_TAG, KUBEFLOW_POD_TAG
 from sluice_components.registry import connect as connect_registry
+from sluice_components.table.file import format_size
 from sluice_kube.errors import ClusterError
 from sluice_kube.resources import JOB, POD, name_of
 from sluice_pipelines.git import find_commit
-from sluice_pipelines.progress import show_progress
 from sluice_pipelines.settings import FILE
 
-from sluice_cli.cluster.training_job import TrainingJob, start_job
-from sluice_cli.output import err_console
-from sluice_cli.remote_training import (
+from sluice.services.cluster.installation import ClusterInstallation, connect
+from sluice.services.cluster.sources import LocalSources, find_local_sources, upload_unchanged
+from sluice.services.component import PORTS, Component
+from sluice.services.notices import inform, show_steps
+from sluice.services.training.job import TrainingJob, start_job
+from sluice.services.training.remote import (
     PipelineOptions,
     RemoteMode,
-    print_note,
     resume_run,
     train_in_kubeflow,
     train_in_pods,
@@ -107,7 +105,7 @@ def upload_local_sources(sources: LocalSources, installation: ClusterInstallatio
     installation.open_store()
     base = sources.locate(root)
     for file, uri in sources.find_missing(base):
-        print_note(f"uploading {file.name} ({decimal(file.size)}) to {uri}")
+        inform(f"uploading {file.name} ({format_size(file.size)}) to {uri}")
         upload_unchanged(file, uri)
     return base
 
@@ -161,7 +159,7 @@ class ClusterTraining:
         if base := options.load_cluster().settings.base:
             if any(source.is_local for source in project.sources):
                 command = options.target.format_command("pipeline", "upload")
-                print_note(
+                inform(
                     f"reading the sources from {base}, the `base` in {FILE}; to train on local"
                     f" files, remove `base` or run `{command}`"
                 )
@@ -175,7 +173,7 @@ class ClusterTraining:
     def _train_in_kubeflow(self, options: PipelineOptions, project: Project) -> Plain:
         settings = options.load_cluster().settings
         if settings.pages == KUBEFLOW_PAGES:
-            print_note(f"to see the run, use `{options.target.format_command('open', 'kubeflow')}`")
+            inform(f"to see the run, use `{options.target.format_command('open', 'kubeflow')}`")
         result = train_in_kubeflow(options, wait=self.mode.wait)
         if not self.mode.wait or settings.tracking_uri:
             return result
@@ -192,23 +190,23 @@ class ClusterTraining:
         ):
             if version.tags.get(KUBEFLOW_POD_TAG) in names:
                 model, digest = f"models:/{name}/{version.version}", version.tags[DIGEST_TAG]
-                print_note(f"{model}  {digest[:19]}")
+                inform(f"{model}  {digest[:19]}")
                 return {"model": model, "digest": digest}
-        print_note(f"no version of {name} in this installation's registry refers to run {run}")
+        inform(f"no version of {name} in this installation's registry refers to run {run}")
         return {}
 
     def _follow_job(self, name: str, options: PipelineOptions) -> Plain:
         namespace = self.installation.namespace
         job = TrainingJob(api=self.installation.api, namespace=namespace, name=name)
-        print_note(f"Job {namespace}/{name}")
+        inform(f"Job {namespace}/{name}")
         if not self.mode.wait:
             return {"job": name}
         try:
-            with show_progress(err_console) as on_progress:
+            with show_steps() as on_progress:
                 report = job.follow(on_progress)
         except (KeyboardInterrupt, ClusterError):
             command = options.target.format_command("train", "--run", name)
-            print_note(f"the Job continues; to follow it again, run `{command}`")
+            inform(f"the Job continues; to follow it again, run `{command}`")
             raise
-        print_note(report["text"].rstrip())
+        inform(report["text"].rstrip())
         return {"job": name, **report["result"]}

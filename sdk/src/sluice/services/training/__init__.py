@@ -1,0 +1,1 @@
+"""Training, on this machine or in a cluster."""

@@ -1,0 +1,40 @@
+"""Trains a project on this machine. Slow imports come late, so the fork server starts first."""
+
+from contextlib import nullcontext
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from sluice_pipelines.module_runner import ModuleRunner, fork_module_runner
+from sluice_pipelines.progress import show_progress
+
+from sluice.services.notices import show_steps
+
+if TYPE_CHECKING:
+    from sluice.services.training.summary import Summary
+
+__all__ = ["ModuleRunner", "show_progress", "train_locally"]
+
+
+def train_locally(file: Path, workspace: Path, runner: ModuleRunner | None = None) -> "Summary":
+    """Train a project and register its model. This redirects the output of the whole process.
+
+    Raises:
+        ProjectError: The project is invalid, or another run is in progress in the workspace.
+        PipelineFailedError: A step failed, or the model was refused.
+    """
+    # The fork imports the steps' libraries while this process imports the pipeline runner.
+    with nullcontext(runner) if runner else fork_module_runner() as used:
+        from sluice_components.project.load import load_project  # noqa: PLC0415
+        from sluice_pipelines.runner import run_local  # noqa: PLC0415
+
+        from sluice.services.training.summary import format_next_step, summarize  # noqa: PLC0415
+
+        project = load_project(file)
+        with show_steps() as on_progress:
+            result = run_local(
+                project, base=file.parent, workspace=workspace, on_progress=on_progress, runner=used
+            )
+        summary = summarize(result, project)
+        advice = format_next_step(result, project.registration.alias, workspace)
+        return replace(summary, text=f"{summary.text}\n{advice}")
