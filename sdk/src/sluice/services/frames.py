@@ -97,7 +97,7 @@ def _simplify(column: "pd.Series[Any]") -> "pd.Series[Any]":
     """Replace categorical, nullable, sparse and Arrow types with the default ones of pandas."""
     kind = column.dtype
     if isinstance(kind, pd.SparseDtype):
-        return _simplify(column.sparse.to_dense())
+        return _simplify(pd.Series(column.to_numpy()))
     if isinstance(kind, pd.CategoricalDtype):
         known = kind.categories
         values = pd.array(known.to_numpy()) if known.dtype.kind in "iub" else known.array
