@@ -14,3 +14,4 @@ from .errors import SluiceWarning as SluiceWarning
 from .errors import TrainingError as TrainingError
 from .errors import UnavailableError as UnavailableError
 from .errors import WaitTimeoutError as WaitTimeoutError
+from .services.model_version import ModelVersion as ModelVersion
