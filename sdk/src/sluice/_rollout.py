@@ -79,7 +79,7 @@ class Rollout:
         from sluice.services.rollout_wait import wait_for_model
 
         check_timeout(timeout)
-        with _show_progress(is_shown=progress):
+        with show_progress(is_shown=progress):
             wait_for_model(self._target, self.name, self._model, timeout, bake=bake)
         return self.status()
 
@@ -234,7 +234,8 @@ def check_timeout(timeout: float | None) -> None:
 
 
 @contextmanager
-def _show_progress(*, is_shown: bool) -> Iterator[None]:
+def show_progress(*, is_shown: bool) -> Iterator[None]:
+    """Print the progress messages of the block to standard error, if requested."""
     if not is_shown:
         yield
         return
