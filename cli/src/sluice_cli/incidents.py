@@ -1,12 +1,11 @@
 """Prints the results of `sluice incidents`."""
 
-from typing import Any
-
 from rich.console import RenderableType
 from rich.text import Text
 from sluice.services.monitor.incidents import (
     Incident,
     get_incident,
+    incident_to_dict,
     list_incidents,
     record_action,
     suggest_commands,
@@ -28,7 +27,7 @@ def show_incidents(target: Target, deployment: str, output: Output, *, only_open
     """Print one line per incident."""
     incidents, problems = list_incidents(target, deployment, only_open=only_open)
     if output is Output.JSON:
-        print_json([_to_dict(one) for one in incidents])
+        print_json([incident_to_dict(one) for one in incidents])
     elif incidents:
         head = ("name", "state", "severity", "opened", "owner", "summary")
         console.print(render_table(head, map(_format_row, incidents)))
@@ -40,7 +39,7 @@ def show_incident(target: Target, name: str, output: Output) -> None:
     """Print an incident with its evidence and timeline."""
     incident = get_incident(target, name)
     if output is Output.JSON:
-        print_json(_to_dict(incident))
+        print_json(incident_to_dict(incident))
         return
     console.print(_render_incident(incident))
     for words in suggest_commands(incident):
@@ -49,16 +48,12 @@ def show_incident(target: Target, name: str, output: Output) -> None:
 
 def act_on_incident(target: Target, name: str, verb: str, reason: str, output: Output) -> None:
     """Record the user's action on an incident, and confirm it."""
-    incident = record_action(target, name, verb, reason)
+    incident = record_action(target, name, verb, reason, "-m")
     if output is Output.JSON:
-        print_json(_to_dict(incident))
+        print_json(incident_to_dict(incident))
     else:
         user = incident.spec.actions[-1].by
         console.print(f"{name}: recorded {verb} by {user}", markup=False, soft_wrap=True)
-
-
-def _to_dict(incident: Incident) -> dict[str, Any]:
-    return {"name": incident.metadata.name, **incident.spec.to_dict(), **incident.status.to_dict()}
 
 
 def _format_row(incident: Incident) -> tuple[str, ...]:

@@ -3,6 +3,7 @@
 import getpass
 import os
 from contextlib import suppress
+from typing import Any
 
 from sluice_core.api.incident import (
     MAX_ACTIONS,
@@ -31,6 +32,7 @@ __all__ = [
     "append_action",
     "find_user",
     "get_incident",
+    "incident_to_dict",
     "list_incidents",
     "read_incidents",
     "record_action",
@@ -92,18 +94,20 @@ def read_incidents(place: Rollouts, deployment: str = "") -> tuple[list[Incident
     return incidents[::-1], problems
 
 
-def record_action(target: Target, name: str, verb: str, reason: str) -> Incident:
+def record_action(target: Target, name: str, verb: str, reason: str, option: str) -> Incident:
     """Record the user's action, and return the incident, in which it is the last action.
+
+    `option` is the name of the reason in error messages.
 
     Raises:
         SpecError: The reason is missing or too long, or the incident does not accept the action.
     """
     if verb == IncidentVerb.NOTE and not reason.strip():
-        raise SpecError(f"{name}: a note needs text; pass it with -m", code="MissingOption")
+        raise SpecError(f"{name}: a note needs text; pass it with {option}", code="MissingOption")
     reason = os.fsencode(reason).decode(errors="backslashreplace")
     if len(reason) > MAX_REASON:
         raise SpecError(
-            f"-m has {len(reason):,} characters; the limit is {MAX_REASON:,}, so shorten it",
+            f"{option} has {len(reason):,} characters; the limit is {MAX_REASON:,}, so shorten it",
             code="MessageTooLong",
         )
     if target.is_cluster:
@@ -213,3 +217,8 @@ def suggest_commands(incident: Incident) -> list[tuple[str, ...]]:
         ("monitor", incident.spec.deployment, "--report", "report.html"),
         ("incidents", "close", name, "-m", "REASON") if is_taken else ("incidents", "ack", name),
     ]
+
+
+def incident_to_dict(incident: Incident) -> dict[str, Any]:
+    """Return the name, spec and status of an incident as plain values."""
+    return {"name": incident.metadata.name, **incident.spec.to_dict(), **incident.status.to_dict()}

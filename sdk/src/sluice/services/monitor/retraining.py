@@ -2,7 +2,7 @@
 
 import math
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import Final
 
@@ -35,8 +35,10 @@ __all__ = [
     "format_detail",
     "list_news",
     "parse_timeout",
+    "read_run",
     "read_runs",
     "request_run",
+    "warn_if_stalled",
 ]
 
 _CREATE_ATTEMPTS: Final = 3
@@ -80,10 +82,24 @@ def read_runs(target: Target, name: str) -> list[Run]:
     """Return the training runs of a deployment, oldest first."""
     rollouts = open_rollouts(target)
     runs = list_runs(rollouts.cluster, rollouts.find(name))
+    warn_if_stalled(target, runs)
+    return runs
+
+
+def warn_if_stalled(target: Target, runs: Iterable[Run]) -> None:
+    """Warn if a run is unfinished while Sluice is not running."""
     if any(run.settled_at is None for run in runs) and is_down(target):
         up = target.format_command("up")
         warn(f"Sluice is not running, so training runs make no progress; run `{up}` to update them")
-    return runs
+
+
+def read_run(target: Target, run: Run) -> Run:
+    """Return the current state of a run.
+
+    Raises:
+        SpecError: The run or its deployment was deleted.
+    """
+    return _read_again(open_rollouts(target).cluster, run)
 
 
 def parse_timeout(text: str) -> float:
@@ -103,7 +119,11 @@ def follow_run(target: Target, run: Run, seconds: float) -> Iterator[Run]:
     """
     api, deadline = open_rollouts(target).cluster, time.monotonic() + seconds
     while True:
-        yield (run := _read_again(api, run))
+        try:
+            run = _read_again(api, run)
+        except UnavailableError as error:
+            warn(f"{error}; trying again")
+        yield run
         if is_down(target) or time.monotonic() >= deadline:
             return
         time.sleep(CLUSTER_REFRESH_SECONDS if target.is_cluster else REFRESH_SECONDS)
@@ -148,12 +168,8 @@ def format_detail(run: Run) -> str:
 
 
 def _read_again(api: KubernetesApi, run: Run) -> Run:
-    try:
-        body = api.get(TRAINING_RUN, namespace_of(run.body), run.name)
-        deployment = api.get(MODEL_DEPLOYMENT, namespace_of(run.body), run.spec.deployment)
-    except UnavailableError as error:
-        warn(f"{error}; trying again")
-        return run
+    body = api.get(TRAINING_RUN, namespace_of(run.body), run.name)
+    deployment = api.get(MODEL_DEPLOYMENT, namespace_of(run.body), run.spec.deployment)
     if body is None or deployment is None:
         raise SpecError(
             f"{run.name}: the run or its deployment was deleted", code="TrainingRunDeleted"

@@ -94,12 +94,19 @@ def format_answers(columns: Iterable[ColumnStatus]) -> list[Row]:
     return [_format_column(column, "-") for column in columns]
 
 
+def name_state(column: ColumnStatus) -> str:
+    """Return the state of a column, which is unknown if it has no rows."""
+    if not column.rows:
+        return UNKNOWN
+    calm = INFO if column.informational else OK
+    return "ignored" if column.ignored else ALARM if column.alarm else calm
+
+
 def _format_column(column: ColumnStatus, importance: str) -> Row:
     """Format a column. Without rows, its change is unknown rather than 0%."""
     if not column.rows:
         return (column.name, UNKNOWN, "-", importance, column.message or "too few rows")
-    calm = INFO if column.informational else OK
-    state = "ignored" if column.ignored else ALARM if column.alarm else calm
+    state = name_state(column)
     return (column.name, state, f"{100 * column.change:.1f}%", importance, column.message)
 
 
