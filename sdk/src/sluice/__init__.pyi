@@ -1,10 +1,14 @@
 from ._client import Client as Client
+from ._monitoring_results import Incident as Incident
+from ._monitoring_results import MonitorReport as MonitorReport
+from ._monitoring_results import Retraining as Retraining
 from ._rollout import Rollout as Rollout
 from ._rollout_results import Attempt as Attempt
 from ._rollout_results import Explanation as Explanation
 from ._rollout_results import GateStatus as GateStatus
 from ._rollout_results import RolloutPlan as RolloutPlan
 from ._rollout_results import RolloutStatus as RolloutStatus
+from ._tokens import Token as Token
 from .errors import AccessError as AccessError
 from .errors import InvalidInputError as InvalidInputError
 from .errors import NotFoundError as NotFoundError
