@@ -111,7 +111,7 @@ def test_an_interrupted_rehearsal_reports_partial_results_and_resumes_later(fold
     words = (*WORDS, "--candidate", "equal", "--keep", "kept.jsonl")
     kept = folder / "kept.jsonl"
     with long_rehearsal(folder) as running:
-        running.send_signal(signal.SIGINT)
+        os.killpg(running.pid, signal.SIGINT)  # like a terminal
         out, err = running.communicate(timeout=120)
     assert running.returncode == 130, err
     assert EQUAL.title in out
@@ -158,8 +158,9 @@ def test_each_candidate_is_worse_in_one_way():
     assert wrong.behaviour.wrong == pytest.approx(stable.wrong + 0.02)
     assert far.behaviour.mean_error == 1.5
     assert_message(far.title, 1.5)
-    with pytest.raises(SpecError):
-        parse_candidates(("errors=many",), stable)
+    for invalid in ("errors=many", "errors=nan", "slow=-1", "accuracy=inf"):
+        with pytest.raises(SpecError):
+            parse_candidates((invalid,), stable)
 
 
 def test_an_interval_contains_the_proportion_and_narrows_with_more_runs():

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from math import inf
+from math import isfinite
 from typing import Any
 
 from sluice_core.errors import SpecError
@@ -59,12 +59,14 @@ def _parse_candidate(name: str, stable: Behaviour) -> SimulatedCandidate:
 
 
 def _changes(kind: str, size: float, stable: Behaviour) -> dict[str, Any]:
+    if not isfinite(size):
+        return {}
     match kind:
-        case "errors":
+        case "errors" if size >= 0:
             return {"error_rate": min(size * stable.error_rate, 1.0)}
-        case "slow":
+        case "slow" if size >= 0:
             return {"slow": min(size * stable.slow, 1.0)}
-        case "mean-error" if 0 < size < inf:
+        case "mean-error" if size > 0:
             return {"mean_error": size * stable.mean_error}
         case "accuracy":
             loss = size / 100

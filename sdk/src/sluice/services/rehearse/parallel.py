@@ -5,25 +5,20 @@ Candidates are interleaved, so that an interrupted rehearsal has as many rollout
 
 import hashlib
 import json
-import os
-import signal
-import time
 from collections.abc import Generator, Iterable, Iterator, Sequence
-from concurrent.futures import FIRST_COMPLETED, Executor, Future, wait
 from contextlib import closing
 from dataclasses import asdict, dataclass
-from itertools import islice
 from pathlib import Path
-from threading import Thread
 from typing import Any
 
 import numpy as np
 from pydantic import TypeAdapter
 from sluice_operator.simulation.trial import RolloutResult, Trial, run_trial
 
+from sluice.services.rehearse.workers import map_unordered
+
 BATCH_SIZE = 4
 """The number of rollouts that a worker receives at a time."""
-_PARENT_POLL_SECONDS = 0.2
 _ENDING = TypeAdapter(RolloutResult)
 TrialResult = tuple[int, int, RolloutResult]
 """The candidate index, the run index and the result."""
@@ -82,41 +77,8 @@ def _run_batches(
 ) -> Generator[list[TrialResult], None, None]:
     if plan.jobs == 1:
         yield from map(_run_batch, tasks)
-        return
-    # Unlike the workers of multiprocessing, those of loky do not run the user's script again.
-    from joblib.externals.loky import ProcessPoolExecutor  # noqa: PLC0415 - slow to import
-
-    pool = ProcessPoolExecutor(plan.jobs, initializer=_start_worker, initargs=(os.getpid(),))
-    try:
-        yield from _as_completed(pool, tasks, ahead=2 * plan.jobs)
-    finally:
-        pool.shutdown()
-
-
-def _as_completed(
-    pool: Executor, tasks: Iterator[_Batch], ahead: int
-) -> Iterator[list[TrialResult]]:
-    """Yield batches as they complete. Only a few are queued, as an interrupt waits for them."""
-    running: set[Future[list[TrialResult]]] = {
-        pool.submit(_run_batch, task) for task in islice(tasks, ahead)
-    }
-    while running:
-        done, running = wait(running, return_when=FIRST_COMPLETED)
-        running |= {pool.submit(_run_batch, task) for task in islice(tasks, len(done))}
-        for future in done:
-            yield future.result()
-
-
-def _start_worker(parent: int) -> None:
-    signal.signal(signal.SIGINT, signal.SIG_IGN)
-    Thread(target=_end_with_parent, args=(parent,), daemon=True).start()
-
-
-def _end_with_parent(parent: int) -> None:
-    """Exit when the parent dies, because the worker would otherwise wait forever."""
-    while os.getppid() == parent:
-        time.sleep(_PARENT_POLL_SECONDS)
-    os._exit(1)
+    else:
+        yield from map_unordered(_run_batch, tasks, plan.jobs)
 
 
 def _save_results(plan: TrialPlan, done: Iterable[TrialResult]) -> None:

@@ -33,6 +33,8 @@ from sluice.services.target import Target
 
 LOG_LINES: Final = 10
 """The maximum number of progress lines in a log."""
+MAX_RATE: Final = 10**9
+"""The highest request rate. At much higher rates, the simulated counts overflow."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,7 +82,12 @@ class RehearseOptions:
         for option, share in (shares | {"--disagreement": self.disagreement}).items():
             if not 0 <= share <= 1:
                 raise SpecError(f"{option} {share:g}: must be between 0 and 1", code="OutOfRange")
-        if not 0 < rate < inf:
+        if rate > MAX_RATE:
+            raise SpecError(
+                f"--rate {rate:g}: must be at most {MAX_RATE:,} requests per second",
+                code="OutOfRange",
+            )
+        if not rate > 0:  # also rejects NaN
             raise SpecError(
                 f"--rate {rate:g}: must be more than 0 requests per second", code="OutOfRange"
             )
