@@ -206,6 +206,10 @@ def test_every_name_that_seldon_serves_requires_the_token(world: World) -> None:
         ("churn", {"x_sluice_domain": "other", "host": "other"}),
         ("/v2/models/churn/versions/1/infer?a=b", {}),
         ("//v2//models/%63hurn/infer", {}),
+        ("/v2/models/churn/invocations", {}),
+        ("/v1/models/churn:predict?a=b", {}),
+        (f"/v1/models/{revision}:predict", {}),
+        (f"/v1/models/{OPEN}:predict", {"seldon_model": "churn"}),
     ]
     for name, headers in ways:
         codes = [world.ask(name, token, **headers).status_code for token in ("", f"{SHOP}0")]

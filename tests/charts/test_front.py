@@ -272,6 +272,9 @@ def test_the_mlflow_client_works_only_with_a_token(
     [
         f"{LEDGER}/v1/labels?answered_only=true",
         f"{MODELS}/v2/models/churn/infer",
+        f"{MODELS}/v2/models/churn/invocations",
+        f"{MODELS}/v2/models/churn/openapi.json",
+        f"{MODELS}/v1/models/churn:predict",
         f"{MODELS}/v2/models/churn",
     ],
 )

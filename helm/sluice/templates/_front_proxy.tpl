@@ -108,15 +108,16 @@ static_resources:
   route: {cluster: {{ $name }}, timeout: 0s{{ if eq $name "mlflow" }}, host_rewrite_literal: "{{ $one.service }}:{{ $one.port }}"{{ end }}}
   request_headers_to_remove: [authorization, cookie, origin, x-sluice-id-token]
 {{- else }}
-{{- $paths := eq $name "ledger" | ternary (join "|" $front.ledgerPaths) `/v2/models/[\w.-]+(/versions/[\w.-]+)?(/infer|/ready)?` }}
-{{- if $paths }}
+{{- /* Envoy limits the size of a regular expression, so the prediction paths need two routes. */}}
+{{- $modelPaths := list `/v2/models/[\w.-]+(/versions/[\w.-]+)?(/infer|/ready)?` `/v2/models/[\w-]+/(invocations|openapi\.json)|/v1/models/[\w-]+:predict` }}
+{{- range $paths := eq $name "ledger" | ternary (list (join "|" $front.ledgerPaths)) $modelPaths | compact }}
 - name: {{ $name }}
   match: {safe_regex: {regex: {{ toJson $paths }}}}
   route: {cluster: {{ $name }}, timeout: 0s}
   typed_per_filter_config: {{ toJson $noLogin }}
 {{- end }}
 - match: {prefix: /}
-  {{- $why := eq $name "ledger" | ternary "this path is not in front.ledgerPaths" "only /v2/models/NAME and its /infer and /ready endpoints are exposed" }}
+  {{- $why := eq $name "ledger" | ternary "this path is not in front.ledgerPaths" "only /v2/models/NAME, its /infer, /invocations, /openapi.json and /ready endpoints, and /v1/models/NAME:predict are exposed" }}
   {{- include "front.refuse" (list 404 $why $noLogin) | nindent 2 }}
 {{- end }}
 {{- end }}

@@ -261,6 +261,10 @@ def test_unknown_and_unready_deployments_return_an_explanatory_error(alone):
     assert answer(DEPLOYMENT).json()["name"] == DEPLOYMENT
     assert answer("nobody").status_code == 404
     assert_message(answer("nobody").json()["error"])
+    assert alone.client.post(f"{alone.url}/v1/models/nobody:predict").text == answer("nobody").text
+    assert_message(
+        alone.client.post(f"{alone.url}/invocations").json()["error"], "NAME/invocations"
+    )
     missing = Revision(name="later-1", uri=str(alone.engine._servers / "missing"))
     alone.engine.route("later", DesiredTraffic(stable=missing))
     eventually(lambda: answer("later").status_code == 503)

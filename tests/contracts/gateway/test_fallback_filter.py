@@ -190,16 +190,53 @@ def test_id_and_row_count_are_not_confused_with_similar_keys_and_strings(gateway
     assert (answer["id"], answer["outputs"][0]["shape"]) == (name or 'in "header"', [2])
 
 
+RECORD = {"id": "row", "inputs": 1, "shape": 'a"],{', "instances": None}
+
+
+@pytest.mark.parametrize("indent", [None, 2])
+@pytest.mark.parametrize(
+    ("body", "rows"),
+    [
+        ([RECORD] * 3, 3),
+        ({"dataframe_records": [RECORD] * 3}, 3),
+        ({"dataframe_split": {"index": [0], "columns": ["a"], "data": [[float("nan")], [2]]}}, 2),
+        ({"instances": [[1, "]"], [-2.5e-7, None]]}, 2),
+        ({"instances": [1, 2, 3]}, 3),
+        ({"inputs": [RECORD] * 2}, 2),
+        ({"inputs": {"a": [1, 2, 3], "b": ["x", "y", "z"]}}, 3),
+        ({"inputs": RECORD}, 1),
+    ],
+)
+def test_the_default_for_plain_json_has_a_prediction_for_each_row(gateway, body, rows, indent):
+    text = json.dumps(body, indent=indent)
+    answer = gateway.ask("constant", text, {"x-request-id": "7"}, candidate="500").json()
+    assert answer == {"predictions": [DEFAULT["value"]] * rows, "id": "7", "fallback": "error"}
+
+
+def test_the_default_for_one_record_is_one_prediction(gateway):
+    answer = gateway.ask("constant", json.dumps(RECORD), {"x-request-id": "7"}, candidate="500")
+    assert answer.json() == {"prediction": DEFAULT["value"], "id": "7", "fallback": "error"}
+    envelope = json.dumps({"instances": [RECORD], "id": "order-2"})
+    assert gateway.ask("constant", envelope, candidate="500").json()["id"] == "order-2"
+
+
 @pytest.mark.parametrize(
     "body",
     [
+        b"",
+        b"{}",
+        b"[1,",
+        b'{"instances": []}',
+        b'{"inputs": []}',
+        b'{"inputs": [{"name": "x", "data": [1]}]}',
+        b'{"dataframe_split": [1]}',
         b"[]",
         b'{"id": "',
         BODY[:-1],
         gzip.compress(BODY, mtime=0),
         *(BODY.replace(b"[3, 1]", shape) for shape in (b"[0]", b"[-1]", b"[1e3]", b"[9999999999]")),
     ],
-    ids=range(8),
+    ids=range(15),
 )
 def test_no_default_is_guessed_for_rows_that_cannot_be_counted(gateway, body):
     answer = gateway.ask("constant", body, candidate="500")

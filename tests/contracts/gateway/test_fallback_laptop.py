@@ -11,7 +11,7 @@ from sluice_operator.evidence.envoy import EnvoyEvidence
 from sluice_operator.local.envoy_config import GatewaySettings
 from support.eventually import eventually
 from support.local.engine_world import DEPLOYMENT, LOAN, standin_world
-from support.local.standin_runtime import behave
+from support.local.standin_runtime import behave, received
 
 DEFAULT = {"value": "0", "datatype": "INT64"}
 
@@ -62,6 +62,27 @@ def test_failures_count_against_the_candidate_and_not_for_the_fallback(world, st
     behave(world.one, status=500)
     assert ask(world) == standby.name
     assert count() == (Arm(total=0, bad=0), Arm(total=3, bad=2))
+
+
+def test_mlflow_and_kserve_paths_are_mirrored_counted_and_fall_back(world, start_gate):
+    urls = [f"{world.url}/v2/models/loans/invocations", f"{world.url}/v1/models/loans:predict"]
+    body = {"instances": [[1], [2]]}
+    configure(world, default=DEFAULT)
+    world.settle(world.both(mirror=100))
+    for url in urls:
+        world.client.post(url, json=body).raise_for_status()
+    eventually(lambda: sum("instances" in one["body"] for one in received(world.two)) == 2)
+
+    world.settle(world.both(weight=100))
+    count = start_gate("ErrorRate")
+    behave(world.two, status=500)
+    sources = {world.client.post(url, json=body).headers["x-sluice-fallback"] for url in urls}
+    assert sources == {world.one.name}
+    assert count() == (Arm(total=0, bad=0), Arm(total=2, bad=2))
+    paths = {one["path"] for revision in (world.one, world.two) for one in received(revision)}
+    assert paths == {"/v2/models/loans/infer"}
+    behave(world.one, status=500)
+    assert world.client.post(urls[1], json=body).json()["predictions"] == [0, 0]
 
 
 def test_a_timeout_counts_as_an_error_and_as_slow(world, start_gate):

@@ -23,7 +23,9 @@ ROUTES = {
     "versions": [f":versions-{STABLE}_40:", f":versions-{CANDIDATE}_17:"],
     "unloaded": [":unloaded_1:"],
     "timeouts": [],
+    "paths": [f":paths-{STABLE}_1:", f":paths-{CANDIDATE}_1:"],
 }
+RECEIVED = []
 TURNS = {name: cycle(routes) for name, routes in ROUTES.items()}
 
 
@@ -35,6 +37,7 @@ class Seldon(BaseHTTPRequestHandler):
     def do_POST(self):
         self.rfile.read(int(self.headers["content-length"]))
         model, pin = self.path.split("/")[3], self.headers[ROUTE]
+        RECEIVED.append((self.headers["seldon-model"], self.path))
         if not ROUTES[model]:
             self.rfile.read(1)
             return
@@ -57,8 +60,8 @@ class Client:
         with suppress(httpx.HTTPError):
             return self._http.get(self._gateway.url)
 
-    def send(self, model, user=""):
-        url = f"{self._gateway.url}/v2/models/{model}/infer"
+    def send(self, model, user="", path="/v2/models/{}/infer"):
+        url = self._gateway.url + path.format(model)
         response = self._http.post(url, json={}, headers={"x-sluice-user": user} if user else {})
         return response.headers.get(ROUTE), response.status_code
 
@@ -106,6 +109,20 @@ def test_users_are_sticky_at_high_model_versions(client):
     assert set.union(*responses) == {(route, 200) for route in ROUTES["versions"]}
     assert not client.count("versions")["unpinned_set"]
     assert f"versions-{CANDIDATE}_2" in parse_named_rollouts(client.read_metrics()).labelled
+
+
+def test_mlflow_and_kserve_paths_reach_seldon_as_infer_and_are_counted(client):
+    RECEIVED.clear()
+    paths = (
+        "/v2/models/{}/infer?a=b",
+        "/v2/models/{}/invocations?a=b",
+        "/v1/models/{}:predict?a=b",
+    )
+    assert len({client.send("paths", "user", path) for path in paths}) == 1
+    client.send("paths", "user", "/v2/models/{}/openapi.json")
+    forwarded = [*["/v2/models/paths/infer?a=b"] * 3, "/v2/models/paths/infer/openapi.json"]
+    assert [("paths", path) for path in forwarded] == RECEIVED
+    assert client.count("paths")["named"] == 3
 
 
 def test_responses_of_the_default_model_count_for_no_revision(client):

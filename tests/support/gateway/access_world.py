@@ -145,6 +145,8 @@ def list_requests(name: str, revision: str) -> Iterator[tuple[str, str, Headers]
     calls = (
         *(("GET", base), ("GET", f"{base}/ready"), ("OPTIONS", f"{base}/infer")),
         *(("POST", f"{base}/infer"), ("POST", f"{base}/versions/1/infer")),
+        *(("POST", f"{base}/invocations"), ("POST", f"/v1/models/{name}:predict")),
+        ("GET", f"{base}/openapi.json"),
         *(("POST", f"/v2//models/{name}/infer"), ("POST", f"{base};a/infer")),
         *(("POST", f"/v2/models/other{up}{name}/infer") for up in ("/../", "/%2e%2e/", "/..%2f")),
     )

@@ -62,7 +62,8 @@ class Handler(BaseHTTPRequestHandler):
         self.answer(behaviour.get("status", 200), {"revision": self.served.revision})
 
     def note(self, body: bytes) -> None:
-        line = {"headers": {k.lower(): v for k, v in self.headers.items()}, "body": body.decode()}
+        headers = {k.lower(): v for k, v in self.headers.items()}
+        line = {"path": self.path, "headers": headers, "body": body.decode()}
         with self.lock, (self.served.model / "received.jsonl").open("a") as file:
             file.write(json.dumps(line) + "\n")
 

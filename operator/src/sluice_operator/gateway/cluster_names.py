@@ -11,6 +11,7 @@ Source: scheduler/pkg/envoy and scheduler/pkg/agent/rproxy*.go of Seldon Core 2.
 import re
 
 from sluice_operator.gateway.envoy_api import Json, build_header, build_typed
+from sluice_operator.gateway.paths import KSERVE_PATH
 
 DOMAIN_HEADER = "x-sluice-domain"
 """Selects the virtual host in one lookup. It is the Model name, with `~` before a revision hash."""
@@ -24,6 +25,8 @@ _FIND_MODEL = (
     r" ? re.extract(request.url_path, '^/v2/models/([^/]+)', r'\1')"
     " : request.url_path.matches('^/v2/pipelines/[^/]')"
     r" ? re.extract(request.url_path, '^/v2/pipelines/([^/]+)', r'\1.pipeline')"
+    f" : request.url_path.matches('{KSERVE_PATH}')"
+    rf" ? re.extract(request.url_path, '{KSERVE_PATH}', r'\1')"
     " : '~none'"
 )
 _FIND_DOMAIN = (

@@ -8,6 +8,7 @@ from sluice_operator.gateway.access import protect_route
 from sluice_operator.gateway.cluster_names import DOMAIN_HEADER, SERVER_API, list_domains
 from sluice_operator.gateway.envoy_api import Json, build_typed
 from sluice_operator.gateway.fallback import GATEWAY_HEADERS
+from sluice_operator.gateway.paths import REWRITE
 from sluice_operator.gateway.policy import AccessPolicy
 from sluice_operator.gateway.users import PIN_PREFIX, UserSplit, build_seldon_config, pin_first_try
 
@@ -105,7 +106,7 @@ def build_routes(hosts: Mapping[str, HostSettings], *, require_access: bool) -> 
 
 def _build_host(deployment: str, domains: list[str]) -> Json:
     """Build a virtual host. Envoy retries only complete requests, and Seldon sets timeouts."""
-    once = {"cluster": SELDON_CLUSTER, "timeout": "0s"}
+    once = {"cluster": SELDON_CLUSTER, "timeout": "0s", **REWRITE}
     is_small = {"name": "content-length", "range_match": {"start": 0, "end": MAX_RETRY_BYTES + 1}}
     has_length = {"name": "content-length", "present_match": True}
     limit = {"max_request_bytes": MAX_RETRY_BYTES}

@@ -4,8 +4,9 @@ local NAMESPACE = "sluice.fallback"
 local MAX_BODY_BYTES = 1048576 -- the size of Envoy's request buffer
 local MAX_DEFAULT_BYTES = 1048576
 local TIMEOUT_MS = 15000 -- for a fallback revision, if the spec sets no timeout
+local ENVELOPES = {"dataframe_records", "dataframe_split", "instances", "inputs"}
 local REQUEST_HEADERS = {
-  ":method", ":path", ":authority", "content-type", "content-encoding",
+  ":method", ":authority", "content-type", "content-encoding",
   "inference-header-content-length", "x-request-id", "x-sluice-outputs", "traceparent",
   "x-sluice-user",
 }
@@ -24,33 +25,81 @@ local function find_string_end(json, opening)
   return at
 end
 
--- Returns the row count of the first input, and the id as JSON. Envoy's Lua has no JSON parser, so
--- this tracks only braces and strings. That suffices to skip nested keys and keys inside strings.
-local function read_request(json)
-  local id, rows, section
-  local depth, at = 0, json:match("^%s*(){")
+-- Envoy's Lua has no JSON parser. These functions find values by position and do not validate them.
+local function skip_value(json, at)
+  local scalar_end, depth = json:match("^[%w.+-]+()", at), 0
+  if scalar_end or not json:match('^["{[]', at) then return scalar_end end
   while at do
     local char = json:sub(at, at)
     if char == '"' then
-      local closing = find_string_end(json, at)
-      if not closing then return nil end
-      local value = json:match("^%s*:%s*()", closing + 1)
-      local key = value and json:sub(at + 1, closing - 1)
-      if key and depth == 1 then
-        section = key
-        if key == "id" and json:sub(value, value) == '"' then
-          id = json:sub(value, find_string_end(json, value))
-        end
-      elseif key == "shape" and depth == 2 and section == "inputs" then
-        rows = rows or tonumber(json:match("^%[%s*(%d+)%s*[,%]]", value))
-      end
-      at = closing
+      at = find_string_end(json, at)
+      if not at then return nil end
     else
-      depth = depth + (char == "{" and 1 or -1)
-      if depth == 0 then return rows, id ~= '""' and id or nil end
+      depth = depth + ((char == "{" or char == "[") and 1 or -1)
     end
-    at = json:find('["{}]', at + 1)
+    if depth == 0 then return at + 1 end
+    at = json:find('["{}%[%]]', at + 1)
   end
+end
+
+local function opens(json, at, bracket)
+  return at ~= nil and json:sub(at, at) == bracket
+end
+
+-- Returns the length of a list. Returns nil if it is empty, malformed or not a list.
+local function count_items(json, at)
+  local items = 0
+  at = opens(json, at, "[") and json:match("^%s*()", at + 1)
+  while at do
+    local after = skip_value(json, at)
+    if not after then return nil end
+    items = items + 1
+    if json:match("^%s*%]", after) then return items end
+    at = json:match("^%s*,%s*()", after)
+  end
+end
+
+-- Returns the position of each value of an object by key, and that of the first value.
+local function read_object(json, at)
+  local values, first = {}, nil
+  at = opens(json, at, "{") and json:match('^%s*()"', at + 1)
+  while at do
+    local closing = find_string_end(json, at)
+    local value = closing and json:match("^%s*:%s*()", closing + 1)
+    local after = value and skip_value(json, value)
+    if not after then return nil end
+    values[json:sub(at + 1, closing - 1)], first = value, first or value
+    if json:match("^%s*}", after) then return values, first end
+    at = json:match('^%s*,%s*()"', after)
+  end
+end
+
+local function count_envelope(json, key, at)
+  local members, first = read_object(json, at)
+  if key == "dataframe_split" then return members and count_items(json, members.data) end
+  if not members then return count_items(json, at) end
+  if opens(json, first, "[") then return count_items(json, first) end
+  return 1
+end
+
+-- Returns the format, the row count and the position of the id. The rules are those of
+-- sluice_serving/json_rows.py.
+local function read_request(json)
+  local start = json:match("^%s*()")
+  local body = read_object(json, start)
+  if not body then return "rows", count_items(json, start) end
+  local tensor = opens(json, body.inputs, "[")
+    and read_object(json, json:match("^%s*()", body.inputs + 1))
+  if tensor and (opens(json, tensor.shape, "[") or opens(json, tensor.data, "[")) then
+    local rows = tensor.shape and json:match("^%[%s*(%d+)%s*[,%]]", tensor.shape)
+    return "v2", rows and tonumber(rows), body.id
+  end
+  for _, key in ipairs(ENVELOPES) do
+    if opens(json, body[key], "[") or opens(json, body[key], "{") then
+      return "rows", count_envelope(json, key, body[key]), body.id
+    end
+  end
+  return "record", 1
 end
 
 local function quote(text)
@@ -59,26 +108,40 @@ local function quote(text)
 end
 
 local function build_default(deployment, default, request, reason)
-  local rows, id = read_request(request.body)
+  local format, rows, id_at = read_request(request.body)
   -- a row takes at least one byte, regardless of the declared shape
   if not rows or rows < 1 or rows > #request.body then return nil end
   if rows * (#default.literal + 1) > MAX_DEFAULT_BYTES then return nil end
   local header_id = request.headers["x-request-id"]
-  id = id or header_id and quote(header_id)
+  local id = id_at and request.body:match('^"[^"]', id_at)
+    and request.body:sub(id_at, find_string_end(request.body, id_at))
+    or header_id and quote(header_id)
+  local id_field, values = id and '"id":' .. id .. "," or "", default.literal:rep(rows, ",")
+  if format ~= "v2" then
+    local field = format == "record" and '"prediction":' .. values or '"predictions":[' .. values .. "]"
+    return "{" .. field .. "," .. id_field .. '"fallback":"' .. reason .. '"}'
+  end
   return table.concat({
-    '{"model_name":"', deployment, '",', id and '"id":' .. id .. "," or "",
+    '{"model_name":"', deployment, '",', id_field,
     '"parameters":{"fallback":"', reason, '"},',
     '"outputs":[{"name":"prediction","shape":[', rows, '],"datatype":"', default.datatype,
-    '","data":[', default.literal:rep(rows, ","), "]}]}",
+    '","data":[', values, "]}]}",
   })
 end
 
 -- The request
 
+-- Returns the path after the rewrite of paths.py, which the router applies only to the first try.
+local function rewrite_path(headers)
+  local path, query = (headers:get(":path") or ""):match("^([^?]*)(.*)")
+  local name = path:match("^/v1/models/([%w_-]+):predict$")
+    or path:match("^/v2/models/([%w_-]+)/invocations$")
+  return name and "/v2/models/" .. name .. "/infer" or path, query
+end
+
 local function can_repeat(headers)
   local length = tonumber(headers:get("content-length") or "")
-  local is_inference = headers:get(":method") == "POST"
-    and headers:get(":path"):match("^[^?]*"):sub(-6) == "/infer"
+  local is_inference = headers:get(":method") == "POST" and rewrite_path(headers):sub(-6) == "/infer"
   return is_inference and length and length > 0 and length <= MAX_BODY_BYTES
 end
 
@@ -97,6 +160,7 @@ function envoy_on_request(handle)
   local is_binary = body:find("\0", 1, true) ~= nil -- metadata would be truncated at a NUL
   local headers, kept = handle:headers(), {}
   for _, name in ipairs(REQUEST_HEADERS) do kept[name] = headers:get(name) end
+  kept[":path"] = table.concat({rewrite_path(headers)})
   handle:streamInfo():dynamicMetadata():set(NAMESPACE, "request", {
     headers = kept,
     body = is_binary and handle:base64Escape(body) or body,

@@ -268,6 +268,7 @@ end
 local function is_inference(headers)
   local path = (headers:get(":path") or ""):match("^[^?]*")
   return path:sub(-6) == "/infer" or path:sub(-11) == "/ModelInfer"
+    or path:sub(-12) == "/invocations" or path:sub(-8) == ":predict"
 end
 
 local function assign(handle, plan, state, user)

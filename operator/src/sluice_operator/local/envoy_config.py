@@ -19,6 +19,7 @@ from sluice_core.types import Routes
 
 from sluice_operator.gateway import access, fallback, users
 from sluice_operator.gateway.envoy_api import Json, build_header
+from sluice_operator.gateway.paths import KSERVE_PATH, REWRITE
 from sluice_operator.gateway.policy import AccessPolicy
 
 LOOPBACK = "127.0.0.1"
@@ -41,7 +42,11 @@ LOCAL_ORIGIN = r"https?://(localhost|127\.0\.0\.1|\[::1\])(:\d+)?"
 FOREIGN_PAGE = "web pages of other sites can use only deployments that require a token"
 UNKNOWN_MODEL = (
     "no model with this name is served here; deploy one with `sluice apply`, or wait a moment after"
-    " `sluice up`; this port accepts only HTTP requests, not gRPC"
+    " `sluice up`"
+)
+UNKNOWN_PATH = (
+    "unknown path; send requests to /v2/models/NAME/infer, /v2/models/NAME/invocations or"
+    " /v1/models/NAME:predict; this port accepts only HTTP requests, not gRPC"
 )
 
 
@@ -124,10 +129,15 @@ def build_routes(
         policy = settings[name].access if settings else None
         (protected if policy and not policy.anonymous else unprotected).extend(
             _add_filters(rule, name, settings[name]) if settings else rule
-            for rule in _deployment_routes(name, deployments[name])
+            for match in _match_deployment(name)
+            for rule in _deployment_routes(name, match, deployments[name])
         )
-    unknown = _direct_response({"prefix": "/"}, HTTPStatus.NOT_FOUND, UNKNOWN_MODEL)
-    rules = [*protected, *_refuse_foreign_pages(), *unprotected, unknown]
+    any_model = {"safe_regex": {"regex": f"/v2/models/.+|{KSERVE_PATH}"}}
+    unknown = (
+        _direct_response(any_model, HTTPStatus.NOT_FOUND, UNKNOWN_MODEL),
+        _direct_response({"prefix": "/"}, HTTPStatus.NOT_FOUND, UNKNOWN_PATH),
+    )
+    rules = [*protected, *_refuse_foreign_pages(), *unprotected, *unknown]
     host = {
         "name": ROUTE_TABLE,
         "domains": ["*"],
@@ -142,9 +152,12 @@ def build_routes(
     return _resources([table])
 
 
-def match_deployment(deployment: str) -> Json:
-    """Build the match for a deployment's metadata path and all paths below it."""
-    return {"path_separated_prefix": f"/v2/models/{deployment}"}
+def _match_deployment(deployment: str) -> tuple[Json, ...]:
+    """Match a deployment's metadata path with all paths below it, and its KServe V1 path."""
+    return (
+        {"path_separated_prefix": f"/v2/models/{deployment}"},
+        {"path": f"/v1/models/{deployment}:predict"},
+    )
 
 
 def _refuse_foreign_pages() -> list[Json]:
@@ -179,33 +192,31 @@ def _add_filters(rule: Json, deployment: str, settings: GatewaySettings) -> Json
     )
 
 
-def _deployment_routes(deployment: str, wanted: Routes) -> list[Json]:
+def _deployment_routes(deployment: str, match: Json, wanted: Routes) -> list[Json]:
     """Return sticky routes for the revisions that have a weight, then the weighted route."""
     if not wanted.weights:
         said = f"no model server of {deployment} is ready yet; try again soon"
-        return [
-            _direct_response(match_deployment(deployment), HTTPStatus.SERVICE_UNAVAILABLE, said)
-        ]
-    sticky = [_sticky_route(deployment, name, wanted) for name in sorted(wanted.weights)]
-    return [*sticky, _weighted_route(deployment, wanted)]
+        return [_direct_response(match, HTTPStatus.SERVICE_UNAVAILABLE, said)]
+    sticky = [_sticky_route(match, name, wanted) for name in sorted(wanted.weights)]
+    return [*sticky, _weighted_route(match, wanted)]
 
 
-def _sticky_route(deployment: str, revision: str, wanted: Routes) -> Json:
+def _sticky_route(match: Json, revision: str, wanted: Routes) -> Json:
     header = {"name": ROUTE_HEADER, "string_match": {"exact": revision}}
     return {
-        "match": {**match_deployment(deployment), "headers": [header]},
+        "match": {**match, "headers": [header]},
         "route": {"cluster": revision, **_route_options(wanted)},
         "response_headers_to_add": [_revision_header(revision)],
     }
 
 
-def _weighted_route(deployment: str, wanted: Routes) -> Json:
+def _weighted_route(match: Json, wanted: Routes) -> Json:
     shares = [
         {"name": name, "weight": weight, "response_headers_to_add": [_revision_header(name)]}
         for name, weight in sorted(wanted.weights.items())
     ]
     return {
-        "match": match_deployment(deployment),
+        "match": match,
         "route": {"weighted_clusters": {"clusters": shares}, **_route_options(wanted)},
     }
 
@@ -213,7 +224,7 @@ def _weighted_route(deployment: str, wanted: Routes) -> Json:
 def _route_options(wanted: Routes) -> Json:
     """Return route options without retries, which would hide the errors that gates measure."""
     copies = [_mirror_policy(name, percent) for name, percent in sorted(wanted.mirror.items())]
-    return {"timeout": REQUEST_TIMEOUT, "request_mirror_policies": copies}
+    return {"timeout": REQUEST_TIMEOUT, "request_mirror_policies": copies, **REWRITE}
 
 
 def _mirror_policy(revision: str, percent: int) -> Json:

@@ -27,9 +27,12 @@ def dump_of(table: dict) -> dict:
     return {"configs": [{"route_config": config} for config in table["resources"]]}
 
 
+def list_rules(table: dict) -> list[dict]:
+    return [rule for rule in table["resources"][0]["virtual_hosts"][0]["routes"] if "route" in rule]
+
+
 def rules_of(routes: Routes) -> list[dict]:
-    (table,) = envoy_config.build_routes({"churn": routes})["resources"]
-    return [rule for rule in table["virtual_hosts"][0]["routes"] if "route" in rule]
+    return list_rules(envoy_config.build_routes({"churn": routes}))
 
 
 @given(st.dictionaries(st.sampled_from(["churn", "fraud", "loans"]), ROUTES))
@@ -40,7 +43,7 @@ def test_routes_round_trip_through_the_envoy_dump(deployments):
 def test_sticky_rules_come_first_and_lead_only_to_revisions_with_weight():
     rules = rules_of(TWO)
     pinned = [rule["route"].get("cluster") for rule in rules]
-    assert pinned == ["churn-a", "churn-b", None]
+    assert pinned == ["churn-a", "churn-b", None] * 2
 
 
 def test_every_rule_mirrors_and_none_retries():
@@ -57,18 +60,18 @@ def test_a_deployment_without_weights_has_no_rules():
 
 def test_a_revision_with_a_sticky_rule_alone_is_reported_with_weight_0():
     table = envoy_config.build_routes({"churn": TWO})
-    shares = table["resources"][0]["virtual_hosts"][0]["routes"][-2]["route"]["weighted_clusters"]
+    shares = list_rules(table)[2]["route"]["weighted_clusters"]
     shares["clusters"] = [share for share in shares["clusters"] if share["name"] == "churn-a"]
     assert parse_routes(dump_of(table))["churn"].weights == {"churn-a": 90, "churn-b": 0}
 
 
 def test_a_mirror_without_fraction_copies_everything_and_one_without_numerator_nothing():
     table = envoy_config.build_routes({"churn": TWO})
-    for rule in table["resources"][0]["virtual_hosts"][0]["routes"][2:-1]:
+    for rule in list_rules(table):
         del rule["route"]["request_mirror_policies"][0]["runtime_fraction"]
     assert parse_routes(dump_of(table))["churn"].mirror == {"churn-c": 100}
 
-    for rule in table["resources"][0]["virtual_hosts"][0]["routes"][2:-1]:
+    for rule in list_rules(table):
         fraction = {"default_value": {"denominator": "HUNDRED"}}
         rule["route"]["request_mirror_policies"][0]["runtime_fraction"] = fraction
     assert parse_routes(dump_of(table))["churn"].mirror == {"churn-c": 0}
@@ -76,7 +79,7 @@ def test_a_mirror_without_fraction_copies_everything_and_one_without_numerator_n
 
 def test_foreign_routes_are_not_reported():
     table = envoy_config.build_routes({"churn": TWO})
-    for rule in table["resources"][0]["virtual_hosts"][0]["routes"][2:-1]:
+    for rule in list_rules(table):
         rule["match"]["path_separated_prefix"] = "/metrics"
     assert parse_routes(dump_of(table)) == {}
 
