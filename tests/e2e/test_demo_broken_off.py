@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 
 import pytest
-from sluice_cli.demo.command import INTERRUPTED_MESSAGE
+from sluice_cli.demo import INTERRUPTED_MESSAGE
 from support.cli.small_demo import Performance, write_small_demo
 from support.eventually import eventually
 

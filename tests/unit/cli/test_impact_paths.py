@@ -1,7 +1,7 @@
 """Which changed paths affect a source."""
 
 import pytest
-from sluice_cli.impact.file import _overlaps
+from sluice.services.impact.file import _overlaps
 
 
 @pytest.mark.parametrize(

@@ -5,12 +5,11 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from sluice.services.demo import rollout
+from sluice.services.demo import display, rollout
 from sluice.services.demo.scenario import DemoScenario
+from sluice.services.demo.workspace import prepare_data
 from sluice.services.rehearse.rehearsal import LOG_LINES
-from sluice_cli import output
-from sluice_cli.demo import command
-from sluice_cli.demo.workspace import prepare_data
+from sluice_cli import demo, output
 from sluice_cli.output import PlainConsole, TitledPanel, err_console, print_heading
 from sluice_cli.rehearse import show_count
 from sluice_core.phase import Phase
@@ -41,10 +40,13 @@ def run_rollouts(tmp_path, monkeypatch):
         attempt = laptop.status.history[-1]
         return rollout.FinishedRollout(act=planned, attempt=attempt, began=0, ended=1, replay=())
 
-    monkeypatch.setattr(command, "run_rollout", simulate)
+    monkeypatch.setattr(display, "run_rollout", simulate)
     scenario = DemoScenario.model_construct(deployment=NAME, acts=(act(),))
     generator = SimpleNamespace(responses=[answer(1.0)], labels=0, exhausted=False)
-    return lambda: command._run_rollouts(scenario, tmp_path, laptop.home, generator)
+    series = display.RolloutSeries(
+        scenario=scenario, folder=tmp_path, site=laptop.home, generator=generator
+    )
+    return lambda: demo.TerminalDisplay().show_rollouts(series)
 
 
 def test_a_heading_is_a_plain_line(capsys):
@@ -73,7 +75,11 @@ def test_a_spinner_writes_nothing(capsys):
 
 def test_the_demo_logs_each_preparation_program(tmp_path, capsys):
     (tmp_path / "one.py").touch()
-    prepare_data(DemoScenario.model_construct(prepare=(Path("one.py"),)), tmp_path)
+    prepare_data(
+        DemoScenario.model_construct(prepare=(Path("one.py"),)),
+        tmp_path,
+        demo.TerminalDisplay().show_activity,
+    )
     (line,) = assert_plain_log(capsys.readouterr().out)
     assert "one.py" in line
 
@@ -90,7 +96,7 @@ def test_the_demo_logs_each_phase_once_and_then_the_result(run_rollouts, capsys)
 def test_the_demo_redraws_its_screen_on_a_terminal(run_rollouts, monkeypatch):
     text = StringIO()
     terminal = PlainConsole(file=text, force_terminal=True, width=120, height=50)
-    monkeypatch.setattr(command, "console", terminal)
+    monkeypatch.setattr(demo, "console", terminal)
     run_rollouts()
     assert Phase.ROLLED_BACK in text.getvalue()
     assert "╭" in text.getvalue()

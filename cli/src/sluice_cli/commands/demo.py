@@ -30,10 +30,17 @@ def demo(  # noqa: PLR0913 - each is an option of the command
 
     With --namespace, the demo runs in a cluster, and its deployment keeps serving afterwards.
     """
-    from sluice_cli.demo.command import run_cluster_demo, run_demo
+    from sluice.services.demo.run import run_cluster_demo, run_demo
+
+    from sluice_cli.demo import INTERRUPTED_MESSAGE, TerminalDisplay
+    from sluice_cli.output import err_console
 
     target = Target(kubeconfig=kubeconfig, context=context, namespace=namespace)
     if target.is_cluster or job:
-        run_cluster_demo(project, out, target, job=job)
-    else:
-        run_demo(project, out, port)
+        run_cluster_demo(project, out, target, TerminalDisplay(), job=job)
+        return
+    try:
+        run_demo(project, out, port, TerminalDisplay())
+    except KeyboardInterrupt:
+        err_console.print(INTERRUPTED_MESSAGE)
+        raise

@@ -22,7 +22,7 @@ def _complete_name(context: typer.Context, incomplete: str) -> list[str]:
     kind = context.params.get("kind")
     if kind in {None, ChangeKind.FILE}:
         return []
-    from sluice_cli.impact.completion import list_names
+    from sluice.services.impact.completion import list_names
 
     places = [expand_path(one) for one in context.params.get("files") or ()]
     return [name for name in list_names(str(kind), places) if name.startswith(incomplete)]
@@ -66,8 +66,21 @@ def impact(  # noqa: PLR0913, PLR0917 - each is an option of the command
         )
     if target.is_cluster and is_typed(line, "workspace"):
         typer.echo("warning: --workspace does not apply to the registry of a cluster", err=True)
-    from sluice_cli.impact.command import show_impact
-    from sluice_cli.impact.inventory import Scope
+    from sluice.services.impact.inventory import Scope
+    from sluice.services.impact.trace import trace_impact
 
-    scope = Scope(target=target, projects=files or (), workspace=workspace, registry=registry)
-    show_impact(scope, kind, name, to, output)
+    from sluice_cli.impact import print_impact, track_models
+    from sluice_cli.output import print_json
+
+    scope = Scope(
+        target=target,
+        projects=files or (),
+        workspace=workspace,
+        registry=registry,
+        track=track_models,
+    )
+    found = trace_impact(scope, kind, name, to)
+    if output is Output.JSON:
+        print_json(found)
+    else:
+        print_impact(found)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from sluice.services.demo.scenario import DemoScenario
-from sluice_cli.demo.workspace import (
+from sluice.services.demo.workspace import (
     SHOWN_LINES,
     copy_project,
     prepare_data,
@@ -27,7 +27,7 @@ FLIGHTS = Path(__file__).parents[4] / "examples" / "flights"
 PLAYER = """
     import sys
     from pathlib import Path
-    from sluice_cli.demo.workspace import reserve_folder_and_port
+    from sluice.services.demo.workspace import reserve_folder_and_port
     with reserve_folder_and_port(Path(sys.argv[1]), int(sys.argv[2])):
         print("reserved", flush=True)
         sys.stdin.read()

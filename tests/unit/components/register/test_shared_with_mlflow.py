@@ -12,8 +12,8 @@ from threading import Thread
 
 import httpx
 import pytest
+from sluice.services.impact.models import read_registry
 from sluice.services.model_registry import WorkspaceRegistry, build_resolver, tracking_uri
-from sluice_cli.impact.models import read_registry
 from sluice_components.errors import RegistrationError
 from sluice_components.evaluate.champion import compare_with_champion
 from sluice_components.evaluate.stage import _find_champion

@@ -9,7 +9,7 @@ from sluice_core.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric, Spec
 from sluice_core.types import Verdict
 
 from sluice.services.demo.time_series import AttemptTimeSeries, GateTimeSeries, compute_error_rates
-from sluice.services.svg import CANDIDATE, HARM, SAFE, SEGMENT_HARM, STABLE, to_svg
+from sluice.services.svg import CANDIDATE, HARM, SAFE, SEGMENT_HARM, STABLE, to_svg, use_style
 
 SMOOTH_WINDOWS = 10
 _RATES = {
@@ -24,6 +24,7 @@ _RATES = {
 SHOWN_EVENTS = frozenset({"RollingBack", "RolledBack", "Promoting", "Promoted", "StepStarted"})
 
 
+@use_style()
 def plot_timeline(spec: Spec, series: AttemptTimeSeries) -> str:
     """Plot the weight, error rates, e-values and effects over time, in stacked panels."""
     return to_svg(draw_timeline(spec, series))

@@ -21,7 +21,7 @@ from sluice_core.api.modelmonitor import (
 )
 from sluice_core.text import to_one_line
 
-from sluice.services.svg import CANDIDATE, HARM, REST, STABLE, to_svg
+from sluice.services.svg import CANDIDATE, HARM, REST, STABLE, to_svg, use_style
 
 MAX_BINS = 26
 """Enough for all bins of a numeric column. For categories, those that differ most are shown."""
@@ -38,6 +38,7 @@ _SOFT = "#5b6b7b"
 def _keep_text() -> Iterator[None]:
     """Disable math parsing of text like `$5 to $9`, and let the browser render all glyphs."""
     with (
+        use_style(),
         mpl.rc_context({"text.parse_math": False, "svg.fonttype": "none"}),
         warnings.catch_warnings(),
     ):

@@ -10,7 +10,7 @@ from sluice_operator.simulation.trial import TrialOutcome
 
 from sluice.services.durations import format_seconds
 from sluice.services.rehearse.statistics import TrialStatistics
-from sluice.services.svg import CANDIDATE, HARM, REST, SAFE, STABLE, to_svg
+from sluice.services.svg import CANDIDATE, HARM, REST, SAFE, STABLE, to_svg, use_style
 
 COLOURS = {
     TrialOutcome.ROLLED_BACK: HARM,
@@ -27,6 +27,7 @@ _TITLES = {
 _TICKS = (10.0, 60.0, 600.0, 3_600.0, 21_600.0, 86_400.0, 604_800.0, 2_592_000.0)
 
 
+@use_style()
 def plot_outcomes(samples: Sequence[TrialStatistics]) -> str:
     """Plot the share of each outcome for each candidate."""
     figure = Figure(figsize=(9.5, 0.9 + 0.38 * len(samples)), layout="constrained")
@@ -46,6 +47,7 @@ def plot_outcomes(samples: Sequence[TrialStatistics]) -> str:
     return to_svg(figure)
 
 
+@use_style()
 def plot_times(samples: Sequence[TrialStatistics]) -> str:
     """Plot the time to a decision, with a dot per rollout and a line per median."""
     figure = Figure(figsize=(9.5, 0.9 + 0.45 * len(samples)), layout="constrained")
@@ -69,6 +71,7 @@ def plot_times(samples: Sequence[TrialStatistics]) -> str:
     return to_svg(figure)
 
 
+@use_style()
 def plot_lost_answers(samples: Sequence[TrialStatistics]) -> str:
     """Plot the extra bad responses of each worse candidate: median and 5% to 95% range."""
     worse = [sample for sample in samples if sample.candidate.is_worse and sample.runs]

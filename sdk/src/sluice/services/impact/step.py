@@ -3,14 +3,14 @@
 import re
 from dataclasses import dataclass, field
 
-from sluice.services.impact.graph import Graph, build_graph, spread_change
-from sluice.services.monitor.objects import suggest_names
 from sluice_components.project.config import Project
 from sluice_core.api.retraining import Trigger
 
-from sluice_cli.impact.change import Use
-from sluice_cli.impact.inventory import ProjectFile
-from sluice_cli.impact.models import Model
+from sluice.services.impact.change import Use
+from sluice.services.impact.graph import Graph, build_graph, spread_change
+from sluice.services.impact.inventory import ProjectFile
+from sluice.services.impact.models import Model
+from sluice.services.monitor.objects import suggest_names
 
 _CALLERS = {"train": ("tune", "run-trials", "refit"), "split": ("refit",), "tune": ("run-trials",)}
 """Maps a step to the other steps that run its code."""

@@ -1,28 +1,26 @@
-"""Traces one change through projects, models and deployments, and shows the result."""
+"""Traces one change through projects, models and deployments."""
 
+from collections.abc import Mapping
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from sluice.services.impact.change_kind import ChangeKind
 from sluice_components.errors import ProjectError
 from sluice_components.project.load import load_project
 from sluice_core.text import hide_passwords
 
-from sluice_cli.commands.options import Output
-from sluice_cli.impact.change import Change
-from sluice_cli.impact.column import ColumnChange
-from sluice_cli.impact.deployments import trace_deployments
-from sluice_cli.impact.file import FileChange
-from sluice_cli.impact.inventory import Inventory, Scope, take_inventory
-from sluice_cli.impact.package import PackageChange
-from sluice_cli.impact.screen import format_coverage, print_impact
-from sluice_cli.impact.step import StepChange
-from sluice_cli.output import print_json
+from sluice.services.impact.change import Change
+from sluice.services.impact.change_kind import ChangeKind
+from sluice.services.impact.column import ColumnChange
+from sluice.services.impact.deployments import trace_deployments
+from sluice.services.impact.file import FileChange
+from sluice.services.impact.inventory import Inventory, Scope, take_inventory
+from sluice.services.impact.package import PackageChange
+from sluice.services.impact.step import StepChange
 
 
-def show_impact(scope: Scope, kind: ChangeKind, name: str, to: Path | None, output: Output) -> None:
-    """Print what the change affects, and what could not be inspected.
+def trace_impact(scope: Scope, kind: ChangeKind, name: str, to: Path | None) -> dict[str, Any]:
+    """Return what the change affects and what could not be inspected, as JSON-compatible values.
 
     Raises:
         ProjectError: The name is unknown, or `to` is given and `name` is not a project file.
@@ -48,10 +46,13 @@ def show_impact(scope: Scope, kind: ChangeKind, name: str, to: Path | None, outp
     if not impact["projects"] and not impact["models"]:
         lines = [f"{name}: {changes[kind].explain_absence()}", *format_coverage(impact)]
         raise ProjectError("\n".join(lines), code="UnknownName")
-    if output is Output.JSON:
-        print_json(impact)
-    else:
-        print_impact(impact)
+    return impact
+
+
+def format_coverage(impact: Mapping[str, Any]) -> list[str]:
+    """Return one line for what was inspected, and one for each item that was not."""
+    counts = ", ".join(f"{what} {count:,}" for what, count in impact["lookedAt"].items())
+    return [f"inspected: {counts}", *(f"not inspected: {gap}" for gap in impact["notLookedAt"])]
 
 
 def trace_change(change: Change, inventory: Inventory) -> dict[str, Any]:

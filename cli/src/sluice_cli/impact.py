@@ -1,16 +1,25 @@
 """Prints the impact of a change on the terminal."""
 
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, TypeVar
 
+from rich.progress import track
 from rich.text import Text
+from sluice.services.impact.trace import format_coverage
 
 from sluice_cli.monitor.screen import render_table
-from sluice_cli.output import TitledPanel, console
+from sluice_cli.output import TitledPanel, console, err_console
 
+T = TypeVar("T")
 Plain = Mapping[str, Any]
 MAX_VERSIONS = 5
 """The number of versions listed per line. `-o json` lists all of them."""
+
+
+def track_models(models: Sequence[T]) -> Iterable[T]:
+    """Iterate over the models, with a progress bar on a terminal."""
+    is_hidden = not err_console.is_terminal
+    return track(models, "reading models", console=err_console, transient=True, disable=is_hidden)
 
 
 def print_impact(impact: Plain) -> None:
@@ -30,12 +39,6 @@ def print_impact(impact: Plain) -> None:
         console.print(panel, "")
     for number, line in enumerate(format_coverage(impact)):
         console.print(Text(line, "yellow" if number else ""), soft_wrap=True)
-
-
-def format_coverage(impact: Plain) -> list[str]:
-    """Return one line for what was inspected, and one for each item that was not."""
-    counts = ", ".join(f"{what} {count:,}" for what, count in impact["lookedAt"].items())
-    return [f"inspected: {counts}", *(f"not inspected: {gap}" for gap in impact["notLookedAt"])]
 
 
 def _group_models(models: Sequence[Plain]) -> Iterator[tuple[str, str, str]]:

@@ -4,8 +4,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from sluice_cli.impact.change import Use
-from sluice_cli.impact.inventory import Deployment, Inventory, ProjectFile
+from sluice.services.impact.change import Use
+from sluice.services.impact.inventory import Deployment, Inventory, ProjectFile
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

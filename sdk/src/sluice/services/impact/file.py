@@ -4,6 +4,13 @@ import os
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from sluice_components.credentials import strip_login
+from sluice_components.ingest.folder_tree import would_read
+from sluice_components.ingest.source_file import join_address
+from sluice_components.project.config import Project, as_parameter
+from sluice_core.api.retraining import Trigger
+
+from sluice.services.impact.change import Use
 from sluice.services.impact.graph import (
     Effect,
     StepImpact,
@@ -12,16 +19,9 @@ from sluice.services.impact.graph import (
     find_readers,
     spread_change,
 )
+from sluice.services.impact.inventory import Inventory, ProjectFile
+from sluice.services.impact.models import Model
 from sluice.services.monitor.objects import suggest_names
-from sluice_components.credentials import strip_login
-from sluice_components.ingest.folder_tree import would_read
-from sluice_components.ingest.source_file import join_address
-from sluice_components.project.config import Project, as_parameter
-from sluice_core.api.retraining import Trigger
-
-from sluice_cli.impact.change import Use
-from sluice_cli.impact.inventory import Inventory, ProjectFile
-from sluice_cli.impact.models import Model
 
 DATA, FUNCTION, PROJECT = "data", "function", "project"
 

@@ -3,18 +3,16 @@
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from pathlib import Path
 
-from rich.text import Text
-from sluice.services.demo.scenario import DemoScenario
 from sluice_kube.errors import ExternalError
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import exclusive_lock, lock_owner_pid
 from sluice_operator.local.free_ports import require_free_port
 
-from sluice_cli.output import console
+from sluice.services.demo.scenario import DemoScenario
 
 SHOWN_LINES = 10
 """The number of trailing output lines that are shown for a failed script."""
@@ -75,17 +73,18 @@ def copy_project(project: Path, out: Path) -> Path:
     return folder
 
 
-def prepare_data(scenario: DemoScenario, folder: Path) -> None:
+def prepare_data(
+    scenario: DemoScenario,
+    folder: Path,
+    show_activity: Callable[[str], AbstractContextManager[object]] = nullcontext,
+) -> None:
     """Run the scripts that write the raw tables and the traffic.
 
     Raises:
         ExternalError: A script failed. The message includes the end of its output.
     """
     for program in scenario.prepare:
-        activity = Text(f"preparing data: {program}")
-        if not console.is_terminal:
-            console.print(activity, soft_wrap=True)
-        with console.status(activity):
+        with show_activity(f"preparing data: {program}"):
             ran = subprocess.run(
                 [sys.executable, program],
                 cwd=folder,

@@ -3,16 +3,16 @@
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field, replace
 
-from sluice.services.impact.graph import find_readers, spread_change
-from sluice.services.monitor.objects import suggest_names
 from sluice_components.ingest.reader import column_names
 from sluice_components.project.comparison import parse_comparison
 from sluice_components.project.config import Project, Quality
 from sluice_core.api.retraining import Trigger
 
-from sluice_cli.impact.change import Use
-from sluice_cli.impact.inventory import Inventory, ProjectFile
-from sluice_cli.impact.models import Model
+from sluice.services.impact.change import Use
+from sluice.services.impact.graph import find_readers, spread_change
+from sluice.services.impact.inventory import Inventory, ProjectFile
+from sluice.services.impact.models import Model
+from sluice.services.monitor.objects import suggest_names
 
 ROLES = ("target", "feature", "join key", "split", "dropped", "evaluation", "rule only", "unused")
 """Roles in order of precedence. A column with several uses gets the first."""

@@ -6,8 +6,13 @@ from pathlib import Path
 from typing import Any
 
 import httpx
-from rich.markup import escape
+from sluice_core.api.load import load
+from sluice_kube.errors import ExternalError
+from sluice_ledger.url import open_ledger
+from sluice_operator.controller.rollouts import Rollouts
+
 from sluice.services.cluster.installation import ClusterInstallation
+from sluice.services.demo.display import Display
 from sluice.services.demo.load_generator import TIMEOUT_SECONDS, LoadGenerator
 from sluice.services.demo.requests import Request, build_requests
 from sluice.services.demo.rollout import run_rollout
@@ -16,12 +21,6 @@ from sluice.services.demo.site import ClusterSite
 from sluice.services.target import Target
 from sluice.services.training.installation import ClusterTraining
 from sluice.services.training.remote import PipelineOptions, RemoteMode
-from sluice_core.api.load import load
-from sluice_kube.errors import ExternalError
-from sluice_ledger.url import open_ledger
-from sluice_operator.controller.rollouts import Rollouts
-
-from sluice_cli.output import print_heading, print_line
 
 
 class ClusterDemo:
@@ -32,11 +31,12 @@ class ClusterDemo:
         scenario: DemoScenario,
         target: Target,
         installation: ClusterInstallation,
+        display: Display,
         *,
         job: bool,
     ) -> None:
         """Reach the gateway and the ledger first, so that no training is wasted."""
-        self._scenario, self._target = scenario, target
+        self._scenario, self._target, self._display = scenario, target, display
         self._began = time.monotonic()
         self._url = f"{installation.open_gateway()}/v2/models/{scenario.deployment}/infer"
         self.ledger = open_ledger(installation.open_ledger("label"))
@@ -47,7 +47,7 @@ class ClusterDemo:
 
     def train(self, act: ScenarioRollout, folder: Path) -> None:
         """Train a model, and put its version into its manifest. The registry may have others."""
-        print_heading(f"train {act.name}")
+        self._display.show_heading(f"train {act.name}")
         options = PipelineOptions(file=folder / act.project, settings=None, target=self._target)
         model = self._training.run(options).get("model")
         if not model:
@@ -66,7 +66,7 @@ class ClusterDemo:
             ExternalError: The model was not deployed, or does not respond.
         """
         opening = self._scenario.opening
-        print_heading(f"deploy {opening.name}: {opening.story}")
+        self._display.show_heading(f"deploy {opening.name}: {opening.story}")
         attempt = run_rollout(self.site, opening, folder / opening.deployment, lambda: None).attempt
         if attempt.outcome.value != opening.outcome:
             raise ExternalError(
@@ -74,7 +74,9 @@ class ClusterDemo:
             )
         self._request_prediction(next(self._build_requests(folder)))
         seconds = round(time.monotonic() - self._began, 1)
-        print_line(escape(f"{attempt.revision.uri} served its first prediction after {seconds} s"))
+        self._display.show_line(
+            f"{attempt.revision.uri} served its first prediction after {seconds} s"
+        )
         return {"first_prediction_seconds": seconds}
 
     def build_generator(self, folder: Path) -> LoadGenerator:
@@ -84,12 +86,12 @@ class ClusterDemo:
             url=self._url, plan=self._scenario.traffic, requests=requests, ledger=self.ledger
         )
 
-    def print_next_steps(self) -> None:
+    def show_next_steps(self) -> None:
         """Show how to inspect and delete the deployment, which keeps serving."""
         name = self._scenario.deployment
-        print_heading(f"{name} is still serving")
+        self._display.show_heading(f"{name} is still serving")
         for words in (("rollout", "explain", name), ("monitor", name), ("open",), ("delete", name)):
-            print_line(escape(self._target.format_command(*words)))
+            self._display.show_line(self._target.format_command(*words))
 
     def _build_requests(self, folder: Path) -> Iterator[Request]:
         """Yield requests with new IDs, because the ledger keeps those of earlier demos."""

@@ -4,12 +4,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from sluice.services.impact.graph import StepImpact
 from sluice_components.project.config import Project
 from sluice_core.api.retraining import Trigger
 
-from sluice_cli.impact.inventory import ProjectFile
-from sluice_cli.impact.models import Model
+from sluice.services.impact.graph import StepImpact
+from sluice.services.impact.inventory import ProjectFile
+from sluice.services.impact.models import Model
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -2,22 +2,19 @@
 
 import json
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from rich.progress import track
 from sluice_components.errors import RegistrationError
 from sluice_components.model_source import download, locate_version
 from sluice_components.project.config import Project
 from sluice_components.registry import DIGEST_TAG, connect, folder_at
 from sluice_components.registry_address import find_local_path, refuse_catalog
 from sluice_package.layout import CONTRACT, LINEAGE
-
-from sluice_cli.output import err_console
 
 PAGE_SIZE = 1000
 """MLflow's maximum page size for registered models."""
@@ -49,20 +46,18 @@ class Model:
     problem: str = ""
 
 
-def read_registry(uri: str, page_size: int = PAGE_SIZE) -> Iterator[Model]:
+Track = Callable[[Sequence[Model]], Iterable[Model]]
+"""Iterates over the models, and may show the progress."""
+
+
+def read_registry(uri: str, page_size: int = PAGE_SIZE, track: Track = iter) -> Iterator[Model]:
     """Yield every registered version, newest first within each name.
 
     Raises:
         RegistrationError: The registry cannot be opened or listed.
     """
     failures = 0
-    for model in track(
-        _list_versions(uri, page_size),
-        "reading models",
-        console=err_console,
-        transient=True,
-        disable=not err_console.is_terminal,
-    ):
+    for model in track(_list_versions(uri, page_size)):
         if not model.digest:
             yield replace(model, problem="not registered by Sluice, so it has no lineage")
         elif is_local(model.source):
@@ -85,7 +80,7 @@ def _configure_client() -> Iterator[None]:
         yield
     finally:
         for name in unset:
-            del os.environ[name]
+            os.environ.pop(name, None)  # another thread may have removed it
 
 
 @_configure_client()

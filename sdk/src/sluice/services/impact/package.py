@@ -8,16 +8,16 @@ from importlib.metadata import PackageNotFoundError, distributions, requires
 
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
-from sluice.services.impact.graph import spread_change
-from sluice.services.monitor.objects import suggest_names
 from sluice_components.environment import NEEDED_TO_PREDICT, find_packages
 from sluice_components.project.config import Project
 from sluice_core.api.retraining import Trigger
 from sluice_package.model_code import list_imports
 
-from sluice_cli.impact.change import Use
-from sluice_cli.impact.inventory import ProjectFile
-from sluice_cli.impact.models import Model
+from sluice.services.impact.change import Use
+from sluice.services.impact.graph import spread_change
+from sluice.services.impact.inventory import ProjectFile
+from sluice.services.impact.models import Model
+from sluice.services.monitor.objects import suggest_names
 
 PYTHON = "python"
 _OUR_PACKAGES = ("sluice-pipelines", "sluice")

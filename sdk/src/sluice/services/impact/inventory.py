@@ -6,15 +6,6 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 
-from sluice.services.error_messages import KNOWN_ERRORS
-from sluice.services.impact.graph import Graph, build_graph
-from sluice.services.impact.project_files import find_project_files
-from sluice.services.model_registry import tracking_uri
-from sluice.services.monitor.objects import list_objects, parse_object
-from sluice.services.registry_access import open_registry
-from sluice.services.rollouts import open_rollouts
-from sluice.services.target import Target
-from sluice.services.training.remote import PipelineOptions
 from sluice_components.project.config import Project
 from sluice_components.project.load import load_project
 from sluice_components.registry_address import find_default_uri, sqlite_file
@@ -27,7 +18,16 @@ from sluice_kube.errors import ClusterError
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_pipelines.train import ClusterTarget
 
-from sluice_cli.impact.models import Model, is_local, read_lineage, read_registry
+from sluice.services.error_messages import KNOWN_ERRORS
+from sluice.services.impact.graph import Graph, build_graph
+from sluice.services.impact.models import Model, Track, is_local, read_lineage, read_registry
+from sluice.services.impact.project_files import find_project_files
+from sluice.services.model_registry import tracking_uri
+from sluice.services.monitor.objects import list_objects, parse_object
+from sluice.services.registry_access import open_registry
+from sluice.services.rollouts import open_rollouts
+from sluice.services.target import Target
+from sluice.services.training.remote import PipelineOptions
 
 MAX_NAMED = 3
 """The number of models that are listed when many have the same problem."""
@@ -41,6 +41,7 @@ class Scope:
     projects: Sequence[Path]
     workspace: Path
     registry: str = ""
+    track: Track = iter
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -157,13 +158,16 @@ def _add_projects(found: Inventory, files: Sequence[Path], target: Target) -> No
 
 
 def _add_models(found: Inventory, scope: Scope) -> None:
+    def read(uri: str) -> None:
+        found.models.update((one.uri, one) for one in read_registry(uri, track=scope.track))
+
     is_cluster = scope.target.is_cluster
     usual = find_default_uri() if is_cluster else tracking_uri(scope.workspace)
     uri = scope.registry or usual or ""
     if is_cluster and not uri:
         try:
             with open_registry(scope.target, scope.workspace) as registry:
-                found.models.update((model.uri, model) for model in read_registry(registry.uri))
+                read(registry.uri)
         except ClusterError as error:
             found.gaps.append(f"models: {error}, or pass the URL of MLflow with --registry")
     elif "://" not in uri:
@@ -171,7 +175,7 @@ def _add_models(found: Inventory, scope: Scope) -> None:
     elif (file := sqlite_file(uri)) and not file.exists():  # connecting would create it
         found.gaps.append(f"models: there is no {file}; pass --workspace or --registry")
     else:
-        found.models.update((model.uri, model) for model in read_registry(uri))
+        read(uri)
 
 
 def _add_served(found: Inventory) -> None:

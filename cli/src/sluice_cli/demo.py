@@ -1,0 +1,142 @@
+"""Shows a running demo: a live screen on a terminal, plain lines in a log."""
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from rich.console import Group
+from rich.live import Live
+from rich.markup import escape
+from rich.table import Table
+from rich.text import Text
+from sluice.services.demo.display import RolloutSeries
+from sluice.services.demo.load_generator import LoadGenerator, ResponseSeen
+from sluice.services.demo.scenario import ScenarioRollout
+
+from sluice_cli.output import TitledPanel, console, print_heading, print_line
+from sluice_cli.rollout_view import render_rollout
+from sluice_cli.rollouts import show_changes
+
+INTERRUPTED_MESSAGE = "interrupted; all processes of the demo have stopped"
+REFRESH_PER_SECOND = 4
+RECENT_SECONDS = 5.0
+
+
+class TerminalDisplay:
+    """Shows the stages of a demo on standard output."""
+
+    def show_heading(self, text: str) -> None:
+        """Start a section."""
+        print_heading(text)
+
+    def show_line(self, text: str) -> None:
+        """Print a line of text."""
+        print_line(escape(text))
+
+    def show_activity(self, text: str) -> AbstractContextManager[object]:
+        """Show a spinner on a terminal, or one line in a log."""
+        if not console.is_terminal:
+            self.show_line(text)
+        return console.status(Text(text))
+
+    def show_training(self, file: Path, workspace: Path) -> None:
+        """Train a project locally, and show its steps and its result."""
+        from sluice_cli.training import train_with_progress  # noqa: PLC0415 - slow to import
+
+        train_with_progress(file, workspace)
+
+    def show_rollouts(self, series: RolloutSeries) -> None:
+        """Run the series, and show the scenario, the user traffic and the current rollout."""
+        if not console.is_terminal:
+            series.run(partial(_log_rollout, series))
+            return
+        with Live(console=console, refresh_per_second=REFRESH_PER_SECOND) as live:
+
+            def redraw() -> None:
+                users, rollout = _responses_panel(series.generator), series.read_view()
+                live.update(Group(_rollouts_table(series), users, render_rollout(rollout)))
+
+            series.run(lambda _: nullcontext(redraw))
+            redraw()
+
+    def show_summary(self, summary: dict[str, Any]) -> None:
+        """Print the totals, and the outcome of each rollout."""
+        print_line(_format_headline(summary))
+        console.print(_summary_table(summary))
+
+
+@contextmanager
+def _log_rollout(series: RolloutSeries, act: ScenarioRollout) -> Iterator[Callable[[], None]]:
+    """Log one rollout in plain lines. Yield a function that logs a change of phase or step."""
+    print_heading(f"rollout {act.name}: {act.story}")
+    with show_changes(series.read_view()) as update:
+        yield lambda: update(series.read_view())
+        update(series.read_view())
+    console.print(_responses_panel(series.generator))
+
+
+def _rollouts_table(series: RolloutSeries) -> Table:
+    finished = series.finished
+    table = Table(box=None, padding=(0, 2, 0, 0))
+    for column in ("rollout", "description", "outcome"):
+        table.add_column(column)
+    for number, act in enumerate(series.scenario.acts):
+        if number < len(finished):
+            outcome = finished[number].attempt.outcome.value
+            style = "bold green" if outcome == "Promoted" else "bold red"
+            table.add_row(act.name, act.story, Text(outcome, style))
+        else:
+            now = number == len(finished)
+            table.add_row(act.name, act.story, Text("running" if now else "", "bold cyan"))
+    return table
+
+
+def _responses_panel(generator: LoadGenerator) -> TitledPanel:
+    responses = generator.responses
+    latest = responses[-1].at if responses else 0.0
+    recent = _responses_since(responses, latest - RECENT_SECONDS)
+    bad = sum(not response.ok for response in responses)
+    text = Text(f"{len(responses):,} responses, ")
+    text.append(f"{bad} failed", style="red" if bad else "green")
+    text.append(f", {generator.labels:,} labels; last {RECENT_SECONDS:.0f} s: ")
+    for route in sorted({response.route for response in recent}):
+        mine = [response for response in recent if response.route == route]
+        failed = sum(not response.ok for response in mine)
+        text.append(f"{route or 'no response'} {len(mine)}", style="bold")
+        text.append(f" ({failed} failed)  " if failed else "  ", style="red")
+    return TitledPanel("users", text)
+
+
+def _responses_since(responses: Sequence[ResponseSeen], moment: float) -> list[ResponseSeen]:
+    recent = []
+    for response in reversed(responses):
+        if response.at < moment:
+            break
+        recent.append(response)
+    return recent
+
+
+def _format_headline(summary: dict[str, Any]) -> str:
+    return (
+        f"{summary['requests']:,} requests, {summary['user_errors_outside_candidate']} errors "
+        f"not caused by a candidate, {summary['wall_seconds']} s in total"
+    )
+
+
+def _summary_table(summary: dict[str, Any]) -> Table:
+    table = Table(box=None, padding=(0, 2, 0, 0))
+    for column in ("rollout", "outcome", "peak weight", "user errors", "rollback time", "cause"):
+        table.add_column(column)
+    for rollout in summary["rollouts"]:
+        to_zero = rollout["first_bad_answer_to_zero_weight_seconds"]
+        table.add_row(
+            rollout["name"],
+            rollout["outcome"],
+            f"{rollout['peak_weight']}%",
+            str(rollout["user_errors"]),
+            "-" if to_zero is None else f"{to_zero} s",
+            rollout["cause"],
+        )
+    return table

@@ -1,1 +1,0 @@
-"""`sluice demo`: roll out three candidates under simulated user traffic."""

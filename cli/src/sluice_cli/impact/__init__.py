@@ -1,1 +1,0 @@
-"""`sluice impact`: find the steps, models and deployments that a change would affect."""

@@ -1,0 +1,80 @@
+"""What a demo needs from its front end, and the rollouts that the front end shows."""
+
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Protocol
+
+from sluice_kube.errors import ExternalError
+
+from sluice.services.demo.load_generator import LoadGenerator
+from sluice.services.demo.rollout import FinishedRollout, run_rollout
+from sluice.services.demo.scenario import DemoScenario, ScenarioRollout
+from sluice.services.demo.site import Site
+from sluice.services.rollout_view import RolloutView, build_view
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RolloutSeries:
+    """The rollouts of a scenario's candidates, under simulated traffic."""
+
+    scenario: DemoScenario
+    folder: Path
+    site: Site
+    generator: LoadGenerator
+    finished: list[FinishedRollout] = field(default_factory=list)
+
+    def run(
+        self, watch: Callable[[ScenarioRollout], AbstractContextManager[Callable[[], None]]]
+    ) -> None:
+        """Roll out each candidate. `watch` yields the function that is called after each poll.
+
+        Raises:
+            ExternalError: The traffic ended before the last rollout.
+        """
+        for act in self.scenario.acts:
+            with watch(act) as update:
+                if act.traffic_from is not None:
+                    self.generator.skip_to(act.traffic_from)
+                self.finished.append(
+                    run_rollout(self.site, act, self.folder / act.deployment, update)
+                )
+                if self.generator.exhausted:
+                    raise ExternalError(
+                        f"{self.scenario.traffic.file}: the traffic ended before the demo; add"
+                        " rows, or lower traffic.per_second in demo.yaml",
+                        code="TooFewRows",
+                    )
+
+    def read_view(self) -> RolloutView:
+        """Return the current state of the deployment, which is already serving."""
+        return build_view(self.site.rollouts.find(self.scenario.deployment))
+
+
+class Display(Protocol):
+    """Shows the stages of a demo. All text is plain."""
+
+    def show_heading(self, text: str) -> None:
+        """Start a section."""
+        ...
+
+    def show_line(self, text: str) -> None:
+        """Show a line of text."""
+        ...
+
+    def show_activity(self, text: str) -> AbstractContextManager[object]:
+        """Show that something is running while the block lasts."""
+        ...
+
+    def show_training(self, file: Path, workspace: Path) -> None:
+        """Train a project locally, and show its steps and its result."""
+        ...
+
+    def show_rollouts(self, series: RolloutSeries) -> None:
+        """Run the series, and show its progress."""
+        ...
+
+    def show_summary(self, summary: dict[str, Any]) -> None:
+        """Show the contents of summary.json."""
+        ...
