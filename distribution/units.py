@@ -1,5 +1,6 @@
 """Hatchling hooks that take the files and dependencies of the all-in-one wheel from its units."""
 
+import sys
 import tomllib
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -9,6 +10,8 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 from hatchling.metadata.plugin.interface import MetadataHookInterface
 
 CHECKOUT = Path(__file__).resolve().parents[1]
+FIRST_UNUSABLE_PYTHON = (3, 14)
+"""uv ignores the upper bound of `requires-python`, and would try to compile an old uvloop."""
 LEFT_TO_USERS = ("lightgbm", "xgboost")
 """Extras that stay optional, so that a user with a GPU build of XGBoost gets no second copy."""
 
@@ -18,6 +21,11 @@ class UnitRequirements(MetadataHookInterface):
 
     def update(self, metadata: dict[str, Any]) -> None:
         """Fill in the dependencies."""
+        if sys.version_info >= FIRST_UNUSABLE_PYTHON:
+            raise SystemExit(
+                "Sluice needs Python 3.11 or 3.12, because MLServer supports no later version."
+                " Use one of those, for example with `uv tool install --python 3.12`."
+            )
         metadata["dependencies"] = list_requirements()
         extras = read_settings(CHECKOUT / "components")["project"]["optional-dependencies"]
         metadata["optional-dependencies"] = {name: extras[name] for name in LEFT_TO_USERS}
