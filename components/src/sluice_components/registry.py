@@ -47,6 +47,8 @@ _NOT_FOUND: Final = frozenset({"RESOURCE_DOES_NOT_EXIST", "INVALID_PARAMETER_VAL
 _REFERENCE: Final = re.compile(
     r"(?P<source>.*?)(#(?P<digest>sha256:\w*))?(#(?P<model>models:/[^/]+/\d+))?", re.DOTALL
 )
+_INODES: Final[dict[Path, int]] = {}
+"""The inode that each SQLite store had when this process last connected to it."""
 _CONNECTING: Final = threading.Lock()
 """Serializes importing MLflow, creating a store and changing the environment."""
 
@@ -112,7 +114,20 @@ def connect(uri: str) -> Any:
                     "use another location",
                     code="InvalidRegistry",
                 ) from error
-        return _open_client(addresses)
+        client = _open_client(addresses)
+        for file in filter(None, map(sqlite_file, stores)):
+            _close_stale_connections(client, file)
+        return client
+
+
+def _close_stale_connections(client: Any, file: Path) -> None:
+    """Close MLflow's pooled connections to a store that has since been deleted or replaced."""
+    inode = file.stat().st_ino
+    if _INODES.setdefault(file, inode) != inode:
+        for part in (client._tracking_client, client._get_registry_client()):  # noqa: SLF001 - MLflow has no public way
+            if engine := getattr(part.store, "engine", None):
+                engine.dispose()
+        _INODES[file] = inode
 
 
 def _open_client(addresses: Addresses) -> Any:

@@ -11,7 +11,7 @@ from sluice_components.errors import ProjectError
 
 HOLDS = (
     *("mlflow.db*", "artifacts", "outputs", "cache", "logs", "reports", "run.lock"),
-    "snapshots-*",
+    *("snapshots-*", "data"),
 )
 """Glob patterns for everything that a workspace contains."""
 

@@ -130,6 +130,8 @@ class TrainingResult:
     """The rows of the final fit. None if the evaluated model was registered."""
     champion: Comparison | None = None
     """The comparison with the champion, if the project has one."""
+    built: Path | None = None
+    """The package that this run built. A reused version has the evaluation of an earlier run."""
 
     @property
     def package_path(self) -> Path:
@@ -306,6 +308,7 @@ def build_result(
         compilation=outputs["package"].metadata.get("compilation", ""),
         serving=unpack_report(ServingReport, facts.get("serving")),
         champion=unpack_report(Comparison, told.get("champion")),
+        built=Path(outputs["package"].path),
         refit_rows=None if refit_rows is None else int(refit_rows),
     )
 

@@ -8,7 +8,11 @@ from ._rollout_results import Explanation as Explanation
 from ._rollout_results import GateStatus as GateStatus
 from ._rollout_results import RolloutPlan as RolloutPlan
 from ._rollout_results import RolloutStatus as RolloutStatus
+from ._run import Check as Check
+from ._run import Run as Run
+from ._run import Verification as Verification
 from ._tokens import Token as Token
+from ._training import train as train
 from .errors import AccessError as AccessError
 from .errors import InvalidInputError as InvalidInputError
 from .errors import NotFoundError as NotFoundError

@@ -1,7 +1,183 @@
 """Training and runs."""
 
-from sluice._base import ClientBase
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final
+
+from sluice._base import ClientBase, PathLike, make_absolute
+from sluice._boundary import public
+from sluice._rollout import show_progress
+from sluice._run import Run, Verification
+from sluice.errors import InvalidInputError, SluiceError
+from sluice.services.model_version import ModelVersion
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+_WORDING: Final = {
+    "--target": "`target`",
+    "--workspace": "`workspace`",
+    "rule in the project file": "rule in `config` or the project file",
+    "`sluice runs`": "`Client.runs()`",
+}
+"""The Python names for the options and commands that shared messages refer to."""
 
 
 class Training(ClientBase):
     """The methods of `Client` for training and runs."""
+
+    @public
+    def train(
+        self,
+        data: Any,
+        *,
+        target: str | int | None = None,
+        name: str | None = None,
+        estimator: Any = None,
+        params: Mapping[str, Any] | None = None,
+        config: Mapping[str, Any] | None = None,
+        progress: bool = False,
+    ) -> Run:
+        """Train, evaluate and register a model, as `sluice.train` does.
+
+        In a cluster, local data is uploaded, and the pipeline runs in Kubeflow if it is installed
+        and otherwise in a Job. An interrupt stops the wait, but not the run in the cluster.
+        """
+        from sluice._helper import SHARED, call_once
+        from sluice._training_request import describe_estimator, locate_data, require_mapping
+
+        changes, parameters = require_mapping(config, "config"), require_mapping(params, "params")
+        if estimator is not None:
+            if "estimator" in changes:
+                raise InvalidInputError(
+                    "both `estimator` and `config` specify the estimator; omit one of them",
+                    code="ConflictingArguments",
+                )
+            changes["estimator"] = describe_estimator(estimator)
+        workspace = self._workspace
+        request = locate_data(data, target, name, workspace)
+        request = replace(request, config={**request.config, **changes}, params=parameters)
+        with show_progress(is_shown=progress), _name_arguments():
+            run: Run = (
+                call_once("train_in_cluster", request, workspace, self._target)
+                if self._target.is_cluster
+                else SHARED.call("train_here", request, workspace)
+            )
+        return run
+
+    @public
+    def runs(self, name: str | None = None) -> "pd.DataFrame":
+        """Return the newest 1,000 training runs, newest first, including rejected ones.
+
+        The columns are `run`, `started`, `name`, `model`, `accepted`, `rejection`, `estimator`, the
+        hold-out metrics, and the estimator's parameters as `params.NAME`.
+
+        Args:
+            name: The name of a model, to list only its runs.
+        """
+        from sluice._run_records import list_runs
+
+        return list_runs(self._target, self._workspace, name)
+
+    @public
+    def run(self, run: ModelVersion | str | int) -> Run:
+        """Return an earlier run.
+
+        Args:
+            run: A prefix of the run's ID, or the version that it registered, such as `churn/3`.
+
+        Raises:
+            NotFoundError: There is no such run.
+        """
+        from sluice._run_records import read_run
+
+        with _name_arguments():
+            return read_run(self._target, self._workspace, self._name_version(run))
+
+    @public
+    def verify(
+        self, model: ModelVersion | str, *, folder: PathLike | None = None, progress: bool = False
+    ) -> Verification:
+        """Train a model again from its record on this machine, and compare the result of each step.
+
+        Args:
+            model: A version such as `run.model`, or a URI such as `models:/churn/3`.
+            folder: The folder that the project's paths are relative to. Defaults to the workspace
+                for a model that was trained on a DataFrame, and otherwise to the working directory.
+            progress: Whether to print each finished step to standard error.
+        """
+        from sluice._helper import call_once
+
+        base = None if folder is None else make_absolute(folder)
+        with show_progress(is_shown=progress), _name_arguments():
+            found: Verification = call_once(
+                "verify", self._name_version(model), base, self._workspace, self._target
+            )
+        return found
+
+    def _name_version(self, model: ModelVersion | str | int) -> str:
+        """Return a version as text. Its number would mean another model in another registry."""
+        here = None if self._target.is_cluster else self._workspace
+        if isinstance(model, ModelVersion) and model.workspace != here:
+            raise InvalidInputError(
+                f"{model} is registered in {model.workspace or 'a cluster'}; use a client for it",
+                code="OtherRegistry",
+            )
+        return str(model)
+
+
+def train(
+    data: Any,
+    *,
+    target: str | int | None = None,
+    name: str | None = None,
+    estimator: Any = None,
+    params: Mapping[str, Any] | None = None,
+    config: Mapping[str, Any] | None = None,
+    workspace: PathLike | None = None,
+    progress: bool = False,
+) -> Run:
+    """Train a model on this machine, evaluate it, and register it if it passes its checks.
+
+    For a table, Sluice infers the project as `sluice init --from` does: the schema, features,
+    split, estimator and acceptance rules. Steps whose inputs have not changed are reused.
+
+    Args:
+        data: A pandas or Polars DataFrame, an Arrow table, or the path or URL of a table. It can
+            also be a project: a `sluice.yaml`, its folder, or its keys as a dict.
+        target: The column to predict. A table requires it.
+        name: The name of the model. Defaults to that of the project, or of the target column.
+        estimator: A classifier or regressor such as `RandomForestClassifier(max_depth=8)`, or the
+            full name of its class. Only its class and parameters are used.
+        params: Parameters for the estimator, in addition to those that it already has.
+        config: Keys of `sluice.yaml`, such as `acceptance` or `tune`. Each replaces the same key of
+            the project, and None removes it.
+        workspace: The folder for artifacts and the model registry. Defaults to `build/sluice`.
+        progress: Whether to print each finished step to standard error.
+
+    Raises:
+        InvalidInputError: An argument, the table or the project is invalid.
+        TrainingError: A step failed, or the model was rejected. No version was registered.
+    """
+    return Training(workspace=workspace).train(
+        data,
+        target=target,
+        name=name,
+        estimator=estimator,
+        params=params,
+        config=config,
+        progress=progress,
+    )
+
+
+@contextmanager
+def _name_arguments() -> Iterator[None]:
+    try:
+        yield
+    except SluiceError as error:
+        message = str(error)
+        for option, argument in _WORDING.items():
+            message = message.replace(option, argument)
+        error.args = (message,)
+        raise

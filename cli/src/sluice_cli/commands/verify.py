@@ -50,7 +50,7 @@ def verify(
     # With JSON output, progress goes to stderr so that scripts can parse stdout.
     progress_console = err_console if output is Output.JSON else console
     with show_steps_on(progress_console), open_registry(target, workspace) as registry:
-        found = verify_model(model, folder, registry)
+        found = verify_model(model, folder, registry, workspace if folder == Path() else None)
     is_same = found.data["same"]
     if output is Output.JSON:
         print_json(found.data)

@@ -147,7 +147,7 @@ def _comment(text: str) -> str:
 def _write_source(source: Source, profile: TableProfile) -> Iterator[str]:
     where = source.location if isinstance(source.location, dict) else {"path": source.path}
     keys = {**where, **_stated_keys(profile.format)}
-    body = "\n".join(f"  {key}: {_write_value(value)}" for key, value in keys.items())
+    body = "\n".join(f"  {key}: {write_value(value)}" for key, value in keys.items())
     doubts = "".join(f"\n  {_comment(str(doubt))}" for doubt in profile.doubts)
     yield f"source:\n{body}{doubts}"
 
@@ -161,11 +161,12 @@ def _stated_keys(written: TableFormat) -> Mapping[str, Any]:
     return {key: value for key, value in stated.items() if usual.get(key) != value}
 
 
-def _write_value(value: Any) -> str:
+def write_value(value: Any) -> str:
+    """Format a plain value as YAML on one line."""
     if isinstance(value, list | tuple):
-        return f"[{', '.join(map(_write_value, value))}]"
+        return f"[{', '.join(map(write_value, value))}]"
     if isinstance(value, dict):
-        pairs = (f"{quote(key)}: {_write_value(inner)}" for key, inner in value.items())
+        pairs = (f"{quote(key)}: {write_value(inner)}" for key, inner in value.items())
         return f"{{{', '.join(pairs)}}}"
     return quote(value) if isinstance(value, str) else json.dumps(value)
 
@@ -176,7 +177,7 @@ def _write_schema(roles: Sequence[Role], goal: Goal, profile: TableProfile) -> I
         if role.use is Use.NONE:
             lines.append(_comment(f"{quote(role.column.name)} is not used: {role.reason}"))
         else:
-            keys = {key: _write_value(value) for key, value in _describe(role, goal)}
+            keys = {key: write_value(value) for key, value in _describe(role, goal)}
             lines.append(f"- {{{', '.join(f'{key}: {value}' for key, value in keys.items())}}}")
     lines += [
         _comment(f"{quote(name)} is not used: {reason}")

@@ -24,11 +24,19 @@ def load_project(path: Path | str) -> Project:
         ProjectError: With a line per problem, in the order of the file, as
             `sluice.yaml:12:1: tagret: 'tagret' is not a key of the project; did you mean 'target'?`
     """
-    document = read_document(Path(path))
+    return build_project(read_document(Path(path)), Path(path).parent)
+
+
+def build_project(document: Document, folder: Path) -> Project:
+    """Check a parsed project file that belongs in `folder`, and return its project.
+
+    Raises:
+        ProjectError: As for `load_project`.
+    """
     shape = parse_sections(document.values)
     sections, unfit = dict(shape.sections), list[Problem]()
     if "features" in sections:
-        sections["features"], unfit = read_function(sections["features"], Path(path).parent)
+        sections["features"], unfit = read_function(sections["features"], folder)
     problems = [
         *find_repeated_keys(document.root),
         *shape.problems,

@@ -89,27 +89,35 @@ def read_document(file: Path) -> Document:
     Raises:
         ProjectError: The file cannot be read, or its syntax is wrong.
     """
-    text = _read_text(file)
+    return parse_document(read_text(file), file.name)
+
+
+def parse_document(text: str, name: str) -> Document:
+    """Parse YAML whose top level is a mapping. Messages refer to it by `name`.
+
+    Raises:
+        ProjectError: The syntax is wrong.
+    """
     try:
         check_yaml_limits(text)
         loader = _CoreLoader(text)
         root = loader.get_single_node()
         values = None if root is None else loader.construct_document(root)
     except YamlLimitError as error:
-        raise ProjectError(f"{file.name}: {error}", code="YamlLimitExceeded") from error
+        raise ProjectError(f"{name}: {error}", code="YamlLimitExceeded") from error
     except ValueError as error:  # an integer that exceeds Python's digit limit
         raise ProjectError(
-            f"{file.name}: a value cannot be read: {error}", code="InvalidYaml"
+            f"{name}: a value cannot be read: {error}", code="InvalidYaml"
         ) from error
     except yaml.YAMLError as error:
-        raise ProjectError(_syntax_message(file.name, error), code="InvalidYaml") from error
+        raise ProjectError(_syntax_message(name, error), code="InvalidYaml") from error
     if root is None or not isinstance(values, dict):
         raise ProjectError(
-            f"{file.name}:1:1: not a project file; it must be a mapping with keys such as `name:` "
+            f"{name}:1:1: not a project file; it must be a mapping with keys such as `name:` "
             "and `source:`; `sluice init` creates an example",
             code="NotAMapping",
         )
-    return Document(file=file.name, root=root, values=values)
+    return Document(file=name, root=root, values=values)
 
 
 def parse_value(text: str) -> Any:
@@ -142,7 +150,12 @@ def find_repeated_keys(node: yaml.Node, path: KeyPath = ()) -> Iterator[Problem]
                 )
 
 
-def _read_text(file: Path) -> str:
+def read_text(file: Path) -> str:
+    """Read a project file.
+
+    Raises:
+        ProjectError: The file is missing, unreadable or not UTF-8.
+    """
     try:
         return file.read_text(encoding="utf-8")
     except FileNotFoundError as error:

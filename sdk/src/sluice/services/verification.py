@@ -32,8 +32,12 @@ class Reproduction:
     """The result in a form that JSON can represent."""
 
 
-def verify_model(model: str, folder: Path, registry: Registry) -> Reproduction:
+def verify_model(
+    model: str, folder: Path, registry: Registry, workspace: Path | None = None
+) -> Reproduction:
     """Reproduce a model, and compare each step with its record.
+
+    Paths are relative to `folder`, or to `workspace` if the model's table is stored there.
 
     Raises:
         ModelNotFoundError: The version does not exist.
@@ -41,6 +45,10 @@ def verify_model(model: str, folder: Path, registry: Registry) -> Reproduction:
     """
     uri = f"{REGISTRY_PREFIX}{model.removeprefix(REGISTRY_PREFIX)}"
     with registry.open_package(uri) as recorded, _provide_ledger(recorded, registry):
+        source = recorded.lineage.get("parameters", {}).get("values", {}).get("source", {})
+        path = source.get("path", "")
+        if workspace and path.startswith("data/") and (workspace / path).is_file():
+            folder = workspace
         found = _make_again(recorded, folder)
     differences = [hide_passwords(one) for one in found.differences]
     verdict = (

@@ -10,7 +10,6 @@ import yaml
 from sluice_components.errors import ProjectError
 from sluice_components.ingest.source_file import join_address
 from sluice_components.project.config import Project
-from sluice_components.project.load import load_project
 from sluice_components.registry import DIGEST_TAG, KUBEFLOW_POD_TAG
 from sluice_components.registry import connect as connect_registry
 from sluice_components.table.file import format_size
@@ -63,7 +62,7 @@ def upload_to_installation(options: PipelineOptions) -> list[str]:
         if options.load_cluster().settings.base:
             installation.open_store()
             return upload_sources(options)
-        sources = find_local_sources(load_project(options.file), options.file.parent)
+        sources = find_local_sources(options.load_project(), options.file.parent)
         base = upload_local_sources(sources, installation)
         return [join_address(base, path) for path in sources.files]
 
@@ -126,7 +125,7 @@ class ClusterTraining:
         options = add_installed_settings(options, installation, kubeflow=is_kubeflow)
         if mode.run:
             return resume_run(options, mode.run, wait=mode.wait)
-        project = load_project(options.file)
+        project = options.load_project()
         self._require_registry(options)
         options = self._provide_sources(project, options)
         if mode.pods:

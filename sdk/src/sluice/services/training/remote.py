@@ -48,6 +48,8 @@ class PipelineOptions:
     """The project file."""
     settings: Path | None
     """The cluster.yaml. If None, the one next to the project file is used, if it exists."""
+    project: Project | None = None
+    """The project, if it is not in `file`. Its paths are still relative to that folder."""
     host: str = ""
     image: str = ""
     target: Target = NO_TARGET
@@ -56,6 +58,14 @@ class PipelineOptions:
     """The installation's settings, which cluster.yaml overrides."""
     notes: set[str] = field(default_factory=set, compare=False)
     """What has been printed about cluster.yaml. Copies of the options share this set."""
+
+    def load_project(self) -> Project:
+        """Return the project.
+
+        Raises:
+            ProjectError: The file is invalid.
+        """
+        return self.project or load_project(self.file)
 
     def load_cluster(self) -> ClusterTarget:
         """Load the cluster settings and apply the command-line overrides.
@@ -110,7 +120,7 @@ def train_remote(options: PipelineOptions, mode: RemoteMode) -> Plain:
 
 def train_in_pods(options: PipelineOptions, workspace: Path, api: KubernetesClient) -> Plain:
     """Train with one Pod per step, and return a JSON-compatible result."""
-    project, cluster = load_project(options.file), options.load_cluster()
+    project, cluster = options.load_project(), options.load_cluster()
     run = PodRun(
         cluster=cluster,
         api=api,
@@ -126,7 +136,7 @@ def train_in_pods(options: PipelineOptions, workspace: Path, api: KubernetesClie
 
 def train_in_kubeflow(options: PipelineOptions, *, wait: bool) -> Plain:
     """Start a Kubeflow training run, optionally wait for it, and return its URL and state."""
-    project, cluster = load_project(options.file), options.load_cluster()
+    project, cluster = options.load_project(), options.load_cluster()
     require_remote_sources(project, cluster.settings.base)
     commit = find_commit(options.file.parent)
     text, parameters = compile_pipeline(project, cluster), {"commit": commit} if commit else {}
@@ -165,7 +175,7 @@ def resume_run(options: PipelineOptions, run: str, *, wait: bool) -> Plain:
 
 def upload_sources(options: PipelineOptions) -> list[str]:
     """Upload the project's local sources to where the steps read them, and return their URIs."""
-    project, base = load_project(options.file), options.load_cluster().settings.base
+    project, base = options.load_project(), options.load_cluster().settings.base
     if not base.startswith("s3://"):
         raise ProjectError(
             "cluster.yaml: base: uploading requires an S3 location; set it to s3://bucket/folder",
@@ -183,7 +193,7 @@ def upload_sources(options: PipelineOptions) -> list[str]:
 
 def compile_for_cluster(options: PipelineOptions, *, objects: bool) -> str:
     """Compile a project's pipeline to IR YAML, or to objects for Kubeflow's Kubernetes mode."""
-    project, cluster = load_project(options.file), options.load_cluster()
+    project, cluster = options.load_project(), options.load_cluster()
     if not cluster.settings.base and any(one.is_local for one in project.sources):
         inform("the project has local sources, so every run must set the parameter `base`")
     if objects:
@@ -194,7 +204,7 @@ def compile_for_cluster(options: PipelineOptions, *, objects: bool) -> str:
 def replace_schedule(options: PipelineOptions, cron: str) -> Plain:
     """Schedule recurring training, replacing the previous schedule."""
     times = parse_times(cron)
-    project, cluster = load_project(options.file), options.load_cluster()
+    project, cluster = options.load_project(), options.load_cluster()
     require_remote_sources(project, cluster.settings.base)
     text = compile_pipeline(project, cluster)
     return schedule_runs(cluster.settings, _pipeline_name(project), text, times)
@@ -228,7 +238,7 @@ def find_schedules(options: PipelineOptions, name: str = "") -> list[Plain]:
     kubeflow = _connect(options.load_cluster().settings)
     return [
         _schedule_to_dict(one)
-        for one in kubeflow.schedules(name or _pipeline_name(load_project(options.file)))
+        for one in kubeflow.schedules(name or _pipeline_name(options.load_project()))
     ]
 
 
@@ -246,7 +256,7 @@ def _schedule_to_dict(schedule: Schedule) -> Plain:
 def delete_schedules(options: PipelineOptions, name: str = "") -> tuple[int, int]:
     """Delete the schedules, and return how many were deleted and how many only disabled."""
     kubeflow = _connect(options.load_cluster().settings)
-    found = kubeflow.schedules(name or _pipeline_name(load_project(options.file)))
+    found = kubeflow.schedules(name or _pipeline_name(options.load_project()))
     gone = [kubeflow.unschedule(one.id) for one in found]
     return gone.count(True), gone.count(False)
 

@@ -1,0 +1,126 @@
+"""The functions that run in a helper process."""
+
+import re
+from dataclasses import replace
+from pathlib import Path
+
+from sluice_components.errors import ProjectError
+from sluice_package.package import ModelPackage
+from sluice_pipelines.git import find_commit
+from sluice_pipelines.module_runner import ModuleRunner
+from sluice_pipelines.settings import FILE as SETTINGS_FILE
+
+from sluice._run import Run, Verification
+from sluice._run_records import add_evaluation, read_run
+from sluice._training_request import PROJECT_FILE, Table, TrainingRequest
+from sluice.errors import NotFoundError
+from sluice.services.model_version import ModelVersion
+from sluice.services.notices import show_steps, warn
+from sluice.services.registry_access import open_registry
+from sluice.services.target import Target
+from sluice.services.training.project_text import (
+    PreparedProject,
+    infer_text,
+    prepare_project,
+    read_draft,
+)
+
+
+def train_here(request: TrainingRequest, workspace: Path, runner: ModuleRunner) -> Run:
+    """Train on this machine."""
+    from sluice_pipelines.runner import run_local
+
+    from sluice.services.training.summary import summarize
+
+    prepared = _prepare(request)
+    with show_steps() as on_progress:
+        result = run_local(
+            prepared.project,
+            base=request.base,
+            workspace=workspace,
+            on_progress=on_progress,
+            runner=runner,
+            commit=find_commit(Path.cwd()) if request.base == workspace else "",
+        )
+    summary, rows = summarize(result, prepared.project), result.rows
+    warnings = list(summary.data["warnings"])
+    if rows.quarantined:
+        warnings.append(
+            f"{rows.quarantined:,} of {rows.read:,} rows were quarantined and not used:"
+            f" {rows.reasons}; see {result.quarantine}"
+        )
+        warn(warnings[-1])
+    model = ModelVersion(
+        name=result.model_name,
+        version=int(result.version),
+        digest=result.digest,
+        workspace=workspace,
+    )
+    run = Run(id=result.run_id, name=model.name, metrics=dict(result.metrics), _model=model)
+    run = add_evaluation(run, ModelPackage.open(result.built or result.package_path))
+    return replace(
+        run,
+        warnings=tuple(warnings),
+        notes=(*prepared.findings, *run.notes, *summary.hints),
+        project=prepared.text,
+        report=result.report,
+        quarantine=result.quarantine,
+        _base=request.base,
+    )
+
+
+def train_in_cluster(request: TrainingRequest, workspace: Path, target: Target) -> Run:
+    """Train in Kubeflow if the installation has it, and otherwise in a Job."""
+    from sluice.services.training.installation import train_in_installation
+    from sluice.services.training.remote import PipelineOptions, RemoteMode
+
+    prepared = _prepare(request)
+    settings = (Path.cwd() if request.base == workspace else request.base) / SETTINGS_FILE
+    options = PipelineOptions(
+        file=request.base / PROJECT_FILE,
+        project=prepared.project,
+        settings=settings if settings.exists() else None,
+        target=target,
+    )
+    result = train_in_installation(options, RemoteMode(workspace=workspace))
+    if "model" not in result or options.load_cluster().settings.tracking_uri:
+        raise NotFoundError(
+            f"run {result['run']} succeeded, but its model is not in the installation's registry;"
+            f" remove `tracking_uri` from {SETTINGS_FILE}, or train with the command line",
+            code="ModelVersionNotFound",
+        )
+    run = read_run(target, workspace, result["model"])
+    return replace(
+        run, notes=(*prepared.findings, *run.notes), project=prepared.text, _base=request.base
+    )
+
+
+def _prepare(request: TrainingRequest) -> PreparedProject:
+    data, base = request.data, request.base
+    draft = (
+        infer_text(data.name, data.path, base, data.target, is_frame=data.is_frame)
+        if isinstance(data, Table)
+        else read_draft(data)
+    )
+    try:
+        return prepare_project(draft, base, request.config, request.params)
+    except ProjectError as error:
+        # Line numbers only help if they are those of the user's file.
+        is_changed = request.config or request.params
+        place = rf"{data.name}\1" if isinstance(data, Path) and not is_changed else ""
+        message = re.sub(rf"(?m)^{PROJECT_FILE}(:\d+:\d+: )", place, str(error))
+        raise ProjectError(message, code=error.code) from None
+
+
+def verify(model: str, folder: Path | None, workspace: Path, target: Target) -> Verification:
+    """Reproduce a model. Without a folder, use the workspace if it has the model's table."""
+    from sluice.services.verification import verify_model
+
+    with open_registry(target, workspace, None) as registry:
+        found = verify_model(model, folder or Path.cwd(), registry, None if folder else workspace)
+    return Verification(
+        summary=found.verdict,
+        step=found.data["step"],
+        differences=tuple(found.data["differences"]),
+        notes=tuple(note.replace("--folder", "`folder`") for note in found.notes),
+    )

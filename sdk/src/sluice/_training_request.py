@@ -1,0 +1,150 @@
+"""Checks the arguments of `train`, and converts them to plain values for the helper process."""
+
+import inspect
+import math
+import os
+import re
+import sys
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from numbers import Integral
+from pathlib import Path
+from typing import Any, Final
+
+from sluice.errors import InvalidInputError
+
+PROJECT_FILE: Final = "sluice.yaml"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Table:
+    """A table to infer a project from."""
+
+    path: str
+    target: str
+    name: str
+    is_frame: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TrainingRequest:
+    """What to train."""
+
+    data: Table | Path | Mapping[str, Any]
+    """A table, a project file, or the keys of a project."""
+    base: Path
+    """The folder that paths are relative to."""
+    config: Mapping[str, Any] = field(default_factory=dict)
+    params: Mapping[str, Any] = field(default_factory=dict)
+
+
+def locate_data(
+    data: Any, target: str | int | None, name: str | None, workspace: Path
+) -> TrainingRequest:
+    """Return the request for a project or a table. A table in memory is stored in the workspace."""
+    path = os.path.expanduser(data) if isinstance(data, str | os.PathLike) else None  # noqa: PTH111 - also a URL
+    project = _find_project(data, path)
+    if project is not None:
+        if target is not None:
+            raise InvalidInputError(
+                "`target` does not apply to a project, which specifies its own; omit it. For a dict"
+                " of columns, pass `pandas.DataFrame(data)`",
+                code="ConflictingArguments",
+            )
+        base = project.parent if isinstance(project, Path) else Path.cwd()
+        return TrainingRequest(data=project, base=base, config={"name": name} if name else {})
+    if not isinstance(target, str | Integral):
+        raise InvalidInputError(
+            "`target` must be the name of the column to predict, such as target='churn'; if the"
+            " values are separate, add them with `data.assign(churn=y)`",
+            code="MissingTarget",
+        )
+    is_frame = path is None
+    if path is None:
+        from sluice.services.training.stored_frame import store_frame
+
+        path = store_frame(data, workspace)
+    chosen = _derive_name(str(target)) if name is None else str(name)
+    table = Table(path=path, target=str(target), name=chosen, is_frame=is_frame)
+    return TrainingRequest(data=table, base=workspace if is_frame else Path.cwd())
+
+
+def _find_project(data: Any, path: str | None) -> Path | Mapping[str, Any] | None:
+    if isinstance(data, Mapping):
+        return dict(to_plain(data, "data")) if "source" in data else None
+    if path is None or "://" in path:
+        return None
+    if path.lower().endswith((".yaml", ".yml")):
+        return Path(path).absolute()
+    return file if (file := Path(path, PROJECT_FILE).absolute()).is_file() else None
+
+
+def _derive_name(target: str) -> str:
+    name = "-".join(re.findall(r"[a-z0-9]+", target.lower()))[:40].rstrip("-")
+    return name if name[:1].isalpha() else "model"
+
+
+def describe_estimator(estimator: Any) -> dict[str, Any]:
+    """Return the `estimator` section for an estimator, its class, or the name of its class."""
+    if isinstance(estimator, str):
+        return {"class": estimator}
+    if not hasattr(estimator, "get_params") or hasattr(estimator, "steps"):
+        raise InvalidInputError(
+            f"`estimator` is a {type(estimator).__name__}; pass one classifier or regressor, such"
+            " as RandomForestClassifier(), and configure preprocessing under `features` in"
+            " `config`",
+            code="InvalidType",
+        )
+    if isinstance(estimator, type):
+        return {"class": _name_class(estimator)}
+    kind = type(estimator)
+    defaults = {name: one.default for name, one in inspect.signature(kind).parameters.items()}
+    changed = {
+        name: value
+        for name, value in estimator.get_params(deep=False).items()
+        if repr(value) != repr(defaults.get(name)) and (name in defaults or not _is_nan(value))
+    }
+    return {"class": _name_class(kind), "parameters": to_plain(changed, "estimator")}
+
+
+def _is_nan(value: object) -> bool:
+    return isinstance(value, float) and math.isnan(value)
+
+
+def _name_class(kind: type) -> str:
+    """Return the shortest name, because the private module of a class can change in any release."""
+    parts = kind.__module__.split(".")
+    modules = (".".join(parts[:end]) for end in range(1, len(parts)))
+    public = (
+        one for one in modules if vars(sys.modules.get(one, object)).get(kind.__name__) is kind
+    )
+    return f"{next(public, kind.__module__)}.{kind.__name__}"
+
+
+def require_mapping(value: object, argument: str) -> dict[str, Any]:
+    """Return an optional dict as plain values."""
+    if not isinstance(value, Mapping | None):
+        raise InvalidInputError(
+            f"`{argument}` is a {type(value).__name__}; pass a dict", code="InvalidType"
+        )
+    return dict(to_plain(value or {}, argument))
+
+
+def to_plain(value: Any, place: str) -> Any:
+    """Return a value in the types that a project file can hold."""
+    if isinstance(value, Mapping):
+        return {str(key): to_plain(inner, f"{place}.{key}") for key, inner in value.items()}
+    if isinstance(value, list | tuple | range):
+        return [to_plain(inner, place) for inner in value]
+    if hasattr(value, "tolist") and not isinstance(value, type):  # NumPy's values, or `df.columns`
+        return to_plain(value.tolist(), place)
+    if isinstance(value, os.PathLike):
+        return os.fspath(value)
+    is_finite = isinstance(value, float) and math.isfinite(value)
+    if is_finite or isinstance(value, str | int | None):
+        return value
+    raise InvalidInputError(
+        f"`{place}` is {value!r}, which a project file cannot hold; use finite numbers, strings,"
+        " lists and dicts",
+        code="InvalidType",
+    )
