@@ -27,7 +27,7 @@ from collections.abc import Iterable
 
 from sluice_kube.errors import ClusterError, RefusedError, UnavailableError
 
-from sluice_components.project.problem import Problem
+from sluice_components.problem import Problem
 
 
 class ComponentError(Exception):

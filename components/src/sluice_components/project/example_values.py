@@ -5,7 +5,7 @@ from typing import Any
 
 import yaml
 
-from sluice_components.project.problem import KeyPath
+from sluice_components.problem import KeyPath
 from sluice_components.project.template import SNIPPETS
 
 _WIDTH = 1000

@@ -6,10 +6,10 @@ from typing import Final
 
 from sluice_components.errors import ProjectError
 from sluice_components.parameter import LONGEST_PACKED, packed_size
+from sluice_components.problem import Problem
 from sluice_components.project.config import Project, as_parameter
 from sluice_components.project.own_function import read_function
 from sluice_components.project.parse import parse_sections
-from sluice_components.project.problem import Problem
 from sluice_components.project.validation import find_conflicts
 from sluice_components.project.yaml_document import Document, find_repeated_keys, read_document
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from sluice_package.model_code import list_imports
 
+from sluice_components.problem import Problem
 from sluice_components.project.config import Features
-from sluice_components.project.problem import Problem
 
 
 def read_function(features: Features, folder: Path) -> tuple[Features, list[Problem]]:

@@ -14,9 +14,9 @@ from sluice_package.errors import ContractError
 
 from sluice_components.credentials import shows_secret
 from sluice_components.errors import InvalidValueError
+from sluice_components.problem import KeyPath, Problem
 from sluice_components.project.config import Project
 from sluice_components.project.example_values import format_example
-from sluice_components.project.problem import KeyPath, Problem
 
 MESSAGES: Mapping[str, str] = {
     "string_type": "must be a string",

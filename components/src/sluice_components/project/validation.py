@@ -12,6 +12,7 @@ from typing import Any
 from sluice_package.schema import Column, ColumnType
 
 from sluice_components.errors import InvalidValueError
+from sluice_components.problem import KeyPath, Problem
 from sluice_components.project.comparison import parse_comparison
 from sluice_components.project.config import (
     PERCENTILES,
@@ -45,7 +46,6 @@ from sluice_components.project.estimator_class import (
     list_parameters,
     takes_any,
 )
-from sluice_components.project.problem import KeyPath, Problem
 
 Sections = Mapping[str, Any]
 Columns = tuple[Column, ...]

@@ -15,7 +15,7 @@ import yaml
 from sluice_package.yaml_loader import YamlLimitError, check_yaml_limits
 
 from sluice_components.errors import ProjectError
-from sluice_components.project.problem import FilePosition, KeyPath, Problem, format_path
+from sluice_components.problem import FilePosition, KeyPath, Problem, format_path
 
 _INT = "tag:yaml.org,2002:int"
 _FLOAT = "tag:yaml.org,2002:float"

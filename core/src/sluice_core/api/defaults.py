@@ -17,8 +17,11 @@ from sluice_core.api.v1alpha1 import (
     Step,
     StrategyType,
 )
-from sluice_core.api.validation.cross_field import FAMILY_ALPHA, sum_guardrail_alpha
-from sluice_core.api.validation.strategy import TYPES_WITH_STEPS
+
+FAMILY_ALPHA = 0.05
+"""Limit for the sum of all guardrail alphas: the false rollback probability per rollout."""
+TYPES_WITH_STEPS = frozenset({StrategyType.CANARY, StrategyType.SHADOW, StrategyType.BLUE_GREEN})
+"""Strategies that consist of steps. Each has default steps."""
 
 SLO = Gate(
     name="slo",
@@ -141,3 +144,8 @@ def _build_analysis(names: tuple[str, ...], gates: tuple[Gate, ...], least: time
     late = any(gate.metric in _DELAYED_METRICS for gate in gates if gate.name in awaited)
     most = MAX_DURATION_WITH_LABELS if late else MAX_DURATION
     return Step(analysis=AnalysisStep(gates=awaited, min_duration=least, max_duration=most))
+
+
+def sum_guardrail_alpha(gates: tuple[Gate, ...]) -> float:
+    """Return an upper bound on the probability that guardrails roll back a healthy candidate."""
+    return sum(gate.alpha for gate in gates if gate.role is GateRole.GUARDRAIL)

@@ -8,9 +8,9 @@ from collections.abc import Collection, Iterator
 from functools import lru_cache
 from math import floor
 
+from sluice_core.api.defaults import FAMILY_ALPHA, sum_guardrail_alpha
 from sluice_core.api.gate import MAX_GATES
 from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric, Spec, StrategyType
-from sluice_core.api.validation.cross_field import FAMILY_ALPHA, sum_guardrail_alpha
 
 from sluice_operator.rollout.gates import build_hypotheses
 from sluice_operator.rollout.quality import find_quality_gates

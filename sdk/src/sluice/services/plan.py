@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from sluice_core.api.defaults import DEFAULTS
+from sluice_core.api.defaults import DEFAULTS, FAMILY_ALPHA, sum_guardrail_alpha
 from sluice_core.api.load import Documents, load_documents
 from sluice_core.api.scalars import format_duration
 from sluice_core.api.v1alpha1 import (
@@ -17,7 +17,6 @@ from sluice_core.api.v1alpha1 import (
     Step,
     StrategyType,
 )
-from sluice_core.api.validation.cross_field import FAMILY_ALPHA, sum_guardrail_alpha
 from sluice_core.api.validation.deployment import find_invalid_names
 from sluice_core.errors import SpecError
 from sluice_operator.laptop.home import Home

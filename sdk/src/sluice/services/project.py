@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Any, Final
 
 from sluice_components.errors import ProjectError
+from sluice_components.problem import format_path
 from sluice_components.project.config import Source
 from sluice_components.project.field_types import require_dns_label
 from sluice_components.project.json_schema import project_json_schema
 from sluice_components.project.parse import parse_sections
-from sluice_components.project.problem import format_path
 from sluice_components.project.template import SCHEMA_FILE, commented_template
 from sluice_components.project.yaml_document import parse_value
 

@@ -4,10 +4,9 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from sluice_core.api.defaults import apply_defaults
+from sluice_core.api.defaults import FAMILY_ALPHA, apply_defaults, sum_guardrail_alpha
 from sluice_core.api.gate import MAX_GATES
 from sluice_core.api.v1alpha1 import Gate, Metric, Spec
-from sluice_core.api.validation.cross_field import FAMILY_ALPHA, sum_guardrail_alpha
 from sluice_core.phase import Phase
 from sluice_core.types import Arm, ModelComparison, Pairs, Window
 from sluice_operator.rollout.builtin_gates import CLASSIFICATION, REGRESSION, add_builtin_gates

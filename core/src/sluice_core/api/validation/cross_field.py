@@ -3,14 +3,12 @@
 from collections import Counter
 from collections.abc import Iterator
 
+from sluice_core.api.defaults import FAMILY_ALPHA, TYPES_WITH_STEPS, sum_guardrail_alpha
 from sluice_core.api.gate import MAX_DRIFT_GATES, MAX_SHIFT_GATES, MAX_TOTAL_SEGMENT_COLUMNS
 from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric, Spec, StrategyType
 from sluice_core.api.validation.gate import cel_alpha, cel_role
 from sluice_core.api.validation.rule import WITH_GATES, Rule
-from sluice_core.api.validation.strategy import TYPES_WITH_STEPS
 
-FAMILY_ALPHA = 0.05
-"""Limit for the sum of all guardrail alphas: the false rollback probability per rollout."""
 _TOO_LONG = "remove some, because their evidence would not fit in a RolloutRun"
 _ROUNDING = 1e-9
 """Rounding tolerance, far below the precision of a decimal field."""
@@ -96,11 +94,6 @@ def _shares_need_a_weight(spec: Spec) -> Iterator[str]:
                 f"spec.gates[{i}] ({gate.name}): a SampleRatio gate checks the traffic split, so it"
                 " requires a setWeight step or an experiment; add one, or remove the gate"
             )
-
-
-def sum_guardrail_alpha(gates: tuple[Gate, ...]) -> float:
-    """Return an upper bound on the probability that guardrails roll back a healthy candidate."""
-    return sum(gate.alpha for gate in gates if gate.role is GateRole.GUARDRAIL)
 
 
 def check_family_alpha(gates: tuple[Gate, ...]) -> Iterator[str]:

@@ -6,9 +6,6 @@ from datetime import timedelta
 from sluice_core.api.v1alpha1 import OnTimeout, Spec, Step, StrategyType
 from sluice_core.api.validation.rule import Check, Rule
 
-TYPES_WITH_STEPS = frozenset({StrategyType.CANARY, StrategyType.SHADOW, StrategyType.BLUE_GREEN})
-"""Strategies that consist of steps. Each has default steps."""
-
 
 def _weights(spec: Spec) -> list[int]:
     return [s.set_weight for s in spec.strategy.steps if s.set_weight is not None]
