@@ -5,11 +5,10 @@ model that returns invalid values for hard cases would look good. A query may sp
 error, to which all larger errors are clipped.
 """
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from math import fsum, inf, isfinite
 
 from sluice_ledger.label_parser import parse_number
-from sluice_ledger.records import ErrorSums, PairedErrorSums
 from sluice_ledger.score import parse_score
 
 LARGEST_ERROR = 1e100
@@ -25,25 +24,19 @@ def compute_absolute_error(prediction: str, label: str) -> float:
     return error if error <= LARGEST_ERROR else inf
 
 
-def sum_errors(errors: Iterable[float], highest: float | None = None) -> ErrorSums:
-    """Return the sums of one revision's errors, each clipped to `highest`."""
-    every = [min(one, inf if highest is None else highest) for one in errors]
-    finite = [one for one in every if isfinite(one)]
-    return ErrorSums(
-        total=fsum(finite),
-        squares=fsum(one * one for one in finite),
-        infinite=len(every) - len(finite),
-    )
-
-
-def sum_paired_errors(
-    pairs: Iterable[tuple[float, float]], highest: float | None = None
-) -> PairedErrorSums:
-    """Return the error sums of the stable and the candidate revision on the same rows."""
-    most = inf if highest is None else highest
-    every = [(min(stable, most), min(candidate, most)) for stable, candidate in pairs]
-    return PairedErrorSums(
-        stable=sum_errors(stable for stable, _ in every),
-        candidate=sum_errors(candidate for _, candidate in every),
-        products=fsum(one * other for one, other in every if isfinite(max(one, other))),
-    )
+def sum_errors(columns: Sequence[Sequence[float]], highest: float) -> list[float]:
+    """Return the sums that `Snapshot.sum_errors` describes, for the errors of one group."""
+    signs = [-1 if min(row) < 0 else 1 for row in zip(*columns, strict=True)]
+    sizes = [[min(abs(one), highest) for one in column] for column in columns]
+    sums: list[float] = []
+    for column in sizes:
+        finite = [(sign, one) for sign, one in zip(signs, column, strict=True) if one < inf]
+        sums += (
+            fsum(sign * one for sign, one in finite),
+            fsum(sign * one * one for sign, one in finite),
+            sum(signs) - sum(sign for sign, _ in finite),
+        )
+    if len(columns) > 1:
+        products = (sign * one * two for sign, one, two in zip(signs, *sizes, strict=True))
+        sums.append(fsum(filter(isfinite, products)))
+    return sums

@@ -1,13 +1,20 @@
 """Base classes shared by the ledger implementations."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import AbstractContextManager
 from typing import Self
 
-from sluice_ledger.batch import BatchResult
-from sluice_ledger.errors import RefusedError
+from typing_extensions import override
+
+from sluice_ledger.batch import BatchResult, RecordBatch, add_refusals, find_subjects
+from sluice_ledger.errors import Refusal, RefusedError
+from sluice_ledger.queries import Query, Result
 from sluice_ledger.query_methods import QueryMethods
-from sluice_ledger.records import KpiEvent, Label, Prediction
+from sluice_ledger.records import Conflicts, KpiEvent, Label, Prediction
+from sluice_ledger.snapshot import Snapshot
+from sluice_ledger.ticks import to_tick
+from sluice_ledger.validation import validate_records
 
 
 class ClosableLedger(QueryMethods, ABC):
@@ -29,10 +36,13 @@ class DatabaseLedger(ClosableLedger):
 
     _name: str
     """The ledger's location, as shown in error messages."""
+    _clock: Callable[[], float]
 
     def append_predictions(self, predictions: Iterable[Prediction]) -> int:
         """See `Ledger.append_predictions`."""
-        return self._require_all_kept(self._take_predictions(predictions))
+        fit, refusals = validate_records(predictions)
+        batch = RecordBatch(predictions=tuple(fit), subjects=find_subjects(fit))
+        return self._require_all_kept(self._append_one(batch, refusals))
 
     def append_labels(self, labels: Iterable[Label]) -> int:
         """See `Ledger.append_labels`."""
@@ -42,17 +52,76 @@ class DatabaseLedger(ClosableLedger):
         """See `Ledger.append_events`."""
         return self._require_all_kept(self.take_events(events))
 
-    @abstractmethod
     def take_labels(self, labels: Iterable[Label], *, answered_only: bool = False) -> BatchResult:
         """See `Ledger.take_labels`."""
+        fit, refusals = validate_records(labels)
+        batch = RecordBatch(labels=tuple(fit), answered_only=answered_only)
+        return self._append_one(batch, refusals)
 
-    @abstractmethod
     def take_events(self, events: Iterable[KpiEvent]) -> BatchResult:
         """See `Ledger.take_events`."""
+        fit, refusals = validate_records(events)
+        return self._append_one(RecordBatch(events=tuple(fit)), refusals)
+
+    @override
+    def query(self, query: Query[Result]) -> Result:
+        """See `Ledger.query`."""
+        if query.needs_current_tick:
+            self._advance_tick()
+        with self._snapshot() as snapshot:
+            return query.evaluate(snapshot)
+
+    def present_tick(self) -> int:
+        """See `Ledger.present_tick`."""
+        self._advance_tick()
+        with self._snapshot() as snapshot:
+            return snapshot.tick
+
+    def last_arrival(self) -> int:
+        """See `Ledger.last_arrival`."""
+        with self._snapshot() as snapshot:
+            return snapshot.last
+
+    def conflicts(self) -> Conflicts:
+        """Return the number of records that conflicted with stored ones.
+
+        Raises:
+            StoreError: The rows cannot be read.
+        """
+        with self._snapshot() as snapshot:
+            rows = snapshot.select("SELECT kind, COUNT(*) FROM conflict GROUP BY kind", {})
+        counts = {f"{kind}s": count for kind, count in rows}
+        return Conflicts(**{"predictions": 0, "labels": 0} | counts)
 
     @abstractmethod
-    def _take_predictions(self, predictions: Iterable[Prediction]) -> BatchResult:
-        """Store predictions and return the outcome. Rejected records do not raise an error."""
+    def append(self, batches: Sequence[RecordBatch]) -> tuple[BatchResult, ...]:
+        """Store all batches in one atomic commit and return the outcome of each.
+
+        The records must have passed `validation`.
+
+        Raises:
+            StoreError: Nothing was stored. A retry may help.
+        """
+
+    @abstractmethod
+    def _snapshot(self) -> AbstractContextManager[Snapshot]:
+        """Open a read transaction."""
+
+    @abstractmethod
+    def _store_tick(self, tick: int) -> None:
+        """Set the ledger's tick, unless it is already later."""
+
+    def _advance_tick(self) -> None:
+        """Advance the tick, so that predictions mature even if nothing is written."""
+        now = to_tick(self._clock())
+        with self._snapshot() as snapshot:
+            is_behind = snapshot.tick < now
+        if is_behind:
+            self._store_tick(now)
+
+    def _append_one(self, batch: RecordBatch, refusals: Sequence[Refusal]) -> BatchResult:
+        (result,) = self.append([batch])
+        return add_refusals(result, refusals)
 
     def _require_all_kept(self, result: BatchResult) -> int:
         """Return the number of new records, or raise `RefusedError` if any was rejected."""

@@ -5,9 +5,8 @@ from datetime import date
 
 from hypothesis import given
 from hypothesis import strategies as st
-from sluice_ledger.batch import RecordBatch
-from sluice_ledger.postgres.aggregate import Aggregator
-from sluice_ledger.postgres.commit_rows import (
+from sluice_ledger.aggregate.aggregator import Aggregator
+from sluice_ledger.aggregate.commit_rows import (
     Answer,
     CommitRows,
     ExistingRows,
@@ -16,6 +15,7 @@ from sluice_ledger.postgres.commit_rows import (
     RevisionPair,
     RowKey,
 )
+from sluice_ledger.batch import RecordBatch
 from sluice_ledger.records import KpiEvent, Label, Prediction
 from support.ledger.rows import answered, happened, truth
 
@@ -84,7 +84,7 @@ def taken_in(history: list[list[Record]]) -> tuple[list[CommitRows], ExistingRow
                     events=(one,) if isinstance(one, KpiEvent) else (),
                 )
             )
-        last = aggregator.last
+        last = aggregator.position.last
         done.append(aggregator.rows)
         stored(known, aggregator.rows)
     return done, known, last

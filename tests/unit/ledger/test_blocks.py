@@ -11,11 +11,11 @@ from sluice_ledger.errors import RefusedError, StoreError
 from sluice_ledger.records import KpiDefinition, KpiEvent, MaturityQuery, Score, ScoreBins, Target
 from sluice_ledger.shipper import Shipper
 from sluice_ledger.spool import Spool
-from sluice_ledger.sqlite import bulk_insert, packed_blocks, store
+from sluice_ledger.sqlite import predictions, snapshot
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.ticks import to_tick
 from support.ledger.rows import answered, truth
-from support.messages import assert_message, raises
+from support.messages import raises
 
 
 def block(request_id, rows=3, **changes):
@@ -95,8 +95,7 @@ def select(path, query):
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_small_blocks_leave_the_ledger_as_their_rows_do(tmp_path, monkeypatch, seed):
-    monkeypatch.setattr(bulk_insert, "MIN_ROWS_WITHOUT_TRIGGERS", 2)
+def test_small_blocks_leave_the_ledger_as_their_rows_do(tmp_path, seed):
     fill(tmp_path / "blocks", seed, SqliteLedger.append_blocks)
     fill(tmp_path / "rows", seed, append_rows)
     assert dump(tmp_path / "blocks") == dump(tmp_path / "rows")
@@ -104,10 +103,9 @@ def test_small_blocks_leave_the_ledger_as_their_rows_do(tmp_path, monkeypatch, s
 
 @pytest.mark.parametrize("seed", range(8))
 def test_packed_predictions_count_like_rows_in_every_query(tmp_path, monkeypatch, seed):
-    monkeypatch.setattr(bulk_insert, "MIN_ROWS_WITHOUT_TRIGGERS", 3)
-    monkeypatch.setattr(bulk_insert, "MIN_PACKED_ROWS", 2)
-    monkeypatch.setattr(packed_blocks, "BLOCK_ROWS", 3)
-    monkeypatch.setattr(store, "MAX_SCORES", 12)
+    monkeypatch.setattr(predictions, "MIN_PACKED_ROWS", 2)
+    monkeypatch.setattr(predictions, "BLOCK_ROWS", 3)
+    monkeypatch.setattr(snapshot, "MAX_SCORES", 12)
     packed, plain = tmp_path / "blocks", tmp_path / "rows"
     assert fill(packed, seed, SqliteLedger.append_blocks) == fill(plain, seed, append_rows)
     assert select(packed, "SELECT * FROM block"), "some are still packed"
@@ -149,25 +147,8 @@ def test_a_segment_that_is_shipped_twice_counts_once(tmp_path):
         assert ledger.predicted_classes("churn", "a", 0).counts == (("1", 5000),)
 
 
-@pytest.mark.parametrize(
-    "statement",
-    [
-        "INSERT INTO prediction VALUES (9000, 'large', 299, 'churn', 'b', '1', 0.9, 0, 5)",
-        "INSERT INTO label VALUES (9000, 'large', 255, '1', 5, '')",
-        "INSERT INTO event VALUES (9000, 'e', 'large', 0, 'purchase', 1, 5)",
-    ],
-)
-def test_a_version_4_program_cannot_bypass_packed_predictions(tmp_path, statement):
-    with SqliteLedger(tmp_path / "db") as ledger:
-        ledger.append_blocks([block("large", 300)])
-    with pytest.raises(sqlite3.IntegrityError) as raised:
-        select(tmp_path / "db", statement)
-    assert raised.value.sqlite_errorname == "SQLITE_CONSTRAINT_TRIGGER"
-    assert_message(raised.value)
-
-
 @pytest.mark.parametrize("sizes", [[50] * 200, [20_000]], ids=["rows", "packed"])
-def test_a_bulk_insert_that_fills_the_disk_leaves_tables_and_triggers_as_they_were(tmp_path, sizes):
+def test_a_bulk_insert_that_fills_the_disk_leaves_the_tables_as_they_were(tmp_path, sizes):
     with SqliteLedger(tmp_path / "db") as ledger:
         before = dump(tmp_path / "db")
         ledger._connection.execute("PRAGMA max_page_count = 80")

@@ -1,8 +1,10 @@
 """A file of version 1 in the middle of a rollout: no row is lost, and none counted twice."""
 
+import gzip
+import json
 import sqlite3
 from contextlib import closing
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 
 import pytest
@@ -17,6 +19,7 @@ from sluice_ledger.records import (
 )
 from sluice_ledger.sqlite.schema import TO_VERSION_3, TO_VERSION_4, TO_VERSION_5
 from sluice_ledger.sqlite.store import SqliteLedger
+from support.ledger.queries import build_queries
 from support.ledger.rows import answered, happened, queued, summarized, truth
 from support.ledger.version_1 import VERSION_1
 from support.ledger.version_2 import VERSION_2
@@ -229,11 +232,26 @@ def test_the_monitor_finds_the_labelled_predictions_of_an_earlier_version(reques
     assert [one.label for one in before.answers + after.answers] == ["1"] * labels + ["0"]
 
 
-def test_predictions_of_a_running_version_3_model_server_reach_the_monitor(third):
-    with (
-        closing(sqlite3.connect(third, isolation_level=None)) as before,
-        SqliteLedger(third) as ledger,
-    ):
-        ledger.append_labels([truth("new")])
-        before.execute("INSERT INTO prediction VALUES (14, 'new', 0, 'churn', 'c', '1', 0.9, 0, 5)")
-        assert len(ledger.read_labelled("churn", "c", 0).answers) == 1
+@pytest.mark.parametrize("file", ["second", "third", "fourth", "fifth"])
+def test_a_running_older_program_cannot_write_records_without_counting_them(request, file):
+    """Every write reads `present` first. It fails, so the records stay in the spool."""
+    path = request.getfixturevalue(file)
+    with closing(sqlite3.connect(path, isolation_level=None)) as before:
+        before.execute("SELECT last, tick FROM present").fetchall()
+        SqliteLedger(path).close()
+        with pytest.raises(sqlite3.OperationalError, match="no such table: present"):
+            before.execute("SELECT last, tick FROM present")
+
+
+@pytest.mark.parametrize("version", [2, 5, 6])
+def test_every_query_returns_the_same_result_after_the_upgrade(tmp_path, version):
+    """Each archive has a file's dump, and the results of the last code that joined on read."""
+    archive = Path(__file__).with_name("files") / f"version-{version}.json.gz"
+    saved = json.loads(gzip.decompress(archive.read_bytes()))
+    with closing(sqlite3.connect(tmp_path / "db", isolation_level=None)) as raw:
+        raw.executescript(f"{saved['dump']};PRAGMA user_version = {version}")
+    with SqliteLedger(tmp_path / "db", lambda: BEGIN + HOUR) as ledger:
+        for arguments, results in saved["results"]:
+            found = {one.path: asdict(ledger.query(one)) for one in build_queries(**arguments)}
+            assert results.items() <= json.loads(json.dumps(found)).items(), arguments
+    assert len(saved["results"]) > 1

@@ -7,32 +7,10 @@ from sluice_ledger.sql_monitoring import (
     SUMMARIES,
     WAITING_REVIEWS,
 )
-from sluice_ledger.sqlite.queries import (
-    AGREEMENT,
-    CLASSES,
-    COHORT,
-    COHORT_WITH_LABEL,
-    FIRST_ANSWERS,
-    FIRST_PAIRS,
-    FIRST_PAIRS_WITH_LABEL,
-    FIRST_TAGGED_PAIRS,
-    KPI,
-    LATEST_BLOCKS,
-    LATEST_SCORES,
-    NEW_ANSWERS,
-    NEW_BLOCKS,
-    NEW_PAIRS,
-    NEW_PAIRS_WITH_LABEL,
-    NEW_SCORES,
-    NEW_TAGGED_PAIRS,
-    PACKED_COHORT,
-    TAGGED_BLOCKS,
-    TAGGED_COHORT,
-    WAITING_PAIRS,
-    WAITING_SEGMENTS,
-    WORTH,
-)
 from sluice_ledger.sqlite.schema import TABLES
+from sluice_ledger.sqlite.store import SqliteLedger
+from support.ledger.queries import build_queries
+from support.ledger.rows import answered, happened, truth
 
 BOUND = {
     "deployment": "d",
@@ -47,59 +25,32 @@ BOUND = {
     "most": 50,
     "since": 5,
 }
-QUESTIONS = {
-    "first pairs": FIRST_PAIRS,
-    "new pairs": NEW_PAIRS,
-    "first errors": FIRST_PAIRS_WITH_LABEL,
-    "new errors": NEW_PAIRS_WITH_LABEL,
-    "errors of age": COHORT_WITH_LABEL,
-    "waiting pairs": WAITING_PAIRS,
-    "first answers": FIRST_ANSWERS,
-    "new answers": NEW_ANSWERS,
-    "labelled answers": LABELLED_ANSWERS,
-    "waiting reviews": WAITING_REVIEWS.format(columns="*"),
-    "first tagged pairs": FIRST_TAGGED_PAIRS,
-    "new tagged pairs": NEW_TAGGED_PAIRS,
-    "tagged cohort": TAGGED_COHORT,
-    "tagged blocks": TAGGED_BLOCKS,
-    "waiting segments": WAITING_SEGMENTS,
-    "kpi": KPI,
-    "cohort": COHORT,
-    "worth": WORTH,
-    "classes": CLASSES,
-    "agreement": AGREEMENT,
-    **{f"latest {score}": query for score, query in LATEST_SCORES.items()},
-    **{f"new {score}": query for score, query in NEW_SCORES.items()},
-    "packed cohort": PACKED_COHORT,
-    **{f"latest packed {score}": query for score, query in LATEST_BLOCKS.items()},
-    **{f"new packed {score}": query for score, query in NEW_BLOCKS.items()},
-}
 
 
 def plan_of(query: str) -> list[str]:
     connection = sqlite3.connect(":memory:")
     connection.executescript(TABLES)
-    connection.create_function("is_wrong", 4, lambda *_: True)
     return [row[3] for row in connection.execute(f"EXPLAIN QUERY PLAN {query}", BOUND)]
 
 
-@pytest.mark.parametrize("query", QUESTIONS.values(), ids=QUESTIONS.keys())
-def test_no_query_scans_a_whole_table(query):
-    touched = [step for step in plan_of(query) if "SCAN" in step and "subquery" not in step]
-    assert touched == []
+def test_no_gate_query_or_lookup_scans_a_whole_table(tmp_path):
+    with SqliteLedger(tmp_path / "db") as ledger:
+        connection, statements = ledger._connection, []
+        connection.set_trace_callback(statements.append)
+        ledger.append_predictions([answered("r", subject="ann"), answered("r", "churn-b")])
+        ledger.append_labels([truth("r"), truth("r", "0", correction=True)])
+        ledger.append_events([happened("e", "r")])
+        for query in build_queries():
+            ledger.query(query)
+        connection.set_trace_callback(None)
+        explain = (f"EXPLAIN QUERY PLAN {one}".replace("Inf", "9e999") for one in set(statements))
+        steps = {step for one in explain for *_, step in connection.execute(one)}
+    assert {step for step in steps if "SCAN" in step} == {"SCAN position", "SCAN wanted"}
 
 
-def test_each_kind_of_last_arrival_is_scanned_from_the_cursor():
-    searches = [step for step in plan_of(NEW_PAIRS) if ">?" in step]
-    assert len(searches) == 3
-
-
-def test_every_other_step_finds_its_row_by_its_whole_key():
-    steps = [step for step in plan_of(NEW_PAIRS) if step.startswith("SEARCH") and ">?" not in step]
-    assert len(steps) == 6
-    for step in steps:
-        assert "request_id=? AND row=?" in step
-        assert "revision=?" in step or "label_key" in step
+@pytest.mark.parametrize("query", [LABELLED_ANSWERS, WAITING_REVIEWS])
+def test_no_monitoring_query_scans_a_whole_table(query):
+    assert [step for step in plan_of(query.format(columns="*")) if "SCAN" in step] == []
 
 
 @pytest.mark.parametrize("query", [LABELLED_ANSWERS, SUMMARIES, LABELLED_REVIEWS])

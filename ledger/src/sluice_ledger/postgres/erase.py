@@ -3,18 +3,17 @@
 Aggregates are kept, because counts do not identify anyone.
 """
 
-from collections import Counter
 from collections.abc import Sequence
 from datetime import date
 
 from sqlalchemy import Connection, text
 
+from sluice_ledger.aggregate.commit_rows import Answer, CommitRows, RowKey
+from sluice_ledger.aggregate.segment_sums import add_waiting
+from sluice_ledger.aggregate.tally import find_pairs, identify_pair
 from sluice_ledger.batch import ErasureResult, digest_user, sha256_digest
-from sluice_ledger.postgres.aggregate import find_pairs, identify_pair
-from sluice_ledger.postgres.commit_rows import Answer, RevisionPair, RowKey, SegmentRows
 from sluice_ledger.postgres.lookup import parse_answer
-from sluice_ledger.postgres.segment_sums import add_waiting
-from sluice_ledger.postgres.write import write_waiting_segments
+from sluice_ledger.postgres.write import PostgresWriter
 
 _REQUESTS = """
 SELECT request_id FROM subject WHERE subject = ANY(CAST(:subjects AS bytea[]))
@@ -40,10 +39,6 @@ _TOMBSTONES = """
 INSERT INTO erased SELECT request, :day FROM unnest(CAST(:digests AS bytea[])) AS asked (request)
 ON CONFLICT DO NOTHING
 """
-_WAITING = """
-UPDATE waiting SET pairs = pairs - :pairs
-WHERE deployment = :deployment AND first = :first AND second = :second AND day = :day
-"""
 
 
 def erase(connection: Connection, subject: str, day: date) -> ErasureResult:
@@ -62,7 +57,7 @@ def erase(connection: Connection, subject: str, day: date) -> ErasureResult:
     for gone, since in ((reviewed, date.max), (requests, day)):
         digests = [sha256_digest(request) for request in gone]
         connection.execute(text(_TOMBSTONES), {"day": since, "digests": digests})
-    _drop_waiting_pairs(connection, answers, labelled)
+    PostgresWriter(connection, day).write_waiting(_drop_waiting_pairs(answers, labelled))
     return ErasureResult(
         requests=len(requests),
         predictions=sum(len(by) for by in answers.values()),
@@ -84,14 +79,12 @@ def _delete_rows(
 
 
 def _drop_waiting_pairs(
-    connection: Connection, answers: dict[RowKey, dict[str, Answer]], labelled: set[RowKey]
-) -> None:
-    waiting = [two for key, by in answers.items() if key not in labelled for two in find_pairs(by)]
-    segments = SegmentRows()
-    for two in waiting:
-        add_waiting(segments, two, identify_pair(two)[1], -1)
-    write_waiting_segments(connection, segments)
-    gone: Counter[tuple[RevisionPair, date]] = Counter(map(identify_pair, waiting))
-    for (pair, day), pairs in gone.items():
-        values = {"day": day, **pair._asdict(), "pairs": pairs}
-        connection.execute(text(_WAITING), values)
+    answers: dict[RowKey, dict[str, Answer]], labelled: set[RowKey]
+) -> CommitRows:
+    rows = CommitRows()
+    for key in answers.keys() - labelled:
+        for two in find_pairs(answers[key]):
+            pair, day = identify_pair(two)
+            rows.waiting[pair, day] -= 1
+            add_waiting(rows.segments, two, day, -1)
+    return rows

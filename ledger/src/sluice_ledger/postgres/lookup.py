@@ -6,15 +6,15 @@ from typing import Any
 
 from sqlalchemy import Connection, text
 
-from sluice_ledger.batch import RecordBatch, sha256_digest
-from sluice_ledger.label_parser import LabelParser, parser_for
-from sluice_ledger.postgres.commit_rows import (
+from sluice_ledger.aggregate.commit_rows import (
     Answer,
     ExistingRows,
     KpiEventValue,
     LedgerPosition,
     RowKey,
 )
+from sluice_ledger.batch import RecordBatch, sha256_digest
+from sluice_ledger.label_parser import LabelParser, parser_for
 from sluice_ledger.records import Target
 from sluice_ledger.tags import parse_tags
 from sluice_ledger.ticks import TICK_SECONDS
@@ -55,7 +55,6 @@ _VISITS = """
 SELECT subject, deployment, tick
 FROM unnest(CAST(:subjects AS bytea[])) AS asked (subject) JOIN visit USING (subject)
 """
-_CLASSES = "SELECT deployment, prediction FROM class WHERE deployment = ANY(:deployments)"
 _TARGETS = """
 SELECT deployment, revision, classes, are_texts
 FROM target WHERE deployment = ANY(:deployments)
@@ -92,7 +91,6 @@ def load_existing_rows(connection: Connection, batches: Sequence[RecordBatch]) -
     found = ExistingRows(
         answers=load_answers(connection, keys),
         labels=load_labels(connection, predicted | labelled),
-        classes=_load_classes(connection, batches),
         erased=_load_erased(connection, {key.request_id for key in keys}),
         visits=_load_visits(connection, batches),
     )
@@ -145,10 +143,7 @@ def _load_events(
     again = connection.execute(text(_EVENTS), {"events": ids}) if ids else ()
     for row in chain(again, _select_rows(connection, _EVENTS_ABOUT, about)):
         event_id, request, index, name, value = row
-        happened = KpiEventValue(RowKey(request, index), name, value)
-        if event_id not in found.events:
-            found.events[event_id] = happened
-            found.events_about.setdefault(happened.key, []).append(happened)
+        found.add_event(event_id, KpiEventValue(RowKey(request, index), name, value))
 
 
 def _load_label_parsers(
@@ -178,26 +173,13 @@ def _load_words(
     connection: Connection, batches: Sequence[RecordBatch], found: ExistingRows
 ) -> None:
     """Load the recent predictions of the involved revisions that have no declared classes."""
-    asked = {(one.deployment, one.revision) for batch in batches for one in batch.predictions}
-    for by in found.answers.values():
-        asked |= {(answer.deployment, revision) for revision, answer in by.items()}
-    undeclared = sorted(asked - found.parsers.keys())
+    undeclared = found.list_undeclared(one for batch in batches for one in batch.predictions)
+    found.words = {by: set() for by in undeclared}
     if undeclared:
         deployments, revisions = zip(*undeclared, strict=True)
         values = {"deployments": list(deployments), "revisions": list(revisions)}
         for deployment, revision, word in connection.execute(text(_LATEST_WORDS), values):
-            found.words.setdefault((deployment, revision), set()).add(word)
-
-
-def _load_classes(connection: Connection, batches: Sequence[RecordBatch]) -> dict[str, set[str]]:
-    """Load the predictions that are counted by name for these deployments."""
-    deployments = {one.deployment for batch in batches for one in batch.predictions}
-    found: dict[str, set[str]] = {deployment: set() for deployment in deployments}
-    if deployments:
-        rows = connection.execute(text(_CLASSES), {"deployments": list(deployments)})
-        for deployment, prediction in rows:
-            found[deployment].add(prediction)
-    return found
+            found.words[deployment, revision].add(word)
 
 
 def _load_visits(

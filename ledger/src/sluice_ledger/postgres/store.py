@@ -12,40 +12,29 @@ from sqlalchemy import Connection, text
 from sqlalchemy.exc import SQLAlchemyError
 from typing_extensions import override
 
+from sluice_ledger.aggregate.aggregator import Aggregator
+from sluice_ledger.aggregate.commit_rows import LedgerPosition
 from sluice_ledger.base import DatabaseLedger
-from sluice_ledger.batch import BatchResult, ErasureResult, RecordBatch, add_refusals, find_subjects
-from sluice_ledger.errors import Refusal, RefusedError, StoreError
+from sluice_ledger.batch import BatchResult, ErasureResult, RecordBatch
+from sluice_ledger.errors import RefusedError, StoreError
 from sluice_ledger.postgres import lookup
-from sluice_ledger.postgres.aggregate import Aggregator
 from sluice_ledger.postgres.backfill import (
     MONITORING_VERSION,
     backfill_aggregates,
     backfill_labelled_answers,
 )
-from sluice_ledger.postgres.commit_rows import LedgerPosition
 from sluice_ledger.postgres.engine import TRANSACTION_SETTINGS, build_engine
 from sluice_ledger.postgres.erase import erase
 from sluice_ledger.postgres.migrate import migrate
 from sluice_ledger.postgres.monitoring import PostgresMonitoring
 from sluice_ledger.postgres.partition import drop_days, make_days
 from sluice_ledger.postgres.snapshot import PostgresSnapshot
-from sluice_ledger.postgres.write import write_commit, write_subjects
-from sluice_ledger.queries import Query, Result
+from sluice_ledger.postgres.write import PostgresWriter
 from sluice_ledger.records import (
-    Conflicts,
-    KpiEvent,
-    Label,
-    Prediction,
     Target,
 )
 from sluice_ledger.ticks import to_tick
 from sluice_ledger.validation import validate_records
-
-_CONFLICTS = """
-SELECT COUNT(*) FILTER (WHERE kind = 'prediction'), COUNT(*) FILTER (WHERE kind = 'label'),
-       COUNT(*) FILTER (WHERE kind = 'event')
-FROM conflict
-"""
 
 
 def utc_today() -> date:
@@ -83,34 +72,16 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
             self._engine.dispose()
             raise
 
+    @override
     def append(self, batches: Sequence[RecordBatch]) -> tuple[BatchResult, ...]:
-        """Store all batches in one atomic commit and return the outcome of each.
-
-        The records must have passed `validation`.
-
-        Raises:
-            StoreError: Nothing was stored. A retry may help.
-        """
+        """See `DatabaseLedger.append`."""
         with self._write_transaction("write") as (connection, present):
             aggregator = Aggregator(lookup.load_existing_rows(connection, batches), present)
             results = tuple(aggregator.add_batch(batch) for batch in batches)
-            subjects = [one for batch in batches for one in batch.subjects]
-            write_subjects(connection, subjects, present.day)
-            write_commit(connection, aggregator.rows, present._replace(last=aggregator.last))
+            writer = PostgresWriter(connection, present.day)
+            writer.write_subjects(one for batch in batches for one in batch.subjects)
+            writer.write_commit(aggregator.rows, aggregator.position)
         return results
-
-    @override
-    def take_labels(self, labels: Iterable[Label], *, answered_only: bool = False) -> BatchResult:
-        """See `Ledger.take_labels`."""
-        fit, refusals = validate_records(labels)
-        batch = RecordBatch(labels=tuple(fit), answered_only=answered_only)
-        return self._append_one(batch, refusals)
-
-    @override
-    def take_events(self, events: Iterable[KpiEvent]) -> BatchResult:
-        """See `Ledger.take_events`."""
-        fit, refusals = validate_records(events)
-        return self._append_one(RecordBatch(events=tuple(fit)), refusals)
 
     def declare_targets(self, targets: Iterable[Target]) -> None:
         """See `Ledger.declare_targets`."""
@@ -120,35 +91,6 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
                 connection.execute(text(lookup.DECLARE), [_target_values(one) for one in fit])
         if refusals:
             raise RefusedError(self._name, refusals)
-
-    @override
-    def query(self, query: Query[Result]) -> Result:
-        """See `Ledger.query`."""
-        if query.needs_current_tick:
-            self._advance_tick()
-        with self._snapshot() as snapshot:
-            return query.evaluate(snapshot)
-
-    def present_tick(self) -> int:
-        """See `Ledger.present_tick`."""
-        self._advance_tick()
-        with self._snapshot() as snapshot:
-            return snapshot.tick
-
-    def last_arrival(self) -> int:
-        """See `Ledger.last_arrival`."""
-        with self._snapshot() as snapshot:
-            return snapshot.last
-
-    def conflicts(self) -> Conflicts:
-        """Return the number of records that conflicted with stored ones.
-
-        Raises:
-            StoreError: The rows cannot be read.
-        """
-        with self._snapshot() as snapshot:
-            ((predictions, labels, events),) = snapshot.select(_CONFLICTS, {})
-        return Conflicts(predictions=predictions, labels=labels, events=events)
 
     def erase(self, subject: str) -> ErasureResult:
         """Erase all data about a subject. Later records for its requests are discarded.
@@ -176,16 +118,6 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
     def close(self) -> None:
         """Close all connections."""
         self._engine.dispose()
-
-    @override
-    def _take_predictions(self, predictions: Iterable[Prediction]) -> BatchResult:
-        fit, refusals = validate_records(predictions)
-        batch = RecordBatch(predictions=tuple(fit), subjects=find_subjects(fit))
-        return self._append_one(batch, refusals)
-
-    def _append_one(self, batch: RecordBatch, refusals: Sequence[Refusal]) -> BatchResult:
-        (result,) = self.append([batch])
-        return add_refusals(result, refusals)
 
     def _prepare(self) -> None:
         with self._transaction("open") as connection:
@@ -216,15 +148,12 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
             tick = max(found.tick, to_tick(self._clock()))
             yield connection, LedgerPosition(found.last, today, tick)
 
-    def _advance_tick(self) -> None:
-        """Advance the tick, so that predictions mature even if nothing is written."""
-        now = {"tick": to_tick(self._clock())}
-        with self._snapshot() as snapshot:
-            is_behind = snapshot.tick < now["tick"]
-        if is_behind:
-            with self._transaction("update the ledger's clock") as connection:
-                connection.execute(text("UPDATE arrival SET tick = GREATEST(tick, :tick)"), now)
+    @override
+    def _store_tick(self, tick: int) -> None:
+        with self._transaction("update the ledger's clock") as connection:
+            connection.execute(text("UPDATE arrival SET tick = GREATEST(tick, :t)"), {"t": tick})
 
+    @override
     @contextlib.contextmanager
     def _snapshot(self) -> Generator[PostgresSnapshot]:
         with self._transaction("read", "REPEATABLE READ") as connection:

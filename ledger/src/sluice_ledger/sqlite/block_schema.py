@@ -1,22 +1,7 @@
-"""The table for the predictions of large requests, added in version 5. See `packed_blocks.py`.
-
-Triggers reject a row that overlaps a block. This version unpacks the block first, so the triggers
-only stop an older program that still has the file open. That program keeps its records in its
-spool.
-"""
+"""The table for the predictions of large requests, added in version 5. See `predictions.py`."""
 
 BLOCK_ROWS = 256
 """Maximum rows per block, and so per unpacking. This is part of the format: lookups rely on it."""
-
-_GUARD = """
-CREATE TRIGGER {table}_meets_block BEFORE INSERT ON {table}
-WHEN EXISTS (
-    SELECT 1 FROM block WHERE request_id = NEW.request_id
-    AND first_row BETWEEN NEW.row - {most} + 1 AND NEW.row AND first_row + size > NEW.row
-) BEGIN
-    SELECT RAISE(ABORT, 'a newer version of Sluice has upgraded this file; restart this program');
-END;
-"""
 
 BLOCK_TABLES = """
 CREATE TABLE block (
@@ -41,6 +26,4 @@ SELECT CAST(sequence + key AS INTEGER), request_id, CAST(first_row + key AS INTE
        revision, CAST(value AS TEXT), CAST(json_extract(confidences, '$[' || key || ']') AS REAL),
        mirrored, at
 FROM block, json_each(predictions);
-""" + "".join(
-    _GUARD.format(table=table, most=BLOCK_ROWS) for table in ("prediction", "label", "event")
-)
+"""

@@ -14,6 +14,8 @@ Version 3 had no monitoring data. Its labelled predictions are backfilled once.
 Version 4 had no packed blocks. Its rows stay unpacked.
 
 Version 5 had no segments or users. Its rows have no tags.
+
+Version 6 joined records on read. `backfill.py` counts its rows once.
 """
 
 import sqlite3
@@ -26,11 +28,19 @@ from sluice_ledger.sqlite.schema import (
     TO_VERSION_4,
     TO_VERSION_5,
     TO_VERSION_6,
+    TO_VERSION_7,
     VERSION,
 )
 from sluice_ledger.ticks import TICK_SECONDS
 
-_TO = {2: TO_VERSION_2, 3: TO_VERSION_3, 4: TO_VERSION_4, 5: TO_VERSION_5, 6: TO_VERSION_6}
+_TO = {
+    2: TO_VERSION_2,
+    3: TO_VERSION_3,
+    4: TO_VERSION_4,
+    5: TO_VERSION_5,
+    6: TO_VERSION_6,
+    7: TO_VERSION_7,
+}
 
 
 def create_tables(connection: sqlite3.Connection) -> None:

@@ -1,8 +1,7 @@
 """The monitoring tables of the SQLite ledger, added in version 4.
 
 `completion` lists served predictions that have a label, under the sequence number of whichever
-arrived last. Triggers maintain it and the labels in `review`, so both stay correct while a version
-3 model server still writes to the file.
+arrived last.
 """
 
 MONITORING_TABLES = """
@@ -76,36 +75,9 @@ SELECT completion.deployment, completion.revision, completion.sequence, request_
 FROM completion CROSS JOIN prediction ON prediction.sequence = completion.answer
 CROSS JOIN label USING (request_id, row);
 
-CREATE TRIGGER completion_added AFTER INSERT ON completion BEGIN
-    INSERT INTO activity VALUES (NEW.deployment, NEW.revision, 'label', NEW.sequence, NULL)
-    ON CONFLICT DO UPDATE SET last = MAX(last, excluded.last);
-END;
-
-CREATE TRIGGER answer_added AFTER INSERT ON prediction
-WHEN NOT NEW.mirrored
- AND EXISTS (SELECT 1 FROM label WHERE request_id = NEW.request_id AND row = NEW.row) BEGIN
-    INSERT INTO completion VALUES (NEW.deployment, NEW.revision, NEW.sequence, NEW.sequence);
-END;
-
-CREATE TRIGGER label_added AFTER INSERT ON label BEGIN
-    INSERT INTO completion
-    SELECT deployment, revision, NEW.sequence, sequence FROM prediction
-    WHERE request_id = NEW.request_id AND row = NEW.row AND NOT mirrored;
-    UPDATE review SET label = NEW.label, labelled_by = NEW.labelled_by
-    WHERE request_id = NEW.request_id AND row_index = NEW.row;
-END;
-
-CREATE TRIGGER label_corrected AFTER UPDATE ON label BEGIN
-    UPDATE review SET label = NEW.label, labelled_by = NEW.labelled_by
-    WHERE request_id = NEW.request_id AND row_index = NEW.row;
-END;
-
-CREATE TRIGGER label_dropped AFTER DELETE ON label BEGIN
-    UPDATE review SET label = NULL, labelled_by = ''
-    WHERE request_id = OLD.request_id AND row_index = OLD.row;
-END;
-
 INSERT INTO completion
 SELECT deployment, revision, MAX(label.sequence, prediction.sequence), prediction.sequence
 FROM label CROSS JOIN prediction USING (request_id, row) WHERE NOT mirrored;
+INSERT INTO activity
+SELECT deployment, revision, 'label', MAX(sequence), NULL FROM completion GROUP BY 1, 2;
 """

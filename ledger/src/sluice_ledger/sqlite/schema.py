@@ -4,21 +4,21 @@ One counter numbers every prediction and label inside its write transaction. SQL
 writer at a time, so the numbers are in commit order: a reader that has seen number n has seen all
 earlier ones. This makes cursors exact.
 
-Time is measured in ticks (`ticks.py`). `present` holds the tick of the last write, and `moment`
+Time is measured in ticks (`ticks.py`). `position` holds the tick of the last write, and `moment`
 holds the first number of each tick, so a row's number determines its arrival tick.
 
-`target` holds the classes that a revision can predict. `correction` holds a label's previous value
-and the number at which it was corrected.
+`target` holds the classes that a revision can predict. `correction` holds the values that labels
+had before they were corrected in a file before version 7.
 
-Triggers maintain the number of unlabelled pairs, because recounting them would get slower with
-every prediction.
+A new file gets the tables of version 6 and then those of version 7, like a migrated one.
 """
 
 from sluice_ledger.sqlite.block_schema import BLOCK_TABLES
+from sluice_ledger.sqlite.count_schema import COUNT_TABLES
 from sluice_ledger.sqlite.monitoring_schema import MONITORING_TABLES
 from sluice_ledger.sqlite.tag_schema import TAG_TABLES
 
-VERSION = 6
+VERSION = 7
 
 _NEW_IN_VERSION_3 = """CREATE TABLE target (
     sequence   INTEGER PRIMARY KEY,
@@ -101,28 +101,9 @@ CREATE TABLE pair (
     labelled   INTEGER NOT NULL,
     PRIMARY KEY (deployment, first, second)
 ) WITHOUT ROWID;
-
-CREATE TRIGGER pair_answered AFTER INSERT ON prediction BEGIN
-    INSERT INTO pair
-    SELECT NEW.deployment, MIN(NEW.revision, other.revision), MAX(NEW.revision, other.revision),
-           1, label.sequence IS NOT NULL
-    FROM prediction AS other LEFT JOIN label USING (request_id, row)
-    WHERE other.request_id = NEW.request_id AND other.row = NEW.row
-      AND other.deployment = NEW.deployment AND other.revision <> NEW.revision
-    ON CONFLICT DO UPDATE SET answered = answered + 1, labelled = labelled + excluded.labelled;
-END;
-
-CREATE TRIGGER pair_labelled AFTER INSERT ON label BEGIN
-    INSERT INTO pair
-    SELECT one.deployment, one.revision, two.revision, 0, 1
-    FROM prediction AS one JOIN prediction AS two USING (request_id, row)
-    WHERE one.request_id = NEW.request_id AND one.row = NEW.row
-      AND one.deployment = two.deployment AND one.revision < two.revision
-    ON CONFLICT DO UPDATE SET labelled = labelled + excluded.labelled;
-END;
 """
 
-TABLES = f"{_COUNTED}{_NEW_IN_VERSION_3}{MONITORING_TABLES}{BLOCK_TABLES}{TAG_TABLES}"
+TABLES = f"{_COUNTED}{_NEW_IN_VERSION_3}{MONITORING_TABLES}{BLOCK_TABLES}{TAG_TABLES}{COUNT_TABLES}"
 
 TO_VERSION_2 = """
 CREATE TABLE present (last INTEGER NOT NULL, tick INTEGER NOT NULL);
@@ -168,3 +149,4 @@ TO_VERSION_3 = _NEW_IN_VERSION_3
 TO_VERSION_4 = MONITORING_TABLES
 TO_VERSION_5 = BLOCK_TABLES
 TO_VERSION_6 = TAG_TABLES
+TO_VERSION_7 = COUNT_TABLES

@@ -1,88 +1,52 @@
 """The ledger in one SQLite file, for any number of readers and writers on one machine."""
 
 import contextlib
-import inspect
 import json
-import math
 import os
-import re
 import shutil
 import sqlite3
 import threading
 import time
-from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
-from dataclasses import asdict, fields, replace
-from functools import partial
+from collections.abc import Callable, Generator, Iterable, Sequence
+from itertools import chain, groupby
 from pathlib import Path
-from typing import cast
 
 from typing_extensions import override
 
-from sluice_ledger.absolute_error import compute_absolute_error, sum_errors, sum_paired_errors
+from sluice_ledger.aggregate.aggregator import Aggregator
+from sluice_ledger.aggregate.commit_rows import ExistingRows, LedgerPosition
 from sluice_ledger.base import DatabaseLedger
-from sluice_ledger.batch import BatchResult, add_refusals
+from sluice_ledger.batch import BatchResult, RecordBatch
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
 from sluice_ledger.errors import RefusedError, StoreError
-from sluice_ledger.label_parser import LabelParser, is_right, parser_for
-from sluice_ledger.queries import Query, Result
+from sluice_ledger.label_parser import LabelParser, parser_for
 from sluice_ledger.records import (
-    ArmOutcomes,
-    BinnedScores,
-    CohortErrors,
-    CohortOutcomes,
-    Conflicts,
-    KpiDefinition,
-    KpiEvent,
-    KpiOutcomes,
-    Label,
-    MaturityQuery,
-    PairedErrors,
-    PairedOutcomes,
-    PairedPredictions,
-    PairQuery,
-    PredictedClasses,
-    Prediction,
-    Score,
-    ScoreBins,
-    ScoreDeciles,
     Target,
-    WorthOutcomes,
 )
-from sluice_ledger.score import MAX_SCORES, compute_deciles, count_by_bin, parse_score
-from sluice_ledger.segments import CohortSegments, PairedSegments
-from sluice_ledger.sqlite.bulk_insert import insert_blocks
-from sluice_ledger.sqlite.insert import BatchInsert, Record, insert_batch, insert_each
+from sluice_ledger.sqlite import lookup
+from sluice_ledger.sqlite.backfill import backfill_counts
 from sluice_ledger.sqlite.migration import create_tables, migrate
 from sluice_ledger.sqlite.monitoring import SqliteMonitoring
-from sluice_ledger.sqlite.packed_blocks import count_classes, read_latest, read_new
-from sluice_ledger.sqlite.queries import (
-    AGREEMENT,
-    COHORT,
-    COHORT_WITH_LABEL,
-    DECLARE,
-    FIRST_ANSWERS,
-    FIRST_PAIRS,
-    FIRST_PAIRS_WITH_LABEL,
-    KPI,
-    NEW_ANSWERS,
-    NEW_PAIRS,
-    NEW_PAIRS_WITH_LABEL,
-    PACKED_COHORT,
-    PRESENT,
-    TARGETS,
-    USERS,
-    WAITING_PAIRS,
-    WORTH,
-)
 from sluice_ledger.sqlite.schema import VERSION
-from sluice_ledger.sqlite.segment_counts import SegmentCounter
-from sluice_ledger.ticks import SHOWN_CLASSES, maturity_values, to_tick
+from sluice_ledger.sqlite.snapshot import SqliteSnapshot
+from sluice_ledger.sqlite.write import SqliteWriter
+from sluice_ledger.ticks import to_tick
 from sluice_ledger.validation import can_keep_blocks, validate_records
 
 BUSY_SECONDS = 10.0
 _BUSY_PAUSE_SECONDS = 0.01
 _PRIMARY_CODE = 0xFF
 """Mask for the primary code of an extended result code. Source: sqlite.org/rescode.html"""
+_POSITION = "SELECT last, tick FROM position"
+_TARGETS = (
+    "SELECT sequence, deployment, revision, classes, are_texts FROM target WHERE sequence > ?"
+)
+_DECLARE = """
+INSERT INTO target VALUES ((SELECT COALESCE(MAX(sequence), 0) + 1 FROM target), ?, ?, ?, ?)
+ON CONFLICT (deployment, revision) DO UPDATE
+SET sequence = excluded.sequence, classes = excluded.classes, are_texts = excluded.are_texts
+WHERE classes <> excluded.classes OR are_texts <> excluded.are_texts
+"""
 
 
 class SqliteLedger(SqliteMonitoring, DatabaseLedger):
@@ -107,7 +71,6 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
             self._connection = _connect(path)
-            self._connection.create_function("is_wrong", 4, self._is_wrong)
         except (sqlite3.Error, OSError) as error:
             raise self._store_error("open", error) from error
         try:
@@ -121,17 +84,28 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         """See `BlockLedger.append_blocks`."""
         if not can_keep_blocks(blocks):
             return self.append_predictions(expand_blocks(blocks))
-        return self._write_batch(partial(insert_blocks, blocks=blocks)).new
+        filled = [one for one in blocks if one.predictions]
+        with self._write_transaction() as (connection, before):
+            existing = lookup.load_for_blocks(connection, filled, self._parsers)
+            joined, aggregator = _find_joined(filled, existing), Aggregator(existing, before)
+            for is_joined, run in groupby(filled, lambda one: one.request_id in joined):
+                if is_joined:
+                    aggregator.add_batch(RecordBatch(predictions=tuple(expand_blocks(run))))
+                    continue
+                for block in run:
+                    aggregator.add_unjoined(block)
+            SqliteWriter(connection).write_commit(aggregator.rows, before, aggregator.position)
+        return aggregator.position.last - before.last
 
     @override
-    def take_labels(self, labels: Iterable[Label], *, answered_only: bool = False) -> BatchResult:
-        """See `Ledger.take_labels`."""
-        return self._insert(labels, answered_only=answered_only)
-
-    @override
-    def take_events(self, events: Iterable[KpiEvent]) -> BatchResult:
-        """See `Ledger.take_events`."""
-        return self._insert(events)
+    def append(self, batches: Sequence[RecordBatch]) -> tuple[BatchResult, ...]:
+        """See `DatabaseLedger.append`."""
+        with self._write_transaction() as (connection, before):
+            existing = lookup.load_for_batches(connection, batches, self._parsers)
+            aggregator = Aggregator(existing, before)
+            results = tuple(aggregator.add_batch(batch) for batch in batches)
+            SqliteWriter(connection).write_commit(aggregator.rows, before, aggregator.position)
+        return results
 
     def declare_targets(self, targets: Iterable[Target]) -> None:
         """See `Ledger.declare_targets`."""
@@ -139,250 +113,9 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         with self._transaction("write", "IMMEDIATE") as connection:
             for one in fit:
                 classes = json.dumps(one.classes)
-                connection.execute(DECLARE, (one.deployment, one.revision, classes, one.are_texts))
+                connection.execute(_DECLARE, (one.deployment, one.revision, classes, one.are_texts))
         if refusals:
             raise RefusedError(self._name, refusals)
-
-    @override
-    def query(self, query: Query[Result]) -> Result:
-        """See `Ledger.query`. SQLite joins records on read, so it has its own statements."""
-        values = query.to_dict()
-        name = re.sub(r"(?<!^)([A-Z])", r"_\1", type(query).__name__.removesuffix("Query")).lower()
-        method = getattr(self, name)
-        groups = {
-            "pairs": PairQuery,
-            "due": MaturityQuery,
-            "figure": KpiDefinition,
-            "bins": ScoreBins,
-        }
-        arguments = [
-            groups[one](**{part.name: values[part.name] for part in fields(groups[one])})
-            if one in groups
-            else values[one]
-            for one in inspect.signature(method).parameters
-        ]
-        return cast("Result", method(*arguments))
-
-    @override
-    def paired_outcomes(
-        self, deployment: str, stable: str, candidate: str, cursor: int
-    ) -> PairedOutcomes:
-        """See `Ledger.paired_outcomes`."""
-        pair = {"deployment": deployment, "stable": stable, "candidate": candidate}
-        asked = {**pair, "cursor": cursor}
-        with self._snapshot() as (connection, last, _):
-            counts = connection.execute(NEW_PAIRS if cursor else FIRST_PAIRS, asked).fetchone()
-            waiting = connection.execute(WAITING_PAIRS, asked).fetchone() or (0,)
-        worse, same, better, both_wrong = counts
-        return PairedOutcomes(
-            worse=worse,
-            same=same,
-            better=better,
-            unlabelled=waiting[0],
-            cursor=last,
-            both_wrong=both_wrong,
-        )
-
-    @override
-    def arm_outcomes(self, deployment: str, revision: str, cursor: int) -> ArmOutcomes:
-        """See `Ledger.arm_outcomes`."""
-        asked = {"deployment": deployment, "revision": revision, "cursor": cursor}
-        with self._snapshot() as (connection, last, _):
-            counts = connection.execute(NEW_ANSWERS if cursor else FIRST_ANSWERS, asked).fetchone()
-        total, wrong = counts
-        return ArmOutcomes(total=total, wrong=wrong, cursor=last)
-
-    @override
-    def kpi_outcomes(self, deployment: str, revision: str, name: str, cursor: int) -> KpiOutcomes:
-        """See `Ledger.kpi_outcomes`."""
-        asked = {"deployment": deployment, "revision": revision, "name": name, "cursor": cursor}
-        with self._snapshot() as (connection, last, _):
-            count, total, squares = connection.execute(KPI, asked).fetchone()
-        return KpiOutcomes(count=count, total=float(total), squares=float(squares), cursor=last)
-
-    @override
-    def cohort_outcomes(self, due: MaturityQuery) -> CohortOutcomes:
-        """See `Ledger.cohort_outcomes`."""
-        with self._current_snapshot() as (connection, last, tick):
-            asked = {**maturity_values(due, tick), "last": last}
-            matured, labelled, wrong = connection.execute(COHORT, asked).fetchone()
-            (packed,) = connection.execute(PACKED_COHORT, asked).fetchone()
-            users = _count_users(connection, due, asked)
-        return CohortOutcomes(
-            users=users,
-            matured=matured + packed,
-            labelled=labelled,
-            wrong=wrong,
-            cursor=max(due.cursor, asked["horizon"]),
-        )
-
-    @override
-    def worth_outcomes(self, due: MaturityQuery, figure: KpiDefinition) -> WorthOutcomes:
-        """See `Ledger.worth_outcomes`."""
-        with self._current_snapshot() as (connection, last, tick):
-            asked = {**maturity_values(due, tick), "last": last, "name": figure.name}
-            sums = connection.execute(WORTH, asked).fetchall()
-            (packed,) = connection.execute(PACKED_COHORT, asked).fetchone()
-        worth = [figure.clip(total or 0.0) for (total,) in sums] + [figure.clip(0.0)] * packed
-        return WorthOutcomes(
-            count=len(worth),
-            total=math.fsum(worth),
-            squares=math.fsum(value * value for value in worth),
-            cursor=max(due.cursor, asked["horizon"]),
-        )
-
-    @override
-    def paired_errors(self, pairs: PairQuery, highest: float | None = None) -> PairedErrors:
-        """See `Ledger.paired_errors`."""
-        asked = asdict(pairs)
-        query = NEW_PAIRS_WITH_LABEL if pairs.cursor else FIRST_PAIRS_WITH_LABEL
-        with self._snapshot() as (connection, last, _):
-            classifiers = self._find_classifiers(pairs.deployment, pairs.stable, pairs.candidate)
-            found = [] if classifiers else connection.execute(query, asked).fetchall()
-            waiting = connection.execute(WAITING_PAIRS, asked).fetchone() or (0,)
-        errors = (
-            (compute_absolute_error(stable, label), compute_absolute_error(candidate, label))
-            for stable, candidate, label in found
-        )
-        return PairedErrors(
-            count=len(found),
-            sums=sum_paired_errors(errors, highest),
-            unlabelled=waiting[0],
-            cursor=last,
-            classifiers=classifiers,
-        )
-
-    @override
-    def cohort_errors(self, due: MaturityQuery, highest: float | None = None) -> CohortErrors:
-        """See `Ledger.cohort_errors`."""
-        with self._current_snapshot() as (connection, last, tick):
-            asked = {**maturity_values(due, tick), "last": last}
-            classifiers = self._find_classifiers(due.deployment, due.revision)
-            found = connection.execute(COHORT_WITH_LABEL, asked).fetchall()
-            (packed,) = connection.execute(PACKED_COHORT, asked).fetchone()
-            users = _count_users(connection, due, asked)
-        known = [(answer, label) for answer, label in found if label is not None]
-        errors = () if classifiers else (compute_absolute_error(*one) for one in known)
-        return CohortErrors(
-            matured=len(found) + packed,
-            labelled=len(known),
-            users=users,
-            sums=sum_errors(errors, highest),
-            cursor=max(due.cursor, asked["horizon"]),
-            classifiers=classifiers,
-        )
-
-    @override
-    def paired_segments(
-        self, pairs: PairQuery, columns: Sequence[str], highest: float | None = None
-    ) -> PairedSegments:
-        """See `Ledger.paired_segments`."""
-        with self._snapshot() as (connection, last, _):
-            classifiers = self._find_classifiers(pairs.deployment, pairs.stable, pairs.candidate)
-            total, counts = SegmentCounter(
-                connection=connection,
-                values=asdict(pairs),
-                defined_by=pairs.candidate,
-                columns=columns,
-                is_wrong=self._is_wrong,
-                has_errors=not classifiers,
-                highest=highest,
-            ).count_pairs()
-        return PairedSegments(total=total, columns=counts, cursor=last, classifiers=classifiers)
-
-    @override
-    def cohort_segments(
-        self,
-        due: MaturityQuery,
-        defined_by: str,
-        columns: Sequence[str],
-        highest: float | None = None,
-    ) -> CohortSegments:
-        """See `Ledger.cohort_segments`."""
-        with self._current_snapshot() as (connection, last, tick):
-            values = {**maturity_values(due, tick), "last": last}
-            classifiers = self._find_classifiers(due.deployment, due.revision)
-            total, counts = SegmentCounter(
-                connection=connection,
-                values=values,
-                defined_by=defined_by,
-                columns=columns,
-                is_wrong=self._is_wrong,
-                has_errors=not classifiers,
-                highest=highest,
-            ).count_cohort()
-            total = replace(total, users=_count_users(connection, due, values))
-        cursor = max(due.cursor, values["horizon"])
-        return CohortSegments(total=total, columns=counts, cursor=cursor, classifiers=classifiers)
-
-    @override
-    def predicted_classes(self, deployment: str, revision: str, cursor: int) -> PredictedClasses:
-        """See `Ledger.predicted_classes`."""
-        asked = {"deployment": deployment, "revision": revision, "cursor": cursor}
-        with self._snapshot() as (connection, last, _):
-            counts = count_classes(connection, asked)
-        found = sorted(counts.items(), key=lambda one: (-one[1], one[0]))
-        shown, others = found[:SHOWN_CLASSES], found[SHOWN_CLASSES:]
-        return PredictedClasses(
-            counts=tuple(shown), rest=sum(often for _, often in others), cursor=last
-        )
-
-    @override
-    def score_deciles(self, deployment: str, revision: str, score: Score) -> ScoreDeciles:
-        """See `Ledger.score_deciles`."""
-        asked = {"deployment": deployment, "revision": revision, "most": MAX_SCORES}
-        with self._snapshot() as (connection, _, _):
-            found = read_latest(connection, score, asked)
-        scores = [one for value in found if (one := parse_score(value)) is not None]
-        return ScoreDeciles(
-            edges=compute_deciles(scores), scores=len(scores), rest=len(found) - len(scores)
-        )
-
-    @override
-    def binned_scores(
-        self, deployment: str, revision: str, bins: ScoreBins, cursor: int
-    ) -> BinnedScores:
-        """See `Ledger.binned_scores`."""
-        asked = {"deployment": deployment, "revision": revision, "cursor": cursor}
-        with self._snapshot() as (connection, last, _):
-            found = read_new(connection, bins.score, asked)
-            counts, rest = count_by_bin(map(parse_score, found), bins.edges)
-        return BinnedScores(counts=counts, rest=rest, cursor=last)
-
-    @override
-    def paired_predictions(
-        self, deployment: str, stable: str, candidate: str, cursor: int
-    ) -> PairedPredictions:
-        """See `Ledger.paired_predictions`."""
-        pair = {"deployment": deployment, "stable": stable, "candidate": candidate}
-        with self._snapshot() as (connection, last, _):
-            same, total = connection.execute(AGREEMENT, {**pair, "cursor": cursor}).fetchone()
-        return PairedPredictions(same=same, different=total - same, cursor=last)
-
-    def present_tick(self) -> int:
-        """See `Ledger.present_tick`."""
-        with self._current_snapshot() as (_, _, tick):
-            return tick
-
-    def last_arrival(self) -> int:
-        """See `Ledger.last_arrival`."""
-        with self._snapshot() as (_, last, _):
-            return last
-
-    def conflicts(self) -> Conflicts:
-        """Return the number of records that conflicted with stored ones.
-
-        Raises:
-            StoreError: The rows cannot be read.
-        """
-        query = "SELECT kind, COUNT(*) FROM conflict GROUP BY kind"
-        with self._snapshot() as (connection, _, _):
-            found = dict(connection.execute(query).fetchall())
-        return Conflicts(
-            predictions=found.get("prediction", 0),
-            labels=found.get("label", 0),
-            events=found.get("event", 0),
-        )
 
     @override
     def close(self) -> None:
@@ -400,6 +133,8 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             create_tables(connection)
         elif 0 < version < VERSION:
             migrate(connection, version, self._clock())
+            self._load_targets(connection)
+            backfill_counts(connection, self._parsers)
         else:
             raise StoreError(
                 f"{self._path}: the file has ledger schema version {version}, but this version of"
@@ -407,27 +142,18 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
                 code="UnsupportedSchemaVersion",
             )
 
-    @override
-    def _take_predictions(self, predictions: Iterable[Prediction]) -> BatchResult:
-        return self._insert(predictions)
-
-    def _insert(self, records: Iterable[Record], *, answered_only: bool = False) -> BatchResult:
-        """Read and validate the records before taking the lock, as their source may be slow."""
-        fit, refusals = validate_records(records)
-        result = self._write_batch(partial(insert_each, records=fit), answered_only=answered_only)
-        return add_refusals(result, refusals)
-
-    def _write_batch(
-        self, add: Callable[[BatchInsert], None], *, answered_only: bool = False
-    ) -> BatchResult:
+    @contextlib.contextmanager
+    def _write_transaction(self) -> Generator[tuple[sqlite3.Connection, LedgerPosition]]:
+        """Yield the connection and the ledger's position, holding the writer lock until commit."""
         with self._transaction("write", "IMMEDIATE") as connection:
             self._load_targets(connection)
-            tick = to_tick(self._clock())
-            return insert_batch(connection, add, tick, self._parsers, answered_only=answered_only)
+            last, tick = connection.execute(_POSITION).fetchone()
+            # A clock that moves backwards must not reopen a tick.
+            yield connection, LedgerPosition(last, lookup.DAY, max(tick, to_tick(self._clock())))
 
     @override
     def _load_targets(self, connection: sqlite3.Connection) -> None:
-        for number, *who, classes, are_texts in connection.execute(TARGETS, (self._last_target,)):
+        for number, *who, classes, are_texts in connection.execute(_TARGETS, (self._last_target,)):
             deployment, revision = who
             target = Target(
                 deployment=deployment,
@@ -438,35 +164,17 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             self._parsers[deployment, revision] = parser_for(target)
             self._last_target = max(self._last_target, number)
 
-    def _find_classifiers(self, deployment: str, *revisions: str) -> tuple[str, ...]:
-        """Return the revisions that are known to predict classes."""
-        parsers = ((one, self._parsers.get((deployment, one))) for one in revisions)
-        return tuple(one for one, parser in parsers if parser and parser.classes)
-
-    def _is_wrong(self, deployment: str, revision: str, prediction: str, label: str | None) -> bool:
-        """Implement the SQL function `is_wrong`. An unlabelled prediction is not wrong."""
-        parser = self._parsers.get((deployment, revision))
-        return label is not None and not is_right(prediction, label, parser)
-
+    @override
     @contextlib.contextmanager
-    def _snapshot(self) -> Generator[tuple[sqlite3.Connection, int, int]]:
-        """Yield a snapshot connection, the last sequence number and the current tick."""
+    def _snapshot(self) -> Generator[SqliteSnapshot]:
         with self._transaction("read", "DEFERRED") as connection:
-            last, tick = connection.execute(PRESENT).fetchone()
-            self._load_targets(connection)
-            yield connection, int(last), int(tick)
+            last, tick = connection.execute(_POSITION).fetchone()
+            yield SqliteSnapshot(connection=connection, last=last, tick=tick)
 
-    @contextlib.contextmanager
-    def _current_snapshot(self) -> Generator[tuple[sqlite3.Connection, int, int]]:
-        """Advance the tick, then yield a snapshot, so that predictions mature without writes."""
-        now = to_tick(self._clock())
-        with self._snapshot() as (_, _, tick):
-            is_behind = tick < now
-        if is_behind:
-            with self._transaction("update the ledger's clock", "IMMEDIATE") as connection:
-                connection.execute("UPDATE present SET tick = MAX(tick, ?)", (now,))
-        with self._snapshot() as seen:
-            yield seen
+    @override
+    def _store_tick(self, tick: int) -> None:
+        with self._transaction("update the ledger's clock", "IMMEDIATE") as connection:
+            connection.execute("UPDATE position SET tick = MAX(tick, ?)", (tick,))
 
     @override
     @contextlib.contextmanager
@@ -504,10 +212,16 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         )
 
 
-def _count_users(
-    connection: sqlite3.Connection, due: MaturityQuery, values: Mapping[str, object]
-) -> int:
-    return 0 if due.users_since is None else int(connection.execute(USERS, values).fetchone()[0])
+def _find_joined(blocks: Iterable[PredictionBlock], existing: ExistingRows) -> set[str]:
+    """Return the requests whose new rows have other records, whether stored or in these blocks."""
+    keys = chain(existing.answers, existing.labels, existing.events_about)
+    joined = {key.request_id for key in keys}
+    ends: dict[str, int] = {}
+    for block in blocks:
+        if block.first_row < ends.get(block.request_id, 0):
+            joined.add(block.request_id)
+        ends[block.request_id] = block.rows.stop
+    return joined
 
 
 def _connect(path: Path) -> sqlite3.Connection:
@@ -518,6 +232,7 @@ def _connect(path: Path) -> sqlite3.Connection:
     try:
         _use_write_ahead_log(connection)
         connection.execute("PRAGMA synchronous = FULL")
+        connection.execute(lookup.CREATE_WANTED)
     except sqlite3.Error:
         connection.close()
         raise

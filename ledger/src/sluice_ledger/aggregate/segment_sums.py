@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import date
 from operator import add
 
-from sluice_ledger.postgres.commit_rows import (
+from sluice_ledger.aggregate.commit_rows import (
     Answer,
     CohortKey,
     CohortSum,

@@ -1,14 +1,14 @@
 """Value types for what a commit reads and writes: numbered rows and their aggregates."""
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import date
 from typing import NamedTuple
 
+from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.label_parser import LabelParser
 from sluice_ledger.records import KpiEvent, Label, Prediction
-from sluice_ledger.score import parse_score
 
 
 class LedgerPosition(NamedTuple):
@@ -82,9 +82,7 @@ class ExistingRows:
     labels: dict[RowKey, str] = field(default_factory=dict)
     events: dict[str, KpiEventValue] = field(default_factory=dict)
     events_about: dict[RowKey, list[KpiEventValue]] = field(default_factory=dict)
-    classes: dict[str, set[str]] = field(default_factory=dict)
-    """The predictions that are counted by name, by deployment."""
-    parsers: dict[tuple[str, str], LabelParser] = field(default_factory=dict)
+    parsers: Mapping[tuple[str, str], LabelParser] = field(default_factory=dict)
     """Label parsers by deployment and revision."""
     words: dict[tuple[str, str], set[str | None]] = field(default_factory=dict)
     """Recent predictions of revisions without declared classes. None represents the values that are
@@ -95,6 +93,19 @@ class ExistingRows:
     """Rows in the review queue whose label may change."""
     visits: dict[tuple[bytes, str], int] = field(default_factory=dict)
     """The tick of the latest prediction, by subject digest and deployment."""
+
+    def add_event(self, event_id: str, event: KpiEventValue) -> None:
+        """Add a stored event, unless it has been loaded already."""
+        if event_id not in self.events:
+            self.events[event_id] = event
+            self.events_about.setdefault(event.key, []).append(event)
+
+    def list_undeclared(self, predictions: Iterable[Prediction]) -> list[tuple[str, str]]:
+        """Return the revisions of the stored and the new predictions that have no parser."""
+        involved = {(one.deployment, one.revision) for one in predictions}
+        for by in self.answers.values():
+            involved |= {(answer.deployment, revision) for revision, answer in by.items()}
+        return sorted(involved - self.parsers.keys())
 
 
 class RevisionPair(NamedTuple):
@@ -170,21 +181,16 @@ class KpiIncrease(NamedTuple):
     after: float
 
 
-@dataclass(slots=True)
-class ClassCounts:
-    """The number of predictions of one class, and their scores where available."""
+class NewBlock(NamedTuple):
+    """Predictions that are stored together, because no other record refers to their rows."""
 
-    answers: int = 0
-    numbers: list[float] = field(default_factory=list)
-    confidences: list[float] = field(default_factory=list)
-
-    def add(self, one: Prediction) -> None:
-        """Add one prediction."""
-        self.answers += 1
-        for scores, value in ((self.numbers, one.prediction), (self.confidences, one.confidence)):
-            score = parse_score(value)
-            if score is not None:
-                scores.append(score)
+    sequence: int
+    """Sequence number of the first row."""
+    block: PredictionBlock
+    seen: int
+    """`Answer.seen` of the first row."""
+    later: int
+    """`Answer.seen` of the other rows."""
 
 
 class CohortKey(NamedTuple):
@@ -240,6 +246,7 @@ class CommitRows:
     """The rows of one commit with their sequence numbers, and their aggregates."""
 
     predictions: list[tuple[int, Prediction]] = field(default_factory=list)
+    blocks: list[NewBlock] = field(default_factory=list)
     seen: dict[int, int] = field(default_factory=dict)
     """`Answer.seen` by the number of the prediction, unless it is 0."""
     visits: set[tuple[bytes, str]] = field(default_factory=set)
@@ -274,9 +281,20 @@ class CommitRows:
     """Absolute errors of labelled pairs."""
     kpi_increases: dict[tuple[RowKey, str, str], KpiIncrease] = field(default_factory=dict)
     """KPI sums by row, revision and event name."""
-    said: dict[tuple[str, str, str | None], ClassCounts] = field(default_factory=dict)
-    """Predictions by deployment, revision and class. None groups those not counted by name."""
-    classes: list[tuple[str, str]] = field(default_factory=list)
-    """Deployments and classes that are counted by name from now on."""
     agreed: Counter[tuple[RevisionPair, bool]] = field(default_factory=Counter)
     """Pairs, by whether both predictions are equal."""
+
+    def list_label_rows(self) -> list[tuple[object, ...]]:
+        """Return the rows of the table `label`, without the labels that proved invalid."""
+        return [
+            (number, one.request_id, one.row, one.label, one.at, one.by)
+            for number, one in self.labels
+            if number > self.impossible.get(RowKey(one.request_id, one.row), 0)
+        ]
+
+    def list_event_rows(self) -> list[tuple[object, ...]]:
+        """Return the rows of the table `event`."""
+        return [
+            (number, one.event_id, one.request_id, one.row, one.name, one.value, one.at)
+            for number, one in self.events
+        ]

@@ -1,0 +1,216 @@
+"""Computes what a commit writes from the new and the stored records, without database access.
+
+Duplicates are dropped here and distinguished from conflicts. `Tally` counts what is accepted.
+"""
+
+from collections import Counter
+from collections.abc import Iterator
+
+from sluice_ledger.aggregate.commit_rows import (
+    Answer,
+    CohortKey,
+    Conflict,
+    ExistingRows,
+    KpiEventValue,
+    LedgerPosition,
+    NewBlock,
+    RowKey,
+)
+from sluice_ledger.aggregate.tally import Tally
+from sluice_ledger.batch import (
+    MAX_REPORTED,
+    BatchResult,
+    Contradiction,
+    RecordBatch,
+    UnpredictedLabels,
+    find_refusal,
+    sha256_digest,
+)
+from sluice_ledger.blocks import PredictionBlock
+from sluice_ledger.errors import Refusal
+from sluice_ledger.label_parser import is_impossible, labels_agree
+from sluice_ledger.records import KpiEvent, Label, Prediction
+from sluice_ledger.ticks import NEW_USER
+
+
+class Aggregator:
+    """Processes batches in order and collects the rows to write in `rows`."""
+
+    def __init__(self, existing: ExistingRows, position: LedgerPosition) -> None:
+        self._tally = Tally(existing, position.last)
+        self.rows = self._tally.rows
+        self._existing = existing
+        self._position = position
+        self._unanswered = 0
+        self._refused: list[Refusal] = []
+        self._unpredicted = self._expect_labels()
+        self._answered_only = False
+
+    @property
+    def position(self) -> LedgerPosition:
+        """The ledger's position after the records processed so far."""
+        return self._position._replace(last=self._tally.last)
+
+    def add_batch(self, batch: RecordBatch) -> BatchResult:
+        """Process all records of one batch and return the outcome."""
+        self._unanswered, self._refused = 0, []
+        self._unpredicted = self._expect_labels()
+        self._answered_only = batch.answered_only
+        before = len(self.rows.conflicts)
+        fates = Counter(self._add_records(batch))
+        del fates["refused"]
+        contradictions = self.rows.conflicts[before : before + MAX_REPORTED]
+        return BatchResult(
+            **fates,
+            unanswered=self._unanswered,
+            contradictions=tuple(map(_to_contradiction, contradictions)),
+            unpredicted=tuple(self._unpredicted.found),
+            refused=tuple(self._refused),
+        )
+
+    def add_unjoined(self, block: PredictionBlock) -> None:
+        """Process a block at once. No stored or new record may refer to any of its rows."""
+        seen, later = self._note_visit(block), self._note_visit(block)
+        self.rows.blocks.append(NewBlock(self._tally.last + 1, block, seen, later))
+        self._tally.last += len(block.predictions)
+        if block.mirrored:
+            return
+        cohort = CohortKey(block.deployment, block.revision, self._position.tick, seen)
+        if seen == later or len(block.predictions) == 1:
+            self._tally.count_unjoined(cohort, block, slice(None))
+        else:
+            self._tally.count_unjoined(cohort, block, slice(1))
+            self._tally.count_unjoined(cohort._replace(seen=later), block, slice(1, None))
+
+    def _add_records(self, batch: RecordBatch) -> Iterator[str]:
+        for prediction in batch.predictions:
+            yield self._add_prediction(prediction)
+        for index, label in enumerate(batch.labels):
+            yield self._add_label(label, index)
+        for event in batch.events:
+            yield self._add_event(event)
+
+    def _add_prediction(self, one: Prediction) -> str:
+        if self._is_erased(one.request_id):
+            return "erased"
+        key = RowKey(one.request_id, one.row)
+        answers = self._existing.answers.get(key)
+        if not answers:
+            self._drop_impossible_label(key, one)
+        elif kept := answers.get(one.revision):
+            refused = Conflict(
+                "prediction", key, one.revision, kept.prediction, one.prediction, one.at
+            )
+            return self._compare(refused)
+        number, seen = self._next_number(), self._note_visit(one)
+        self.rows.predictions.append((number, one))
+        if seen:
+            self.rows.seen[number] = seen
+        day, tick = self._position.day, self._position.tick
+        arrived = (one.deployment, one.prediction, one.mirrored, day, tick)
+        new = Answer(*arrived, one.confidence, one.at, seen, one.segments)
+        if (words := self._existing.words.get((one.deployment, one.revision))) is not None:
+            words.add(one.prediction)
+        self._tally.count_prediction(key, one.revision, new)
+        return "new"
+
+    def _note_visit(self, one: Prediction | PredictionBlock) -> int:
+        """Return `Answer.seen` of a prediction, and record its user."""
+        if one.mirrored or not one.subject:
+            return 0
+        key = sha256_digest(one.subject), one.deployment
+        seen = self._existing.visits.get(key, NEW_USER)
+        if seen != self._position.tick:
+            self._existing.visits[key] = self._position.tick
+            self.rows.visits.add(key)
+        return seen
+
+    def _drop_impossible_label(self, key: RowKey, first: Prediction) -> None:
+        """Record a label as a conflict if it arrived before its prediction and proves invalid."""
+        label = self._existing.labels.get(key)
+        by = first.deployment, first.revision
+        if label is not None and is_impossible(label, by, self._existing.parsers):
+            del self._existing.labels[key]
+            self._update_review(key, None)
+            self.rows.impossible[key] = self._tally.last
+            self.rows.unread_conflicts.append(Conflict("label", key, "", "", label, first.at))
+
+    def _add_label(self, one: Label, index: int) -> str:
+        if self._is_erased(one.request_id):
+            return "erased"
+        key = RowKey(one.request_id, one.row)
+        answers = self._existing.answers.get(key, {})
+        parsers = [self._tally.find_parser(by, answer) for by, answer in answers.items()]
+        if refusal := find_refusal(one, index, parsers, answered_only=self._answered_only):
+            self._refused.append(refusal)
+            return "refused"
+        kept = self._existing.labels.get(key)
+        if kept is None:
+            self.rows.labels.append((self._next_number(), one))
+            self._update_review(key, one)
+            self._tally.count_label(key, one.label)
+            self._unanswered += not answers
+            answered_by = [(answer.deployment, by) for by, answer in answers.items()]
+            self._unpredicted.check(one.label, answered_by)
+            return "new"
+        if labels_agree(kept, one.label, parsers):
+            return "known"
+        if one.correction:
+            self._next_number()
+            self.rows.corrections.append(one)
+            self._update_review(key, one)
+            self._tally.count_correction(key, one.label)
+            return "corrected"
+        self.rows.conflicts.append(Conflict("label", key, "", kept, one.label, one.at))
+        return "contradicting"
+
+    def _update_review(self, key: RowKey, label: Label | None) -> None:
+        if key in self._existing.queued:
+            self.rows.review_labels[key] = label
+
+    def _expect_labels(self) -> UnpredictedLabels:
+        words = self._existing.words
+        return UnpredictedLabels(
+            parsers=self._existing.parsers, find_words=lambda by: words.get(by, ())
+        )
+
+    def _add_event(self, one: KpiEvent) -> str:
+        if self._is_erased(one.request_id):
+            return "erased"
+        new = KpiEventValue(RowKey(one.request_id, one.row), one.name, float(one.value))
+        if kept := self._existing.events.get(one.event_id):
+            return self._compare(
+                Conflict(
+                    "event", new.key, one.event_id, _format_event(kept), _format_event(new), one.at
+                )
+            )
+        self._unanswered += not self._existing.answers.get(new.key)
+        self.rows.events.append((self._next_number(), one))
+        self._existing.events[one.event_id] = new
+        self._tally.count_event(new)
+        return "new"
+
+    def _compare(self, conflict: Conflict) -> str:
+        """Drop a duplicate, or record a differing value as a conflict, and return the outcome."""
+        if conflict.kept == conflict.refused:
+            return "known"
+        self.rows.conflicts.append(conflict)
+        return "contradicting"
+
+    def _is_erased(self, request_id: str) -> bool:
+        return bool(self._existing.erased) and sha256_digest(request_id) in self._existing.erased
+
+    def _next_number(self) -> int:
+        self._tally.last += 1
+        return self._tally.last
+
+
+def _to_contradiction(one: Conflict) -> Contradiction:
+    return Contradiction(
+        request_id=one.key.request_id, row=one.key.row, kept=one.kept, refused=one.refused
+    )
+
+
+def _format_event(event: KpiEventValue) -> str:
+    """Describe an event. SQLite stores -0.0 as 0.0, so both must read the same."""
+    return f"{event.key.request_id}[{event.key.row}] {event.name}={event.value + 0.0!r}"

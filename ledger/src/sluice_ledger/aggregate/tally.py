@@ -1,0 +1,222 @@
+"""Counts every statistic that gates query exactly once, when its last part arrives.
+
+The parts are a prediction and its label, a pair and its label, or an event and the prediction that
+it followed.
+"""
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from datetime import date
+from itertools import combinations
+from math import fsum
+
+from sluice_ledger.absolute_error import compute_absolute_error
+from sluice_ledger.aggregate import segment_sums
+from sluice_ledger.aggregate.commit_rows import (
+    AccuracyChange,
+    Answer,
+    CohortKey,
+    CohortSum,
+    CommitRows,
+    Completion,
+    ExistingRows,
+    KpiEventValue,
+    KpiIncrease,
+    KpiKey,
+    Outcome,
+    PairChange,
+    PairOfErrors,
+    RevisionPair,
+    RowKey,
+    ValueSum,
+)
+from sluice_ledger.aggregate.segment_sums import find_cohort_sums, identify_cohort
+from sluice_ledger.blocks import PredictionBlock
+from sluice_ledger.label_parser import LabelParser, is_right
+
+
+@dataclass(slots=True)
+class Tally:
+    """Counts accepted records in `rows`, and adds them to `existing`."""
+
+    existing: ExistingRows
+    last: int
+    """Sequence number of the record that is being counted."""
+    rows: CommitRows = field(default_factory=CommitRows)
+
+    def count_prediction(self, key: RowKey, revision: str, new: Answer) -> None:
+        """Count a prediction that the row does not have yet."""
+        if not new.mirrored:
+            self.rows.cohorts[identify_cohort(revision, new)] += 1
+            for total in find_cohort_sums(self.rows.segments, revision, new):
+                total.answers += 1
+        answers = self.existing.answers.setdefault(key, {})
+        for other, old in answers.items():
+            if old.deployment == new.deployment:
+                self._count_pair({other: old, revision: new}, key in self.existing.labels)
+        if key in self.existing.labels or key in self.existing.events_about:
+            self.join_prediction(key, revision, new)
+        answers[revision] = new
+
+    def count_unjoined(self, cohort: CohortKey, block: PredictionBlock, part: slice) -> None:
+        """Count served rows of a block that no other record refers to."""
+        self.rows.cohorts[cohort] += len(block.rows[part])
+        for key, names in block.segments.items() if block.segments else ():
+            for name, count in Counter(names[part]).items():
+                tag = cohort, key, name
+                self.rows.segments.cohorts.setdefault(tag, CohortSum()).answers += count
+
+    def join_prediction(self, key: RowKey, revision: str, new: Answer) -> None:
+        """Count a new prediction with the label and the events that arrived before it."""
+        label = self.existing.labels.get(key)
+        if label is not None:
+            self._count_labelled(key, revision, new, label)
+            for other, old in self.existing.answers.get(key, {}).items():
+                if old.deployment == new.deployment:
+                    self._count_labelled_pair({other: old, revision: new}, label)
+        for event in self.existing.events_about.get(key, ()):
+            self._join_event(revision, new, event, is_new=True)
+
+    def count_label(self, key: RowKey, label: str) -> None:
+        """Count the first label of a row."""
+        self.existing.labels[key] = label
+        answers = self.existing.answers.get(key, {})
+        for revision, answer in answers.items():
+            self._count_labelled(key, revision, answer, label)
+        for two in find_pairs(answers):
+            pair, day = identify_pair(two)
+            self.rows.waiting[pair, day] -= 1
+            segment_sums.add_waiting(self.rows.segments, two, day, -1)
+            self._count_labelled_pair(two, label)
+
+    def count_correction(self, key: RowKey, label: str) -> None:
+        """Apply a corrected label to the counts, under their original sequence number."""
+        before, self.existing.labels[key] = self.existing.labels[key], label
+        answers = self.existing.answers.get(key, {})
+        for revision, answer in answers.items():
+            self._correct_error(revision, answer, before, label)
+            was, is_wrong = (self._is_wrong(revision, answer, one) for one in (before, label))
+            if was == is_wrong:
+                continue
+            self.rows.arm_changes.append(
+                AccuracyChange(key, answer.deployment, revision, is_wrong - was)
+            )
+            if not answer.mirrored:
+                cohort = identify_cohort(revision, answer)
+                self.rows.labelled[cohort, was] -= 1
+                self.rows.labelled[cohort, is_wrong] += 1
+                for total in find_cohort_sums(self.rows.segments, revision, answer):
+                    total.wrong += is_wrong - was
+        for two in find_pairs(answers):
+            pair, _ = identify_pair(two)
+            old, new = (self._outcome(pair, two, one) for one in (before, label))
+            gone, errors = (self._pair_errors(pair, two, one) for one in (before, label))
+            if (old, gone) != (new, errors):
+                change = Outcome(*(b - a for a, b in zip(old, new, strict=True)))
+                cancelled = tuple((-first, -second) for first, second in gone)
+                self.rows.pair_changes.append(PairChange(key, pair, change, cancelled + errors))
+                segment_sums.correct_pair(self.rows.segments, two, self.rows.pair_changes[-1])
+
+    def count_event(self, event: KpiEventValue) -> None:
+        """Count a new event."""
+        self.existing.events_about.setdefault(event.key, []).append(event)
+        for revision, answer in self.existing.answers.get(event.key, {}).items():
+            self._join_event(revision, answer, event)
+
+    def find_parser(self, revision: str, answer: Answer) -> LabelParser | None:
+        """Return the label parser of a prediction, if its revision has declared a target."""
+        return self.existing.parsers.get((answer.deployment, revision))
+
+    def _correct_error(self, revision: str, answer: Answer, before: str, label: str) -> None:
+        """Cancel the old label's error with a negative entry, and add the new label's error."""
+        if not answer.mirrored and self._has_error(revision, answer):
+            self._count_error(revision, answer, -compute_absolute_error(answer.prediction, before))
+            self._count_error(revision, answer, compute_absolute_error(answer.prediction, label))
+
+    def _count_error(self, revision: str, answer: Answer, error: float) -> None:
+        self.rows.errors.setdefault(identify_cohort(revision, answer), []).append(error)
+        for total in find_cohort_sums(self.rows.segments, revision, answer):
+            total.errors.append(error)
+
+    def _count_labelled(self, key: RowKey, revision: str, answer: Answer, label: str) -> None:
+        is_wrong = self._is_wrong(revision, answer, label)
+        self.rows.arms[answer.deployment, revision, is_wrong] += 1
+        if not answer.mirrored:
+            self.rows.completions.append(Completion(self.last, key, revision, answer, label))
+            self.rows.labelled[identify_cohort(revision, answer), is_wrong] += 1
+            for total in find_cohort_sums(self.rows.segments, revision, answer):
+                total.labelled += 1
+                total.wrong += is_wrong
+            if self._has_error(revision, answer):
+                error = compute_absolute_error(answer.prediction, label)
+                self._count_error(revision, answer, error)
+
+    def _count_labelled_pair(self, two: dict[str, Answer], label: str) -> None:
+        pair, _ = identify_pair(two)
+        outcome, errors = self._outcome(pair, two, label), self._pair_errors(pair, two, label)
+        self.rows.paired[pair, outcome] += 1
+        self.rows.pair_errors.setdefault(pair, []).extend(errors)
+        segment_sums.add_pair(self.rows.segments, two, outcome, errors)
+
+    def _count_pair(self, two: dict[str, Answer], is_labelled: bool) -> None:
+        pair, day = identify_pair(two)
+        first, second = two.values()
+        self.rows.agreed[pair, first.prediction == second.prediction] += 1
+        if not is_labelled:
+            self.rows.waiting[pair, day] += 1
+            segment_sums.add_waiting(self.rows.segments, two, day, 1)
+
+    def _join_event(
+        self, revision: str, answer: Answer, event: KpiEventValue, *, is_new: bool = False
+    ) -> None:
+        """Count an event unless the prediction was mirrored. A new prediction starts at 0."""
+        if answer.mirrored:
+            return
+        figure = KpiKey(answer.deployment, revision, event.name)
+        self.rows.kpis.setdefault(figure, ValueSum()).add(event.value)
+        values = [
+            one.value for one in self.existing.events_about[event.key] if one.name == event.name
+        ]
+        place = (event.key, revision, event.name)
+        before = 0.0 if is_new else fsum(values[:-1])
+        rise = self.rows.kpi_increases.get(place) or KpiIncrease(answer, before, before)
+        self.rows.kpi_increases[place] = rise._replace(after=fsum(values))
+
+    def _is_wrong(self, revision: str, answer: Answer, label: str) -> bool:
+        return not is_right(answer.prediction, label, self.find_parser(revision, answer))
+
+    def _outcome(self, pair: RevisionPair, two: dict[str, Answer], label: str) -> Outcome:
+        fault = self._is_wrong(pair.first, two[pair.first], label)
+        wrong = self._is_wrong(pair.second, two[pair.second], label)
+        if wrong != fault:
+            return Outcome(worse=int(wrong), better=int(fault))
+        return Outcome(same=1, both_wrong=int(wrong))
+
+    def _has_error(self, revision: str, answer: Answer) -> bool:
+        """Return whether the prediction is numeric, which is assumed if no classes are declared."""
+        parser = self.find_parser(revision, answer)
+        return parser is None or not parser.classes
+
+    def _pair_errors(
+        self, pair: RevisionPair, two: dict[str, Answer], label: str
+    ) -> tuple[PairOfErrors, ...]:
+        """Return one pair of errors, or nothing if either revision predicts classes."""
+        first, second = two[pair.first], two[pair.second]
+        if not (self._has_error(pair.first, first) and self._has_error(pair.second, second)):
+            return ()
+        error = compute_absolute_error(first.prediction, label)
+        return ((error, compute_absolute_error(second.prediction, label)),)
+
+
+def find_pairs(answers: dict[str, Answer]) -> Iterator[dict[str, Answer]]:
+    """Yield every pair of predictions for a row that belong to the same deployment."""
+    for one, two in combinations(answers, 2):
+        if answers[one].deployment == answers[two].deployment:
+            yield {one: answers[one], two: answers[two]}
+
+
+def identify_pair(two: dict[str, Answer]) -> tuple[RevisionPair, date]:
+    """Return the pair's revisions, and the day that determines when the pair expires."""
+    first, second = sorted(two)
+    return RevisionPair(two[first].deployment, first, second), min(two[first].day, two[second].day)

@@ -1,0 +1,107 @@
+"""Loads the stored data for the rows that incoming records refer to, using key lookups only."""
+# ruff: noqa: S608 - all statements are built from constants
+
+import sqlite3
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import date
+from typing import Any
+
+from sluice_ledger.aggregate.commit_rows import Answer, ExistingRows, KpiEventValue, RowKey
+from sluice_ledger.batch import RecordBatch, sha256_digest
+from sluice_ledger.blocks import PredictionBlock
+from sluice_ledger.label_parser import LabelParser
+from sluice_ledger.records import KpiEvent, Label, Prediction, Score
+from sluice_ledger.sqlite.predictions import read_latest, unpack_blocks
+from sluice_ledger.tags import parse_tags
+
+DAY = date.min
+"""SQLite keeps records forever, so all of them belong to one day."""
+CREATE_WANTED = "CREATE TEMP TABLE wanted (request TEXT, start INTEGER, stop INTEGER)"
+TICK = "(SELECT tick FROM moment WHERE first <= {0}.sequence ORDER BY first DESC LIMIT 1)"
+"""The SQL for the arrival tick of a table's row."""
+_WANTED = "wanted CROSS JOIN {0} ON request_id = request AND {1} >= start AND {1} < stop"
+ANSWER_COLUMNS = f"""
+revision, deployment, prediction, mirrored, {TICK.format("prediction")}, COALESCE(seen, 0), segments
+"""
+_ANSWERS = f"""
+SELECT request_id, row, {ANSWER_COLUMNS}
+FROM {_WANTED.format("prediction", "row")} LEFT JOIN tag USING (sequence)
+"""
+_LABELS = f"SELECT request_id, row, label FROM {_WANTED.format('label', 'row')}"
+_REVIEWS = f"SELECT request_id, row_index FROM {_WANTED.format('review', 'row_index')}"
+_EVENTS = "SELECT event_id, request_id, row, name, value FROM"
+_EVENTS_ABOUT = f"{_EVENTS} {_WANTED.format('event', 'row')}"
+_EVENT = f"{_EVENTS} event WHERE event_id = ?"
+_VISIT = "SELECT tick FROM visit WHERE subject = ? AND deployment = ?"
+_LATEST_WORDS = 1000
+Parsers = Mapping[tuple[str, str], LabelParser]
+
+
+def load_for_batches(
+    connection: sqlite3.Connection, batches: Sequence[RecordBatch], parsers: Parsers
+) -> ExistingRows:
+    """Load all stored data that is needed to process these batches."""
+    predictions = [one for batch in batches for one in batch.predictions]
+    labels = [one for batch in batches for one in batch.labels]
+    events = [one for batch in batches for one in batch.events]
+    records: list[Prediction | Label | KpiEvent] = [*predictions, *labels, *events]
+    spans = {(one.request_id, one.row, one.row + 1) for one in records}
+    found = _load_rows(connection, spans, parsers)
+    _load_visits(connection, found, predictions)
+    for one in events:
+        _add_events(found, connection.execute(_EVENT, (one.event_id,)))
+    for by in found.list_undeclared(predictions) if labels else ():
+        values = {"deployment": by[0], "revision": by[1], "most": _LATEST_WORDS}
+        found.words[by] = set(read_latest(connection, Score.NUMBER, values))
+    return found
+
+
+def load_for_blocks(
+    connection: sqlite3.Connection, blocks: Sequence[PredictionBlock], parsers: Parsers
+) -> ExistingRows:
+    """Load all stored data that is needed to process these blocks."""
+    spans = {(one.request_id, one.first_row, one.rows.stop) for one in blocks}
+    found = _load_rows(connection, spans, parsers)
+    _load_visits(connection, found, blocks)
+    return found
+
+
+def parse_answer(columns: Sequence[Any]) -> Answer:
+    """Return the prediction that `ANSWER_COLUMNS` selects after the revision."""
+    deployment, prediction, mirrored, tick, seen, segments = columns
+    return Answer(
+        deployment, prediction, mirrored, DAY, tick, None, 0.0, seen, parse_tags(segments)
+    )
+
+
+def _load_rows(
+    connection: sqlite3.Connection, spans: Iterable[tuple[str, int, int]], parsers: Parsers
+) -> ExistingRows:
+    """Load the records of each span, which is a request ID and a range of its rows."""
+    connection.execute("DELETE FROM wanted")
+    connection.executemany("INSERT INTO wanted VALUES (?, ?, ?)", spans)
+    unpack_blocks(connection)
+    found = ExistingRows(parsers=parsers)
+    for one in connection.execute(_ANSWERS):
+        found.answers.setdefault(RowKey(one[0], one[1]), {})[one[2]] = parse_answer(one[3:])
+    found.labels = {RowKey(*key): label for *key, label in connection.execute(_LABELS)}
+    found.queued = set(map(RowKey._make, connection.execute(_REVIEWS)))
+    _add_events(found, connection.execute(_EVENTS_ABOUT))
+    return found
+
+
+def _add_events(found: ExistingRows, rows: Iterable[Sequence[Any]]) -> None:
+    for event_id, request_id, row, name, value in rows:
+        found.add_event(event_id, KpiEventValue(RowKey(request_id, row), name, value))
+
+
+def _load_visits(
+    connection: sqlite3.Connection,
+    found: ExistingRows,
+    predictions: Iterable[Prediction | PredictionBlock],
+) -> None:
+    for subject, deployment in {(one.subject, one.deployment) for one in predictions}:
+        if subject:
+            key = sha256_digest(subject), deployment
+            for (tick,) in connection.execute(_VISIT, key):
+                found.visits[key] = tick

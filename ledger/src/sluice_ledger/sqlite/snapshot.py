@@ -1,0 +1,55 @@
+"""Reads errors and scores from SQLite. Scores need no join, so they come from the predictions."""
+
+import sqlite3
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from typing_extensions import override
+
+from sluice_ledger.absolute_error import sum_errors
+from sluice_ledger.records import Score, ScoreBins
+from sluice_ledger.score import MAX_SCORES, count_by_bin, parse_score
+from sluice_ledger.snapshot import Rows, Snapshot, StoredErrors, Values
+from sluice_ledger.sqlite import predictions
+from sluice_ledger.sqlite.write import unpack_errors
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SqliteSnapshot(Snapshot):
+    """A `Snapshot` on a connection in a transaction."""
+
+    connection: sqlite3.Connection
+
+    @override
+    def select(self, statement: str, values: Values) -> Rows:
+        return self.connection.execute(statement, values).fetchall()
+
+    @override
+    def sum_errors(self, errors: StoredErrors, values: Values, highest: float) -> Rows:
+        columns, size = ", ".join((*errors.groups, *errors.columns)), len(errors.groups)
+        statement = f"SELECT {columns} FROM {errors.table} WHERE {errors.condition}"  # noqa: S608
+        groups = defaultdict[Sequence[Any], list[Sequence[bytes]]](list)
+        for row in self.select(statement, values):
+            groups[row[:size]].append(row[size:])
+        rows = []
+        for group, stored in groups.items():
+            lists = [unpack_errors(b"".join(parts)) for parts in zip(*stored, strict=True)]
+            rows.append((*group, *sum_errors(lists, highest)))
+        return rows
+
+    @override
+    def count_classes(self, values: Values) -> Mapping[str | None, int]:
+        return predictions.count_classes(self.connection, values)
+
+    @override
+    def read_latest_scores(self, score: Score, values: Values) -> tuple[Sequence[float], int]:
+        found = predictions.read_latest(self.connection, score, {**values, "most": MAX_SCORES})
+        scores = [one for one in map(parse_score, found) if one is not None]
+        return scores, len(found) - len(scores)
+
+    @override
+    def count_bins(self, bins: ScoreBins, values: Values) -> tuple[tuple[int, ...], int]:
+        found = predictions.read_new(self.connection, bins.score, values)
+        return count_by_bin(map(parse_score, found), bins.edges)
