@@ -75,6 +75,23 @@ def build_blocks(commit: int, revision: str, rows: int, requests: int) -> list[P
     ]
 
 
+def write_predictions(
+    ledger: SqliteLedger, blocks: list[PredictionBlock], watch: Stopwatch, *, as_blocks: bool
+) -> None:
+    """Write the predictions as blocks or as single records."""
+    records = [] if as_blocks else list(expand_blocks(blocks))
+    with watch.measure("predictions"):
+        _ = ledger.append_blocks(blocks) if as_blocks else ledger.append_predictions(records)
+
+
+def write_labels(ledger: SqliteLedger, blocks: list[PredictionBlock], watch: Stopwatch) -> None:
+    """Label some rows of the blocks."""
+    keys = [(one.request_id, row) for one in blocks for row in one.rows][::LABELLED]
+    labels = [Label(request_id=one, row=row, label="1", at=2.0) for one, row in keys]
+    with watch.measure("labels"):
+        ledger.append_labels(labels)
+
+
 def run_workload(name: str, commits: int) -> Counter[str]:
     """Return the CPU seconds of each phase with the `sluice_ledger` of this process."""
     (rows, requests, revisions), watch = WORKLOADS[name], Stopwatch()
@@ -89,14 +106,9 @@ def run_workload(name: str, commits: int) -> Counter[str]:
         for commit in range(commits):
             for revision in revisions:
                 blocks = build_blocks(commit, revision, rows or 1, requests)
-                records = [] if rows else list(expand_blocks(blocks))
-                with watch.measure("predictions"):
-                    _ = ledger.append_blocks(blocks) if rows else ledger.append_predictions(records)
+                write_predictions(ledger, blocks, watch, as_blocks=bool(rows))
             if revisions == "ab":
-                keys = [(one.request_id, row) for one in blocks for row in one.rows][::LABELLED]
-                labels = [Label(request_id=one, row=row, label="1", at=2.0) for one, row in keys]
-                with watch.measure("labels"):
-                    ledger.append_labels(labels)
+                write_labels(ledger, blocks, watch)
             watch.now += 10
             with watch.measure("queries"):
                 cursor = ledger.paired_outcomes("bench", "a", "b", cursor).cursor

@@ -45,7 +45,8 @@ def test_no_gate_query_or_lookup_scans_a_whole_table(tmp_path):
         connection.set_trace_callback(None)
         explain = (f"EXPLAIN QUERY PLAN {one}".replace("Inf", "9e999") for one in set(statements))
         steps = {step for one in explain for *_, step in connection.execute(one)}
-    assert {step for step in steps if "SCAN" in step} == {"SCAN position", "SCAN wanted"}
+    scans = {step for step in steps if "SCAN" in step and "CONSTANT" not in step}
+    assert scans == {"SCAN position", "SCAN wanted"}
 
 
 @pytest.mark.parametrize("query", [LABELLED_ANSWERS, WAITING_REVIEWS])
