@@ -151,6 +151,7 @@ SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = 
     "bench/judge/sticky.py": ("bench/judge-sticky.json", claims),
     "bench/evidence/label_spellings.py": ("bench/label_spellings.json", claims),
     "bench/ledger/throughput.py": ("bench/throughput.json", claims),
+    "bench/ledger/sqlite_speed.py": ("bench/sqlite_speed.json", claims),
     "bench/monitor/speed.py": ("bench/monitor-speed.json", claims),
     "bench/monitor/false_alarms.py": ("bench/monitor-false-alarms.json", claims),
     "bench/monitor/power.py": ("bench/monitor-power.json", claims),

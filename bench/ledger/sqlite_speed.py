@@ -2,9 +2,9 @@
 
 Run `python bench/ledger/sqlite_speed.py [--quick] [--baseline COMMIT]` in a Git checkout.
 
-Both versions run each workload in turn, in processes of their own, and the lowest CPU time of all
-rounds counts. Each commit holds the predictions of one poll of a shipper. Prints a table, writes
-build/bench/sqlite_speed.json, and exits with 1 if a workload has become slower than allowed.
+Both versions run each workload in turn, in processes of their own, and the median of the rounds'
+CPU ratios counts. Each commit holds the predictions of one poll of a shipper. Prints a table,
+writes build/bench/sqlite_speed.json, and exits with 1 if a workload is slower than allowed.
 """
 
 import argparse
@@ -20,6 +20,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
+from statistics import median
 
 from rich.console import Console
 from rich.table import Table
@@ -129,8 +130,10 @@ def measure(sources: tuple[Path, Path], name: str, commits: int, rounds: int) ->
             output = subprocess.check_output(command, env={**os.environ, "PYTHONPATH": str(source)})
             seconds = json.loads(output)
             found.append(seconds | {"total": sum(seconds.values())})
-    before, after = ({key: min(one[key] for one in found) for key in found[0]} for found in runs)
-    return {phase: round(after[phase] / before[phase], 2) for phase in before}
+    return {
+        phase: round(median(new[phase] / old[phase] for old, new in zip(*runs, strict=True)), 2)
+        for phase in runs[0][0]
+    }
 
 
 def main() -> int:
@@ -138,13 +141,13 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--quick", action="store_true", help="smoke test of a few seconds")
     parser.add_argument("--baseline", default=BASELINE)
-    parser.add_argument("--commits", type=int, default=40)
+    parser.add_argument("--commits", type=int, default=20)
     parser.add_argument("--workload", help=argparse.SUPPRESS)
     given = parser.parse_args()
     if given.workload:
         print(json.dumps(run_workload(given.workload, given.commits)))
         return 0
-    commits, rounds = (10, 1) if given.quick else (given.commits, 3)
+    commits, rounds = (10, 1) if given.quick else (given.commits, 7)
     with tempfile.TemporaryDirectory() as folder:
         archive = subprocess.check_output(
             ("git", "archive", given.baseline, "ledger/src"), cwd=ROOT

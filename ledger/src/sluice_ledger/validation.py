@@ -201,6 +201,9 @@ _VALIDATORS: dict[type, TypeAdapter[BaseModel]] = {
 _BLOCK_VALUES = TypeAdapter(
     tuple[set[Name], list[Row], set[Text], list[Number]], config=ConfigDict(strict=True)
 )
+_NUMBERS: TypeAdapter[list[float] | None] = TypeAdapter(
+    list[Number] | None, config=ConfigDict(strict=True)
+)
 _BLOCK_TAGS = TypeAdapter(
     tuple[set[SegmentKey], set[SegmentName], set[Subject | None]], config=ConfigDict(strict=True)
 )
@@ -210,13 +213,15 @@ def can_keep_blocks(blocks: Sequence[PredictionBlock]) -> bool:
     """Return whether every row is a valid `PredictionRecord`, checking equal strings once."""
     names = {name for one in blocks for name in (one.request_id, one.deployment, one.revision)}
     rows = [row for one in blocks for row in (one.first_row, one.rows.stop)]
-    texts = set(chain.from_iterable(one.predictions for one in blocks))
-    numbers = list(chain((one.at for one in blocks), *(one.confidences or () for one in blocks)))
+    texts = set[str]().union(*(one.predictions for one in blocks))
+    times = [one.at for one in blocks]
     tagged = [one.segments for one in blocks if one.segments]
     keys = set(chain.from_iterable(tagged))
     segments = set(chain.from_iterable(column for one in tagged for column in one.values()))
     try:
-        _BLOCK_VALUES.validate_python((names, rows, texts, numbers))
+        _BLOCK_VALUES.validate_python((names, rows, texts, times))
+        for one in blocks:  # one block at a time, which is faster than joining them
+            _NUMBERS.validate_python(one.confidences)
         _BLOCK_TAGS.validate_python((keys, segments, {one.subject for one in blocks}))
     except ValidationError:
         return False

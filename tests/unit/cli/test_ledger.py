@@ -87,9 +87,10 @@ def test_repeated_headers_in_concatenated_files_are_not_labels(ledger, tmp_path)
 def test_ambiguous_separators_follow_the_other_numbers_of_the_file(tmp_path, labels, total):
     lines = (f"r{number};{label}" for number, label in enumerate(labels.split()))
     with SqliteLedger(tmp_path / "ledger.db") as ledger:
-        ledger.append_predictions([answered(f"r{number}", said="0") for number in range(3)])
+        for by in ("churn-a", "churn-b"):
+            ledger.append_predictions([answered(f"r{number}", by, "0") for number in range(3)])
         say(tmp_path, "request_id;label\n" + "\n".join(lines) + "\n")
-        pairs = PairQuery(deployment="churn", stable="churn-a", candidate="churn-a", cursor=0)
+        pairs = PairQuery(deployment="churn", stable="churn-a", candidate="churn-b", cursor=0)
         assert ledger.paired_errors(pairs).sums.stable.total == pytest.approx(total)
 
 

@@ -1,6 +1,6 @@
 """Adds what a commit counts to the segments that its predictions are tagged with."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from datetime import date
 from operator import add
 
@@ -55,11 +55,15 @@ def correct_pair(rows: SegmentRows, two: Pair, change: PairChange) -> None:
         rows.corrections.append((change, segment, _orient(segment, change.change, change.errors)))
 
 
-def _list_segments(two: Pair) -> Iterator[PairSegment]:
-    for revision, other in zip(two, reversed(list(two)), strict=True):
-        answer = two[revision]
-        for tag in answer.segments.items() if answer.segments else ():
-            yield PairSegment(answer.deployment, revision, other, *tag)
+def _list_segments(two: Pair) -> Sequence[PairSegment]:
+    (first, one), (second, other) = two.items()
+    if not (one.segments or other.segments):
+        return ()
+    return [
+        PairSegment(answer.deployment, revision, partner, *tag)
+        for revision, partner, answer in ((first, second, one), (second, first, other))
+        for tag in (answer.segments or {}).items()
+    ]
 
 
 def _orient(segment: PairSegment, outcome: Outcome, errors: Sequence[PairOfErrors]) -> PairSum:

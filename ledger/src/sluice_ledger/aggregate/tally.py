@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import date
+from functools import lru_cache
 from itertools import combinations
 from math import fsum
 
@@ -218,5 +219,10 @@ def find_pairs(answers: dict[str, Answer]) -> Iterator[dict[str, Answer]]:
 
 def identify_pair(two: dict[str, Answer]) -> tuple[RevisionPair, date]:
     """Return the pair's revisions, and the day that determines when the pair expires."""
-    first, second = sorted(two)
-    return RevisionPair(two[first].deployment, first, second), min(two[first].day, two[second].day)
+    (first, one), (second, other) = two.items()
+    return _build_pair(one.deployment, first, second), min(one.day, other.day)
+
+
+@lru_cache(maxsize=1024)
+def _build_pair(deployment: str, *revisions: str) -> RevisionPair:
+    return RevisionPair(deployment, *sorted(revisions))

@@ -4,6 +4,7 @@
 import sqlite3
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import date
+from functools import lru_cache
 from typing import Any
 
 from sluice_ledger.aggregate.commit_rows import Answer, ExistingRows, KpiEventValue, RowKey
@@ -74,6 +75,10 @@ def parse_answer(columns: Sequence[Any]) -> Answer:
     )
 
 
+_share_answer = lru_cache(maxsize=1024)(parse_answer)
+"""The rows of a classifier have few distinct values, because they omit the confidence."""
+
+
 def _load_rows(
     connection: sqlite3.Connection, spans: Iterable[tuple[str, int, int]], parsers: Parsers
 ) -> ExistingRows:
@@ -82,8 +87,8 @@ def _load_rows(
     connection.executemany("INSERT INTO wanted VALUES (?, ?, ?)", spans)
     unpack_blocks(connection)
     found = ExistingRows(parsers=parsers)
-    for one in connection.execute(_ANSWERS):
-        found.answers.setdefault(RowKey(one[0], one[1]), {})[one[2]] = parse_answer(one[3:])
+    for one in connection.execute(_ANSWERS).fetchall():
+        found.answers.setdefault(RowKey._make(one[:2]), {})[one[2]] = _share_answer(one[3:])
     found.labels = {RowKey(*key): label for *key, label in connection.execute(_LABELS)}
     found.queued = set(map(RowKey._make, connection.execute(_REVIEWS)))
     _add_events(found, connection.execute(_EVENTS_ABOUT))

@@ -17,6 +17,7 @@ from contextlib import closing
 from itertools import chain, islice, repeat
 from typing import Any
 
+from pydantic import TypeAdapter
 from pydantic_core import from_json, to_json
 
 from sluice_ledger.aggregate.commit_rows import CommitRows, NewBlock
@@ -45,6 +46,8 @@ RETURNING sequence, request_id, first_row, deployment, revision, mirrored, at, p
 _UNPACK_TAGS = "DELETE FROM block_tag WHERE sequence = ? RETURNING seen, later, segments"
 _NEW = f"WHERE {OF_REVISION} AND sequence > :cursor"
 _LATEST = f"WHERE {OF_REVISION} ORDER BY sequence DESC LIMIT :most"
+_NUMBERS = TypeAdapter(list[float]).serializer
+"""Faster than `to_json`, which determines the type of each element."""
 _SCORES = {Score.NUMBER: "prediction", Score.CONFIDENCE: "confidence"}
 
 
@@ -59,12 +62,9 @@ def write_predictions(connection: sqlite3.Connection, commit: CommitRows) -> Non
             tags.append((number, commit.seen.get(number, 0), format_tags(one.segments)))
     _insert_values(connection, values)
     connection.executemany(_TAG, tags)
-    small = []
-    for new in commit.blocks:
-        if len(new.block.predictions) < MIN_PACKED_ROWS:
-            small.append(new)
-        else:
-            _pack(connection, new)
+    large = [one for one in commit.blocks if len(one.block.predictions) >= MIN_PACKED_ROWS]
+    small = [one for one in commit.blocks if len(one.block.predictions) < MIN_PACKED_ROWS]
+    _pack(connection, large)
     _insert_as_rows(connection, small)
 
 
@@ -127,17 +127,17 @@ def _parse_column(text: str | None, size: int) -> list[Any]:
     return [None] * size if text is None else from_json(text)
 
 
-def _pack(connection: sqlite3.Connection, new: NewBlock) -> None:
-    sequence, block, seen, later = new
+def _pack(connection: sqlite3.Connection, blocks: Sequence[NewBlock]) -> None:
     rows, tags = [], []
-    for start in range(0, len(block.predictions), BLOCK_ROWS):
+    parts = ((one, at) for one in blocks for at in range(0, len(one.block.predictions), BLOCK_ROWS))
+    for (sequence, block, seen, later), start in parts:
         part = slice(start, start + BLOCK_ROWS)
         predictions = block.predictions[part]
-        confidences = block.confidences and to_json(block.confidences[part]).decode()
+        confidences = block.confidences and _NUMBERS.to_json(block.confidences[part]).decode()
         rows.append(
             (
                 *(sequence + start, block.request_id, block.first_row + start, len(predictions)),
-                *(block.deployment, block.revision, block.mirrored, block.at),
+                *(block.deployment, block.revision, int(block.mirrored), block.at),
                 *(to_json(predictions).decode(), confidences),
             )
         )
