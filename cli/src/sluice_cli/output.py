@@ -90,6 +90,11 @@ def print_line(text: str) -> None:
     console.print(text, soft_wrap=True)
 
 
+def print_text(text: str) -> None:
+    """Print text as it is, without markup or wrapping."""
+    console.print(text, markup=False, soft_wrap=True)
+
+
 def print_heading(text: str) -> None:
     """Print a section heading, with a horizontal rule only on a terminal."""
     if console.is_terminal:

@@ -1,12 +1,10 @@
-"""Online predictions, labels and events."""
+"""Online predictions."""
 
 import time
 from typing import TYPE_CHECKING, Any, Final
 
-from sluice_client.results import Submission
-
-from sluice._base import ClientBase
 from sluice._boundary import public
+from sluice._ledger import Outcomes
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -15,11 +13,8 @@ _RECORDING_SECONDS: Final = 1.0
 """A model server records a prediction within this time, unless it is overloaded."""
 
 
-class Predictions(ClientBase):
-    """The methods of `Client` for online predictions, labels and events."""
-
-    _recorded_at = 0.0
-    """When the ledger should have this client's latest predictions, on the monotonic clock."""
+class Predictions(Outcomes):
+    """The methods of `Client` for online predictions."""
 
     @public
     def predict(
@@ -71,60 +66,3 @@ class Predictions(ClientBase):
         result = predict_rows(self._target, name, to_frame(table, "table"), options)
         self._recorded_at = time.monotonic() + _RECORDING_SECONDS
         return result
-
-    @public
-    def label(
-        self, request_id: Any, label: Any, *, row: Any = 0, correct: bool = False, by: str = ""
-    ) -> Submission:
-        """Submit the true outcomes of predictions. Submitting a label twice is safe.
-
-        Each of `request_id`, `label` and `row` can be one value, a list, an array or a Series. Two
-        Series are matched by index, and anything else by position. Missing values are skipped with
-        a warning. A label without a prediction is stored with a warning, after up to 3 seconds.
-
-        Args:
-            request_id: The IDs of the requests, such as `result.request_id`.
-            label: Classes of the model, or numbers for a regression.
-            row: The zero-based position in a request with several rows.
-            correct: Whether to replace earlier labels that differ.
-            by: The name of the labeller.
-
-        Raises:
-            InvalidInputError: The arguments cannot be matched, and nothing was stored. Or some
-                labels are not classes of the model or conflict with earlier ones, and the others
-                were stored.
-        """
-        from sluice.services.ledger_access import open_target_ledger
-        from sluice.services.outcomes import build_labels, submit_labels
-
-        labels = build_labels(request_id, label, row, correct=correct, by=by)
-        with open_target_ledger(self._target, "label") as ledger:
-            return submit_labels(ledger, labels)
-
-    @public
-    def event(
-        self, request_id: Any, name: str, value: Any = 1.0, *, event_id: Any = None, row: Any = 0
-    ) -> Submission:
-        """Submit business events that followed predictions, for a `BusinessKPI` gate.
-
-        The arguments are matched as in `label`. Submitting an event twice is safe.
-
-        Args:
-            request_id: The IDs of the requests.
-            name: The event name that the gate uses, such as `purchase`.
-            value: The value of each event, such as the revenue.
-            event_id: A unique ID for each event. The default is derived from the request and
-                `name`, so specify IDs if a later call can add events to the same requests.
-            row: The zero-based position in a request with several rows.
-
-        Raises:
-            InvalidInputError: The arguments cannot be matched, a value is not a number, or an
-                event conflicts with an earlier one.
-        """
-        from sluice.services.ledger_access import open_target_ledger
-        from sluice.services.outcomes import build_events, submit_events
-
-        events = build_events(request_id, name, value, row, event_id)
-        with open_target_ledger(self._target, "label") as ledger:
-            time.sleep(max(self._recorded_at - time.monotonic(), 0))  # avoids a false warning
-            return submit_events(ledger, events, has_ids=event_id is not None)

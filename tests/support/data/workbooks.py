@@ -24,7 +24,7 @@ _RELATION = (
 _MAIN = 'xmlns="http://schemas.openxmlformats.org/spreadsheetml/2006/main"'
 _BOOK = (
     f'<workbook {_MAIN} xmlns:r="http://schemas.openxmlformats.org/officeDocument/2006/'
-    'relationships"><sheets><sheet name="Sheet1" sheetId="1" r:id="r1"/></sheets></workbook>'
+    'relationships"><sheets><sheet name="Sheet1" sheetId="1" r:id="r1"/>{}</sheets></workbook>'
 )
 _STYLES = (
     f'<styleSheet {_MAIN}><cellXfs count="2"><xf numFmtId="0"/><xf numFmtId="14"/></cellXfs>'
@@ -32,17 +32,24 @@ _STYLES = (
 )
 
 
-def workbook(rows: Sequence[Sequence[Any]], last: str = "", shared: str = "") -> bytes:
+def workbook(
+    rows: Sequence[Sequence[Any]], last: str = "", shared: str = "", copies: Sequence[str] = ()
+) -> bytes:
     """A workbook with one sheet of these cells: texts, numbers and dates.
 
-    `last` is XML that follows the rows, and `shared` is the only shared string.
+    `last` is XML that follows the rows, and `shared` is the only shared string. `copies` names
+    further sheets with the same cells.
     """
     body = "".join(f"<row>{''.join(map(_cell, row))}</row>" for row in rows) + last
     links = _RELATION.format(1, "worksheets/sheet1.xml", "worksheet")
+    sheets = "".join(
+        f'<sheet name="{name}" sheetId="{number}" r:id="r1"/>'
+        for number, name in enumerate(copies, 2)
+    )
     parts = {
         "[Content_Types].xml": _TYPES,
         "_rels/.rels": _RELATIONS.format(_RELATION.format(1, "xl/workbook.xml", "officeDocument")),
-        "xl/workbook.xml": _BOOK,
+        "xl/workbook.xml": _BOOK.format(sheets),
         "xl/_rels/workbook.xml.rels": _RELATIONS.format(
             links + _RELATION.format(2, "styles.xml", "styles")
         ),

@@ -7,9 +7,11 @@ from functools import partial
 from pathlib import Path
 
 import pytest
+from sluice.services.file_submission import submit_labels
+from sluice.services.outcome_files import read_labels
 from sluice_cli.commands import options as shared
 from sluice_cli.commands.ledger import app
-from sluice_cli.ledger import submit_labels
+from sluice_cli.output import print_text
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.records import PairQuery, Target
 from sluice_ledger.sqlite.store import SqliteLedger
@@ -39,6 +41,10 @@ def say(folder: Path, content: str, *options: str) -> str:
         raise done.exception
     ended = f" [{done.exit_code}]" if done.exit_code else ""
     return done.output.replace("\n", " ").strip() + ended
+
+
+def submit_file(target, file):
+    submit_labels(target, None, print_text, *read_labels(file, None, correct=False))
 
 
 def assert_summary(said: str, *counts: int) -> None:
@@ -205,7 +211,7 @@ def test_a_file_submitted_concurrently_is_stored_once(tmp_path, capsys):
     file = tmp_path / "labels.csv"
     file.write_text(HEAD + "".join(f"r{number},1\n" for number in range(300)))
     target = shared.Target(home=tmp_path / "home", is_home_given=True)
-    submit = partial(submit_labels, file, target, None, None, correct=False)
+    submit = partial(submit_file, target, file)
     with ThreadPoolExecutor(4) as people:
         for done in [people.submit(submit) for _ in range(4)]:
             done.result()
@@ -218,7 +224,7 @@ def test_a_slow_file_does_not_block_other_submissions(tmp_path, capsys):
     os.mkfifo(slow)
     quick.write_text(f"{HEAD}r1,1\n")
     target = shared.Target(home=home, is_home_given=True)
-    submit = partial(submit_labels, target=target, url=None, encoding=None, correct=False)
+    submit = partial(submit_file, target)
     with ThreadPoolExecutor(1) as other:
         waiting = other.submit(submit, slow)
         with slow.open("w") as pipe:

@@ -5,8 +5,9 @@ import shutil
 
 import pytest
 from sluice.services.error_messages import format_error
+from sluice.services.file_submission import submit_labels
+from sluice.services.outcome_files import read_labels
 from sluice.services.target import Target
-from sluice_cli.ledger import submit_labels
 from sluice_ledger.errors import StoreError
 from sluice_ledger.url import open_ledger
 from support.cli.printed import assert_line
@@ -35,12 +36,14 @@ def test_a_full_disk_is_reported_with_a_remedy():
 
 
 def test_a_partly_stored_file_reports_its_progress(tmp_path, monkeypatch, capsys):
-    monkeypatch.setattr("sluice_cli.ledger.BATCH", 2)
+    monkeypatch.setattr("sluice.services.file_submission.BATCH", 2)
     monkeypatch.setattr("sluice.services.ledger_access.open_ledger", SmallLedger)
     (tmp_path / "labels.csv").write_text("request_id,label\nr1,1\nr2,0\nr3,1\n")
     target = Target(home=tmp_path, is_home_given=True)
     with pytest.raises(StoreError):
-        submit_labels(tmp_path / "labels.csv", target, None, None, correct=False)
+        submit_labels(
+            target, None, print, *read_labels(tmp_path / "labels.csv", None, correct=False)
+        )
     assert_line(capsys.readouterr().err, "csv:4", " 2 ")
 
 

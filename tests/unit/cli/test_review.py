@@ -11,9 +11,9 @@ from xml.etree import ElementTree as ET
 import httpx
 import pytest
 from sluice.services.review.label_studio import build_config
+from sluice.services.review.page import PageServer
 from sluice.services.review.queue import ReviewQueue
 from sluice.services.review.session import LabellingSession
-from sluice_cli.review.page import PageServer
 from sluice_ledger.monitoring import MAX_WAITING_REVIEWS, DocumentKey, DocumentKind
 from sluice_ledger.records import Label, Target
 from sluice_ledger.url import open_ledger, sqlite_url

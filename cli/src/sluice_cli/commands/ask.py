@@ -69,7 +69,7 @@ def ask(  # noqa: PLR0913, PLR0917 - each is an option of the command
     """
     from sluice.services.ask import Question, ask_model, format_cells, require_answers, to_dict
 
-    from sluice_cli.output import print_json
+    from sluice_cli.output import print_json, print_text
 
     question = Question(
         name=name,
@@ -82,11 +82,11 @@ def ask(  # noqa: PLR0913, PLR0917 - each is an option of the command
         probabilities=probabilities,
         user=user,
     )
-    results = ask_model(question, _print_text if output is Output.TEXT else None)
+    results = ask_model(question, print_text if output is Output.TEXT else None)
     if output is Output.JSON:
         print_json([to_dict(result) for result in results])
     elif cells := format_cells(results):
-        _print_text(_align(cells))
+        print_text(_align(cells))
     require_answers(results)
 
 
@@ -96,9 +96,3 @@ def _align(rows: list[tuple[str, ...]]) -> str:
 
     widths = [max(map(cell_len, column)) for column in zip(*rows, strict=True)]
     return "\n".join("  ".join(map(set_cell_size, row, widths)).rstrip() for row in rows)
-
-
-def _print_text(text: str) -> None:
-    from sluice_cli.output import console
-
-    console.print(text, markup=False, soft_wrap=True)

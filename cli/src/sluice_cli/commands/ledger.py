@@ -1,6 +1,5 @@
 """`sluice ledger`: submit labels and business events for predictions."""
 
-from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -43,7 +42,7 @@ CONTRADICTED = 2
 def label(  # noqa: PLR0913 - each is an option of the command
     target: Target,
     file: Annotated[
-        Path, typer.Argument(help="CSV with request_id, label and optionally row (zero-based)")
+        str, typer.Argument(help="table with request_id, label and optionally row (zero-based)")
     ],
     *,
     correct: Annotated[
@@ -55,14 +54,20 @@ def label(  # noqa: PLR0913 - each is an option of the command
 ) -> None:
     """Submit labels for predictions by request ID. Submitting a label twice is safe.
 
+    The table can be a file, folder, glob pattern or URL, in any format that training reads.
+
     Labels are parsed like the model's target column: `yes`, `True`, `1.0` and `1` are the same
     class if they were in training. If a line cannot be parsed, the whole file is rejected. If a
     label is not a class of the model, only that label is rejected and reported. The exit code is
     then 1.
     """
-    from sluice_cli.ledger import submit_labels
+    from sluice.services.file_submission import submit_labels
+    from sluice.services.outcome_files import read_labels
 
-    contradicting = submit_labels(file, target, ledger, encoding, correct=correct)
+    from sluice_cli.output import print_text
+
+    labels, doubtful = read_labels(file, encoding, correct=correct)
+    contradicting = submit_labels(target, ledger, print_text, labels, doubtful)
     raise typer.Exit(CONTRADICTED if exit_code and contradicting else 0)
 
 
@@ -71,8 +76,8 @@ def label(  # noqa: PLR0913 - each is an option of the command
 def event(
     target: Target,
     file: Annotated[
-        Path,
-        typer.Argument(help="CSV with event_id, request_id, name, value and optionally row"),
+        str,
+        typer.Argument(help="table with event_id, request_id, name, value and optionally row"),
     ],
     *,
     encoding: EncodingOption = None,
@@ -81,9 +86,13 @@ def event(
 ) -> None:
     """Submit business events, such as orders, for predictions. Submitting one twice is safe.
 
-    If a line cannot be parsed, the whole file is rejected.
+    The table can be a file, folder, glob pattern or URL, in any format that training reads. If a
+    line cannot be parsed, the whole file is rejected.
     """
-    from sluice_cli.ledger import submit_events
+    from sluice.services.file_submission import submit_events
+    from sluice.services.outcome_files import read_events
 
-    contradicting = submit_events(file, target, ledger, encoding)
+    from sluice_cli.output import print_text
+
+    contradicting = submit_events(target, ledger, print_text, read_events(file, encoding))
     raise typer.Exit(CONTRADICTED if exit_code and contradicting else 0)

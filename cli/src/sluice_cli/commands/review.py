@@ -40,12 +40,24 @@ def list_rows(  # noqa: PLR0913 - each is an option of the command
     ledger: LedgerOption = None,
 ) -> None:
     """List the rows that are waiting for a label, newest first."""
+    from rich.table import Table
+    from rich.text import Text
+    from sluice.services.review.listing import Listing
     from sluice.services.review.queue import open_queue
 
-    from sluice_cli.review.listing import print_rows
+    from sluice_cli.output import console, print_json, print_text
 
     with open_queue(target, ledger, name) as queue:
-        print_rows(queue, name, limit, output, labelled=labelled)
+        listing = Listing(queue, name, limit, labelled=labelled)
+    if output is Output.JSON:
+        print_json(listing.to_dict())
+        return
+    table = Table(*listing.header, box=None, pad_edge=False)
+    for cells in listing.format_rows():
+        table.add_row(*map(Text, cells))
+    if table.row_count:
+        console.print(table)
+    print_text(listing.format_summary())
 
 
 @app.command()
@@ -61,13 +73,14 @@ def label(
     ledger: LedgerOption = None,
 ) -> None:
     """Serve a local web page for labelling rows one at a time, until Ctrl-C."""
+    from sluice.services.review.page import serve_page
     from sluice.services.review.queue import find_login, open_queue
     from sluice.services.review.session import LabellingSession
 
-    from sluice_cli.review.page import serve_page
+    from sluice_cli.output import print_text
 
     with open_queue(target, ledger, name) as queue:
-        serve_page(LabellingSession(queue, name, by.strip() or find_login()), port)
+        serve_page(LabellingSession(queue, name, by.strip() or find_login()), port, print_text)
 
 
 @app.command()
@@ -84,12 +97,13 @@ def export(
 
     For Label Studio, the labelling configuration is written next to the tasks, as FILE.xml.
     """
+    from sluice.services.review.files import export_rows
     from sluice.services.review.queue import open_queue
 
-    from sluice_cli.review.files import export_rows
+    from sluice_cli.output import print_text
 
     with open_queue(target, ledger, name) as queue:
-        export_rows(queue, name, file, limit)
+        print_text(export_rows(queue, name, file, limit))
 
 
 @app.command("import")
@@ -97,7 +111,7 @@ def export(
 def import_file(  # noqa: PLR0913 - each is an option of the command
     target: Target,
     file: Annotated[
-        Path, typer.Argument(help="the completed CSV, or Label Studio's JSON or JSON-MIN export")
+        Path, typer.Argument(help="the completed table, or Label Studio's JSON or JSON-MIN export")
     ],
     *,
     by: Annotated[
@@ -115,11 +129,12 @@ def import_file(  # noqa: PLR0913 - each is an option of the command
     Rows without a label stay in the queue. If a label is not a class of the model, only that label
     is rejected and reported. The exit code is then 1.
     """
+    from sluice.services.review.files import import_labels, read_labels
     from sluice.services.review.queue import open_queue
 
-    from sluice_cli.review.files import import_labels, read_labels
+    from sluice_cli.output import print_text
 
     labels = read_labels(file, by.strip(), encoding)
     with open_queue(target, ledger) as queue:
-        contradicting = import_labels(queue, labels, correct=correct)
+        contradicting = import_labels(queue, labels, print_text, correct=correct)
     raise typer.Exit(CONTRADICTED if exit_code and contradicting else 0)

@@ -4,7 +4,7 @@ import csv
 from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from itertools import islice
+from itertools import chain, islice
 from typing import Any, Final
 
 import numpy as np
@@ -36,6 +36,8 @@ _NEWLINE, _QUOTE = ord("\n"), ord('"')
 _END_MARK: Final = "\x1e"
 """The start of a sentinel line appended to the text. Arrow silently reads an unclosed quote to the
 end of the file, in which case it never reports this line."""
+_END_LINE: Final = "\udc00"
+"""The sentinel for the `csv` module, which does the same. No decoded text contains a surrogate."""
 
 Positions = Sequence[int]
 
@@ -254,9 +256,13 @@ def _refuse_open_quote(file: TableFile, layout: Layout) -> SourceError:
             start, end = end, reader.line_num
     except csv.Error:  # the quoted text exceeds the field size limit
         start = end
+    return _build_quote_error(f"{file.name}:{start + 1}")
+
+
+def _build_quote_error(location: str) -> SourceError:
     return SourceError(
-        f"{file.name}:{start + 1}: a quote is opened and never closed; close it, or wait until "
-        "the file is completely written",
+        f"{location}: a quote is opened and never closed; close it, or wait until the file is "
+        "completely written",
         code="UnclosedQuote",
     )
 
@@ -283,30 +289,58 @@ def _build_error(file: TableFile, layout: Layout, row: Any) -> SourceError:
     )
 
 
+def iter_rows(file: TableFile, layout: Layout) -> Iterator[tuple[int, list[str]]]:
+    """Yield each row's line number and fields. Unlike with Arrow, rows may differ in length.
+
+    Raises:
+        SourceError: A quote is never closed, or a field is too long.
+    """
+    lines: Iterator[str] = islice(iter_lines(file, layout.encoding), layout.first_line, None)
+    is_aligned = layout.separator == BLANKS
+    if is_aligned:
+        lines = (line.replace("\t", BLANKS).strip() for line in lines)
+    else:
+        lines = chain(lines, [_END_LINE])
+    reader = csv.reader(lines, delimiter=layout.separator, skipinitialspace=True, strict=is_aligned)
+    number = layout.first_line + 1
+    try:
+        for row in reader:
+            if row == [_END_LINE]:
+                return
+            if row and row[-1].endswith(_END_LINE):
+                raise _build_quote_error(f"{file.name}:{number}")
+            if row:
+                yield number, row
+            number = layout.first_line + reader.line_num + 1
+    except csv.Error as error:
+        raise _refuse_row(file, layout, number, str(error)) from error
+
+
 def _iter_blank_separated(
     file: TableFile, layout: Layout, positions: Positions
 ) -> Iterator[pa.Table]:
     """Yield chunks of a whitespace-separated file. Arrow has no multi-character separators."""
-    text = iter_lines(file, layout.encoding)
-    lines = (line.replace("\t", BLANKS).strip() for line in islice(text, layout.first_line, None))
-    reader = csv.reader(lines, delimiter=BLANKS, skipinitialspace=True, strict=True)
-    rows = (_fill_row(row, len(layout.names)) for row in reader if row)
-    try:
-        while True:
-            block = list(islice(rows, _BLOCK_ROWS))
-            columns = [pa.array([row[place] for row in block], pa.string()) for place in positions]
-            yield pa.Table.from_arrays(columns, names=[str(place) for place in positions])
-            if len(block) < _BLOCK_ROWS:
-                return
-    except csv.Error as error:
-        raise SourceError(
-            f"{file.name}:{layout.first_line + reader.line_num}: {error}; quote any text that "
-            "contains spaces, or wait until the file is completely written",
-            code="InvalidDelimitedText",
-        ) from error
+    rows = (_fill_row(file, layout, *numbered) for numbered in iter_rows(file, layout))
+    while True:
+        block = list(islice(rows, _BLOCK_ROWS))
+        columns = [pa.array([row[place] for row in block], pa.string()) for place in positions]
+        yield pa.Table.from_arrays(columns, names=[str(place) for place in positions])
+        if len(block) < _BLOCK_ROWS:
+            return
 
 
-def _fill_row(row: list[str], width: int) -> list[str]:
+def _fill_row(file: TableFile, layout: Layout, line: int, row: list[str]) -> list[str]:
+    width = len(layout.names)
     if len(row) > width:
-        raise csv.Error(f"this line has {len(row)} fields, but the others have {width}")
+        fault = f"this line has {len(row)} fields, but the others have {width}"
+        raise _refuse_row(file, layout, line, fault)
     return row + [""] * (width - len(row))
+
+
+def _refuse_row(file: TableFile, layout: Layout, line: int, fault: str) -> SourceError:
+    separator = "spaces" if layout.separator == BLANKS else repr(layout.separator)
+    return SourceError(
+        f"{file.name}:{line}: {fault}; quote any text that contains {separator}, or wait until the "
+        "file is completely written",
+        code="InvalidDelimitedText",
+    )

@@ -11,6 +11,7 @@ import re
 from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
+from itertools import chain
 from typing import Final
 
 from sluice_components.errors import SourceError
@@ -21,6 +22,8 @@ BLANKS: Final = " "
 """The separator value that matches any number of spaces."""
 _SEPARATORS: Final = (",", ";", "\t", "|")
 _ROWS: Final = 500
+_TITLE_ROWS: Final = 10
+_NAME_GAPS: Final = re.compile(r"[\s_-]")
 _BOMS: Final = (
     (codecs.BOM_UTF8, "utf-8-sig"),
     (codecs.BOM_UTF32_LE, "utf-32"),
@@ -141,11 +144,8 @@ def find_encoding(file: TableFile, head: bytes) -> str:
     Raises:
         SourceError: Only part of the file is UTF-8.
     """
-    for mark, encoding in _BOMS:
-        if head.startswith(mark):
-            return encoding
-    if head[:4096].count(0) > 1:
-        return "utf-16-le" if head[1:2] == b"\x00" else "utf-16-be"
+    if encoding := find_unicode_encoding(head):
+        return encoding
     decoder = codecs.getincrementaldecoder("utf-8")()
     with open_content(file) as stream:
         try:
@@ -156,6 +156,16 @@ def find_encoding(file: TableFile, head: bytes) -> str:
             _require_one_encoding(file, head, error)
             return "cp1252"
     return "utf-8"
+
+
+def find_unicode_encoding(head: bytes) -> str | None:
+    """Return the encoding that a BOM or the NUL bytes of UTF-16 indicate, or None."""
+    for mark, encoding in _BOMS:
+        if head.startswith(mark):
+            return encoding
+    if head[:4096].count(0) > 1:
+        return "utf-16-le" if head[1:2] == b"\x00" else "utf-16-be"
+    return None
 
 
 def _require_one_encoding(file: TableFile, head: bytes, wrong: UnicodeDecodeError) -> None:
@@ -187,17 +197,29 @@ def split_rows(text: str, separator: str) -> list[tuple[int, list[str]]]:
 
 def find_header(rows: Sequence[Row], expected: Collection[str] = ()) -> tuple[int, bool]:
     """Return the index of the table's first row, and whether that row is a header."""
-    wanted = {" ".join(name.split()) for name in expected}
-    if wanted:
-        for position, row in enumerate(rows):
-            if wanted <= set(row):
-                return position, True
+    if (position := _find_named_row(rows, expected)) is not None:
+        return position, True
     width = Counter(len(row) for row in rows).most_common(1)[0][0]
     places = _find_used_places(rows, width)
     # A header may omit the name of an index column, or a trailing separator.
     full = (sum(map(bool, row)) > _MOSTLY * len(places) and len(row) >= width - 1 for row in rows)
     first = next((position for position, is_full in enumerate(full) if is_full), 0)
     return first, not _looks_like_data(rows[first], rows[first + 1 :], places)
+
+
+def fold_name(name: str) -> str:
+    """Normalize a column name, so that `Request ID`, `request-id` and `request_id` are equal."""
+    return _NAME_GAPS.sub("", name).casefold()
+
+
+def _find_named_row(rows: Sequence[Row], expected: Collection[str]) -> int | None:
+    """Return the first row with all expected names, preferring one that spells them the same."""
+    if not expected:
+        return None
+    exact, folded = {" ".join(name.split()) for name in expected}, set(map(fold_name, expected))
+    same = (at for at, row in enumerate(rows) if exact <= set(row))
+    similar = (at for at, row in enumerate(rows[:_TITLE_ROWS]) if folded <= {*map(fold_name, row)})
+    return next(chain(same, similar), None)
 
 
 def _find_used_places(rows: Sequence[Row], width: int) -> list[int]:
@@ -229,13 +251,12 @@ def _decode(file: TableFile, head: bytes, encoding: str) -> str:
 def _find_separator(text: str, expected: Collection[str]) -> str:
     """Return the separator that splits the most rows into the same number of fields."""
     text = text[: text.rfind("\n") + 1] or text
-    wanted = {" ".join(name.split()) for name in expected}
     scores = dict[str, tuple[bool, float, float, int]]()
     for sign in _SEPARATORS:
         rows = [row for _, row in split_rows(text, sign)]
         width, count = Counter(len(row) for row in rows).most_common(1)[0] if rows else (1, 0)
         if width > 1:
-            named = bool(wanted) and any(wanted <= set(row) for row in rows[:50])
+            named = _find_named_row(rows[:50], expected) is not None
             others = [other for other in _SEPARATORS if other not in {sign, ","}]
             clean = sum(not any(o in cell for o in others) for row in rows for cell in row)
             cells = sum(map(len, rows))

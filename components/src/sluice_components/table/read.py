@@ -171,15 +171,7 @@ def _read(
     opened: OpenedFile, stated: TableFormat, columns: Sequence[str]
 ) -> tuple[pa.Table, NDArray[np.int64]]:
     stored = find_stored(opened.file, columns, opened.names)
-    places = find_places(opened, stored)
-    if opened.layout is not None:
-        table, lines = _read_text(opened, stated, places)
-    elif opened.table is not None:
-        table = _clean(opened.table.select(places), stated)
-        lines = np.asarray(opened.lines, np.int64)
-    else:
-        table = _clean(read_parquet(opened.file, opened.names, places), stated)
-        lines = np.arange(1, table.num_rows + 1)
+    table, lines = read_places(opened, stated, find_places(opened, stored))
     if table.num_rows == 0:
         raise SourceError(
             f"{opened.file.name}: the file has columns but no rows; export the data again, or set "
@@ -190,6 +182,22 @@ def _read(
     if stored != list(columns):
         table = add_partition(opened.file, table, stated).select(list(columns))
     return table, lines
+
+
+def read_places(
+    opened: OpenedFile, stated: TableFormat, places: list[int]
+) -> tuple[pa.Table, NDArray[np.int64]]:
+    """Return the columns at these positions, and each row's line or number.
+
+    Raises:
+        SourceError: The file is corrupt.
+    """
+    if opened.layout is not None:
+        return _read_text(opened, stated, places)
+    if opened.table is not None:
+        return _clean(opened.table.select(places), stated), np.asarray(opened.lines, np.int64)
+    table = _clean(read_parquet(opened.file, opened.names, places), stated)
+    return table, np.arange(1, table.num_rows + 1)
 
 
 def _read_text(

@@ -186,6 +186,8 @@ def _parse_text(file: TableFile, text: str) -> _Parsed:
             code="InvalidJson",
         ) from error
     records = find_records(document)
+    if not records and len(lines) == 1 and document and re.search(r"\.(jsonl|ndjson)\b", file.name):
+        return _parse_lines(file, lines)
     if not records:
         raise SourceError(
             f"{file.name}: the document contains no list of records", code="NoRecords"

@@ -33,6 +33,7 @@ from sluice_package.schema import Column, ColumnType, Schema
 
 from sluice import errors
 from sluice.services.notices import warn
+from sluice.services.project import parse_source
 from sluice.services.served_model import (
     TOKEN_VARIABLE,
     Router,
@@ -41,7 +42,6 @@ from sluice.services.served_model import (
     open_predictor,
     read_token,
 )
-from sluice.services.table_file import locate_source
 from sluice.services.target import Target
 
 PROJECT: Final = Path("sluice.yaml")
@@ -224,7 +224,7 @@ def _read_table(
 ) -> pd.DataFrame:
     """Return the columns that the model needs, read and joined as in training."""
     folder = (question.project or PROJECT).parent
-    source = locate_source(table, folder)
+    source = parse_source({"path": table}, folder)
     if project is None:
         return build_table(source, (), columns, base=folder)
     # Use the project's format options, but detect the file type from the file.

@@ -2,7 +2,7 @@
 
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from functools import partial
@@ -228,19 +228,27 @@ class _Totals(Generic[Record]):
 
 
 def submit_labels(
-    ledger: Ledger, labels: Sequence[Label], wait: float = ARRIVAL_SECONDS
+    ledger: Ledger, labels: Sequence[Label], doubtful: Collection[str] = ()
 ) -> Submission:
     """Submit labels. They wait for their predictions, without which no class can be checked.
+
+    A label for one of the `doubtful` request IDs is rejected if it has no prediction.
 
     Raises:
         InvalidInputError: Some labels were rejected. The others were stored.
     """
     totals, take_matched = _Totals[Label](), partial(ledger.take_labels, answered_only=True)
     early = totals.submit(labels, take_matched)
-    deadline = time.monotonic() + wait
+    deadline = time.monotonic() + ARRIVAL_SECONDS
     while early and time.monotonic() < deadline:
         time.sleep(_POLL_SECONDS)
         early = totals.submit(early, take_matched)
+    totals.rejected += [
+        f"{one.request_id}: the ID may be rounded, and matches no prediction; use the original ID"
+        for one in early
+        if one.request_id in doubtful
+    ]
+    early = [one for one in early if one.request_id not in doubtful]
     totals.submit(early, ledger.take_labels)
     if early:
         warn(

@@ -1,1 +1,1 @@
-"""`sluice review`: manually label the predictions that were selected for review."""
+"""Manual labelling of the predictions that were selected for review."""

@@ -1,4 +1,4 @@
-"""Access to the ledger's review queue for the CLI."""
+"""Access to the ledger's review queue."""
 
 import getpass
 import json

@@ -8,10 +8,9 @@ import pandas as pd
 from sluice_components.quarantine import write_spreadsheet
 from sluice_ledger.monitoring import ReviewRow
 
-from sluice.services.csv_table import TableRow, read_csv_table
+from sluice.services import table_file
 from sluice.services.review.packed_row import FIELD, MAX_CELL, pack_row, unpack_row
 from sluice.services.review.queue import GivenLabel, find_login, format_inputs
-from sluice.services.thousands import read_thousands
 
 
 def write_rows(rows: Sequence[ReviewRow], file: Path) -> None:
@@ -42,11 +41,11 @@ def read_rows(file: Path, by: str, encoding: str | None) -> list[GivenLabel]:
     Raises:
         LedgerError: A row is invalid.
     """
-    lines = read_csv_table(file, (FIELD, "label"), encoding, optional=("label", "by"))
-    return [_parse_line(line, by) for line in read_thousands(lines, "label")]
+    columns = table_file.Columns(required=(FIELD, "label"), optional=("label", "by"))
+    return [_parse_line(line, by) for line in table_file.read_rows(file, columns, encoding)]
 
 
-def _parse_line(line: TableRow, by: str) -> GivenLabel:
-    cells = line.values  # noqa: PD011 - not a DataFrame
+def _parse_line(line: table_file.TableRow, by: str) -> GivenLabel:
+    cells = line.cells
     row = unpack_row(cells[FIELD], line.location)
     return GivenLabel(row, cells["label"], cells["by"] or by or find_login(), line.location)

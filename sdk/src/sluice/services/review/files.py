@@ -1,14 +1,10 @@
-"""`sluice review export` and `sluice review import`."""
+"""Exports the review queue to a file, and imports the labels in such a file."""
 
 import json
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
-from rich.markup import escape
-from sluice.services.review import label_studio, spreadsheet
-from sluice.services.review.queue import GivenLabel, ReviewQueue
-from sluice.services.target import format_hint
 from sluice_components.predict.full_disk import name_full_disk
 from sluice_core.text import format_count
 from sluice_ledger.batch import BatchResult
@@ -18,12 +14,16 @@ from sluice_ledger.monitoring import ReviewRow
 from sluice_ledger.records import Label
 from sluice_package.atomic_write import write_atomically
 
-from sluice_cli.ledger import LocatedRecord, submit_records
-from sluice_cli.output import print_line, print_warning
+from sluice.services.file_submission import Show, submit_records
+from sluice.services.notices import warn
+from sluice.services.outcome_files import LocatedRecord
+from sluice.services.review import label_studio, spreadsheet
+from sluice.services.review.queue import GivenLabel, ReviewQueue
+from sluice.services.target import format_hint
 
 
-def export_rows(queue: ReviewQueue, deployment: str, file: Path, limit: int) -> None:
-    """Export the unlabelled rows in the format given by the file extension.
+def export_rows(queue: ReviewQueue, deployment: str, file: Path, limit: int) -> str:
+    """Export the unlabelled rows in the format given by the file extension, and return a summary.
 
     Raises:
         LedgerError: The queue is empty, the format is unknown, or the file exists.
@@ -53,7 +53,7 @@ def export_rows(queue: ReviewQueue, deployment: str, file: Path, limit: int) -> 
             spreadsheet.write_rows(rows, file)
             step = "fill in the `label` column"
     then = f"then submit the labels with {format_hint(queue.target, 'review', 'import')}"
-    print_line(escape(f"exported {format_count(len(rows), 'row')} to {file}; {step}, {then}"))
+    return f"exported {format_count(len(rows), 'row')} to {file}; {step}, {then}"
 
 
 def _write_tasks(queue: ReviewQueue, rows: Sequence[ReviewRow], file: Path) -> Path:
@@ -89,14 +89,16 @@ def read_labels(file: Path, by: str, encoding: str | None) -> list[GivenLabel]:
             code="NoLabels",
         )
     if skipped := len(found) - len(given):
-        print_warning(
+        warn(
             f"{file}: no label in {skipped:,} of {len(found):,} rows; unlabelled rows stay in the"
             " review queue"
         )
     return given
 
 
-def import_labels(queue: ReviewQueue, given: Sequence[GivenLabel], *, correct: bool) -> int:
+def import_labels(
+    queue: ReviewQueue, given: Sequence[GivenLabel], show: Show, *, correct: bool
+) -> int:
     """Submit labels, and return how many rows conflict within the file or with the ledger.
 
     Raises:
@@ -111,12 +113,12 @@ def import_labels(queue: ReviewQueue, given: Sequence[GivenLabel], *, correct: b
         return result
 
     agreed = [
-        LocatedRecord(one.location, one.to_label(correct=correct)) for one in _drop_disputed(given)
+        LocatedRecord(one.location, one.to_label(correct=correct)) for one in drop_disputed(given)
     ]
-    return submit_records(queue.target, "labels", (agreed, take)) + len(rows) - len(agreed)
+    return submit_records(queue.target, "labels", show, (agreed, take)) + len(rows) - len(agreed)
 
 
-def _drop_disputed(given: Iterable[GivenLabel]) -> Iterator[GivenLabel]:
+def drop_disputed(given: Iterable[GivenLabel]) -> Iterator[GivenLabel]:
     """Yield one label per row. Drop disputed rows, so that the file order does not decide."""
     by_row = defaultdict(list)
     for one in given:
@@ -126,7 +128,7 @@ def _drop_disputed(given: Iterable[GivenLabel]) -> Iterator[GivenLabel]:
             yield first
         else:
             labels = ", ".join(f"{one.label!r} by {one.by}" for one in (first, *others))
-            print_warning(
+            warn(
                 f"{first.location}: skipped, because the row has conflicting labels: {labels}; keep"
                 " one"
             )

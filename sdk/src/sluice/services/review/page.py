@@ -7,6 +7,7 @@ submit labels.
 import re
 import secrets
 import threading
+from collections.abc import Callable
 from contextlib import suppress
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -14,19 +15,20 @@ from typing import Any, Final
 from urllib.parse import parse_qs
 
 from jinja2 import Environment, PackageLoader
-from sluice.services.review.queue import format_inputs
-from sluice.services.review.session import LabellingSession
 from sluice_core.text import format_count
 from sluice_ledger.errors import LedgerError
 from typing_extensions import override
 
-from sluice_cli.output import print_line
+from sluice.services.review.queue import format_inputs
+from sluice.services.review.session import LabellingSession
 
 _HOST: Final = re.compile(r"(127\.0\.0\.1|localhost)(:[0-9]+)?")
 """Any port is allowed, because it may be forwarded."""
 _PATH: Final = re.compile(r"/([\w-]+)/([0-9]{1,9})", re.ASCII)
 _LENGTH: Final = re.compile(r"[0-9]{1,5}")
-_TEMPLATES: Final = Environment(loader=PackageLoader("sluice_cli.review", "."), autoescape=True)
+_TEMPLATES: Final = Environment(
+    loader=PackageLoader("sluice.services.review", "."), autoescape=True
+)
 
 
 class PageServer(ThreadingHTTPServer):
@@ -40,8 +42,8 @@ class PageServer(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}/{self.secret}/0"
 
 
-def serve_page(session: LabellingSession, port: int) -> None:
-    """Serve the labelling page until the user interrupts.
+def serve_page(session: LabellingSession, port: int, show: Callable[[str], None]) -> None:
+    """Serve the labelling page until the user interrupts. `show` receives its URL and a summary.
 
     Raises:
         LedgerError: The port is in use.
@@ -53,12 +55,12 @@ def serve_page(session: LabellingSession, port: int) -> None:
             f"--port {port}: {error.strerror}; omit --port to use a free port", code="PortTaken"
         ) from None
     with server, suppress(KeyboardInterrupt):
-        print_line(
+        show(
             f"{format_count(len(session.rows), 'row')} to label; open {server.url} (press Ctrl-C to"
             " stop)"
         )
         server.serve_forever()
-    print_line(f"{format_count(len(session.given), 'label')} submitted")
+    show(f"{format_count(len(session.given), 'label')} submitted")
 
 
 class _Handler(BaseHTTPRequestHandler):

@@ -1,1 +1,0 @@
-"""`sluice review`: manually label the predictions that were selected for review."""

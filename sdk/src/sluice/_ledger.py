@@ -1,0 +1,205 @@
+"""Labels, events and their results in the ledger."""
+
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from os import fspath
+from typing import TYPE_CHECKING, Any
+
+from sluice_client.results import Submission
+from sluice_ledger.errors import LedgerError, StoreError
+
+from sluice._base import ClientBase, PathLike, make_absolute
+from sluice._boundary import public
+from sluice.errors import InvalidInputError
+from sluice.services.notices import warn
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EventTotals:
+    """The events of one name that followed a revision's predictions."""
+
+    count: int
+    total: float
+    """The sum of their values."""
+
+
+class Outcomes(ClientBase):
+    """The methods of `Client` for labels and events."""
+
+    _recorded_at = 0.0
+    """When the ledger should have this client's latest predictions, on the monotonic clock."""
+
+    @public
+    def label(
+        self, request_id: Any, label: Any, *, row: Any = 0, correct: bool = False, by: str = ""
+    ) -> Submission:
+        """Submit the true outcomes of predictions. Submitting a label twice is safe.
+
+        Each of `request_id`, `label` and `row` can be one value, a list, an array or a Series. Two
+        Series are matched by index, and anything else by position. Missing values are skipped with
+        a warning. A label without a prediction is stored with a warning, after up to 3 seconds.
+
+        Args:
+            request_id: The IDs of the requests, such as `result.request_id`.
+            label: Classes of the model, or numbers for a regression.
+            row: The zero-based position in a request with several rows.
+            correct: Whether to replace earlier labels that differ.
+            by: The name of the labeller.
+
+        Raises:
+            InvalidInputError: The arguments cannot be matched, and nothing was stored. Or some
+                labels are not classes of the model or conflict with earlier ones, and the others
+                were stored.
+        """
+        from sluice.services.ledger_access import open_target_ledger
+        from sluice.services.outcomes import build_labels, submit_labels
+
+        labels = build_labels(request_id, label, row, correct=correct, by=by)
+        with open_target_ledger(self._target, "label") as ledger:
+            return submit_labels(ledger, labels)
+
+    @public
+    def event(
+        self, request_id: Any, name: str, value: Any = 1.0, *, event_id: Any = None, row: Any = 0
+    ) -> Submission:
+        """Submit business events that followed predictions, for a `BusinessKPI` gate.
+
+        The arguments are matched as in `label`. Submitting an event twice is safe.
+
+        Args:
+            request_id: The IDs of the requests.
+            name: The event name that the gate uses, such as `purchase`.
+            value: The value of each event, such as the revenue.
+            event_id: A unique ID for each event. The default is derived from the request and
+                `name`, so specify IDs if a later call can add events to the same requests.
+            row: The zero-based position in a request with several rows.
+
+        Raises:
+            InvalidInputError: The arguments cannot be matched, a value is not a number, or an
+                event conflicts with an earlier one.
+        """
+        from sluice.services.ledger_access import open_target_ledger
+        from sluice.services.outcomes import build_events, submit_events
+
+        events = build_events(request_id, name, value, row, event_id)
+        with open_target_ledger(self._target, "label") as ledger:
+            self._wait_for_recording()
+            return submit_events(ledger, events, has_ids=event_id is not None)
+
+    @public
+    def import_labels(
+        self, path: PathLike, *, correct: bool = False, encoding: str | None = None
+    ) -> Submission:
+        """Submit the labels in a table, like `sluice ledger label`.
+
+        Args:
+            path: A file, folder, glob pattern or URL, in any format that training reads. The table
+                has the columns `request_id`, `label` and optionally `row`.
+            correct: Whether to replace earlier labels that differ.
+            encoding: The encoding of a text file that is not UTF-8 or UTF-16, such as `cp1252`.
+
+        Raises:
+            InvalidInputError: A line is invalid, and nothing was stored. Or some labels are not
+                classes of the model or conflict with earlier ones, and the others were stored.
+        """
+        from sluice.services.ledger_access import open_target_ledger
+        from sluice.services.outcome_files import read_labels
+        from sluice.services.outcomes import submit_labels
+
+        with blame_file():
+            labels, doubtful = read_labels(_locate(path), encoding, correct=correct)
+        with open_target_ledger(self._target, "label") as ledger:
+            return submit_labels(ledger, [one.record for one in labels], doubtful)
+
+    @public
+    def import_events(self, path: PathLike, *, encoding: str | None = None) -> Submission:
+        """Submit the business events in a table, like `sluice ledger event`.
+
+        Args:
+            path: A file, folder, glob pattern or URL, in any format that training reads. The table
+                has the columns `event_id`, `request_id`, `name`, `value` and optionally `row`.
+            encoding: The encoding of a text file that is not UTF-8 or UTF-16, such as `cp1252`.
+
+        Raises:
+            InvalidInputError: A line is invalid, and nothing was stored. Or some events conflict
+                with earlier ones, and the others were stored.
+        """
+        from sluice.services.ledger_access import open_target_ledger
+        from sluice.services.outcome_files import read_events
+        from sluice.services.outcomes import submit_events
+
+        with blame_file():
+            events = [one.record for one in read_events(_locate(path), encoding)]
+        with open_target_ledger(self._target, "label") as ledger:
+            self._wait_for_recording()
+            return submit_events(ledger, events, has_ids=True)
+
+    @public
+    def labelled_predictions(self, name: str, revision: str) -> "pd.DataFrame":
+        """Export the predictions that a revision served and that have a label.
+
+        Args:
+            name: The name of the deployment.
+            revision: The name of the revision, as in the `revision` column of `predict`.
+
+        Returns:
+            A DataFrame with the columns `time`, `prediction`, `confidence`, `label` and `selected`.
+            Predictions and labels are text, and are equal if a gate counts the prediction as
+            correct. `selected` marks rows that were reviewed as unsure or unusual, which are not a
+            random sample.
+        """
+        from sluice.services.ledger_access import open_target_ledger
+        from sluice.services.ledger_frames import read_labelled
+
+        with open_target_ledger(self._target, "monitor") as ledger:
+            frame = read_labelled(ledger, name, revision)
+        if frame.empty:
+            warn(f"revision {revision!r} of {name!r} has no labelled predictions; check both names")
+        return frame
+
+    @public
+    def event_totals(self, name: str, revision: str, event: str) -> EventTotals:
+        """Return the number and the sum of the events that followed a revision's predictions.
+
+        Args:
+            name: The name of the deployment.
+            revision: The name of the revision, as in the `revision` column of `predict`.
+            event: The event name, such as `purchase`.
+        """
+        from sluice.services.ledger_access import open_target_ledger
+
+        with open_target_ledger(self._target, "monitor") as ledger:
+            found = ledger.kpi_outcomes(name, revision, event, 0)
+        return EventTotals(count=found.count, total=found.total)
+
+    def _wait_for_recording(self) -> None:
+        """Avoid a false warning that an event matches no prediction."""
+        time.sleep(max(self._recorded_at - time.monotonic(), 0))
+
+
+@contextmanager
+def blame_file() -> Iterator[None]:
+    """Raise a problem of a label file as invalid input, with Python's names for the options."""
+    try:
+        yield
+    except StoreError:
+        raise
+    except LedgerError as error:
+        message = str(error).replace("--encoding cp1252", '`encoding="cp1252"`')
+        message = message.replace("--encoding", "encoding").replace("with --by", "with `by`")
+        raise InvalidInputError(message, code=error.code) from None
+
+
+def _locate(path: PathLike) -> str:
+    if not isinstance(path, str) and not hasattr(path, "__fspath__"):
+        raise InvalidInputError(
+            f"`path` must be a path or a URL, not {type(path).__name__}; pass the columns of a"
+            " table to `label` or `event` instead",
+            code="InvalidValue",
+        )
+    return fspath(path) if "://" in fspath(path) else str(make_absolute(path))
