@@ -1,34 +1,46 @@
-"""Installation from the wheel, a checkout and a Git URL, and the tutorial in an empty folder."""
+"""Installation from the wheel, a checkout and a Git URL, and the Python API in an empty folder."""
 
 import json
 import os
-import re
 import subprocess
 import sys
 from pathlib import Path
 from zipfile import ZipFile
 
 import pytest
-from support.eventually import eventually
 from support.house import ROOT, version
 from support.serving.process import free_ports
 
 UV = ROOT / ".uv" / "bin" / "uv"
-FILES = re.compile(r"`(\S+\.(?:py|yaml))`[^`]*?\n\n```(?:python|yaml)\n(.*?)```", re.DOTALL)
-REQUEST = {
-    "id": "first",
-    "inputs": [
-        {"name": "age", "shape": [1], "datatype": "INT64", "data": [35]},
-        {"name": "monthly_minutes", "shape": [1], "datatype": "FP64", "data": [420.0]},
-        {"name": "plan", "shape": [1], "datatype": "BYTES", "data": ["family"]},
-    ],
-}
+PIP = (ROOT / ".uv" / "bin" / "pip", "--python", sys.executable)
+URL = f"git+file://{ROOT}"
+DATA = """
+from sklearn.datasets import make_classification
+import pandas as pd
+features, left = make_classification(1000, 4, random_state=0)
+df = pd.DataFrame(features, columns=["age", "tenure", "minutes", "charges"])
+df["Churn"] = pd.Series(left).map({0: "No", 1: "Yes"})
+truth = df["Churn"].head()
+"""
+EXAMPLE = """
+import sluice
+run = sluice.train(df, target="Churn", name="churn")   # a DataFrame, a path or a project
+client = sluice.Client()                               # local; or Client(namespace=...) for a cluster
+client.deploy(run.model).wait()
+result = client.predict("churn", df.head())            # a DataFrame with request ids
+client.label(result.request_id, truth)
+client.rollout("churn").explain()
+"""  # noqa: E501
 
 
 def run(*command: str | Path, **more) -> str:
     done = subprocess.run(command, capture_output=True, text=True, check=False, **more)
     assert done.returncode == 0, f"{command}\n{done.stdout[-2000:]}\n{done.stderr[-2000:]}"
     return done.stdout
+
+
+def find_python(environment: dict[str, str]) -> Path:
+    return Path(environment["UV_TOOL_DIR"], "sluice", "bin", "python")
 
 
 @pytest.fixture(scope="module")
@@ -56,14 +68,15 @@ def environment(wheel, tmp_path_factory) -> dict[str, str]:
 
 
 @pytest.mark.parametrize(
-    "source",
-    [str(ROOT), f"git+file://{ROOT}", f"git+file://{ROOT}#subdirectory=distribution"],
+    ("installer", "source"),
+    [(PIP, ROOT), ((UV, "pip"), URL), ((UV, "pip"), f"{URL}#subdirectory=distribution")],
     ids=["checkout", "url", "subdirectory"],
 )
 def test_the_repository_installs_the_same_files_and_requirements_as_the_wheel(
-    source, wheel, tmp_path
+    installer, source, wheel, tmp_path
 ) -> None:
-    run(UV, "pip", "install", "--quiet", "--no-deps", "--target", tmp_path, source, cwd=ROOT)
+    options = ("--quiet", "--no-deps", "--no-compile", "--target", tmp_path)
+    run(*installer, "install", *options, source, cwd=ROOT)
     with ZipFile(wheel) as archive:
         names = archive.namelist()
         metadata = f"sluice-{version()}.dist-info/METADATA"
@@ -73,27 +86,19 @@ def test_the_repository_installs_the_same_files_and_requirements_as_the_wheel(
 
 
 @pytest.mark.smoke
-def test_the_tutorial_works_outside_of_the_checkout(environment, tmp_path) -> None:
-    for name, content in FILES.findall((ROOT / "docs" / "get-started" / "tutorial.md").read_text()):
-        if name != "sluice.yaml":
-            (tmp_path / name).write_text(content)
+def test_the_python_api_and_the_command_work_outside_of_the_checkout(environment, tmp_path) -> None:
     (port,) = free_ports(1)
-
-    def sluice(*words: str) -> str:
-        return run("sluice", *words, cwd=tmp_path, env=environment)
-
-    run(sys.executable, "customers.py", cwd=tmp_path)
-    assert version() in sluice("--version")
-    sluice("init", "loyal")
-    assert "models:/loyal/1" in sluice("train")
-    sluice("rollout", "init", "loyal")
-    sluice("up", "--port", str(port))
+    inside = {"cwd": tmp_path, "env": environment}
+    assert version() in run("sluice", "--version", **inside)
+    run("sluice", "up", "--port", str(port), **inside)
     try:
-        sluice("apply", "-f", "loyal.yaml")
-        sluice("rollout", "watch", "loyal", "--exit-code", "--timeout", "3m")
-        url = f"http://127.0.0.1:{port}/v2/models/loyal/infer"
-        asked = ("curl", "--silent", url, "--json", json.dumps(REQUEST))
-        answer = eventually(lambda: json.loads(run(*asked))["outputs"])
-        assert {one["name"] for one in answer} == {"prediction", "confidence"}
+        script = f"{DATA}{EXAMPLE}print(result.to_json(orient='records'))"
+        rows = json.loads(run(find_python(environment), "-c", script, **inside))
+        assert len({row["request_id"] for row in rows}) == 5
+        assert {row["prediction"] for row in rows} <= {"No", "Yes"}
+
+        record = json.dumps({"age": 0.5, "tenure": 1, "minutes": -1, "charges": 0})
+        url = f"http://127.0.0.1:{port}/v2/models/churn/infer"
+        assert "prediction" in run("curl", "--silent", "--fail-with-body", url, "--json", record)
     finally:
-        sluice("down")
+        run("sluice", "down", **inside)
