@@ -16,6 +16,7 @@ from typing import Any
 import httpx
 import pytest
 import yaml
+from sluice import Client, NotFoundError, RolloutError, SluiceWarning
 from sluice_cli.history import ALL_EQUAL
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_kube.client import KubernetesClient
@@ -146,6 +147,41 @@ def test_users_control_a_rollout_from_the_command_line(stage):
     assert {one["spec"]["by"] for one in actions} == {stage.cluster.whoami()}
     decisions = await_run(stage, "steered")["decisions"]
     assert [one["action"]["verb"] for one in decisions if "action" in one] == ["Pause", "Abort"]
+
+
+def test_users_deploy_and_control_a_rollout_from_python(stage):
+    """This runs while the gates of the other rollouts collect their evidence."""
+    client = Client(kubeconfig=stage.plane.kubeconfig, namespace=NAMESPACE)
+    steps = [{"setWeight": 10}, {"approval": {}}]
+    policy = {"strategy": HELD["strategy"] | {"steps": steps}, "gates": [], "access": None}
+    with pytest.warns(SluiceWarning, match="not installed"):  # the stage has only an operator
+        first = client.deploy(GOOD, name="python", policy=policy)
+    assert first.wait(timeout=120).stable == GOOD
+    assert first.explain().outcome == "Promoted"
+
+    second = client.deploy(BETTER, name="python")
+    eventually(lambda: "approval" in second.status().message, within=120, every=0.2)
+    second.promote("looks good")
+    status = second.wait(timeout=120)
+    assert stage.weights("python") == {status.details["stable"]: 100}
+    assert [one.model for one in second.history()] == [GOOD, BETTER]
+    assert "approved" in client.rollout("python").explain().summary
+
+    second.undo("users complain")
+    with pytest.raises(RolloutError, match="users complain"):
+        second.wait(timeout=120)
+    assert second.explain().outcome == "Undone"
+    client.delete("python")
+    assert {one.name for one in client.deployments()} == {*CANDIDATES, "failed"}
+    with pytest.raises(NotFoundError, match="existing deployments"):
+        client.rollout("python")
+
+
+def test_a_wait_in_python_reports_why_a_model_does_not_serve(stage):
+    client = Client(kubeconfig=stage.plane.kubeconfig, namespace=NAMESPACE)
+    for name, cause in {"failed": "digest differs", "bad": "rolled back: Gate errors"}.items():
+        with pytest.raises(RolloutError, match=cause):
+            client.rollout(name).wait(timeout=120)
 
 
 @pytest.mark.smoke

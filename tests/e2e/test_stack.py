@@ -13,8 +13,10 @@ from functools import partial
 
 import httpx
 import pytest
+import sluice
 from support.charts.helm import HelmError
 from support.cli.page_command import commands_of_page
+from support.data.training_projects import tumour_rows
 from support.eventually import eventually
 from support.kube.control_plane import programs
 from support.stack.image_pod import KubectlError, kubectl
@@ -169,17 +171,24 @@ def test_only_requests_that_no_revision_can_serve_fail(users) -> None:
 
 def test_a_better_model_is_promoted_despite_faults(stack, deployment, better, users) -> None:
     stable = deployment.status()["stable"]["name"]
+    client = sluice.Client(namespace=NAMESPACE, kubeconfig=stack.kubeconfig)
     with stack.timed("a better model is promoted"):
-        deployment.apply(better, shadow=True)
+        rollout = client.deploy(better, policy=deployment.build_policy(shadow=True))
         deployment.await_phase("Shadowing", better)
         stack.kill("-l app.kubernetes.io/name=operator")
         stack.kill("-l app.kubernetes.io/name=ledger")
         stack.kill("sluice-postgresql-0")
         assert set(answered(users)) <= {stable, "-"}
-        deployment.await_phase("Healthy", better, within=600)
+        rollout.wait(timeout=600, bake=True)
     status = deployment.status()
     assert status["stable"]["uri"] == better
     assert [one["outcome"] for one in status["history"]][-1] == "Promoted"
+    assert "gate better proved" in client.rollout(MODEL).explain().summary
+
+    rows = tumour_rows().head()
+    result = client.predict(MODEL, rows)
+    assert set(result.revision) == {status["stable"]["name"]}
+    assert client.label(result.request_id, rows.benign).new == len(rows)
 
 
 def test_models_from_pods_and_jobs_are_in_the_registry(better, narrow) -> None:

@@ -3,6 +3,7 @@ from ._monitoring_results import Incident as Incident
 from ._monitoring_results import MonitorReport as MonitorReport
 from ._monitoring_results import Retraining as Retraining
 from ._rollout import Rollout as Rollout
+from ._rollout import explain_record as explain_record
 from ._rollout_results import Attempt as Attempt
 from ._rollout_results import Explanation as Explanation
 from ._rollout_results import GateStatus as GateStatus

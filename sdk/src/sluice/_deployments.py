@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Mapping, Sequence
+from ipaddress import ip_address
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -72,6 +73,25 @@ class Deployments(ClientBase):
         )
         name, exact = deploy_model(self._target, self._workspace, request)
         return Rollout(name=name, _target=self._target, _model=exact)
+
+    @public
+    def write_deployment(
+        self, name: str, file: PathLike | None = None, *, labels: bool = True
+    ) -> Path:
+        """Write a commented ModelDeployment for `apply`, and return the path of the file.
+
+        It has the newest version of the model, and the policy that `deploy` uses by default.
+
+        Args:
+            name: The name of a registered model.
+            file: The file, which must not exist. Defaults to `NAME.yaml`.
+            labels: Whether the policy waits for labels.
+        """
+        from sluice.services.deployment_file import write_deployment
+
+        path = Path(file or f"{name}.yaml").expanduser()
+        write_deployment(self._target, name, path, self._workspace, has_labels=labels)
+        return make_absolute(path)
 
     @public
     def apply(self, manifest: Manifest) -> list[Rollout]:
@@ -161,24 +181,35 @@ class Deployments(ClientBase):
         return Rollout(name=name, _target=self._target)
 
     @public
-    def up(self, *, port: int | None = None) -> str:
+    def up(
+        self, *, port: int | None = None, host: str | None = None, metrics_port: int | None = None
+    ) -> str:
         """Start local mode unless it is running, and return its URL.
 
-        Sluice keeps running after this process exits, until `down` or `sluice down` stops it.
+        Sluice keeps running after this process exits, until `down` or `sluice down` stops it. With
+        `host` or `metrics_port`, it must not be running yet.
 
         Args:
             port: The port for prediction requests. Defaults to 9000, or a free port if that is
                 in use.
+            host: The IP address to listen on. Defaults to 127.0.0.1. Unless it is a loopback
+                address, every deployment needs `spec.access`.
+            metrics_port: A port for the monitor's Prometheus metrics, on 127.0.0.1.
         """
-        from sluice.services.local import ensure_running
+        from sluice.services import local
 
         self._require_local("up")
-        if port is not None and port not in range(1, 2**16):
-            raise InvalidInputError(
-                f"`port` is {port!r}; pass a number from 1 to 65535, or omit it",
-                code="InvalidValue",
-            )
-        return ensure_running(self._target.home, self._workspace, port).url
+        for name, value in {"port": port, "metrics_port": metrics_port}.items():
+            if value is not None and not (type(value) is int and 0 < value < 2**16):
+                raise InvalidInputError(
+                    f"`{name}` is {value!r}; pass a number from 1 to 65535, or omit it",
+                    code="InvalidValue",
+                )
+        home, workspace = self._target.home, self._workspace
+        if host is None and metrics_port is None:
+            return local.ensure_running(home, workspace, port).url
+        address = _parse_host(host or "localhost")
+        return local.start(home, port or local.choose_port(), workspace, metrics_port, address).url
 
     @public
     def down(self) -> None:
@@ -195,6 +226,16 @@ class Deployments(ClientBase):
                 " installs and removes Sluice",
                 code="ConflictingArguments",
             )
+
+
+def _parse_host(host: str) -> str:
+    try:
+        return str(ip_address("127.0.0.1" if host == "localhost" else host))
+    except ValueError:
+        raise InvalidInputError(
+            f"`host` is {host!r}; pass an IP address of this machine",
+            code="InvalidValue",
+        ) from None
 
 
 def _load(manifest: Manifest) -> tuple["Documents", Path | None]:

@@ -5,6 +5,7 @@ import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from typing_extensions import override
@@ -99,24 +100,7 @@ class Rollout:
             at: Selects one decision, by its number or by a time such as `14:03:27` (UTC).
             html: A file to which an HTML report is written.
         """
-        from sluice.services.history import explain
-
-        record = self._load(attempt)
-        decisions = explain.select_decisions(record, str(at), "at")
-        if html is not None:
-            from sluice.services.history.report import write_report
-
-            write_report(make_absolute(html), record, decisions)
-        found: Mapping[str, Any] = explain.decisions_to_dict(record, decisions)
-        return Explanation(
-            name=record.name,
-            attempt=record.attempt,
-            outcome=found["outcome"]["result"],
-            summary=explain.format_outcome(record),
-            notes=tuple(record.notes),
-            decisions=tuple(found["decisions"]),
-            _texts=tuple(explain.format_decision(record, one) for one in decisions),
-        )
+        return _explain(self._load(attempt), at, html)
 
     @public
     def replay(self, *, attempt: int | None = None) -> int:
@@ -127,11 +111,7 @@ class Rollout:
         """
         record = self._load(attempt)
         for number in record.mismatched:
-            raise RolloutError(
-                f"{self.name}: decision {number} of attempt {record.attempt} differs from the"
-                f" record: {record.difference(number)}",
-                code="ReplayMismatch",
-            )
+            raise RolloutError(_format_mismatch(record, number), code="ReplayMismatch")
         return len(record.replay)
 
     def pause(self, reason: str = "") -> RolloutStatus:
@@ -197,17 +177,20 @@ class Rollout:
 
     def _load(self, attempt: int | None) -> "ReplayedAttempt":
         from sluice.services.history.source import load_attempt
-        from sluice.services.rollout_wait import find_attempt
+        from sluice.services.rollout_wait import find_attempt, wait_for_record
 
-        if attempt is None and self._model is not None:
-            attempt = find_attempt(self._read(), self._model)
+        body = self._read()
+        if attempt is None:
+            latest = (body.get("status") or {}).get("attempt", 0)
+            attempt = find_attempt(body, self._model) if self._model else latest
             if not attempt:
                 raise NotFoundError(
                     f"{self.name}: the deployment's history has no attempt of this model; if it was"
                     " just deployed, call `wait()` first",
                     code="AttemptNotFound",
                 )
-        return load_attempt(self._target, self.name, attempt or 0)
+        wait_for_record(self._target, body, attempt)
+        return load_attempt(self._target, self.name, attempt)
 
     @override
     def __repr__(self) -> str:
@@ -221,6 +204,52 @@ class Rollout:
             return self.status()._repr_html_()
         except SluiceError:  # the notebook then shows the plain `repr`
             return None
+
+
+@public
+def explain_record(
+    file: PathLike, *, attempt: int = 0, at: int | str = "", html: PathLike | None = None
+) -> Explanation:
+    """Explain an attempt from a YAML file with RolloutRuns, without an installation.
+
+    Args:
+        file: The output of `kubectl get rrun -o yaml` for one deployment.
+        attempt: The number of the attempt. Defaults to the latest one.
+        at: Selects one decision, by its number or by a time such as `14:03:27` (UTC).
+        html: A file to which an HTML report is written.
+    """
+    from sluice.services.history.source import load_attempt
+
+    return _explain(load_attempt(make_absolute(file), "", attempt), at, html)
+
+
+def _explain(record: "ReplayedAttempt", at: int | str, html: PathLike | None) -> Explanation:
+    from sluice.services.history import explain
+
+    decisions = explain.select_decisions(record, str(at), "at")
+    if html is not None:
+        from sluice.services.history.report import write_report
+
+        write_report(make_absolute(html), record, decisions)
+    for number in islice(record.mismatched, 1):
+        notices.warn(_format_mismatch(record, number))
+    found: Mapping[str, Any] = explain.decisions_to_dict(record, decisions)
+    return Explanation(
+        name=record.name,
+        attempt=record.attempt,
+        outcome=found["outcome"]["result"],
+        summary=explain.format_outcome(record),
+        notes=tuple(record.notes),
+        decisions=tuple(found["decisions"]),
+        _texts=tuple(explain.format_decision(record, one) for one in decisions),
+    )
+
+
+def _format_mismatch(record: "ReplayedAttempt", number: int) -> str:
+    return (
+        f"{record.name}: decision {number} of attempt {record.attempt} differs from the record:"
+        f" {record.difference(number)}"
+    )
 
 
 def check_timeout(timeout: float | None) -> None:

@@ -3,12 +3,15 @@
 import json
 import socket
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import httpx
 import pytest
+import sluice
+from sluice.services import local
 from sluice_operator.laptop.lock import lock_owner_pid
 from support.cli.printed import assert_code, assert_error, assert_line, find_numbers
-from support.local.world import Laptop, children_of, is_alive
+from support.local.world import IMMEDIATE, START_SECONDS, Laptop, children_of, is_alive
 from support.messages import assert_message
 from support.serving.process import free_ports
 
@@ -68,6 +71,29 @@ def test_every_up_but_the_first_is_rejected_whether_simultaneous_or_later(nothin
     assert (later.code, later.err.count("\n")) == (1, 1)
     assert_error(later.err, "AlreadyRunning", pid, "`sluice down`", mask=[rf"\b{pid}\b"])
     assert laptop.ask("nobody").status_code == httpx.codes.NOT_FOUND
+
+
+def test_threads_that_deploy_start_one_installation_on_a_free_port(nothing_up, monkeypatch):
+    laptop = nothing_up
+    monkeypatch.setattr(local, "DEFAULT_PORT", laptop.port)
+    client = sluice.Client(home=laptop.home.root, workspace=laptop.folder / "workspace")
+    missing, policy = (laptop.folder / "missing").as_uri(), {"strategy": IMMEDIATE, "gates": []}
+
+    def deploy(name):
+        with pytest.raises(sluice.RolloutError, match="missing"):
+            client.deploy(missing, name=name, policy=policy).wait(timeout=START_SECONDS)
+        return client.up()
+
+    with socket.create_server(("127.0.0.1", laptop.port)), ThreadPoolExecutor(2) as pool:
+        (url,) = set(pool.map(deploy, ("loans", "fraud")))
+
+    assert httpx.URL(url).port != laptop.port
+    assert httpx.post(f"{url}/v2/models/nobody/infer", trust_env=False).status_code == 404
+    client.delete("fraud")
+    pids = [laptop.controller(), *children_of(laptop.controller())]
+    client.down()
+    assert not any(map(is_alive, pids))
+    assert [(one.name, one.phase) for one in client.deployments()] == [("loans", "Stopped")]
 
 
 def test_a_port_in_use_is_reported_with_the_option_that_changes_it(nothing_up):

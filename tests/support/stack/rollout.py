@@ -52,10 +52,17 @@ class Deployment:
     v1_secret: str = ""
     """For serving with Seldon Core 1: the Secret with rclone's variables."""
 
-    def apply(
-        self, uri: str, *, shadow: bool = False, bake: str = "0s", trial: str = "20s"
-    ) -> None:
-        """Start the rollout of a model."""
+    def apply(self, uri: str, **options: Any) -> None:
+        """Start the rollout of a model. The options are those of `build_policy`."""
+        spec = self.build_policy(**options)
+        spec["model"]["uri"] = uri
+        head = {"apiVersion": "sluice.dev/v1alpha1", "kind": "ModelDeployment"}
+        self.stack.apply(head | {"metadata": {"name": self.name}, "spec": spec})
+
+    def build_policy(
+        self, *, shadow: bool = False, bake: str = "0s", trial: str = "20s"
+    ) -> dict[str, Any]:
+        """Return the spec without the URI of its model."""
         gates = (ERRORS, SLO | {"margin": self.slo})
         steps, gates = (SHADOW_THEN_CANARY, (*gates, BETTER)) if shadow else (canary(trial), gates)
         if shadow and self.least_shadow:
@@ -63,7 +70,7 @@ class Deployment:
             longer = proof["analysis"] | {"minDuration": self.least_shadow}
             steps = (mirror, {"analysis": longer}, *rest)
         spec = {
-            "model": {"uri": uri, "requirements": ["sluice"], "replicas": self.replicas},
+            "model": {"requirements": ["sluice"], "replicas": self.replicas},
             "strategy": {"type": "Canary", "steps": list(steps)},
             "gates": list(gates),
             "compatibility": {"accept": ["input/*"]},  # the users send every column
@@ -71,9 +78,8 @@ class Deployment:
         }
         if self.v1_secret:
             spec["backend"] = {"type": "SeldonV1", "ingress": "Istio"}
-            spec["model"] = {"uri": uri, "replicas": self.replicas, "secretName": self.v1_secret}
-        head = {"apiVersion": "sluice.dev/v1alpha1", "kind": "ModelDeployment"}
-        self.stack.apply(head | {"metadata": {"name": self.name}, "spec": spec})
+            spec["model"] = {"replicas": self.replicas, "secretName": self.v1_secret}
+        return spec
 
     def status(self) -> dict[str, Any]:
         """The status that the operator reports."""

@@ -2,7 +2,9 @@
 
 import json
 import os
+import shutil
 import socket
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import replace
 from types import SimpleNamespace
@@ -12,11 +14,15 @@ import joblib
 import pandas as pd
 import pytest
 import yaml
+from sluice import Client, ModelVersion, WaitTimeoutError
 from sluice.services.cluster.installation import connect
 from sluice.services.cluster.objects import LAST_APPLIED
 from sluice.services.component import PORTS, Component
+from sluice.services.model_registry import tracking_uri
 from sluice.services.target import Target
 from sluice_components.register.stage import RegistryLocation, register
+from sluice_components.registry import DIGEST_TAG
+from sluice_components.registry import connect as connect_registry
 from sluice_components.registry_address import Addresses, find_addresses
 from sluice_core.api.load import load
 from sluice_kube.resources import (
@@ -460,6 +466,33 @@ def test_rollout_init_writes_a_manifest_for_the_cluster(trained, tmp_path, acces
     assert (spec.model.uri, spec.access is None) == (f"models:/{MODEL}/1", access == "open")
     succeed(trained, f"apply -f {MODEL}.yaml --context tests")
     assert trained.api.objects.get(MODEL_DEPLOYMENT, NAMESPACE, MODEL)
+
+
+@pytest.mark.integration
+def test_threads_deploy_a_local_model_by_copying_it_once(trained, registry, tmp_path, capsys):
+    set_operator(trained, SLUICE_REQUIRE_ACCESS="true")
+    shutil.copytree(registry.store.root / registry.source.removeprefix("s3://"), tmp_path / "own")
+    own = connect_registry(tracking_uri(tmp_path))
+    own.create_registered_model("copied")
+    for _ in range(2):
+        own.create_model_version(
+            "copied", str(tmp_path / "own"), tags={DIGEST_TAG: registry.digest}
+        )
+    model = ModelVersion(name="copied", version=2, digest=registry.digest, workspace=tmp_path)
+    client = Client(kubeconfig=trained.api.write_kubeconfig(), namespace=NAMESPACE)
+    variables = dict(os.environ)
+
+    with ThreadPoolExecutor(2) as pool:
+        rollouts = list(pool.map(lambda name: client.deploy(model, name=name), "ab"))
+
+    assert dict(os.environ) == variables
+    assert "b requires a token" in capsys.readouterr().err
+    for rollout in rollouts:
+        spec = trained.api.objects.get(MODEL_DEPLOYMENT, NAMESPACE, rollout.name)["spec"]
+        assert spec["model"] == {"uri": "models:/copied/1", "digest": registry.digest}
+        assert (spec["access"], spec["gates"][0]["name"]) == ({"tokens": {}}, "quality")
+    with pytest.raises(WaitTimeoutError, match="sluice doctor"):  # no operator is running
+        rollouts[0].wait(timeout=0)
 
 
 def test_a_stored_package_is_verified(trained, registry):

@@ -1,10 +1,11 @@
 """Deploys one model: creates its ModelDeployment, or changes the model of an existing one."""
 
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
+from threading import Lock
 from typing import Any, Final
 
 from sluice_components.errors import RegistrationError
@@ -15,13 +16,13 @@ from sluice_core.errors import ModelNotFoundError, SpecError
 from sluice_core.types import REGISTRY_PREFIX
 from sluice_kube.errors import ConflictError
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object
-from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.registry.uri import format_version, parse_alias, parse_version
 from sluice_operator.rollout.quality import find_quality_gates
 from sluice_package.package import ModelPackage
 
 from sluice.services import local
 from sluice.services.cluster import apply as cluster
+from sluice.services.cluster.objects import ClusterObjects
 from sluice.services.deployment_file import build_default_gate, format_deployment, inspect_cluster
 from sluice.services.model_version import ModelVersion
 from sluice.services.notices import inform, warn
@@ -32,6 +33,8 @@ from sluice.services.rollouts import open_rollouts
 from sluice.services.target import Target, format_hint
 
 _ATTEMPTS: Final = 10
+_DEPLOYING: Final = Lock()
+"""Access to a cluster's registry sets environment variables, so two calls must not overlap."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,6 +59,18 @@ class _Release:
     open_package: Callable[[], AbstractContextManager[ModelPackage]]
 
 
+class _Place:
+    """An installation. Its registry is opened on first use, because a URL does not need it."""
+
+    def __init__(self, target: Target, workspace: Path, resources: ExitStack) -> None:
+        self.target, self.rollouts = target, open_rollouts(target)
+        self._workspace, self._resources = workspace, resources
+
+    @cached_property
+    def registry(self) -> Registry:
+        return self._resources.enter_context(open_registry(self.target, self._workspace, None))
+
+
 def deploy_model(target: Target, workspace: Path, request: DeployRequest) -> tuple[str, Model]:
     """Deploy a model, and return the deployment's name and the exact model.
 
@@ -67,7 +82,8 @@ def deploy_model(target: Target, workspace: Path, request: DeployRequest) -> tup
         RegistrationError: The registry has another package under the model's URI.
     """
     name = _choose_name(request)
-    if "model" in request.policy and {"uri", "digest"} & set(request.policy["model"] or ()):
+    fields = request.policy.get("model") or {}
+    if not isinstance(fields, Mapping) or {"uri", "digest"} & fields.keys():
         raise SpecError(
             "`policy` must not specify model.uri or model.digest; pass the model as the first"
             " argument",
@@ -75,13 +91,11 @@ def deploy_model(target: Target, workspace: Path, request: DeployRequest) -> tup
         )
     if not target.is_cluster:
         _check_local(target, workspace, request.model)
-    rollouts = open_rollouts(target)
-    with open_registry(target, workspace, None) as registry:
-        release = _prepare(registry, request.model)
-        if rollouts.cluster.get(MODEL_DEPLOYMENT, rollouts.namespace, name) is None:
-            _create(registry, name, release, request)
-        else:
-            _update(registry, rollouts, name, release, request)
+    with _DEPLOYING, ExitStack() as resources:
+        place = _Place(target, workspace, resources)
+        is_new = not place.rollouts.cluster.get(MODEL_DEPLOYMENT, place.rollouts.namespace, name)
+        release = _prepare(place, request.model)
+        (_create if is_new else _update)(place, name, release, request)
     if not target.is_cluster:
         local.ensure_running(target.home, workspace)
     return name, release.model
@@ -121,11 +135,12 @@ def _check_local(target: Target, workspace: Path, model: ModelVersion | str) -> 
     local.check_workspace(target.home, workspace)
 
 
-def _prepare(registry: Registry, model: ModelVersion | str) -> _Release:
+def _prepare(place: _Place, model: ModelVersion | str) -> _Release:
     """Resolve a model to a version in the registry, after copying a local one to a cluster."""
     if isinstance(model, str) and not model.startswith(REGISTRY_PREFIX):
-        opener = partial(_open_location, model, registry)
+        opener = partial(_open_location, model, place)
         return _Release(uri=model, model=Model(uri=model), open_package=opener)
+    registry = place.registry
     uri, digest = (model, "") if isinstance(model, str) else (model.uri, model.digest)
     if isinstance(model, ModelVersion) and model.workspace and registry.target.is_cluster:
         uri = _publish(model, model.workspace, registry)
@@ -136,11 +151,11 @@ def _prepare(registry: Registry, model: ModelVersion | str) -> _Release:
 
 
 @contextmanager
-def _open_location(uri: str, registry: Registry) -> Iterator[ModelPackage]:
+def _open_location(uri: str, place: _Place) -> Iterator[ModelPackage]:
     from sluice_components.predict.job import ModelChoice  # noqa: PLC0415 - slow to import
     from sluice_components.predict.model import open_model  # noqa: PLC0415 - slow to import
 
-    with open_model(ModelChoice(uri=uri), registry.uri) as (_, package):
+    with open_model(ModelChoice(uri=uri), place.registry.uri) as (_, package):
         yield package
 
 
@@ -166,8 +181,9 @@ def _check_digest(registry: Registry, uri: str, found: str, expected: str) -> No
         )
 
 
-def _create(registry: Registry, name: str, release: _Release, request: DeployRequest) -> None:
-    _, needs_token = inspect_cluster(registry)
+def _create(place: _Place, name: str, release: _Release, request: DeployRequest) -> None:
+    target = place.target
+    needs_token = "access" not in request.policy and inspect_cluster(place.registry)[1]
     spec: Object = {}
     if not {"strategy", "gates"} <= request.policy.keys():
         with release.open_package() as package:
@@ -180,18 +196,18 @@ def _create(registry: Registry, name: str, release: _Release, request: DeployReq
     digest = "" if parse_alias(release.uri) else release.model.digest
     spec = _merge_spec(spec | {"model": {}}, request.policy, Model(uri=release.uri, digest=digest))
     wanted = _parse({"name": name}, spec)
-    if not registry.target.is_cluster:
-        local.apply_documents(wanted, registry.target.home, Path.cwd())
+    if not target.is_cluster:
+        local.apply_documents(wanted, target.home, Path.cwd())
         return
-    cluster.apply_documents(wanted, "policy", registry.target, lambda one: inform(f"{one} created"))
-    if needs_token and "access" not in request.policy:
-        hint = format_hint(registry.target, "token", "create", name, "CLIENT")
+    cluster.apply_documents(wanted, "policy", target, lambda one: inform(f"{one} created"))
+    if needs_token:
+        hint = format_hint(target, "token", "create", name, "CLIENT")
         warn(f"{name} requires a token, because the cluster's gateway may require one; run {hint}")
 
 
-def _update(
-    registry: Registry, rollouts: Rollouts, name: str, release: _Release, request: DeployRequest
-) -> None:
+def _update(place: _Place, name: str, release: _Release, request: DeployRequest) -> None:
+    target, rollouts = place.target, place.rollouts
+
     def write() -> None:
         body = rollouts.find(name)
         if "deletionTimestamp" in body["metadata"]:
@@ -199,14 +215,16 @@ def _update(
                 f"{name} is still being deleted; deploy it again once it is gone",
                 code="ObjectBeingDeleted",
             )
-        model = _choose_model(registry, body, release)
+        model = _choose_model(place, body, release)
         spec = _merge_spec(body["spec"], request.policy, model)
         kept = {key: body["metadata"].get(key) for key in ("name", "labels", "annotations")}
         wanted = _parse(kept, spec)
-        if registry.target.is_cluster:
-            rollouts.cluster.replace(MODEL_DEPLOYMENT, {"metadata": body["metadata"], "spec": spec})
+        if target.is_cluster:
+            objects = ClusterObjects(target)
+            objects.in_force(wanted.deployments[0].spec, wanted.gates)  # checks its templates
+            objects.api.replace(MODEL_DEPLOYMENT, {"metadata": body["metadata"], "spec": spec})
         else:
-            local.apply_documents(wanted, registry.target.home, Path.cwd())
+            local.apply_documents(wanted, target.home, Path.cwd())
         if parse_alias(before := body["spec"]["model"]["uri"]) and model.uri != before:
             warn(f"{name} no longer follows {before}; to follow it again, deploy that URI")
         if not request.has_labels and find_quality_gates(wanted.deployments[0].spec):
@@ -219,14 +237,14 @@ def _update(
     write()
 
 
-def _choose_model(registry: Registry, body: Object, release: _Release) -> Model:
+def _choose_model(place: _Place, body: Object, release: _Release) -> Model:
     """Return the URI and the digest for the spec of an existing deployment."""
     current = body["spec"]["model"]
     if parse_alias(release.uri):
         return Model(uri=release.uri)
-    if parse_alias(current["uri"]) and not current.get("digest"):
+    if parse_alias(current["uri"]) and parse_version(release.uri) and not current.get("digest"):
         with suppress(ModelNotFoundError):
-            found = registry.find_version(current["uri"])
+            found = place.registry.find_version(current["uri"])
             if format_version(found.name, found.version) == release.model.uri:
                 return Model(uri=current["uri"])
     # The digest is part of a revision's identity. A model that is serving or was rolled back must
@@ -247,4 +265,5 @@ def _merge_spec(spec: Object, policy: Mapping[str, Any], model: Model) -> Object
 
 def _parse(metadata: Object, spec: Object) -> Documents:
     kind = {"apiVersion": MODEL_DEPLOYMENT.api_version, "kind": MODEL_DEPLOYMENT.kind}
+    metadata = {key: value for key, value in metadata.items() if value}
     return parse_documents([{**kind, "metadata": metadata, "spec": spec}])

@@ -129,10 +129,14 @@ def ensure_running(folder: Path, workspace: Path, port: int | None = None) -> En
     return endpoint
 
 
+def choose_port() -> int:
+    """Return the default port, or a free one if that is in use."""
+    return DEFAULT_PORT if is_free(DEFAULT_PORT) else PortPool().acquire()
+
+
 def _start_or_join(home: Home, workspace: Path, port: int | None) -> Endpoint:
-    chosen = port or (DEFAULT_PORT if is_free(DEFAULT_PORT) else PortPool().acquire())
     try:
-        endpoint = start(home.root, chosen, workspace)
+        endpoint = start(home.root, port or choose_port(), workspace)
     except ExternalError as error:
         if other := _wait_for_endpoint(home):  # another process started it at the same time
             return other

@@ -8,10 +8,11 @@ from typing import Any, Final, NoReturn
 
 from sluice_core.phase import DEGRADED, Outcome, Phase
 from sluice_core.text import hide_passwords
-from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of
+from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_RUN, Object, name_of
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.laptop.home import Home
 from sluice_operator.registry.uri import parse_alias
+from sluice_operator.rollout.revision import run_name
 
 from sluice.errors import RolloutError, UnavailableError, WaitTimeoutError
 from sluice.services.local import find_endpoint, is_running
@@ -143,6 +144,21 @@ def wait_for_revision(target: Target, name: str, model: Model) -> str:
     )
 
 
+def wait_for_record(target: Target, body: Object, attempt: int) -> None:
+    """Wait briefly for the record of an attempt, which the controller writes after the status."""
+    status, name = body.get("status") or {}, name_of(body)
+    outcome = {past["number"]: past["outcome"] for past in status.get("history", ())}.get(attempt)
+    is_recent = attempt > 0 and status.get("attempt", 0) in {attempt, attempt + 1}
+    if not is_recent or not (target.is_cluster or is_running(target.home)):
+        return
+    rollouts = open_rollouts(target)
+    for _ in _poll(target, ANSWER_SECONDS):
+        run = rollouts.cluster.get(ROLLOUT_RUN, rollouts.namespace, run_name(name, attempt)) or {}
+        recorded = run.get("status") or {}
+        if recorded.get("decisions") and outcome in {None, recorded.get("outcome")}:
+            return
+
+
 def wait_for_deletion(target: Target, name: str, timeout: float | None) -> None:
     """Wait until a deleted deployment is gone.
 
@@ -160,11 +176,13 @@ def wait_for_deletion(target: Target, name: str, timeout: float | None) -> None:
 
 
 def _poll(target: Target, timeout: float | None) -> Iterator[None]:
-    """Yield at once, and then periodically until the timeout."""
+    """Yield at once, and then periodically until the timeout. The interval grows in a cluster."""
+    interval, longest = POLL_SECONDS, CLUSTER_REFRESH_SECONDS if target.is_cluster else POLL_SECONDS
     deadline = time.monotonic() + (float("inf") if timeout is None else timeout)
     yield
     while (left := deadline - time.monotonic()) > 0:
-        time.sleep(min(left, CLUSTER_REFRESH_SECONDS if target.is_cluster else POLL_SECONDS))
+        time.sleep(min(left, interval))
+        interval = min(1.5 * interval, longest)
         yield
 
 
