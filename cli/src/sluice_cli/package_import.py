@@ -1,305 +1,44 @@
-"""`sluice package --from`: package a model that was trained outside Sluice."""
+"""`sluice package --from`: parses the options of an import, and prints its result."""
 
-import shlex
 import sys
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, redirect_stdout
-from dataclasses import dataclass
-from pathlib import Path
-from tempfile import TemporaryDirectory
+from contextlib import redirect_stdout
 from typing import Any
 
 import typer
-from pydantic import ValidationError
-from sluice.services.deployment_file import advise_on_file
-from sluice.services.model_registry import tracking_uri
-from sluice.services.project import parse_source, require_name
-from sluice.services.registry_access import open_registry
-from sluice.services.target import DEFAULT_WORKSPACE, Target, format_hint
-from sluice_components.errors import ModelServerError
-from sluice_components.evaluation_report import format_value
-from sluice_components.imported.request import ImportRequest, ModelImportError
-from sluice_components.imported.sample import format_names
-from sluice_components.imported.stage import Imported, import_model
-from sluice_components.project.config import Registration
-from sluice_components.register.stage import RegistryLocation, register
-from sluice_components.registry import RegisteredVersion
-from sluice_components.registry_address import find_default_uri
-from sluice_components.serving_test.runtime import find_serving_python
-from sluice_components.workspace import make_workspace
-from sluice_package.digest import MANIFEST
-from sluice_package.imported.trial import try_package
-from sluice_package.package import ModelPackage
+from sluice.services.packages.importing import NAMED_TWICE, ImportSettings, import_package
+from sluice.services.usage import UsageError
 
-from sluice_cli.commands.options import Output
+from sluice_cli.commands.options import Output, parse_pairs
 from sluice_cli.output import console, err_console, print_json, print_warning
 
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ImportOptions:
-    """The options of `sluice package`, which are described in `commands/package.py`."""
-
-    place: Target
-    model: str
-    data: str
-    target: str
-    features: list[str] | None
-    classes: list[str] | None
-    regression: bool
-    answer: str
-    personal: list[str] | None
-    fills: list[str] | None
-    keep_missing: list[str] | None
-    stated: list[str] | None
-    registry: str
-    to: Path | None
-    name: str
-    alias: str
-    register_in: str
-    workspace: Path
-    output: Output
-
-    def __post_init__(self) -> None:
-        treated = [pair.partition("=")[0] for pair in self.fills or ()]
-        treated += _split(self.keep_missing, "--keep-missing")
-        mistakes = {
-            "use either --classes or --regression, not both": self.classes and self.regression,
-            "--classes requires at least two names": len(_split(self.classes, "--classes")) == 1,
-            "--source must have the form KEY=VALUE": any(
-                "=" not in pair for pair in self.stated or ()
-            ),
-            "--fill must have the form COLUMN=VALUE": any(
-                "=" not in pair for pair in self.fills or ()
-            ),
-            "name each column only once in --fill and --keep-missing": len(set(treated))
-            < len(treated),
-            "--alias and --register-in require --register NAME": not self.name
-            and (self.register_in or self.alias != Registration().alias),
-            "a cluster requires --register NAME, or a model in its registry": self.place.is_cluster
-            and not (self.name or self.model.startswith(("models:", "runs:"))),
-        }
-        for message in (message for message, is_made in mistakes.items() if is_made):
-            raise typer.BadParameter(message)
-        if self.name:
-            require_name(self.name)
-        try:
-            Registration(alias=self.alias)
-        except ValidationError as error:
-            cause = error.errors()[0]["msg"].removeprefix("Value error, ")
-            raise typer.BadParameter(f"--alias: {cause}") from None
-
-    def build_request(self, registry: str) -> ImportRequest:
-        """Return the import request for these options."""
-        pairs = (pair.partition("=") for pair in self.stated or ())
-        keys = {key.strip(): value for key, _, value in pairs} | {"path": self.data}
-        return ImportRequest(
-            model=self.model,
-            data=parse_source(keys, Path()),
-            tracking_uri=registry,
-            target=self.target,
-            features=_split(self.features, "--features"),
-            classes=_split(self.classes, "--classes"),
-            is_regression=self.regression,
-            answer=self.answer,
-            personal=_split(self.personal, "--personal"),
-            fills=dict(pair.partition("=")[::2] for pair in self.fills or ()),
-            keep_missing=_split(self.keep_missing, "--keep-missing"),
-        )
+_LISTS = ("features", "classes", "personal", "keep_missing")
 
 
-def import_package(options: ImportOptions) -> None:
-    """Create the package, register it if requested, and print the next step."""
+def import_and_print(
+    *, data: str, stated: list[str] | None, fills: list[str] | None, output: Output, **typed: Any
+) -> None:
+    """Import a model with the options of `sluice package`, and print the next step."""
+    source = {key.strip(): value for key, value in parse_pairs(stated, "--source", "KEY")}
+    filled = parse_pairs(fills, "--fill", "COLUMN")
+    if len(dict(filled)) < len(filled):
+        raise typer.BadParameter(NAMED_TWICE)
+    typed |= {name: _split(typed[name]) for name in _LISTS}
+    try:
+        settings = ImportSettings(source=source | {"path": data}, fills=dict(filled), **typed)
+    except UsageError as error:
+        raise typer.BadParameter(str(error)) from None
     with err_console.status("importing") as status, redirect_stdout(sys.stderr):  # models may print
-        with _open_source(options) as registry:
-            made, package = _import(options, registry, status.update)
-        status.update("testing with the model server's libraries")
-        warnings = [*made.warnings, *_check_server(made, package)]
-        status.update("registering")
-        version = _register(package, options) if options.name else None
-    for warning in warnings:
+        outcome = import_package(settings, status.update)
+    for warning in outcome.warnings:
         print_warning(f"warning: {warning}")
-    if options.output is Output.JSON:
-        print_json(_to_dict(made, package, version) | {"warnings": warnings})
+    if output is Output.JSON:
+        print_json(outcome.to_dict())
         return
-    for line in (*_describe(made, package), _format_next_step(package, version, options)):
+    for line in outcome.describe():
         console.print(line, markup=False, emoji=False, soft_wrap=True)
 
 
-@contextmanager
-def _open_source(options: ImportOptions) -> Iterator[str]:
-    """Yield the registry to load the model from. A problem with the cluster is reported first."""
-    named = options.registry or find_default_uri()
-    if options.place.is_cluster and not named:
-        with open_registry(options.place, options.workspace) as registry:
-            yield registry.uri
-        return
-    if options.place.is_cluster and options.name:
-        with _open_destination(options):
-            pass  # the cluster's credentials must not be set while another registry is read
-    yield named or tracking_uri(options.workspace)
-
-
-def _import(
-    options: ImportOptions, registry: str, on_step: Callable[[str], None]
-) -> tuple[Imported, ModelPackage]:
-    request = options.build_request(registry)
-    with TemporaryDirectory(prefix=".importing-", dir=_prepare_folder(options)) as scratch:
-        made = import_model(request, Path(scratch) / "package", on_step)
-        return made, _keep(made.package, options)
-
-
-def _split(typed: list[str] | None, option: str) -> tuple[str, ...]:
+def _split(typed: list[str] | None) -> tuple[str, ...]:
     """Split a single value on commas. A repeated option is not split, so names can have commas."""
     names = typed[0].split(",") if typed and len(typed) == 1 else typed or []
-    names = [name.strip() for name in names]
-    if "" in names or len(set(names)) < len(names):
-        raise typer.BadParameter(f"{option} contains a duplicate or empty name")
-    return tuple(names)
-
-
-def _prepare_folder(options: ImportOptions) -> Path:
-    """Validate, create and return the parent folder of the package."""
-    to = options.to
-    parent = to.absolute().parent if to else options.workspace / "packages"
-    if parent.resolve().is_relative_to(Path(options.model).resolve()):
-        raise ModelImportError(
-            f"{parent}: the output folder is inside the model; choose another one with --to",
-            code="OutputInsideModel",
-        )
-    if to and to.exists() and any(to.iterdir()) and not (to / MANIFEST).exists():
-        raise ModelImportError(
-            f"{to}: the folder is not empty; choose a new one with --to", code="FolderNotEmpty"
-        )
-    if to is None:
-        make_workspace(options.workspace)
-    parent.mkdir(parents=True, exist_ok=True)
-    return parent
-
-
-def _keep(package: ModelPackage, options: ImportOptions) -> ModelPackage:
-    to = options.to or options.workspace / "packages" / package.digest.removeprefix("sha256:")[:12]
-    if options.to is None and to.exists():  # the folder is named by the digest, but may be damaged
-        to.rename(package.folder.with_name("replaced"))
-    if not (to / MANIFEST).exists():
-        package.folder.rename(to)
-    kept = ModelPackage.open(to)
-    if kept.digest != package.digest:
-        raise ModelImportError(
-            f"{to}: the folder contains a different package; remove it, or choose another folder"
-            " with --to",
-            code="FolderNotEmpty",
-        )
-    return kept
-
-
-def _check_server(made: Imported, package: ModelPackage) -> Iterator[str]:
-    """Yield warnings if the model server cannot serve the package. Skip compiled models."""
-    if made.compilation.is_compiled:
-        return
-    needs = f"`{shlex.join(package.lineage['environment']['requirements'])}`"
-    try:
-        python = find_serving_python()
-    except ModelServerError:
-        yield (
-            "the package was not tested, because no model server is installed here; it requires"
-            f" {needs}"
-        )
-        return
-    if problem := try_package(python, package.folder, made.example):
-        yield (
-            f"the model server ({python}) cannot serve this package: {problem}. The model ran with"
-            f" {needs}; install these there and in a cluster's serving image"
-        )
-
-
-def _register(package: ModelPackage, options: ImportOptions) -> RegisteredVersion:
-    with _open_destination(options) as (uri, artifacts):
-        place = RegistryLocation(
-            tracking_uri=uri, name=options.name, alias=options.alias, artifacts=artifacts
-        )
-        return register(package.folder, place)
-
-
-@contextmanager
-def _open_destination(options: ImportOptions) -> Iterator[tuple[str, str]]:
-    """Yield the registry to register in, and the artifact location unless the server chooses it."""
-    if options.place.is_cluster:
-        from sluice.services.cluster.installation import connect  # noqa: PLC0415 - slow to import
-
-        with connect(options.place) as installation:
-            uri = installation.open_registry()
-            installation.open_store()
-            yield uri, ""
-    elif options.register_in:
-        yield options.register_in, ""
-    else:
-        if (
-            options.workspace == DEFAULT_WORKSPACE
-            and not (DEFAULT_WORKSPACE / "mlflow.db").exists()
-        ):
-            print_warning(
-                f"creating a local model registry in {options.workspace}; to register in a cluster"
-                " instead, add -n NAMESPACE"
-            )
-        make_workspace(options.workspace)
-        yield tracking_uri(options.workspace), str(options.workspace.absolute() / "artifacts")
-
-
-def _to_dict(
-    made: Imported, package: ModelPackage, version: RegisteredVersion | None
-) -> dict[str, Any]:
-    return {
-        "model": version and f"models:/{version.name}/{version.version}",
-        "digest": package.digest,
-        "package": str(package.folder.absolute()),
-        "source": package.lineage["import"]["source"],
-        "inputs": [column.model_dump(mode="json") for column in package.contract.input.columns],
-        "classes": package.contract.classes,
-        "unused": made.unused,
-        "rows": package.profile.rows,
-        "metrics": package.metrics.get("metrics", {}),
-        "engine": made.compilation.engine,
-        "compilation": made.compilation.describe(),
-    }
-
-
-def _describe(made: Imported, package: ModelPackage) -> Iterator[str]:
-    origin, contract = package.lineage["import"], package.contract
-    yield f"{package.folder}: {package.digest}"
-    yield f"from: {origin['source']} ({origin['class']})"
-    yield f"inputs: {format_names([f'{one.name} ({one.type})' for one in contract.input.columns])}"
-    if made.unused:
-        yield f"not used: {format_names(made.unused)}"
-    answers = format_names(contract.classes) or "numbers"
-    yield (
-        f"predictions: {answers}; identical to the original model's on all {package.profile.rows:,}"
-        " rows"
-    )
-    if metrics := package.metrics.get("metrics"):
-        figures = ", ".join(f"{name} {format_value(value)}" for name, value in metrics.items())
-        yield f"on the sample: {figures}"
-        yield "monitoring expects this quality, so the sample must not contain training rows"
-    else:
-        yield "quality: unknown; pass --target COLUMN so that monitoring can detect a decline"
-    yield made.compilation.describe()
-
-
-def _format_next_step(
-    package: ModelPackage, version: RegisteredVersion | None, options: ImportOptions
-) -> str:
-    if version is None:
-        predict = shlex.join(["sluice", "predict", str(package.folder), "TABLE", "-o", "out.csv"])
-        return f"to serve it, run this again with `--register NAME`; to try it, run `{predict}`"
-    name, file = version.name, Path(f"{version.name}.yaml")
-    is_usual = options.workspace == DEFAULT_WORKSPACE or options.place.is_cluster
-    where = [] if is_usual else ["-w", str(options.workspace)]
-    advice = f"to serve it, run {format_hint(options.place, 'rollout', 'init', name, *where)}"
-    if options.register_in:
-        advice = (
-            "to serve it, specify it in a ModelDeployment in the cluster that uses this registry"
-        )
-    elif file.exists():
-        advice = advise_on_file(
-            file, name, version.version, options.alias, version.digest, target=options.place
-        )
-    return f"registered as models:/{name}/{version.version}; {advice}"
+    return tuple(name.strip() for name in names)

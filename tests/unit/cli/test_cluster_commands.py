@@ -536,7 +536,7 @@ def test_ask_sends_a_valid_example_and_prints_a_lasting_command(trained):
 @pytest.mark.integration
 @pytest.mark.usefixtures("ledger")
 def test_an_imported_model_predicts_a_recorded_batch(trained, registry, tmp_path, monkeypatch):
-    monkeypatch.setattr("sluice_cli.package_import._check_server", lambda *_: ())
+    monkeypatch.setattr("sluice.services.packages.importing._check_server", lambda *_: ())
     joblib.dump(loan_model(), tmp_path / "model.joblib")
     loans().to_csv(tmp_path / "in.csv", index=False)
     line = "package --from model.joblib --data in.csv --target late --register loans -n shop"

@@ -57,6 +57,13 @@ def expand_path(typed: str | Path) -> Path:
     return Path(os.path.expanduser(os.path.expandvars(typed)))  # noqa: PTH111 - never raises
 
 
+def parse_pairs(typed: list[str] | None, option: str, key: str) -> list[tuple[str, str]]:
+    """Split each value of a repeated option at its first equals sign."""
+    if any("=" not in pair for pair in typed or ()):
+        raise typer.BadParameter(f"{option} must have the form {key}=VALUE")
+    return [pair.partition("=")[::2] for pair in typed or ()]
+
+
 def read_target(context: typer.Context) -> Target:
     """Return the target specified by the options typed so far."""
     fields = {name: context.params[name] for name in _TARGET if context.params.get(name)}

@@ -146,9 +146,9 @@ def make_package(  # noqa: PLR0913 - each is an option of the command
         raise typer.BadParameter(
             "specify a model with --from, and a sample of its input rows with --data"
         )
-    from sluice_cli.package_import import ImportOptions, import_package
+    from sluice_cli.package_import import import_and_print
 
-    import_package(ImportOptions(**typed))
+    import_and_print(**typed)
 
 
 @app.command("verify")
@@ -167,7 +167,7 @@ def verify_package(
 ) -> None:
     """Verify every file against the manifest, and report the first mismatch."""
     _require_registered(target, folder)
-    from sluice_cli.package_verify import verify_and_print
+    from sluice_cli.package import verify_and_print
 
     raise typer.Exit(0 if verify_and_print(folder, target, workspace, output) else 1)
 
@@ -198,7 +198,7 @@ def repair_package(  # noqa: PLR0913 - each is an option of the command
     """Restore the damaged package of a registered version from intact copies of its files."""
     from sluice.services.registry_access import open_registry
 
-    from sluice_cli.package_repair import repair_and_print
+    from sluice_cli.package import repair_and_print
 
     with open_registry(target, workspace, registry) as opened:
         repair_and_print(model, opened, [*(backup or ()), workspace], output)
@@ -240,7 +240,7 @@ def export_package(  # noqa: PLR0913 - each is an option of the command
     _require_registered(target, model)
     from sluice.services.registry_access import open_registry
 
-    from sluice_cli.package_export import export_bundle
+    from sluice_cli.package import export_and_print
 
     with open_registry(target, workspace, registry) as opened:
-        export_bundle(model, to, opened, output)
+        export_and_print(model, to, opened, output)

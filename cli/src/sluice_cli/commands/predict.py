@@ -120,13 +120,7 @@ def predict(  # noqa: PLR0913 - each is an option of the command
     typed = {key: value for key, value in locals().items() if key != "line"}
     if place.is_cluster and is_typed(line, "workspace") and not (pipeline or pods):
         typer.echo("warning: --workspace does not apply to the registry of a cluster", err=True)
+    from sluice_cli.predict.command import run_batch
     from sluice_cli.predict.options import PredictOptions
 
-    options = PredictOptions(**typed)
-    if options.is_remote:
-        from sluice_cli.predict.remote import predict_remote
-
-        raise typer.Exit(predict_remote(options))
-    from sluice_cli.predict.local import predict_here
-
-    raise typer.Exit(predict_here(options))
+    raise typer.Exit(run_batch(PredictOptions(**typed)))

@@ -1,14 +1,13 @@
-"""Converts the options of `sluice predict` to a batch job."""
+"""Converts the options of `sluice predict` to the settings of a batch."""
 
 from dataclasses import dataclass
 from pathlib import Path
 
 import typer
-from sluice.services.project import parse_source
+from sluice.services.predict.settings import BatchSettings, ModelSettings
 from sluice.services.target import Target
-from sluice_components.predict.job import BatchJob, ModelChoice
-from sluice_components.predict.target import check_target
-from sluice_package.digest import MANIFEST
+
+from sluice_cli.commands.options import parse_pairs
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,9 +61,6 @@ class PredictOptions:
             ),
             "--report requires a file name that ends in .html": self.report
             and self.report.suffix != ".html",
-            "--source must have the form KEY=VALUE": any(
-                "=" not in pair for pair in self.stated or ()
-            ),
             "MODEL and SOURCE must not be empty": not (self.model and self.source),
         }
         for message in (message for message, is_made in mistakes.items() if is_made):
@@ -75,30 +71,21 @@ class PredictOptions:
         """Whether the batch runs in a cluster."""
         return bool(self.pods or self.cluster or self.schedule or self.compile_to)
 
-    def build_job(self) -> BatchJob:
-        """Build the batch job. A deployment is not yet resolved to a revision.
-
-        Raises:
-            ComponentError: The source or target is invalid.
-        """
-        pairs = (pair.partition("=") for pair in self.stated or ())
-        keys = {key.strip(): value for key, _, value in pairs} | {"path": self.source}
-        source = parse_source(keys | ({"query": self.query} if self.query else {}), Path())
+    def build_settings(self) -> BatchSettings:
+        """Return the settings of the batch."""
+        keys = {key.strip(): value for key, value in parse_pairs(self.stated, "--source", "KEY")}
         kept = (name.strip() for names in self.keep or () for name in names.split(","))
-        job = BatchJob(
-            model=self._choose_model(),
-            source=source.model_copy(update={"path": self.source.removeprefix("sqlite:///")}),
-            target=self.target.removeprefix("sqlite:///"),
+        return BatchSettings(
+            model=ModelSettings(
+                place=self.place, model=self.model, workspace=self.workspace, registry=self.registry
+            ),
+            source=keys | {"path": self.source} | ({"query": self.query} if self.query else {}),
+            target=self.target,
             table=self.table,
             keep=tuple(filter(None, kept)) if self.keep else None,
             prefix=self.prefix,
             probabilities=self.probabilities,
             record=not self.no_record,
+            base=self.base,
+            ledger=self.ledger or "",
         )
-        check_target(job)
-        return job
-
-    def _choose_model(self) -> ModelChoice:
-        if {"/", ":"} & set(self.model) or Path(self.model, MANIFEST).exists():
-            return ModelChoice(uri=self.model)
-        return ModelChoice(deployment=self.model, namespace=self.place.namespace)

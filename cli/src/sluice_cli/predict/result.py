@@ -1,15 +1,11 @@
 """Prints the result and drift of a batch, as text or JSON."""
 
-from dataclasses import asdict
-from typing import Any, Final
+from typing import Final
 
 from rich.markup import escape
 from sluice.services.monitor.wording import STATES_BY_REASON
-from sluice_components.predict.full_disk import name_full_disk
-from sluice_components.predict.job import BatchReport
-from sluice_core.api.monitor import Monitor
-from sluice_core.text import format_count
-from sluice_monitor.drift import DriftReport, check_batch
+from sluice.services.predict.outcome import BatchOutcome
+from sluice.services.text import format_count
 
 from sluice_cli.monitor.screen import render_columns
 from sluice_cli.output import console, print_json, print_line, print_warning
@@ -21,35 +17,27 @@ _SHOWN_REASONS: Final = 5
 _STATES: Final = {True: "[bold red]alarm[/]", False: "ok", None: "unknown"}
 
 
-def print_result(
-    report: BatchReport, options: PredictOptions, monitor: Monitor | None = None
-) -> int:
+def print_result(outcome: BatchOutcome, options: PredictOptions) -> int:
     """Print the result of a batch, and return the exit code.
 
     Raises:
         BatchError: No row was predicted, or the batch was not recorded. Raised after printing.
     """
-    drift = check_batch(report.reference, report.summary, monitor)
-    for warning in report.warnings:
+    for warning in outcome.report.warnings:
         print_warning(warning)
     if options.as_json:
-        print_json(_to_plain(report, drift))
+        print_json(outcome.to_dict())
     else:
-        _print_text(report, drift, options)
+        _print_text(outcome, options)
     if options.report:
-        from sluice.services.monitor import report as pages  # noqa: PLC0415 - slow to import
-
-        with name_full_disk(options.report):
-            pages.write_page(
-                options.report,
-                pages.render_batch_report(f"{report.model.uri} on {report.source}", drift),
-            )
-    report.require_success()
-    needs_attention = report.reasons or any(finding.alarm for finding in drift.findings)
+        outcome.render_page(options.report)
+    outcome.report.require_success()
+    needs_attention = outcome.report.reasons or outcome.has_drift
     return NEEDS_ATTENTION if options.exit_code and needs_attention else 0
 
 
-def _print_text(report: BatchReport, drift: DriftReport, options: PredictOptions) -> None:
+def _print_text(outcome: BatchOutcome, options: PredictOptions) -> None:
+    report, drift = outcome.report, outcome.drift
     answered = report.summary.rows
     print_line(
         f"{escape(report.target)}: {format_count(report.rows, 'row')} written by"
@@ -75,26 +63,3 @@ def _print_text(report: BatchReport, drift: DriftReport, options: PredictOptions
         print_line(
             escape(f"recorded for `{command}`; to submit labels, use the column {column}request_id")
         )
-
-
-def _to_plain(report: BatchReport, drift: DriftReport) -> dict[str, Any]:
-    model, answered = report.model, report.summary.rows
-    plots = {"bins", "expected", "observed"}
-    return {
-        "model": model.uri,
-        "digest": model.digest,
-        "deployment": model.deployment or None,
-        "revision": model.revision or None,
-        "source": report.source,
-        "target": report.target,
-        "rows": {"read": report.rows, "answered": answered, "refused": report.rows - answered},
-        "reasons": report.reasons,
-        "warnings": report.warnings,
-        "recorded": report.recorded,
-        "mirrored": report.mirrored,
-        "drift": {
-            "findings": [asdict(finding) for finding in drift.findings],
-            "inputs": [column.model_dump(exclude=plots) for column in drift.inputs],
-            "answers": [column.model_dump(exclude=plots) for column in drift.answers],
-        },
-    }

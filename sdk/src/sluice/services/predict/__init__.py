@@ -1,1 +1,1 @@
-"""`sluice predict`: run a batch prediction locally or in a cluster, and print its result."""
+"""Runs a batch prediction on this machine or in a cluster."""

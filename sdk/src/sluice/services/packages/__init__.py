@@ -1,0 +1,1 @@
+"""Imports, loads, verifies, repairs and exports model packages."""

@@ -1,0 +1,51 @@
+"""Verifies a package, and repairs that of a registered version."""
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from sluice_package.digest import MANIFEST
+from sluice_package.errors import DifferentContentError
+from sluice_package.verify import Verification, verify
+
+if TYPE_CHECKING:
+    from sluice_components.register.repair import Repair
+
+    from sluice.services.registry_access import Registry
+
+
+def verify_folder(folder: str) -> Verification:
+    """Compare a package with its manifest."""
+    return verify(folder)
+
+
+def verify_version(model: str, registry: "Registry") -> tuple[Verification, str]:
+    """Compare a version with its digest. Return the result, and how to repair any damage."""
+    from sluice_components.predict.job import ModelChoice  # noqa: PLC0415 - slow to import
+    from sluice_components.predict.model import open_model  # noqa: PLC0415 - slow to import
+    from sluice_components.register.repair import advise_repair  # noqa: PLC0415 - slow to import
+
+    version = registry.find_version(model)
+    choice = ModelChoice(uri=version.source, digest=version.digest)
+    try:
+        with (
+            advise_repair(version, registry.uri),
+            open_model(choice, registry.uri) as (_, package),
+        ):
+            return Verification(digest=package.digest, difference=None), ""
+    except DifferentContentError as error:
+        # The message starts with the folder of the download, which no longer exists.
+        problem = str(error).removeprefix(version.source).partition(": ")[2]
+        difference, _, advice = problem.partition("; ")
+        return Verification(digest=version.digest, difference=difference), advice
+
+
+def repair_package(model: str, registry: "Registry", folders: Sequence[Path]) -> "Repair":
+    """Repair a version with files from the packages in or below these folders."""
+    from sluice_components.register.repair import repair_version  # noqa: PLC0415 - slow to import
+    from sluice_components.registry_address import refuse_catalog  # noqa: PLC0415 - slow to import
+
+    refuse_catalog(registry.uri)
+    version = registry.find_version(model)
+    copies = [file.parent for folder in folders for file in sorted(folder.rglob(MANIFEST))]
+    return repair_version(version, registry.uri, copies)

@@ -1,0 +1,110 @@
+"""Runs a batch prediction on this machine."""
+
+import os
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+
+from sluice_components.predict.job import LEDGER_URL, BatchJob, Locations, ModelChoice
+from sluice_components.predict.model import choose_stable
+from sluice_components.predict.progress import OnRows, ProgressLog, format_progress
+from sluice_components.predict.stage import predict
+from sluice_components.registry_address import find_default_uri
+from sluice_core.api.monitor import Monitor
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.url import find_sqlite_file
+from sluice_operator.laptop.home import Home
+
+from sluice.services.model_registry import tracking_uri
+from sluice.services.notices import show_steps
+from sluice.services.predict.outcome import BatchOutcome
+from sluice.services.predict.settings import BatchSettings, ModelSettings
+from sluice.services.rollouts import open_rollouts
+from sluice.services.target import Target
+
+__all__ = [
+    "OnRows",
+    "ProgressLog",
+    "format_progress",
+    "open_locations",
+    "predict_here",
+    "predict_in_pipeline",
+    "resolve_model",
+]
+
+
+def predict_here(
+    settings: BatchSettings, show_rows: Callable[[], AbstractContextManager[OnRows]]
+) -> BatchOutcome:
+    """Run a batch in this process. `show_rows` opens the display of its progress."""
+    with _open_batch(settings) as (job, locations, monitor), show_rows() as on_rows:
+        return BatchOutcome.from_report(predict(job, locations, on_rows), monitor)
+
+
+def predict_in_pipeline(settings: BatchSettings) -> BatchOutcome:
+    """Run a batch with Kubeflow's local runner."""
+    from sluice_pipelines.predict_runner import predict_locally  # noqa: PLC0415 - slow to import
+
+    with _open_batch(settings) as (job, locations, monitor), show_steps() as on_progress:
+        report = predict_locally(job, locations, settings.model.workspace, on_progress)
+    return BatchOutcome.from_report(report, monitor)
+
+
+@contextmanager
+def _open_batch(settings: BatchSettings) -> Iterator[tuple[BatchJob, Locations, Monitor]]:
+    job = settings.build_job()
+    choice, monitor = resolve_model(settings.model)
+    job, ledger = (
+        job.model_copy(update={"model": choice}),
+        _find_ledger(settings.ledger, settings.model.place),
+    )
+    with open_locations(settings.model, job, base=settings.base, ledger=ledger) as locations:
+        yield job, locations, monitor
+
+
+def resolve_model(settings: ModelSettings) -> tuple[ModelChoice, Monitor]:
+    """Return the model and its monitor settings. A deployment stands for its stable revision."""
+    choice = settings.choose()
+    if not choice.deployment:
+        return choice, Monitor()
+    deployment = open_rollouts(settings.place).find(choice.deployment)
+    return choose_stable(deployment), Monitor.model_validate(
+        deployment["spec"].get("monitor") or {}
+    )
+
+
+@contextmanager
+def open_locations(
+    options: ModelSettings, job: BatchJob, *, base: str = "", ledger: str = ""
+) -> Iterator[Locations]:
+    """Yield the registry, ledger and base folder of a job, with a cluster's where they apply."""
+    named = Locations(base=base, tracking_uri=_find_registry(options), ledger=ledger)
+    if not options.place.is_cluster:
+        yield named
+        return
+    from sluice.services.predict.cluster import complete_locations  # noqa: PLC0415 - slow to import
+
+    with complete_locations(named, job, options.place) as locations:
+        yield locations
+
+
+def _find_registry(options: ModelSettings) -> str:
+    """Return the registry URI. A cluster deployment does not default to the local workspace."""
+    named = find_default_uri()
+    if options.registry or options.place.is_cluster:
+        return options.registry or named
+    has_own = (options.workspace / "mlflow.db").exists()
+    return tracking_uri(options.workspace) if has_own or not named else named
+
+
+def _find_ledger(named: str, place: Target) -> str:
+    if named:
+        file = find_sqlite_file(named)
+        if file and not file.exists():
+            raise LedgerError(
+                f"there is no ledger at {file.resolve()}; check the path in --ledger",
+                code="LedgerNotFound",
+            )
+        return named
+    if place.is_cluster:
+        return os.environ.get(LEDGER_URL, "")
+    return Home(root=place.home).ledger_url
