@@ -39,6 +39,7 @@ def prepare_mlflow() -> None:
     """Configure MLflow and its store clients. Call this before importing MLflow."""
     os.environ.setdefault("MLFLOW_DISABLE_TELEMETRY", "true")
     os.environ.setdefault("MLFLOW_ENABLE_ARTIFACTS_PROGRESS_BAR", "false")
+    os.environ.setdefault("MLFLOW_SUPPRESS_PRINTING_URL_TO_STDOUT", "true")
     read_secret_files()
     disable_extra_checksums()
 

@@ -1,7 +1,381 @@
-"""Loading, importing and batch prediction."""
+"""Loading, importing, listing and exporting models."""
 
-from sluice._base import ClientBase
+import os
+import threading
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import astuple, fields
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING, Any, Final
+
+from sluice._base import ClientBase, PathLike, make_absolute
+from sluice._model_results import EdgeBundle, Model, ModelImport, PackageCheck, PackageRepair
+from sluice._options import format_source, to_location, to_names, use_arguments, warn_all
+from sluice._rollout import show_progress
+from sluice.errors import InvalidInputError
+from sluice.services.model_version import ModelVersion
+from sluice.services.notices import inform
+
+if TYPE_CHECKING:
+    import pandas as pd
+    from sluice_components.registry import RegisteredVersion
+
+    from sluice.services.predict.settings import ModelSettings
+    from sluice.services.registry_access import Registry
+
+ModelReference = ModelVersion | PathLike
+
+_ARGUMENTS: Final = {
+    **{f"--{name}": name for name in ("data", "target", "features", "classes", "regression")},
+    **{f"--{name}": name for name in ("personal", "fill", "registry", "to", "alias", "workspace")},
+    "--from": "model",
+    "--answer": "output",
+    "--keep-missing": "keep_missing",
+    "--source": "source_options",
+    "--register": "name",
+    "--register-in": "register_in",
+}
+"""The Python argument for each flag of `sluice package`."""
+_IMPORTING: Final = threading.Lock()
+"""An import changes the process's warning filters, which overlapping imports would not restore."""
 
 
 class Models(ClientBase):
-    """The methods of `Client` for loading, importing and batch prediction."""
+    """The methods of `Client` for loading, importing, listing and exporting models."""
+
+    def load_model(
+        self, model: ModelReference, *, registry: str = "", base: PathLike = ""
+    ) -> Model:
+        """Verify a model's package, and load it into this process.
+
+        Loading a model runs its code, so load only models that you trust.
+
+        Args:
+            model: A version such as `run.model`, a URI such as `models:/churn@champion`, a package
+                folder, or the name of a deployment for its stable model.
+            registry: The URI of an MLflow registry to use instead of the client's.
+            base: The project folder, if the model joins other tables. Defaults to the working
+                directory.
+
+        Raises:
+            NotFoundError: The model does not exist.
+            InvalidInputError: The package is damaged, or cannot be loaded here.
+        """
+        from sluice.services.packages.loading import LoadedModel
+
+        with use_arguments(_ARGUMENTS):
+            folder = to_location(base or Path(), "base")
+            loaded = LoadedModel(self._locate_model(model, registry), folder)
+            package = loaded.package
+            return Model(
+                uri=loaded.uri,
+                digest=package.digest,
+                target=package.contract.target,
+                classes=package.contract.classes,
+                metrics=package.metrics.get("metrics", {}),
+                card=package.card,
+                lineage=package.lineage,
+                _loaded=loaded,
+            )
+
+    def import_model(
+        self,
+        model: Any,
+        data: Any,
+        *,
+        name: str = "",
+        target: str = "",
+        features: Sequence[str] = (),
+        classes: Sequence[object] = (),
+        regression: bool = False,
+        output: str = "",
+        personal: Sequence[str] = (),
+        fill: Mapping[str, object] | None = None,
+        keep_missing: Sequence[str] = (),
+        source_options: Mapping[str, Any] | None = None,
+        to: PathLike | None = None,
+        alias: str = "challenger",
+        registry: str = "",
+        register_in: str = "",
+        progress: bool = False,
+    ) -> ModelImport:
+        """Package a model that was trained outside Sluice, and register it if it has a `name`.
+
+        The package must predict the same as the model on every row of the sample. Loading a model
+        runs its code, so import only models that you trust.
+
+        Args:
+            model: A fitted estimator, an MLflow model's URI or folder, or an XGBoost, LightGBM,
+                ONNX, pickle or joblib file.
+            data: A sample of rows like those in production, as an in-memory table, a path or a URL.
+                Monitoring uses it as the reference, so it must not contain training rows.
+            name: The name under which the package is registered.
+            target: The label column, if the sample has one.
+            features: The inputs in order, if the model does not name them.
+            classes: The class names, in the model's order.
+            regression: Whether the model predicts numbers instead of classes.
+            output: The output to serve, if the model has several.
+            personal: The columns with personal data, which reports hide.
+            fill: The value that replaced missing values before training, by column.
+            keep_missing: The columns whose missing values were not filled.
+            source_options: Format options for a sample file, such as `{"sheet": "2026"}`.
+            to: The folder for the package. Defaults to one in the workspace.
+            alias: The alias to move to the new version.
+            registry: The URI of the MLflow registry that has `model`.
+            register_in: The URI of an MLflow registry to register in instead of the client's.
+            progress: Whether to print each step to standard error.
+
+        Raises:
+            InvalidInputError: The model cannot be loaded, or the sample does not fit it.
+        """
+        from sluice_components.model_inputs import class_text
+
+        from sluice.services.packages.importing import ImportSettings, import_package
+
+        if register_in and self._target.is_cluster:
+            raise InvalidInputError(
+                "`register_in` does not apply to a cluster; omit it, or use a local client",
+                code="ConflictingArguments",
+            )
+        shown: dict[str, str] = {}
+        target, features = str(target), to_names(features)
+        with (
+            use_arguments(_ARGUMENTS, shown),
+            show_progress(is_shown=progress),
+            ExitStack() as files,
+        ):
+            if not isinstance(data, str | os.PathLike):
+                named = {target, *features, *to_names(getattr(model, "feature_names_in_", ()))}
+                data = files.enter_context(_write_sample(data, named))
+                shown[str(data)] = "`data`"
+            if not isinstance(model, str | os.PathLike):
+                model = files.enter_context(_write_estimator(model))
+                shown[str(model)] = model.stem
+            labels = (classes,) if isinstance(classes, str) else classes
+            settings = ImportSettings(
+                place=self._target,
+                model=to_location(model, "model"),
+                source=format_source(to_location(data, "data"), source_options),
+                target=target,
+                features=features,
+                classes=tuple(map(class_text, labels)),
+                regression=regression,
+                answer=output,
+                personal=to_names(personal),
+                fills={str(column): str(value) for column, value in (fill or {}).items()},
+                keep_missing=to_names(keep_missing),
+                registry=registry,
+                to=None if to is None else make_absolute(to),
+                name=name,
+                alias=alias,
+                register_in=register_in,
+                workspace=self._workspace,
+            )
+            with _IMPORTING:
+                done = import_package(settings, inform)
+        warn_all(done.warnings, _ARGUMENTS)
+        return ModelImport(
+            folder=done.package.folder,
+            digest=done.package.digest,
+            metrics=done.package.metrics.get("metrics", {}),
+            inputs=tuple(column.name for column in done.package.contract.input.columns),
+            unused=tuple(done.made.unused),
+            _version=done.version and self._build_version(done.version, is_own=not register_in),
+        )
+
+    def model_versions(self, name: str = "") -> "pd.DataFrame":
+        """Return the registered versions of one or all models, indexed by URI.
+
+        The columns are `name`, `version`, `aliases`, `created` and `digest`.
+
+        Raises:
+            NotFoundError: No model has this name.
+        """
+        import pandas as pd
+
+        from sluice.services.packages.versions import ListedVersion, list_versions
+        from sluice.services.registry_access import open_registry
+
+        opened = open_registry(self._target, self._workspace, None, store=False)
+        with use_arguments(_ARGUMENTS), opened as registry:
+            rows = [astuple(one) for one in list_versions(registry, name)]
+        return pd.DataFrame(rows, columns=[one.name for one in fields(ListedVersion)]).set_index(
+            "uri"
+        )
+
+    def model_version(self, uri: str) -> ModelVersion:
+        """Return the version that `models:/NAME/NUMBER` or `models:/NAME@ALIAS` refers to now.
+
+        Raises:
+            NotFoundError: There is no such version.
+        """
+        from sluice.services.registry_access import open_registry
+
+        opened = open_registry(self._target, self._workspace, None, store=False)
+        with use_arguments(_ARGUMENTS), opened as registry:
+            return self._build_version(registry.find_version(str(uri)))
+
+    def export_model(
+        self, model: ModelReference, to: PathLike | None = None, *, registry: str = ""
+    ) -> EdgeBundle:
+        """Export a model as an edge bundle, for a device that has no model server.
+
+        Args:
+            model: A version, a URI, a package folder, or a deployment for its stable model.
+            to: A new folder with an importable name. Defaults to `NAME_edge`.
+            registry: The URI of an MLflow registry to use instead of the client's.
+
+        Raises:
+            InvalidInputError: The package has no compiled model, or the folder cannot be used.
+        """
+        from sluice.services.packages.export import export_package
+        from sluice.services.packages.loading import open_package
+
+        with use_arguments(_ARGUMENTS), open_package(self._locate_model(model, registry)) as found:
+            uri, package = found
+            bundle = export_package(package, uri, None if to is None else make_absolute(to))
+        return EdgeBundle(
+            folder=bundle.folder.absolute(),
+            model=uri,
+            digest=bundle.digest,
+            total_bytes=bundle.total_bytes,
+        )
+
+    def verify_package(self, model: ModelReference) -> PackageCheck:
+        """Compare each file of a version or a package folder with its digest."""
+        from sluice.services.packages.integrity import verify_folder, verify_version
+
+        with use_arguments(_ARGUMENTS):
+            location = self._locate_model(model).model
+            if location.startswith("models:"):
+                with self._open_model_registry(model) as registry:
+                    found, _ = verify_version(location, registry)
+            else:
+                found = verify_folder(location)
+        return PackageCheck(digest=found.digest, difference=found.difference)
+
+    def repair_package(
+        self, model: ModelVersion | str, *, copies: Sequence[PathLike] = (), registry: str = ""
+    ) -> PackageRepair:
+        """Restore the damaged package of a registered version from intact copies of its files.
+
+        Args:
+            model: A version, or its URI.
+            copies: Folders with copies of the package, in addition to the workspace.
+            registry: The URI of an MLflow registry to use instead of the client's.
+        """
+        from sluice.services.packages.integrity import repair_package
+
+        given = [copies] if isinstance(copies, str | os.PathLike) else copies
+        folders = [*map(make_absolute, given)]
+        if missing := [folder for folder in folders if not folder.is_dir()]:
+            raise InvalidInputError(
+                f"{missing[0]}: not a folder; correct `copies`", code="InvalidValue"
+            )
+        with use_arguments(_ARGUMENTS | {"--from": "copies"}):
+            located = self._locate_model(model)
+            with self._open_model_registry(model, registry) as opened:
+                done = repair_package(located.model, opened, [*folders, located.workspace])
+        return PackageRepair(
+            digest=done.digest, was_damaged=done.was_damaged, moved_to=done.kept or None
+        )
+
+    def _locate_model(self, model: ModelReference, registry: str = "") -> "ModelSettings":
+        """Return where to find a model. A version is read from the registry that it came from."""
+        from sluice.services.model_registry import tracking_uri
+        from sluice.services.predict.settings import ModelSettings
+        from sluice.services.target import Target
+
+        if not isinstance(model, ModelVersion):
+            return ModelSettings(
+                place=self._target,
+                model=to_location(model, "model"),
+                workspace=self._workspace,
+                registry=registry,
+            )
+        return ModelSettings(
+            place=model.cluster or Target(home=self._target.home),
+            model=model.uri,
+            workspace=model.workspace or self._workspace,
+            registry=registry or (tracking_uri(model.workspace) if model.workspace else ""),
+            digest=model.digest,
+        )
+
+    @contextmanager
+    def _open_model_registry(self, model: ModelReference, named: str = "") -> Iterator["Registry"]:
+        from sluice.services.registry_access import open_registry
+
+        located = self._locate_model(model)
+        with open_registry(located.place, located.workspace, named) as registry:
+            yield registry
+
+    def _build_version(self, found: "RegisteredVersion", *, is_own: bool = True) -> ModelVersion:
+        is_cluster = self._target.is_cluster
+        return ModelVersion(
+            name=found.name,
+            version=int(found.version),
+            digest=found.digest,
+            workspace=self._workspace if is_own and not is_cluster else None,
+            cluster=self._target if is_cluster else None,
+        )
+
+
+def load_model(
+    model: ModelReference,
+    *,
+    workspace: PathLike | None = None,
+    registry: str = "",
+    base: PathLike = "",
+) -> Model:
+    """Load a model into this process. This is `Client(workspace=...).load_model(...)`."""
+    return Models(workspace=workspace).load_model(model, registry=registry, base=base)
+
+
+def import_model(
+    model: Any, data: Any, *, workspace: PathLike | None = None, **options: Any
+) -> ModelImport:
+    """Import a model into a local workspace. The options are those of `Client.import_model`."""
+    return Models(workspace=workspace).import_model(model, data, **options)
+
+
+@contextmanager
+def _write_sample(table: Any, named: set[str]) -> Iterator[Path]:
+    """Yield a file with a table, from which pandas loads the columns as the model received them."""
+    import pandas as pd
+
+    from sluice.services.frame_file import write_temporarily
+    from sluice.services.frames import to_frame
+
+    frame = to_frame(table)
+    if isinstance(table, pd.DataFrame):
+        columns = {str(name): column for name, column in table.items()}
+        # A model without input names would take the index for an input.
+        frame = frame[[name for name in frame.columns if name in columns or name in named]]
+        frame = frame.assign(**{n: c.array for n, c in columns.items() if c.dtype == "category"})
+    with write_temporarily(frame) as file:
+        yield file
+
+
+@contextmanager
+def _write_estimator(estimator: object) -> Iterator[Path]:
+    """Yield a pickle of an estimator, including any code that a notebook has defined for it."""
+    import cloudpickle
+
+    kind = type(estimator).__name__
+    if isinstance(estimator, type) or not callable(getattr(estimator, "predict", None)):
+        raise InvalidInputError(
+            f"`model` is of type {kind}; pass an estimator that has `predict`, a path or a URI",
+            code="InvalidType",
+        )
+    try:
+        content = cloudpickle.dumps(estimator)
+    except Exception as error:  # noqa: BLE001 - an object's own code may raise anything
+        raise InvalidInputError(
+            f"{kind} cannot be pickled: {error}; remove that attribute, or pass a saved model",
+            code="ModelNotPicklable",
+        ) from None
+    with TemporaryDirectory(prefix="sluice-model-") as folder:
+        file = Path(folder, f"{kind}.pkl")
+        file.write_bytes(content)
+        yield file

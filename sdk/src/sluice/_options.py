@@ -1,17 +1,21 @@
 """Validates arguments, and names them in messages that the CLI shares."""
 
+import json
+import os
 import re
 import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import Final
+from typing import Any, Final
 
+from sluice._base import make_absolute
 from sluice._boundary import translate_errors
 from sluice.errors import InvalidInputError, SluiceError
+from sluice.services.notices import warn
 
 _OPTION: Final = re.compile(
     r"`sluice [^`]*`|(?<![\w'/-])(?P<flag>--[a-z]+(-[a-z]+)*)(?![\w'=])"
-    r"( (?P<pair>'[^']+=[^']*'(\"'\"('[^']*')?)*|\w+=('[^']*'|[^\s;,)]+)))?"
+    r"( (?P<pair>'[^']+=[^']*'(\"'\"('[^']*')?)*|\w+=('[^']*'|[^\s;,)]+)|NAME\b))?"
 )
 """Matches a whole command, which stays as it is, or a flag with an optional `KEY=VALUE`."""
 
@@ -26,13 +30,39 @@ def require_text(value: object, argument: str) -> str:
     return value
 
 
+def to_names(names: Iterable[object]) -> tuple[str, ...]:
+    """Return column names as strings. A single string is one name."""
+    return (names,) if isinstance(names, str) else tuple(map(str, names))
+
+
+def to_location(value: object, argument: str) -> str:
+    """Return an argument that is a path or a string, such as a URL, with `~` expanded."""
+    if isinstance(value, os.PathLike):
+        return str(make_absolute(value))
+    if not (isinstance(value, str) and value):
+        found = "empty" if isinstance(value, str) else f"of type {type(value).__name__}"
+        raise InvalidInputError(
+            f"`{argument}` is {found}; pass a path or a URI", code="InvalidValue"
+        )
+    return os.path.expanduser(value)  # noqa: PTH111 - a Path would change a URL
+
+
+def format_source(path: str, options: Mapping[str, Any] | None, query: str = "") -> dict[str, str]:
+    """Return the keys of a project's `source`, with the values as on the command line."""
+    keys = {
+        key: value if isinstance(value, str) else json.dumps(value, default=str)
+        for key, value in (options or {}).items()
+    }
+    return keys | {"path": path} | ({"query": query} if query else {})
+
+
 def name_arguments(text: str, arguments: Mapping[str, str]) -> str:
     """Replace each command-line flag in a message with the Python argument that it maps to."""
 
     def replace(found: re.Match[str]) -> str:
         if (name := arguments.get(found["flag"])) is None:
             return found[0]
-        if not found["pair"]:
+        if found["pair"] in {None, "NAME"}:
             return f"`{name}`"
         try:
             key, _, value = "".join(shlex.split(found["pair"])).partition("=")
@@ -43,12 +73,29 @@ def name_arguments(text: str, arguments: Mapping[str, str]) -> str:
     return _OPTION.sub(replace, text)
 
 
+def warn_all(texts: Iterable[str], arguments: Mapping[str, str]) -> None:
+    """Issue warnings that name Python arguments instead of command-line flags."""
+    for text in texts:
+        warn(name_arguments(text, arguments))
+
+
 @contextmanager
-def use_arguments(arguments: Mapping[str, str]) -> Iterator[None]:
-    """Make the errors of the block name Python arguments instead of command-line flags."""
+def use_arguments(
+    arguments: Mapping[str, str], files: Mapping[str, str] | None = None
+) -> Iterator[None]:
+    """Raise the known errors of the block as public exceptions that name Python arguments.
+
+    Args:
+        arguments: The argument for each command-line flag.
+        files: What to call each temporary file. The block can add entries.
+    """
     try:
         with translate_errors():
             yield
     except SluiceError as error:
-        error.args = (name_arguments(str(error), arguments),)
+        text = str(error)
+        for path, name in (files or {}).items():
+            for form in sorted((path, os.path.relpath(path)), key=len, reverse=True):
+                text = text.replace(form, name)
+        error.args = (name_arguments(text, arguments),)
         raise

@@ -14,7 +14,7 @@ import joblib
 import pandas as pd
 import pytest
 import yaml
-from sluice import Client, ModelVersion, WaitTimeoutError
+from sluice import Client, ModelVersion, WaitTimeoutError, load_model
 from sluice.services.cluster.installation import connect
 from sluice.services.cluster.objects import LAST_APPLIED
 from sluice.services.component import PORTS, Component
@@ -550,6 +550,25 @@ def test_an_imported_model_predicts_a_recorded_batch(trained, registry, tmp_path
     done = succeed(trained, line, "ann")
     assert not json.loads(done.stdout)["recorded"]
     assert_line(done.stderr, "SLUICE_LEDGER_TOKEN")
+
+
+@pytest.mark.integration
+def test_the_python_api_imports_lists_and_loads_models(trained, tmp_path, monkeypatch, capfd):
+    monkeypatch.setattr("sluice.services.packages.importing._check_server", lambda *_: ())
+    client = Client(
+        kubeconfig=trained.api.write_kubeconfig(), namespace=NAMESPACE, workspace=tmp_path / "own"
+    )
+    rows, estimator = loans(500), loan_model()
+    version = client.import_model(estimator, rows, target="late", name="credit").model
+    assert client.model_version("models:/credit@challenger") == version
+    assert client.model_versions("credit")["digest"].tolist() == [version.digest]
+    assert client.verify_package(version)
+    deploy(trained, "credit", version.uri)
+    for model in (load_model(version), client.load_model("credit")):
+        assert model.predict(rows)["prediction"].tolist() == estimator.predict(rows).tolist()
+    assert client.predict_batch("credit", rows, record=False).model == version.uri
+    assert ("AWS_SECRET_ACCESS_KEY" in os.environ, capfd.readouterr().out) == (False, "")
+    assert not list(tmp_path.rglob("mlflow.db"))
 
 
 def test_a_batch_with_own_settings_needs_no_installation(cluster, registry, tmp_path):

@@ -12,4 +12,4 @@ class UsageError(InvalidInputError):
 def check_usage(mistakes: Mapping[str, object]) -> None:
     """Raise a `UsageError` with the first message whose condition is true."""
     for message in (message for message, is_made in mistakes.items() if is_made):
-        raise UsageError(message)
+        raise UsageError(message, code="InvalidOptions")

@@ -91,7 +91,7 @@ class ImportSettings:
             Registration(alias=self.alias)
         except ValidationError as error:
             cause = error.errors()[0]["msg"].removeprefix("Value error, ")
-            raise UsageError(f"--alias: {cause}") from None
+            raise UsageError(f"--alias: {cause}", code="InvalidOptions") from None
 
     def build_request(self, registry: str) -> ImportRequest:
         """Return the import request for these settings."""

@@ -24,7 +24,13 @@ from sluice.services.predict.outcome import BatchOutcome
 from sluice.services.predict.settings import BatchSettings
 from sluice.services.target import Target
 from sluice.services.training.installation import add_installed_settings
-from sluice.services.training.remote import PipelineOptions, parse_times, schedule_runs, start_run
+from sluice.services.training.remote import (
+    PipelineOptions,
+    delete_schedules,
+    parse_times,
+    schedule_runs,
+    start_run,
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,7 +48,8 @@ class RemoteBatch:
     def run_pod(self) -> BatchOutcome:
         """Run the batch in a Pod, without Kubeflow."""
         model = self.batch.model
-        with self._open_cluster(kubeflow=False) as cluster:
+        with self._open_options(kubeflow=False) as options:
+            cluster = options.load_cluster()
             job = self._build_job(cluster)
             run = PodRun(
                 cluster=cluster,
@@ -55,16 +62,24 @@ class RemoteBatch:
 
     def start(self, *, wait: bool) -> tuple[str, dict[str, Any]]:
         """Start a Kubeflow run, and return the title of the batch's target and the run."""
-        with self._open_cluster(kubeflow=True) as cluster:
+        with self._open_options(kubeflow=True) as options:
+            cluster = options.load_cluster()
             job, name, text = self._compile(cluster)
             run = start_run(cluster.settings, name, text, {}, wait=wait, target=self.target)
         return job.target_title, run
 
     def schedule(self, cron: str) -> tuple[str, dict[str, Any]]:
         """Schedule the batch in Kubeflow, and return the name of its pipeline and the schedule."""
-        with self._open_cluster(kubeflow=True) as cluster:
+        with self._open_options(kubeflow=True) as options:
+            cluster = options.load_cluster()
             _, name, text = self._compile(cluster)
             return name, schedule_runs(cluster.settings, name, text, parse_times(cron))
+
+    def unschedule(self) -> bool:
+        """Remove the schedule of the batch, and return whether it had one."""
+        with self._open_options(kubeflow=True) as options:
+            name = name_pipeline(self._build_job(options.load_cluster()))
+            return any(delete_schedules(options, name))
 
     def write_pipeline(self, file: Path) -> str:
         """Write the batch as a Kubeflow pipeline, and return the name of the pipeline."""
@@ -78,7 +93,7 @@ class RemoteBatch:
         )
 
     @contextmanager
-    def _open_cluster(self, *, kubeflow: bool) -> Iterator[ClusterTarget]:
+    def _open_options(self, *, kubeflow: bool) -> Iterator[PipelineOptions]:
         options = self._build_options()
         with (
             connect_if_installed(self.target)
@@ -87,7 +102,7 @@ class RemoteBatch:
         ):
             if installation is not None and installation.addresses:
                 options = add_installed_settings(options, installation, kubeflow=kubeflow)
-            yield options.load_cluster()
+            yield options
 
     def _build_job(self, cluster: ClusterTarget) -> BatchJob:
         job = locate_in_cluster(self.batch.build_job(), cluster.settings)

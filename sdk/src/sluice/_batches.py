@@ -1,0 +1,180 @@
+"""Batch prediction."""
+
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING, Any
+
+from sluice._base import PathLike, make_absolute
+from sluice._batch_results import ARGUMENTS, BatchResult, RemoteBatch, build_result
+from sluice._models import ModelReference, Models
+from sluice._options import format_source, to_location, to_names, use_arguments
+from sluice._rollout import show_progress
+from sluice.errors import InvalidInputError
+from sluice.services.model_version import ModelVersion
+from sluice.services.notices import inform
+
+if TYPE_CHECKING:
+    from sluice_components.predict.progress import OnRows
+
+
+class Batches(Models):
+    """The methods of `Client` for batch prediction."""
+
+    def predict_batch(
+        self,
+        model: ModelReference,
+        data: Any,
+        output: PathLike | None = None,
+        *,
+        table: str = "",
+        query: str = "",
+        source_options: Mapping[str, Any] | None = None,
+        keep: Sequence[str] | None = None,
+        prefix: str = "",
+        probabilities: bool = False,
+        record: bool = True,
+        base: PathLike = "",
+        registry: str = "",
+        ledger: str = "",
+        progress: bool = False,
+    ) -> BatchResult:
+        """Predict a table of any size in this process, and check it for drift.
+
+        The output has one row per source row, with the prediction or the reason why there is none.
+        It is replaced only after all rows are written. A `SluiceWarning` reports rejected rows.
+
+        Args:
+            model: A version, a URI, a package folder, or a deployment for its stable model.
+            data: An in-memory table, or a file, folder, glob pattern, URL or database.
+            output: A .csv, .parquet or .jsonl file, also at s3://, or a database. If None, the
+                result has the output as the DataFrame `predictions`.
+            table: The table to write, if `output` is a database.
+            query: A SELECT statement or a table name, if `data` is a database.
+            source_options: Keys of a project's `source`, such as `{"sheet": "2026"}`.
+            keep: The columns to copy to the output. Defaults to all.
+            prefix: A prefix for the names of the added columns.
+            probabilities: Whether to add a column with the probability of each class.
+            record: Whether to record a deployment's batch for its monitor. The output then has the
+                column `request_id`, for labels.
+            base: The project folder, if the model joins other tables.
+            registry: The URI of an MLflow registry to use instead of the client's.
+            ledger: The URL of a ledger to use instead of the client's.
+            progress: Whether to print the number of rows to standard error every few seconds.
+
+        Raises:
+            InvalidInputError: A column is missing, every row is rejected, or the output is invalid.
+            NotFoundError: The model, the deployment or the source does not exist.
+        """
+        from sluice.services.frame_file import read_frame, write_temporarily
+        from sluice.services.frames import to_frame
+        from sluice.services.predict.local import predict_here
+        from sluice.services.predict.outcome import BatchOutcome
+        from sluice.services.predict.settings import BatchSettings
+
+        shown: dict[str, str] = {}
+        with (
+            use_arguments(ARGUMENTS, shown),
+            show_progress(is_shown=progress),
+            ExitStack() as stack,
+        ):
+            frame = None if isinstance(data, str | os.PathLike) else to_frame(data)
+            if frame is not None:
+                data = stack.enter_context(write_temporarily(frame))
+                shown[str(data)] = "`data`"
+            scratch = Path(stack.enter_context(TemporaryDirectory(prefix="sluice-")), "out.parquet")
+            shown[str(scratch)] = "the output"
+            settings = BatchSettings(
+                model=self._locate_model(model, registry),
+                source=format_source(to_location(data, "data"), source_options, query),
+                target=to_location(scratch if output is None else output, "output"),
+                table=table,
+                keep=None if keep is None else to_names(keep),
+                prefix=prefix,
+                probabilities=probabilities,
+                record=record,
+                base=base and to_location(base, "base"),
+                ledger=ledger,
+            )
+            outcome = predict_here(settings, _log_rows)
+            if frame is not None:
+                report = outcome.report.model_copy(update={"source": "a DataFrame"})
+                outcome = BatchOutcome(report=report, drift=outcome.drift)
+            predictions = read_frame(scratch) if output is None else None
+            if predictions is not None and frame is not None:
+                levels = [] if keep else [n for n in frame.index.names if n in predictions.columns]
+                predictions = predictions.drop(columns=levels).set_axis(frame.index)
+            return build_result(outcome, predictions)
+
+    def remote_batch(
+        self,
+        model: ModelVersion | str,
+        data: str,
+        output: str,
+        *,
+        table: str = "",
+        query: str = "",
+        source_options: Mapping[str, Any] | None = None,
+        keep: Sequence[str] | None = None,
+        prefix: str = "",
+        probabilities: bool = False,
+        record: bool = True,
+        settings: PathLike | None = None,
+        host: str = "",
+        image: str = "",
+    ) -> RemoteBatch:
+        """Define a batch to run, schedule or compile for a cluster. This does not start it.
+
+        Args:
+            model: A version in the cluster's registry, a URI, or a deployment.
+            data: A URL or a database, or a path below the `base` in cluster.yaml.
+            output: A URL or a database, or a path below the `base` in cluster.yaml.
+            table: The table to write, if `output` is a database.
+            query: A SELECT statement or a table name, if `data` is a database.
+            source_options: Keys of a project's `source`.
+            keep: The columns to copy to the output. Defaults to all.
+            prefix: A prefix for the names of the added columns.
+            probabilities: Whether to add a column with the probability of each class.
+            record: Whether to record a deployment's batch for its monitor.
+            settings: A cluster.yaml. Defaults to the one in the working directory, if there is one.
+                The installation of a cluster client provides the settings that it lacks.
+            host: The URL of the Kubeflow Pipelines API.
+            image: The step image, with a fixed tag.
+        """
+        from sluice.services.predict import remote
+        from sluice.services.predict.settings import BatchSettings
+
+        if isinstance(model, ModelVersion) and model.workspace:
+            raise InvalidInputError(
+                f"{model} is in a local workspace, which a cluster cannot read; deploy it to the"
+                " cluster, and pass the name of the deployment",
+                code="LocalModelInCluster",
+            )
+        located = replace(self._locate_model(model), place=self._target)
+        batch = BatchSettings(
+            model=located,
+            source=format_source(to_location(data, "data"), source_options, query),
+            target=to_location(output, "output"),
+            table=table,
+            keep=None if keep is None else to_names(keep),
+            prefix=prefix,
+            probabilities=probabilities,
+            record=record,
+        )
+        file = None if settings is None else make_absolute(settings)
+        return RemoteBatch(
+            model=located.model,
+            _batch=remote.RemoteBatch(
+                batch=batch, settings=file, host=host, image=image, target=self._target
+            ),
+        )
+
+
+@contextmanager
+def _log_rows() -> Iterator["OnRows"]:
+    from sluice_components.predict.progress import ProgressLog
+
+    yield ProgressLog(inform).show
