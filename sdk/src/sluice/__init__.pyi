@@ -1,4 +1,15 @@
+from ._batch_results import BatchResult as BatchResult
+from ._batch_results import BatchRun as BatchRun
+from ._batch_results import BatchSchedule as BatchSchedule
+from ._batch_results import RemoteBatch as RemoteBatch
 from ._client import Client as Client
+from ._model_results import EdgeBundle as EdgeBundle
+from ._model_results import Model as Model
+from ._model_results import ModelImport as ModelImport
+from ._model_results import PackageCheck as PackageCheck
+from ._model_results import PackageRepair as PackageRepair
+from ._models import import_model as import_model
+from ._models import load_model as load_model
 from ._monitoring_results import Incident as Incident
 from ._monitoring_results import MonitorReport as MonitorReport
 from ._monitoring_results import Retraining as Retraining

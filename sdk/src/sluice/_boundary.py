@@ -6,6 +6,7 @@ from functools import wraps
 from typing import Final, ParamSpec, TypeVar
 
 from sluice_components import errors as components
+from sluice_components.predict.errors import OutputError
 from sluice_core import errors as core
 from sluice_kube import errors as kube
 from sluice_ledger import errors as ledger
@@ -36,16 +37,23 @@ _CLASSES: Final[dict[type[errors.SluiceError], tuple[type[Exception], ...]]] = {
         *(pipelines.PipelineFailedError, pipelines.RunFailedError, components.TrainingError),
         components.AcceptanceError,
     ),
+    errors.SluiceError: (components.RegistrationError,),  # a ModelError, but not about the input
     errors.InvalidInputError: (
         *(core.SpecError, kube.InvalidError, kube.KubeconfigError, ledger.RefusedError),
         *(components.ProjectError, components.DataError, PackageError),
+        *(components.ModelError, components.ExportError, OutputError),
     ),
 }
 """The internal errors that each public exception stands for. The first match decides."""
 _CODES: Final[dict[str, type[errors.SluiceError]]] = {
     "NotFound": errors.NotFoundError,
     "NotInstalled": errors.NotFoundError,
+    "EmptyWorkspace": errors.NotFoundError,
+    "NoStableRevision": errors.NotFoundError,
     "NotRunning": errors.UnavailableError,
+    "BatchNotRecorded": errors.UnavailableError,
+    "AllRowsRejected": errors.InvalidInputError,
+    "InvalidModelUri": errors.InvalidInputError,
 }
 """Endings of error codes that are more specific than the class of the error."""
 
