@@ -18,8 +18,7 @@ from sluice_components.project.load import build_project
 from sluice_components.project.yaml_document import Document, parse_document, read_text
 
 from sluice.services.cluster.sources import find_local_sources
-from sluice.services.project import require_name, write_project_file
-from sluice.services.table_file import locate_source
+from sluice.services.project import parse_source, require_name, write_project_file
 
 FILE: Final = "sluice.yaml"
 
@@ -45,7 +44,7 @@ def infer_text(name: str, path: str, base: Path, target: str, *, is_frame: bool)
     if is_frame:
         return _infer_from_frame(name, path, base, target)
     is_relative = "://" not in path and not Path(path).is_absolute()
-    source = locate_source(str(base / path) if is_relative else path, base)
+    source = parse_source({"path": str(base / path) if is_relative else path}, base)
     if source.path.startswith(".."):  # so that a saved project works in any folder
         source = source.model_copy(update={"path": str((base / path).resolve())})
     return infer_project(name, source, base, target)
@@ -54,7 +53,7 @@ def infer_text(name: str, path: str, base: Path, target: str, *, is_frame: bool)
 @lru_cache(maxsize=16)
 def _infer_from_frame(name: str, path: str, base: Path, target: str) -> Draft:
     """The path identifies the content, so a changed parameter does not profile the table again."""
-    source = locate_source(str(base / path), base)
+    source = parse_source({"path": str(base / path)}, base)
     return infer_project(name, source, base, target, keep_classes=True)
 
 
