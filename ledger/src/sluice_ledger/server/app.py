@@ -16,7 +16,7 @@ from sluice_ledger import api_types
 from sluice_ledger.errors import StoreError
 from sluice_ledger.records import Target
 from sluice_ledger.server.auth import Scope, TokensError
-from sluice_ledger.server.errors import HttpError
+from sluice_ledger.server.errors import RETRY_SECONDS, HttpError
 from sluice_ledger.server.handling import (
     Service,
     body_schemas,
@@ -31,7 +31,6 @@ from sluice_ledger.server.monitoring_routes import add_monitoring_routes
 from sluice_ledger.server.query_routes import add_query_routes
 from sluice_ledger.server.request_body import RECORD_TYPES, RecordType, parse_body
 
-RETRY_SECONDS = 2
 logger = logging.getLogger(__name__)
 
 

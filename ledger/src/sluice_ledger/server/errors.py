@@ -1,5 +1,8 @@
 """Errors that reject an entire request, with a status, a message and a retry delay."""
 
+RETRY_SECONDS = 2
+"""The retry delay when the ledger cannot store a request."""
+
 
 class HttpError(Exception):
     """Aborts a request with this error response."""

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from functools import cache
 from typing import Any, Final, Literal, TypeVar
 
@@ -13,7 +13,7 @@ from pydantic import BaseModel, ValidationError
 from pydantic.json_schema import models_json_schema
 
 from sluice_ledger import api_types
-from sluice_ledger.batch import MAX_REPORTED, BatchResult
+from sluice_ledger.batch import BatchResult
 from sluice_ledger.errors import Refusal
 from sluice_ledger.server.auth import Scope, TokenStore
 from sluice_ledger.server.backpressure import BodyMemoryLimit
@@ -21,10 +21,15 @@ from sluice_ledger.server.database import LedgerConnection, PartitionMaintenance
 from sluice_ledger.server.errors import HttpError
 from sluice_ledger.server.group_commit import GroupCommitter
 from sluice_ledger.server.metrics import Metrics
-from sluice_ledger.server.request_body import RECORD_TYPES, Batch
+from sluice_ledger.server.request_body import (
+    BODY_SECONDS,
+    RECORD_TYPES,
+    Batch,
+    check_length,
+    describe_result,
+)
 from sluice_ledger.validation import ReviewFields, SummaryFields, format_errors
 
-BODY_SECONDS = 30.0
 BODY_MODELS: Final[tuple[type[BaseModel], ...]] = (
     *(record_type.body_model for record_type in RECORD_TYPES),
     api_types.TargetsIn,
@@ -93,27 +98,10 @@ def require_scope(
     return allow
 
 
-def _check_size(request: Request, most: int) -> int:
-    length = request.headers.get("content-length", "")
-    if not length.isdecimal():
-        raise HttpError(
-            411,
-            "missing Content-Length header; send the body without chunked encoding",
-            code="MissingContentLength",
-        )
-    if int(length) > most:
-        raise HttpError(
-            413,
-            f"body: too large ({length} bytes); send at most {most} bytes per request",
-            code="BodyTooLarge",
-        )
-    return int(length)
-
-
 @asynccontextmanager
 async def read_body(request: Request, service: Service) -> AsyncIterator[bytes]:
     """Reserve memory and read the whole body. The server enforces the Content-Length."""
-    size = _check_size(request, service.body_bytes)
+    size = check_length(request.headers.get("content-length", ""), service.body_bytes)
     with service.memory_limit.reserve(size):
         try:
             async with asyncio.timeout(BODY_SECONDS):
@@ -138,22 +126,7 @@ def parse_model(model: type[Body], body: bytes) -> Body:
 
 def build_response(result: BatchResult, refused: Sequence[Refusal]) -> JSONResponse:
     """Build the `TakenOut` response for a write request."""
-    told = {
-        "new": result.new,
-        "known": result.known,
-        "contradicting": result.contradicting,
-        "erased": result.erased,
-        "refused": [asdict(one) for one in refused[:MAX_REPORTED]],
-    }
-    seldom = {
-        "corrected": result.corrected,
-        "unanswered": result.unanswered,
-        "contradictions": [asdict(one) for one in result.contradictions],
-        "unpredicted": list(result.unpredicted),
-        "refused_in_all": len(refused) if len(refused) > MAX_REPORTED else 0,
-    }
-    told |= {name: value for name, value in seldom.items() if value}
-    return JSONResponse(told, status_code=422 if refused else 200)
+    return JSONResponse(describe_result(result, refused), status_code=422 if refused else 200)
 
 
 def describe_body(body: type[BaseModel]) -> dict[str, Any]:

@@ -6,7 +6,7 @@ Source: CloudEvents 1.0.2, JSON event format, sections 3 (envelope) and 4 (batch
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, fields, replace
+from dataclasses import asdict, dataclass, fields, replace
 from typing import Any, Generic, TypeVar
 
 from pydantic import BaseModel, ConfigDict, TypeAdapter, ValidationError
@@ -22,7 +22,7 @@ from sluice_ledger.api_types import (
     LabelIn,
     PredictionIn,
 )
-from sluice_ledger.batch import MAX_REPORTED, RecordBatch, find_subjects
+from sluice_ledger.batch import MAX_REPORTED, BatchResult, RecordBatch, find_subjects
 from sluice_ledger.errors import Refusal
 from sluice_ledger.records import KpiEvent, Label, Prediction
 from sluice_ledger.server import json_items
@@ -32,6 +32,9 @@ from sluice_ledger.server.errors import HttpError
 from sluice_ledger.server.json_items import parse_items
 from sluice_ledger.validation import build_refusal
 
+BODY_BYTES = 8 << 20
+"""The default size limit of a body."""
+BODY_SECONDS = 30.0
 Read = TypeVar("Read", bound=BaseModel)
 
 
@@ -72,6 +75,27 @@ class ParsedBody:
         return sorted((*self.refused, *moved), key=lambda one: one.index)
 
 
+def check_length(length: str, most: int) -> int:
+    """Return the value of the Content-Length header.
+
+    Raises:
+        HttpError: The header is missing, or exceeds `most` bytes.
+    """
+    if not length.isdecimal():
+        raise HttpError(
+            411,
+            "missing Content-Length header; send the body without chunked encoding",
+            code="MissingContentLength",
+        )
+    if int(length) > most:
+        raise HttpError(
+            413,
+            f"body: too large ({length} bytes); send at most {most} bytes per request",
+            code="BodyTooLarge",
+        )
+    return int(length)
+
+
 def parse_body(record_type: RecordType, content_type: str, body: bytes) -> ParsedBody:
     """Return the records of a body.
 
@@ -95,6 +119,25 @@ def parse_body(record_type: RecordType, content_type: str, body: bytes) -> Parse
     return ParsedBody(
         batch=record_type.to_batch(list(fit.values())), refused=refused, positions=tuple(fit)
     )
+
+
+def describe_result(result: BatchResult, refused: Sequence[Refusal]) -> dict[str, Any]:
+    """Return the `TakenOut` body of the response to a write request."""
+    counts = {
+        "new": result.new,
+        "known": result.known,
+        "contradicting": result.contradicting,
+        "erased": result.erased,
+        "refused": [asdict(one) for one in refused[:MAX_REPORTED]],
+    }
+    optional = {
+        "corrected": result.corrected,
+        "unanswered": result.unanswered,
+        "contradictions": [asdict(one) for one in result.contradictions],
+        "unpredicted": list(result.unpredicted),
+        "refused_in_all": len(refused) if len(refused) > MAX_REPORTED else 0,
+    }
+    return counts | {name: value for name, value in optional.items() if value}
 
 
 def validate_items(

@@ -8,6 +8,7 @@ from typing import Annotated, Literal
 from pydantic import BaseModel, ConfigDict, Field, SecretStr, ValidationError
 
 from sluice_ledger.errors import LedgerError
+from sluice_ledger.server.request_body import BODY_BYTES
 
 PREFIX = "SLUICE_LEDGER_"
 OF_CLIENTS = frozenset({"token", "token_file"})
@@ -34,7 +35,7 @@ class Settings(BaseModel):
     """Address to listen on."""
     retention_days: Annotated[int, Field(ge=1, le=3650)] = 30
     """Whole days to keep records, by day of arrival. Later labels match no prediction."""
-    body_bytes: Annotated[int, Field(ge=1 << 10, le=1 << 30)] = 8 << 20
+    body_bytes: Annotated[int, Field(ge=1 << 10, le=1 << 30)] = BODY_BYTES
     """Maximum size of a request body."""
     waiting_bytes: Annotated[int, Field(ge=1 << 20, le=1 << 34)] = 64 << 20
     """Memory limit for all request bodies. Further requests get 429 and `Retry-After`."""

@@ -48,6 +48,8 @@ class LocalEngineConfig:
     """The port of Envoy's admin interface. Defaults to a free port."""
     host: str = LOOPBACK
     """The IP address of `port`."""
+    label_port: int | None = None
+    """The loopback port to which Envoy forwards labels and events."""
 
     @property
     def is_exposed(self) -> bool:
@@ -229,4 +231,5 @@ def _envoy_layout(config: LocalEngineConfig, pool: PortPool) -> EnvoyLayout:
         admin_port=config.admin_port or pool.acquire(),
         folder=folder,
         host=config.host,
+        label_port=config.label_port,
     )

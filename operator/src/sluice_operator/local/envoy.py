@@ -77,7 +77,9 @@ class Envoy:
         Raises:
             ServingEngineError: The file cannot be written. The routes are unchanged.
         """
-        write_watched_json(self._layout.routes, envoy_config.build_routes(deployments, settings))
+        has_labels = self._layout.label_port is not None
+        table = envoy_config.build_routes(deployments, settings, has_labels=has_labels)
+        write_watched_json(self._layout.routes, table)
 
     def launch(self) -> Process:
         """See `Program.launch`."""

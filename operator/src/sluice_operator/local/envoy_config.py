@@ -28,6 +28,8 @@ ROUTE_HEADER = "x-sluice-route"
 MIRROR_HEADER = "x-sluice-mirror"
 """Marks mirrored requests, so that a revision can detect that no user sees its response."""
 ROUTE_TABLE = "sluice"
+LABEL_CLUSTER = "sluice_labels"
+"""No revision can have this name, because it is not a DNS label."""
 REQUEST_TIMEOUT = "15s"
 CONNECT_TIMEOUT = "1s"
 UPSTREAM_IDLE = "2s"
@@ -46,7 +48,8 @@ UNKNOWN_MODEL = (
 )
 UNKNOWN_PATH = (
     "unknown path; send requests to /v2/models/NAME/infer, /v2/models/NAME/invocations or"
-    " /v1/models/NAME:predict; this port accepts only HTTP requests, not gRPC"
+    " /v1/models/NAME:predict, and labels to /v1/labels; this port accepts only HTTP requests, not"
+    " gRPC"
 )
 
 
@@ -72,6 +75,8 @@ class EnvoyLayout:
     folder: Path
     host: str = LOOPBACK
     """The address of `port`. The admin port always uses loopback."""
+    label_port: int | None = None
+    """The loopback port of the server for labels and events."""
 
     @property
     def bootstrap(self) -> Path:
@@ -95,6 +100,7 @@ class EnvoyLayout:
 
 def build_bootstrap(layout: EnvoyLayout) -> Json:
     """Build the configuration that Envoy starts with."""
+    clusters = [_cluster(LABEL_CLUSTER, layout.label_port)] if layout.label_port else []
     return {
         "node": {"id": "sluice", "cluster": "sluice"},
         "admin": {
@@ -102,7 +108,7 @@ def build_bootstrap(layout: EnvoyLayout) -> Json:
             "allow_paths": [{"safe_regex": {"regex": ADMIN_PATHS}}],
         },
         "dynamic_resources": {"cds_config": _watch_file(layout.clusters)},
-        "static_resources": {"listeners": [_listener(layout)]},
+        "static_resources": {"listeners": [_listener(layout)], "clusters": clusters},
         "stats_flush_interval": STATS_FLUSH,
         "stats_config": {"stats_tags": [*fallback.STATS_TAGS, *users.STATS_TAGS]},
         "overload_manager": {"resource_monitors": [_connection_limit()]},
@@ -112,7 +118,7 @@ def build_bootstrap(layout: EnvoyLayout) -> Json:
 def build_clusters(ports: Mapping[str, int], others: Sequence[Json] = ()) -> Json:
     """Build two clusters for each revision: one for normal traffic and one for fallbacks."""
     clusters = (
-        _cluster(name, port)
+        {"@type": "type.googleapis.com/envoy.config.cluster.v3.Cluster", **_cluster(name, port)}
         for revision, port in sorted(ports.items())
         for name in (revision, fallback.format_cluster_name(revision))
     )
@@ -120,7 +126,10 @@ def build_clusters(ports: Mapping[str, int], others: Sequence[Json] = ()) -> Jso
 
 
 def build_routes(
-    deployments: Mapping[str, Routes], settings: Mapping[str, GatewaySettings] | None = None
+    deployments: Mapping[str, Routes],
+    settings: Mapping[str, GatewaySettings] | None = None,
+    *,
+    has_labels: bool = False,
 ) -> Json:
     """Build the route table, with error responses for requests that no revision can serve."""
     protected: list[Json] = []
@@ -137,19 +146,23 @@ def build_routes(
         _direct_response(any_model, HTTPStatus.NOT_FOUND, UNKNOWN_MODEL),
         _direct_response({"prefix": "/"}, HTTPStatus.NOT_FOUND, UNKNOWN_PATH),
     )
-    rules = [*protected, *_refuse_foreign_pages(), *unprotected, *unknown]
-    host = {
-        "name": ROUTE_TABLE,
-        "domains": ["*"],
-        "request_headers_to_remove": [MIRROR_HEADER, "authorization", "origin"],
-        "routes": rules,
-    }
+    labels = [_label_route()] if has_labels else []
+    rules = [*labels, *protected, *_refuse_foreign_pages(), *unprotected, *unknown]
+    host = {"name": ROUTE_TABLE, "domains": ["*"], "routes": rules}
     table = {
         "@type": "type.googleapis.com/envoy.config.route.v3.RouteConfiguration",
         "name": ROUTE_TABLE,
         "virtual_hosts": [host],
     }
     return _resources([table])
+
+
+def _label_route() -> Json:
+    """Build the route for labels and events. Their server checks the token and the origin."""
+    return {
+        "match": {"safe_regex": {"regex": "/v1/(labels|events)"}},
+        "route": {"cluster": LABEL_CLUSTER, "timeout": REQUEST_TIMEOUT},
+    }
 
 
 def _match_deployment(deployment: str) -> tuple[Json, ...]:
@@ -198,7 +211,8 @@ def _deployment_routes(deployment: str, match: Json, wanted: Routes) -> list[Jso
         said = f"no model server of {deployment} is ready yet; try again soon"
         return [_direct_response(match, HTTPStatus.SERVICE_UNAVAILABLE, said)]
     sticky = [_sticky_route(match, name, wanted) for name in sorted(wanted.weights)]
-    return [*sticky, _weighted_route(match, wanted)]
+    removed = {"request_headers_to_remove": [MIRROR_HEADER, "authorization", "origin"]}
+    return [rule | removed for rule in (*sticky, _weighted_route(match, wanted))]
 
 
 def _sticky_route(match: Json, revision: str, wanted: Routes) -> Json:
@@ -261,7 +275,6 @@ def _cluster(name: str, port: int) -> Json:
         "explicit_http_config": {"http_protocol_options": {}},
     }
     return {
-        "@type": "type.googleapis.com/envoy.config.cluster.v3.Cluster",
         "name": name,
         "type": "STATIC",
         "connect_timeout": CONNECT_TIMEOUT,

@@ -9,6 +9,7 @@ import os
 import signal
 import sys
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from threading import Event
@@ -42,6 +43,7 @@ from sluice_operator.rollout.model_interface import ModelInterface
 from sluice_package.atomic_write import write_text_atomically
 
 from sluice.services.error_messages import KNOWN_ERRORS, format_error
+from sluice.services.local_labels import run_label_server
 from sluice.services.local_monitor import run_monitor
 from sluice.services.model_registry import WorkspaceRegistry, build_resolver, tracking_uri
 
@@ -76,7 +78,8 @@ def serve(
         place = LocalEngineConfig(folder=home.root, port=port, ledger=home.ledger_url, host=host)
         runtime = MlServerRuntime(python=find_serving_python())
         with (
-            LocalEngine(place, runtime, build_resolver(uri)) as engine,
+            run_label_server(home, exposed=place.is_exposed) as labels,
+            LocalEngine(replace(place, label_port=labels), runtime, build_resolver(uri)) as engine,
             run_monitor(home, workspace, metrics_port),
         ):
             clients = _build_clients(engine, home)
