@@ -351,8 +351,11 @@ def _parse_url(text: str, argument: str) -> httpx.URL:
 def _read_ledger_token() -> str:
     """Return the current token. The file is read for each request, because tokens are rotated."""
     file = os.environ.get("SLUICE_LEDGER_TOKEN_FILE")
+    token = os.environ.get("SLUICE_LEDGER_TOKEN", "")
+    if not file or (token and not os.path.lexists(file)):  # an optional Secret may be absent
+        return token
     try:
-        return Path(file).read_text("utf-8") if file else os.environ.get("SLUICE_LEDGER_TOKEN", "")
+        return Path(file).read_text("utf-8")
     except (OSError, UnicodeError) as error:
         raise InvalidInputError(
             f"cannot read SLUICE_LEDGER_TOKEN_FILE: {error}; check the path", code="InvalidToken"

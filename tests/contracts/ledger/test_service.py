@@ -8,6 +8,7 @@ from typing import Any
 import httpx
 import psycopg
 import pytest
+from sluice_client import AccessError, InvalidInputError, Predictor
 from sluice_core.types import GateQuery
 from sluice_ledger.errors import LedgerError, RefusedError, StoreError
 from sluice_ledger.http_client import HttpLedger, split_into_requests, token_reader
@@ -407,3 +408,21 @@ def test_batches_are_split_by_count_and_by_size():
     assert [(one.start, len(one.lines)) for one in many] == [(0, 5000), (5000, 5000), (10000, 2000)]
     assert [(one.start, len(one.lines)) for one in large] == [(0, 1), (1, 1), (2, 1)]
     assert [(one.start, one.lines) for one in split_into_requests([])] == [(0, ())]
+
+
+def test_the_prediction_client_sends_labels_and_events(address, tmp_path, monkeypatch):
+    post(address, "/v1/predictions", {"records": [prediction("light")]})
+    file = tmp_path / "token"
+    file.write_text(token_of("operator"))
+    monkeypatch.setenv("SLUICE_LEDGER_TOKEN_FILE", str(file))
+    with Predictor("127.0.0.1:1", "churn", ledger_url=address.url) as model:
+        with pytest.raises(AccessError, match="ledger_token"):
+            model.label("light", 1)
+        file.write_text(f"{token_of('business')}\n")
+        assert (model.label("light", 1).new, model.label("light", True).duplicate) == (1, 1)
+        with pytest.raises(InvalidInputError, match="correct=True"):
+            model.label("light", 0)
+        assert model.label("light", 0, correct=True).corrected == 1
+        assert [model.event("light", "order", 2, event_id=7).new for _ in "ab"] == [1, 0]
+        with pytest.raises(InvalidInputError, match="value"):
+            model.event("light", "order", "much", event_id=8)

@@ -1,5 +1,6 @@
-"""`Client.predict`, `label` and `event` with a real model server and its ledger."""
+"""`Client` and the prediction client with a real model server and its ledger."""
 
+import asyncio
 import json
 import os
 
@@ -8,6 +9,7 @@ import polars as pl
 import pyarrow as pa
 import pytest
 import sluice
+from sluice_client import AsyncPredictor, Predictor
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
 from support.messages import raises
@@ -87,3 +89,36 @@ def test_an_installation_that_is_not_running_is_reported(tmp_path, table):
         sluice.Client(home=tmp_path).predict("loans", table)
     with raises(sluice.NotFoundError, "LedgerNotFound", "home="):
         sluice.Client(home=tmp_path).label("r1", 1)
+
+
+def test_request_ids_can_come_from_the_index_and_events_follow_them(client, table):
+    result = client.predict("loans", table, id_column="customer", user_column="region")
+    assert result.request_id.tolist() == list(table.index)
+    assert client.event(result.request_id, "purchase", 2.5).unmatched == 0
+    assert client.event_totals("loans", "loans-1", "purchase").total == 10
+    with raises(sluice.InvalidInputError, "InvalidId", "'member'"):
+        client.predict("loans", table, id_column="member")
+
+
+def test_both_predictors_agree_with_the_model(shared_server, table, model):
+    url, records = f"127.0.0.1:{shared_server.http}", table.to_dict("records")
+
+    async def predict_each():
+        async with AsyncPredictor(url, "loans", allow_extra=True) as predictor:
+            calls = (predictor.predict(one, probabilities=True) for one in records)
+            return await asyncio.gather(*calls)
+
+    with Predictor(url, "loans", allow_extra=True) as predictor:
+        together = predictor.predict_many(records, probabilities=True)
+    assert [one.row for one in together] == [0, 1, 2, 3]
+    for found in (together, asyncio.run(predict_each())):
+        shares = [one.outputs["probabilities"]["1"] for one in found]
+        assert shares == pytest.approx(model.predict_proba(table)[:, 1])
+
+
+def test_the_server_names_a_field_that_a_record_lacks(shared_server):
+    with (
+        Predictor(f"127.0.0.1:{shared_server.http}", "loans") as predictor,
+        raises(sluice.InvalidInputError, "InvalidInput", "region"),
+    ):
+        predictor.predict({"amount": 5000, "age": 40, "member": True})
