@@ -126,6 +126,7 @@ DEMO_SECONDS: Final = 240
 SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = {
     "make demo": ("demo/summary.json", demo),
     "bench/cli/start.py": ("bench/start.json", claims),
+    "bench/client/footprint.py": ("bench/footprint.json", claims),
     "bench/pipeline/changed_parameter.py": ("bench/changed-parameter.json", claims),
     "bench/pipeline/full_year.py": ("bench/pipeline.json", year),
     "bench/pipeline/large_table.py": ("bench/large-table.json", claims),

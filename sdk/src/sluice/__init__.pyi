@@ -3,6 +3,8 @@ from ._batch_results import BatchRun as BatchRun
 from ._batch_results import BatchSchedule as BatchSchedule
 from ._batch_results import RemoteBatch as RemoteBatch
 from ._client import Client as Client
+from ._ledger import EventTotals as EventTotals
+from ._ledger import Submission as Submission
 from ._model_results import EdgeBundle as EdgeBundle
 from ._model_results import Model as Model
 from ._model_results import ModelImport as ModelImport

@@ -18,6 +18,8 @@ from sluice.services.notices import warn
 if TYPE_CHECKING:
     import pandas as pd
 
+__all__ = ["EventTotals", "Outcomes", "Submission", "blame_file"]
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EventTotals:

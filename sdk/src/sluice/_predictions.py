@@ -31,7 +31,7 @@ class Predictions(Outcomes):
         """Request a prediction for each row of a table from a deployment.
 
         Each row is one request, which a rollout routes and counts like any other. Use batch
-        prediction for large tables, and `Predictor` in an application.
+        prediction for large tables, and `sluice_client.Predictor` in an application.
 
         Args:
             name: The name of the deployment.

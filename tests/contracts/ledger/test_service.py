@@ -419,7 +419,7 @@ def test_the_prediction_client_sends_labels_and_events(address, tmp_path, monkey
         with pytest.raises(AccessError, match="ledger_token"):
             model.label("light", 1)
         file.write_text(f"{token_of('business')}\n")
-        assert (model.label("light", 1).new, model.label("light", True).duplicate) == (1, 1)
+        assert (model.label("light", 1).new, model.label("light", "1").duplicate) == (1, 1)
         with pytest.raises(InvalidInputError, match="correct=True"):
             model.label("light", 0)
         assert model.label("light", 0, correct=True).corrected == 1

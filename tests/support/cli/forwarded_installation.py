@@ -38,7 +38,13 @@ ADDRESSES = {
     "SLUICE_LEDGER_URL": f"http://sluice-ledger.{NAMESPACE}:8080",
     "AWS_DEFAULT_REGION": "us-east-1",
 }
-HOLDERS = {"label": "business", "review": "reviewer", "serving": "serving", "training": "training"}
+HOLDERS = {
+    "label": "business",
+    "monitor": "monitor",
+    "review": "reviewer",
+    "serving": "serving",
+    "training": "training",
+}
 """The holders in `support.ledger.service` that have the scopes of the chart's tokens."""
 
 

@@ -18,6 +18,7 @@ from sluice import Client, ModelVersion, WaitTimeoutError, load_model
 from sluice.services.cluster.installation import connect
 from sluice.services.cluster.objects import LAST_APPLIED
 from sluice.services.component import PORTS, Component
+from sluice.services.ledger_access import open_named_ledger
 from sluice.services.model_registry import tracking_uri
 from sluice.services.target import Target
 from sluice_components.register.stage import RegistryLocation, register
@@ -186,6 +187,17 @@ def test_labels_and_events_reach_the_ledger_and_leave_nothing_behind(cluster, le
     (tmp_path / "labels.csv").write_text("request_id,label\na,1\n")
     corrected = succeed(cluster, "ledger label labels.csv --correct -n shop")
     assert "`sluice rollout retry -n shop`" in corrected.stdout
+
+
+@pytest.mark.integration
+def test_threads_of_one_client_use_the_ledger_with_different_roles(cluster, ledger):
+    client = Client(namespace=NAMESPACE, kubeconfig=cluster.api.write_kubeconfig())
+    ledger.append_predictions([answered("threaded", "churn-2")])
+    assert client.label("threaded", 1).new == 1
+    with open_named_ledger(client._target, None, "label"), ThreadPoolExecutor() as pool:
+        labelled = pool.submit(client.labelled_predictions, "churn", "churn-2")
+        totals = pool.submit(client.event_totals, "churn", "churn-2", "purchase")
+        assert (labelled.result().label.tolist(), totals.result().count) == (["1"], 0)
 
 
 @pytest.mark.integration
@@ -525,6 +537,8 @@ def test_ask_sends_a_valid_example_and_prints_a_lasting_command(trained):
     with serve_wsgi(gateway) as url:
         trained.connect("sluice-gateway", url)
         done = succeed(trained, f"ask {MODEL} -n shop")
+        client = Client(namespace=NAMESPACE, kubeconfig=trained.api.write_kubeconfig())
+        assert client.predict(MODEL, pd.DataFrame({"a": [1, 2]})).prediction.tolist() == [1, 1]
         trained.api.denied["ann"].add("secrets")
         invented = succeed(trained, f"ask {MODEL} -n shop", "ann")
     assert_line(done.stdout, "`sluice open gateway -n shop`")

@@ -30,6 +30,7 @@ def open_named_ledger(
         LedgerError: There is no such ledger.
         ClusterError: The cluster's ledger cannot be reached.
     """
+    token = ""
     with ExitStack() as resources:
         if url:
             _require_file(url, "--ledger")
@@ -41,8 +42,18 @@ def open_named_ledger(
         else:
             from sluice.services.cluster.installation import connect  # noqa: PLC0415 - slow to import
 
-            url = resources.enter_context(connect(target)).open_ledger(role)
-        yield resources.enter_context(closing(open_ledger(url)))
+            installation = resources.enter_context(connect(target))
+            # Threads can use different roles, so the token must not pass through the environment.
+            url, token = installation.open_ledger(""), installation.find_ledger_token(role)
+        yield resources.enter_context(closing(_open(url, token)))
+
+
+def _open(url: str, token: str) -> Ledger:
+    if not (token and url.startswith(("http://", "https://"))):
+        return open_ledger(url)
+    from sluice_ledger.http_client import HttpLedger  # noqa: PLC0415 - slow to import
+
+    return HttpLedger(url, lambda: token)
 
 
 @contextmanager

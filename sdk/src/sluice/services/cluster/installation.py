@@ -162,9 +162,15 @@ class ClusterInstallation:
         if not (url or name):
             raise self._lacks("ledger")
         url = self.open_url(url or f"http://{name}:8080", local_port)
-        if role and not self._is_set(_LEDGER_TOKEN):
-            self._set_variables({_LEDGER_TOKEN: self._read_ledger_token(name, f"{role}-token")})
+        if role and (token := self.find_ledger_token(role)):
+            self._set_variables({_LEDGER_TOKEN: token})
         return url
+
+    def find_ledger_token(self, role: str) -> str:
+        """Return the ledger's token for a role, or an empty string if the user has set a token."""
+        if self._is_set(_LEDGER_TOKEN):
+            return ""
+        return self._read_ledger_token(self._find_service("ledger", 8080), f"{role}-token")
 
     def open_registry(self, local_port: int = 0) -> str:
         """Return the registry's URL. To download packages and artifacts, also call `open_store`.
