@@ -136,6 +136,7 @@ SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = 
     "bench/engine/outcomes.py": ("bench/outcomes.json", claims),
     "bench/engine/weight_change.py": ("bench/engine.json", weight_change),
     "bench/serving/overhead.py": ("bench/serving.json", claims),
+    "bench/serving/plain_json.py": ("bench/plain-json.json", claims),
     "bench/serving/equality.py": ("bench/equality.json", claims),
     "bench/imported/equality.py": ("bench/imported-equality.json", claims),
     "bench/serving/access.py": ("bench/access.json", claims),

@@ -293,10 +293,15 @@ def test_the_gateway_requires_tokens_limits_clients_and_falls_back(stack, traine
         "fallback": {"timeout": "5s", "default": {"value": "0", "datatype": "INT64"}},
     }
     request, where = request_of(Plan(model="guarded", light=True)), ("-n", NAMESPACE)
+    record = {one["name"]: one["data"][0] for one in request["inputs"]}
 
     def ask(token: str, name: str = "guarded") -> httpx.Response:
         headers = {"authorization": f"Bearer {token}"}
         return gateway.post(f"/v2/models/{name}/infer", json=request, headers=headers)
+
+    def ask_in_json(token: str, path: str = "/v1/models/guarded:predict") -> httpx.Response:
+        headers = {"authorization": f"Bearer {token}", "x-request-id": f"json{path}"}
+        return gateway.post(path, json={"instances": [record] * 2}, headers=headers)
 
     with stack.timed("a guarded model"), connect_gateway(stack) as gateway:
         stack.apply(NIGHTLY | {"metadata": {"name": "guarded"}, "spec": spec})
@@ -309,11 +314,22 @@ def test_the_gateway_requires_tokens_limits_clients_and_falls_back(stack, traine
         stack.install("--set", "operator.settings.logLevel=DEBUG")  # its current values
         assert {ask("wrong", name).status_code for name in ("guarded", stable["name"])} == {401}
         assert [ask(token).status_code for token in (batch, batch, shop)] == [200, 429, 200]
+        expected = ask(shop).json()["outputs"][0]["data"] * 2
+        paths = gateway.get(
+            "/v2/models/guarded/openapi.json", headers={"authorization": f"Bearer {shop}"}
+        ).json()["paths"]
+        for path in paths:
+            answer = ask_in_json(shop, path).json()
+            assert (answer["predictions"], answer["revision"]) == (expected, stable["name"])
+            assert ask_in_json("wrong", path).status_code == 401
+        recorded = "SELECT count(*) FROM prediction WHERE request_id LIKE 'json/%'"
+        eventually(lambda: stack.query_ledger(recorded) == ["6"], within=60, every=1.0)
         stack.sluice("token", "revoke", "guarded", "batch", *where)
         with stack.timed("a revoked token ends"):
             eventually(lambda: ask(batch).status_code == 401, within=50, every=0.2)
         stack.kill("sluice-0")
         eventually(lambda: ask(shop).headers.get("x-sluice-fallback") == "default", within=60)
+        assert len(ask_in_json(shop).json()["predictions"]) == 2
         for query in (
             'envoy_sluice_responses{deployment="guarded",code="401"}',
             'envoy_sluice_responses{deployment="guarded",code="429"}',
