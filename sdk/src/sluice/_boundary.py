@@ -14,6 +14,7 @@ from sluice_package.errors import PackageError
 from sluice_pipelines import errors as pipelines
 
 from sluice import errors
+from sluice._interrupts import protect_imports
 from sluice.services.error_messages import KNOWN_ERRORS, format_message
 
 P = ParamSpec("P")
@@ -63,7 +64,7 @@ def public(function: Callable[P, R]) -> Callable[P, R]:
 
     @wraps(function)
     def call(*args: P.args, **kwargs: P.kwargs) -> R:
-        with translate_errors():
+        with protect_imports(), translate_errors():
             return function(*args, **kwargs)
 
     return call
