@@ -15,6 +15,7 @@ from uuid import uuid4
 import httpx
 import pytest
 import yaml
+from sluice import Client
 from sluice.services.doctor.crds import SELDON_2
 from sluice.services.doctor.diagnosis import diagnose
 from sluice.services.doctor.reader import Reader
@@ -95,6 +96,9 @@ def test_a_healthy_release_passes_the_kubernetes_checks(ward: Ward) -> None:
     said = {one.object: one.status for one in ward.findings(*groups)}
     assert said["deployment sluice-operator"] is CheckStatus.OK
     assert said["serviceaccount sluice-operator"] is CheckStatus.OK
+    found = Client(kubeconfig=ward.plane.kubeconfig, namespace=ward.namespace).doctor(only=groups)
+    assert not found.failed
+    assert dict(zip(found.checks["object"], found.checks["status"], strict=True)) == said
 
 
 def test_the_command_for_an_empty_cluster_installs_what_was_missing(

@@ -1,6 +1,7 @@
 """`sluice impact` on a project that is really trained: before a change, and after it."""
 
 import json
+import os
 import re
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -10,6 +11,7 @@ import numpy as np
 import pandas as pd
 import pytest
 import yaml
+from sluice import Client
 from sluice.services.impact.completion import list_names
 from sluice.services.impact.graph import build_graph, find_readers
 from sluice.services.impact.models import read_registry
@@ -126,6 +128,19 @@ def shop(tmp_path_factory, runner):
     made = Shop(folder, runner)
     made.train()
     return made
+
+
+def test_the_python_api_traces_like_the_command(shop, monkeypatch):
+    monkeypatch.chdir(shop.folder)
+    monkeypatch.delenv("MLFLOW_ENABLE_ARTIFACTS_PROGRESS_BAR", raising=False)
+    found = Client().impact("column", "tenure")
+    assert not {"MLFLOW_HTTP_REQUEST_MAX_RETRIES", "MLFLOW_ENABLE_ARTIFACTS_PROGRESS_BAR"} & {
+        *os.environ
+    }
+    assert json.loads(json.dumps(found.details)) == shop.ask("column", "tenure")
+    assert "models:/churn/1" in found.models["uri"].tolist()
+    assert set(found.deployments["name"]) == {"live", "pinned"}
+    assert "models:/churn/1" in found._repr_html_()
 
 
 def test_an_edited_function_runs_the_predicted_steps(shop):

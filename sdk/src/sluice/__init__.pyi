@@ -15,6 +15,11 @@ from ._models import load_model as load_model
 from ._monitoring_results import Incident as Incident
 from ._monitoring_results import MonitorReport as MonitorReport
 from ._monitoring_results import Retraining as Retraining
+from ._operation_results import Backup as Backup
+from ._operation_results import Diagnosis as Diagnosis
+from ._operation_results import Impact as Impact
+from ._operation_results import Rehearsal as Rehearsal
+from ._operation_results import Restoration as Restoration
 from ._rollout import Rollout as Rollout
 from ._rollout import explain_record as explain_record
 from ._rollout_results import Attempt as Attempt

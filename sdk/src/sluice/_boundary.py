@@ -55,6 +55,12 @@ _CODES: Final[dict[str, type[errors.SluiceError]]] = {
     "BatchNotRecorded": errors.UnavailableError,
     "AllRowsRejected": errors.InvalidInputError,
     "InvalidModelUri": errors.InvalidInputError,
+    "ObjectStoreUnavailable": errors.UnavailableError,
+    **dict.fromkeys(
+        ("MissingOption", "AllPartsSkipped", "PartNotInBackup", "SharedDatabase"),
+        errors.InvalidInputError,
+    ),
+    **dict.fromkeys(("InvalidBackupLocation", "InvalidDatabaseUrl"), errors.InvalidInputError),
 }
 """Endings of error codes that are more specific than the class of the error."""
 

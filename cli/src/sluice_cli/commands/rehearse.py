@@ -4,7 +4,13 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from sluice.services.rehearse.choices import DEFAULT_CANDIDATES, Profile
+from sluice.services.rehearse.choices import (
+    DEFAULT_CANDIDATES,
+    ERROR_RATE,
+    RATE,
+    SLOW_RATE,
+    Profile,
+)
 from sluice.services.target import Target
 
 from sluice_cli.commands.options import Output, OutputOption, is_typed, with_target_excluding
@@ -51,9 +57,9 @@ def rehearse(  # noqa: PLR0913, PLR0917 - each is an option of the command
     target: Target,
     line: typer.Context,
     file: _FileOption,
-    rate: _RateOption = 20.0,
-    error_rate: _ErrorOption = 0.005,
-    slow_rate: _SlowOption = 0.01,
+    rate: _RateOption = RATE,
+    error_rate: _ErrorOption = ERROR_RATE,
+    slow_rate: _SlowOption = SLOW_RATE,
     accuracy: _AccuracyOption = 0.9,
     disagreement: _DisagreementOption = 0.05,
     label_delay: _DelayOption = "1h",

@@ -16,6 +16,7 @@ from pathlib import Path
 
 import pytest
 from mlflow import MlflowClient
+from sluice import Client, SluiceError
 from sluice.services.backup.buckets import BucketStore
 from sluice.services.backup.catalog import open_backup
 from sluice.services.backup.manifest import dump_manifest, parse_manifest
@@ -458,3 +459,26 @@ def test_listings_are_paginated_and_interrupted_downloads_resume(target, monkeyp
             connection.shutdown(socket.SHUT_RDWR)
         assert first + download.read() == content
         assert download._body is not broken
+
+
+def test_the_python_api_backs_up_verifies_and_restores(source, target, tmp_path, monkeypatch):
+    def use(site: Site) -> dict[str, str]:
+        for name, value in site.environment.items():
+            monkeypatch.setenv(name, value)
+        return {
+            "ledger": site.url(site.ledger),
+            "mlflow": site.url(site.mlflow),
+            "skip": "kubernetes",
+        }
+
+    client, folder = Client(), tmp_path / "backups"
+    created = client.backup(folder, buckets=BUCKET, keep=1, **use(source))
+    assert (created.parts, created.verified) == (("mlflow", "ledger", "buckets"), None)
+    verified = client.verify_backup(folder, method="checksum")
+    assert verified.verified == "checksum"
+    assert client.backups(folder) == [verified]
+    with pytest.raises(SluiceError, match="`skip"):
+        client.restore(folder, "latest", **use(source))
+    restored = client.restore(folder, "latest", **use(target))
+    assert restored.name in restored._repr_html_()
+    assert target.read_all() == source.read_all()

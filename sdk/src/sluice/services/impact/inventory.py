@@ -126,7 +126,7 @@ def take_inventory(scope: Scope, more: Sequence[Path] = ()) -> Inventory:
 def _add_deployments(found: Inventory, target: Target) -> None:
     if not target.is_cluster and not target.home.is_dir():
         found.gaps.append(
-            f"deployments: there is no {target.home}; pass --home, or -n for a cluster"
+            f"deployments: there is no {target.home}; pass --home, or --namespace for a cluster"
         )
         return
     for name, body in list_objects(open_rollouts(target), MODEL_DEPLOYMENT).items():
