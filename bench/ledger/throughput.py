@@ -232,7 +232,11 @@ def _writer(
         ],
         stdout=subprocess.PIPE,
         text=True,
-        env={**os.environ, "SLUICE_LEDGER_TOKEN": token_of("all")},
+        env={
+            **os.environ,
+            "SLUICE_LEDGER_TOKEN": token_of("all"),
+            "SLUICE_LEDGER_NAMESPACE": "shop",
+        },
     )
 
 

@@ -61,7 +61,7 @@ def test_a_model_server_is_configured_with_the_ledger_and_the_object_store() -> 
     containers = {one["name"]: one for one in pod_of(profile("kind"), "2.6.0")["containers"]}
     assert set(containers) == {"mlserver", "rclone", "agent"}
     said = {one["name"] for one in containers["mlserver"]["env"]}
-    assert "SLUICE_LEDGER_TOKEN_FILE" in said
+    assert {"SLUICE_LEDGER_TOKEN_FILE", "SLUICE_LEDGER_NAMESPACE"} <= said
     assert "RCLONE_CONFIG_S3_ENDPOINT" in {one["name"] for one in containers["rclone"]["env"]}
 
 

@@ -57,8 +57,9 @@ priorityClassName: {{ . }}
 name: mlserver
 image: {{ include "sluice.image" (list . .Values.server.image) }}
 imagePullPolicy: {{ .Values.server.image.pullPolicy }}
-{{- if .Values.ledgerToken.existingSecret }}
 env:
+  - {name: SLUICE_LEDGER_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+{{- if .Values.ledgerToken.existingSecret }}
   - {name: SLUICE_LEDGER_TOKEN_FILE, value: /etc/sluice/ledger/token}
 {{- end }}
 # Relax the ServerConfig's probes for busy nodes.
@@ -92,6 +93,7 @@ env:
   - {name: MLSERVER_MODELS_DIR, value: /mnt/agent/models}
   - {name: MLSERVER_LOAD_MODELS_AT_STARTUP, value: "false"}
   - {name: SLUICE_SPOOL, value: /var/lib/sluice/spool}
+  - {name: SLUICE_LEDGER_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
   {{- if .Values.ledgerToken.existingSecret }}
   - {name: SLUICE_LEDGER_TOKEN_FILE, value: /etc/sluice/ledger/token}
   {{- end }}

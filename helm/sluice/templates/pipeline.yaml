@@ -22,6 +22,7 @@ data:
   {{- $ledger := tpl .Values.operator.settings.ledger . }}
   {{- if hasPrefix "http" $ledger }}
   SLUICE_LEDGER_URL: {{ $ledger }}
+  SLUICE_LEDGER_NAMESPACE: {{ .Release.Namespace | quote }}
   {{- end }}
   AWS_DEFAULT_REGION: {{ dig "artifacts" "region" "us-east-1" .Values.mlflow }}
 {{- end }}

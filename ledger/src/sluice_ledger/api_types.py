@@ -29,6 +29,8 @@ REVIEWS = "/v1/reviews"
 MONITORING_PATHS = (SUMMARIES, ACTIVITY, LABELLED, DOCUMENTS, REVIEWS)
 ANSWERED_ONLY = "answered_only"
 """Query parameter of `LABELS`. If `true`, labels without a matching prediction are rejected."""
+NAMESPACE = "namespace"
+"""Query parameter of every endpoint for records and counts. Older services ignore it."""
 
 JSON = "application/json"
 CLOUD_EVENT = "application/cloudevents+json"

@@ -3,12 +3,14 @@
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager
+from dataclasses import replace
 from typing import Self
 
 from typing_extensions import override
 
 from sluice_ledger.batch import BatchResult, RecordBatch, add_refusals, find_subjects
 from sluice_ledger.errors import Refusal, RefusedError
+from sluice_ledger.namespaces import NamespacedStore
 from sluice_ledger.queries import Query, Result
 from sluice_ledger.query_methods import QueryMethods
 from sluice_ledger.records import Conflicts, KpiEvent, Label, Prediction
@@ -31,7 +33,7 @@ class ClosableLedger(QueryMethods, ABC):
         self.close()
 
 
-class DatabaseLedger(ClosableLedger):
+class DatabaseLedger(NamespacedStore, ClosableLedger):
     """A ledger that validates and stores records directly in a database."""
 
     _name: str
@@ -68,6 +70,7 @@ class DatabaseLedger(ClosableLedger):
         """See `Ledger.query`."""
         if query.needs_current_tick:
             self._advance_tick()
+        query = replace(query, deployment=self._find_key(query.deployment))
         with self._snapshot() as snapshot:
             return query.evaluate(snapshot)
 
@@ -97,7 +100,7 @@ class DatabaseLedger(ClosableLedger):
     def append(self, batches: Sequence[RecordBatch]) -> tuple[BatchResult, ...]:
         """Store all batches in one atomic commit and return the outcome of each.
 
-        The records must have passed `validation`.
+        The records must have passed `validation`. Each batch names its own namespace.
 
         Raises:
             StoreError: Nothing was stored. A retry may help.
@@ -120,7 +123,7 @@ class DatabaseLedger(ClosableLedger):
             self._store_tick(now)
 
     def _append_one(self, batch: RecordBatch, refusals: Sequence[Refusal]) -> BatchResult:
-        (result,) = self.append([batch])
+        (result,) = self.append([replace(batch, namespace=self._namespace)])
         return add_refusals(result, refusals)
 
     def _require_all_kept(self, result: BatchResult) -> int:

@@ -32,6 +32,7 @@ class RecordBatch:
     subjects: tuple[RequestSubject, ...] = ()
     answered_only: bool = False
     """Whether to reject labels that have no matching prediction yet."""
+    namespace: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -4,6 +4,7 @@ Invariant: a call returns only after the service has responded, which it does af
 transient failure raises `StoreError` and is safe to retry. A permanent rejection names the record.
 """
 
+import copy
 import json
 import logging
 import os
@@ -15,6 +16,7 @@ from functools import cache
 from itertools import repeat
 from pathlib import Path
 from typing import Any, NamedTuple, Self, TypeVar, cast
+from urllib.parse import parse_qsl
 
 import httpx
 from pydantic import TypeAdapter, ValidationError
@@ -43,10 +45,11 @@ from sluice_ledger.records import (
     Prediction,
     Target,
 )
-from sluice_ledger.validation import can_keep_blocks
+from sluice_ledger.validation import can_keep_blocks, check_namespace
 
 TOKEN_VARIABLE = "SLUICE_LEDGER_TOKEN"  # noqa: S105 - the name of a variable
 TOKEN_FILE_VARIABLE = "SLUICE_LEDGER_TOKEN_FILE"  # noqa: S105
+NAMESPACE_VARIABLE = "SLUICE_LEDGER_NAMESPACE"
 TIMEOUT = httpx.Timeout(30.0, connect=5.0)
 QUERY_TIMEOUT = httpx.Timeout(5.0)
 """Queries time out quickly, because the caller has other deployments to check and retries soon."""
@@ -143,9 +146,18 @@ class HttpLedger(HttpMonitoring, ClosableLedger):
     `StoreError`, earlier requests may already be stored, but retrying the whole batch is safe.
     """
 
-    def __init__(self, url: str, token: Callable[[], str] = str) -> None:
-        """Create the client. It connects on the first call."""
+    def __init__(self, url: str, token: Callable[[], str] = str, namespace: str = "") -> None:
+        """Create the client. It connects on the first call.
+
+        `?namespace=NAME` in the URL takes precedence over `namespace`.
+
+        Raises:
+            LedgerError: The namespace is invalid, or the URL has another parameter.
+        """
+        url, _, query = url.partition("?")
         self._url = url.rstrip("/")
+        self._namespace = _parse_namespace(query) if query else namespace
+        check_namespace(self._namespace)
         self._token = token
         self._omits_segments_until = 0.0
         proxy = find_proxy(self._url, os.environ)
@@ -160,8 +172,15 @@ class HttpLedger(HttpMonitoring, ClosableLedger):
 
     @classmethod
     def from_environment(cls, url: str) -> Self:
-        """Create a client that uses the token configured in the environment."""
-        return cls(url, token_reader(os.environ))
+        """Create a client that uses the token and the namespace configured in the environment."""
+        return cls(url, token_reader(os.environ), os.environ.get(NAMESPACE_VARIABLE, ""))
+
+    def in_namespace(self, namespace: str) -> Self:
+        """See `Ledger.in_namespace`."""
+        check_namespace(namespace)
+        view = copy.copy(self)
+        view._namespace = namespace  # noqa: SLF001 - a copy of this object
+        return view
 
     def append_predictions(self, predictions: Iterable[Prediction]) -> int:
         """See `Ledger.append_predictions`."""
@@ -333,6 +352,9 @@ class HttpLedger(HttpMonitoring, ClosableLedger):
 
     def _request(self, method: str, path: str, **request: Any) -> httpx.Response:
         headers = {**request.pop("headers", {}), **self._auth_headers()}
+        if self._namespace:  # httpx replaces the query of the path with these parameters
+            given = dict(parse_qsl(path.partition("?")[2])) | request.get("params", {})
+            request["params"] = given | {api_types.NAMESPACE: self._namespace}
         try:
             return self._client.request(method, path, headers=headers, **request)
         except (httpx.HTTPError, RuntimeError) as error:  # RuntimeError: client is closed
@@ -399,6 +421,16 @@ def split_into_requests(lines: Sequence[str]) -> Iterator[RequestChunk]:
             yield RequestChunk(start, tuple(lines[start:end]))
             start, size = end, len(line)
     yield RequestChunk(start, tuple(lines[start:]))
+
+
+def _parse_namespace(query: str) -> str:
+    name, _, namespace = query.partition("=")
+    if name != api_types.NAMESPACE:
+        raise LedgerError(
+            f"invalid ledger URL: unknown parameter {name!r}; only ?namespace=NAME is supported",
+            code="InvalidLedgerUrl",
+        )
+    return namespace
 
 
 def _to_dict(record: Record) -> dict[str, Any]:

@@ -1,7 +1,7 @@
 """The ledger interface, independent of the storage backend."""
 
 from collections.abc import Iterable
-from typing import Protocol
+from typing import Protocol, Self
 
 from sluice_ledger.batch import BatchResult
 from sluice_ledger.monitoring import MonitoringStore
@@ -16,6 +16,17 @@ from sluice_ledger.records import (
 
 class Ledger(QueryMethods, MonitoringStore, Protocol):
     """Predictions joined with labels and events. Every write is idempotent."""
+
+    def in_namespace(self, namespace: str) -> Self:
+        """Return a view with the records of one namespace. Closing either closes both.
+
+        Deployment names, request IDs and event IDs need to be unique only within a namespace. With
+        an empty namespace, each of them refers to the namespace that used it first.
+
+        Raises:
+            LedgerError: The name is not that of a Kubernetes namespace.
+        """
+        ...
 
     def append_predictions(self, predictions: Iterable[Prediction]) -> int:
         """Store the new predictions atomically and return how many were new.

@@ -1,7 +1,7 @@
 """What a query can read: the counts in a database, as of one moment."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -10,6 +10,8 @@ from sluice_ledger.records import Score, ScoreBins
 Rows = Sequence[Sequence[Any]]
 Values = Mapping[str, Any]
 """The named parameters of a SQL statement."""
+Execute = Callable[[str, Values], Rows]
+"""Runs a statement with named values in a transaction, and returns its rows."""
 OWNED = "deployment = :deployment"
 """The SQL condition for the rows of one deployment."""
 OF_REVISION = f"{OWNED} AND revision = :revision"

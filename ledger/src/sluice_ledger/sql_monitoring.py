@@ -8,7 +8,7 @@ still marks a reviewer's late label as a biased sample. Once the row has a label
 restores its inputs.
 """
 
-from abc import ABC, abstractmethod
+from abc import abstractmethod
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import asdict, fields, replace
@@ -32,12 +32,11 @@ from sluice_ledger.monitoring import (
     SummaryPage,
     SummaryRecord,
 )
+from sluice_ledger.namespaces import NamespacedStore, unqualify
+from sluice_ledger.snapshot import Execute, Rows
 from sluice_ledger.tags import parse_tags
 from sluice_ledger.validation import check_document, validate_records
 
-Rows = Sequence[Sequence[Any]]
-Execute = Callable[[str, Mapping[str, Any]], Rows]
-"""Runs a statement with named values in a transaction, and returns its rows."""
 DAY_SECONDS = 86_400
 EXPIRED_AT_ONCE = 2000
 """Maximum number of expired rows that one transaction deletes."""
@@ -126,7 +125,7 @@ DELETE FROM document WHERE written < :before AND NOT EXISTS (
 """
 
 
-class SqlMonitoring(ABC):
+class SqlMonitoring(NamespacedStore):
     """A `MonitoringStore`, given transactions and the few statements that differ by database."""
 
     _name: str
@@ -135,6 +134,7 @@ class SqlMonitoring(ABC):
     def append_summaries(self, summaries: Iterable[SummaryRecord]) -> int:
         """See `MonitoringStore.append_summaries`."""
         fit, refusals = validate_records(summaries)
+        fit = self._with_keys(fit)
         # Lock revisions in a consistent order to prevent deadlocks.
         fit.sort(key=lambda one: (one.deployment, one.revision))
         with self._begin_write() as execute:
@@ -145,7 +145,7 @@ class SqlMonitoring(ABC):
 
     def read_summaries(self, deployment: str, revision: str, cursor: int) -> SummaryPage:
         """See `MonitoringStore.read_summaries`."""
-        asked = {"deployment": deployment, "revision": revision, "cursor": cursor}
+        asked = {"deployment": self._find_key(deployment), "revision": revision, "cursor": cursor}
         with self._begin_read() as execute:
             rows, last, has_more = _read_page(execute, SUMMARIES, "body", asked)
         return SummaryPage(bodies=tuple(body for (body,) in rows), cursor=last, has_more=has_more)
@@ -153,13 +153,16 @@ class SqlMonitoring(ABC):
     def read_activity(self, revisions: Sequence[tuple[str, str]]) -> Mapping[str, int]:
         """See `MonitoringStore.read_activity`."""
         activity = {revision: 0 for _, revision in revisions}
+        keys = self._find_keys({name for name, _ in revisions})
+        asked = sorted({(keys.get(name, name), revision) for name, revision in revisions})
         with self._begin_read() as execute:
-            for revision, last in self._select_activity(execute, sorted(set(revisions))):
+            for revision, last in self._select_activity(execute, asked):
                 activity[revision] += last
         return activity
 
     def read_labelled(self, deployment: str, revision: str, cursor: int) -> LabelledPage:
         """See `MonitoringStore.read_labelled`."""
+        deployment = self._find_key(deployment)
         asked = {"deployment": deployment, "revision": revision, "cursor": cursor}
         with self._begin_read() as execute:
             found = execute(LABELLED_ANSWERS, {**asked, "most": PAGE_ROWS + 1})
@@ -182,27 +185,32 @@ class SqlMonitoring(ABC):
 
     def get_document(self, key: DocumentKey) -> Document | None:
         """See `MonitoringStore.get_document`."""
+        values = self._locate(key)
         with self._begin_read() as execute:
-            rows = execute(_GET_DOCUMENT, key.to_dict())
+            rows = execute(_GET_DOCUMENT, values)
         return next((Document(body=body, version=version) for body, version in rows), None)
 
     def put_document(self, key: DocumentKey, body: str, version: int | None = None) -> int | None:
         """See `MonitoringStore.put_document`."""
         check_document(self._name, key, body)
         statement = {None: _PUT_DOCUMENT, 0: _CREATE_DOCUMENT}.get(version, _REPLACE_DOCUMENT)
-        values = {**key.to_dict(), "body": body, "version": version, "now": self._clock()}
+        values = {**self._locate(key), "body": body, "version": version, "now": self._clock()}
         with self._begin_write() as execute:
             rows = execute(statement, values)
         return int(rows[0][0]) if rows else None
 
     def delete_document(self, key: DocumentKey) -> None:
         """See `MonitoringStore.delete_document`."""
+        values = self._locate(key)
         with self._begin_write() as execute:
-            execute(_DELETE_DOCUMENT, key.to_dict())
+            execute(_DELETE_DOCUMENT, values)
 
     def append_reviews(self, rows: Iterable[ReviewRow]) -> int:
         """See `MonitoringStore.append_reviews`."""
         fit, refusals = validate_records(rows)
+        if self._namespace and fit:
+            with self._begin_resolving() as resolver:
+                fit = resolver.resolve_reviews(self._namespace, fit)
         distinct: dict[tuple[str, int, str], ReviewRow] = {}
         for one in fit:
             distinct.setdefault((one.request_id, one.row, one.deployment), one)
@@ -222,14 +230,19 @@ class SqlMonitoring(ABC):
     def read_reviews(self, deployment: str, cursor: int, *, labelled: bool) -> ReviewPage:
         """See `MonitoringStore.read_reviews`."""
         query = LABELLED_REVIEWS if labelled else WAITING_REVIEWS
+        # Training reads review rows before the deployment exists, and possibly from elsewhere.
+        deployment = self._find_key(deployment, may_claim=False)
         asked = {"deployment": deployment, "cursor": cursor}
         with self._begin_read() as execute:
             found, last, has_more = _read_page(execute, query, _REVIEW_COLUMNS, asked)
-            rows = [_to_review(one) for one in found]
+            rows = [_to_review(one, self._namespace) for one in found]
             revisions = {one.revision for one in rows}
             parsers = {one: self._find_parser(execute, deployment, one) for one in revisions}
         spelled = tuple(_spell_review(one, parsers[one.revision]) for one in rows)
         return ReviewPage(rows=spelled, cursor=last, has_more=has_more)
+
+    def _locate(self, key: DocumentKey) -> dict[str, str]:
+        return key.to_dict() | {"deployment": self._find_key(key.deployment)}
 
     def _insert_summaries(self, execute: Execute, summaries: Sequence[SummaryRecord]) -> int:
         new = 0
@@ -245,10 +258,6 @@ class SqlMonitoring(ABC):
         execute(_EXPIRE_DOCUMENTS, {"before": now - DOCUMENT_DAYS * DAY_SECONDS})
         old = {"before": now - SUMMARY_DAYS * DAY_SECONDS, "most": EXPIRED_AT_ONCE}
         return len(execute(_EXPIRE_SUMMARIES, old)) == EXPIRED_AT_ONCE
-
-    @abstractmethod
-    def _begin_read(self) -> AbstractContextManager[Execute]:
-        """Open a transaction that reads from one snapshot."""
 
     @abstractmethod
     def _begin_write(self) -> AbstractContextManager[Execute]:
@@ -282,10 +291,10 @@ def _read_page(
     return rows, cursor, len(sizes) > count
 
 
-def _to_review(row: Sequence[Any]) -> ReviewRow:
+def _to_review(row: Sequence[Any], namespace: str) -> ReviewRow:
     values = {field.name: value for field, value in zip(fields(ReviewRow), row, strict=True)}
     values["reason"] = ReviewReason(values["reason"])
-    return ReviewRow(**values)
+    return unqualify(namespace, ReviewRow(**values), "request_id", "deployment")
 
 
 def _spell_review(row: ReviewRow, parser: LabelParser | None) -> ReviewRow:

@@ -5,6 +5,7 @@ from pathlib import Path
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_ledger.validation import check_namespace
 
 _SQLITE = "sqlite:///"
 _POSTGRES = "postgresql+psycopg://"
@@ -22,17 +23,26 @@ def find_sqlite_file(url: str) -> Path | None:
     return None if path in {url, ""} else Path(path)
 
 
-def open_ledger(url: str) -> Ledger:
+def open_ledger(url: str, namespace: str = "") -> Ledger:
     """Open the ledger at a URL. `sqlite:///a.db` is relative, `sqlite:////srv/a.db` is absolute.
 
     `http://HOST:PORT` connects to the service, and `postgresql+psycopg://…` directly to its
     database. These backends are imported on demand, because images contain only the dependencies
     they use.
 
+    `namespace` restricts the ledger to the records of that namespace. For the service, it defaults
+    to `?namespace=NAME` in the URL, and then to `SLUICE_LEDGER_NAMESPACE`.
+
     Raises:
-        LedgerError: The URL is not supported.
+        LedgerError: The URL is not supported, or the namespace is invalid.
         StoreError: The ledger cannot be opened.
     """
+    check_namespace(namespace)
+    ledger = _open_backend(url)
+    return ledger.in_namespace(namespace) if namespace else ledger
+
+
+def _open_backend(url: str) -> Ledger:
     if url.startswith(_HTTP):
         return _open_http(url)
     if url.startswith(_POSTGRES):

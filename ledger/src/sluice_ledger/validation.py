@@ -1,6 +1,7 @@
 """Record validation: one set of rules for the service, its clients and PostgreSQL."""
 
 import json
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
@@ -19,7 +20,7 @@ from pydantic import (
 )
 
 from sluice_ledger.blocks import PredictionBlock
-from sluice_ledger.errors import Refusal, RefusedError
+from sluice_ledger.errors import LedgerError, Refusal, RefusedError
 from sluice_ledger.monitoring import (
     MAX_BODY_BYTES,
     MAX_INPUTS_BYTES,
@@ -43,6 +44,8 @@ MAX_TAGS = 2 * MAX_COLUMNS
 """A server tags with its own definitions and with those of a candidate."""
 MAX_PROBLEMS = 3
 MAX_REASON_LENGTH = 300
+NAMESPACE_PATTERN = "^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)?$"
+"""The name of a Kubernetes namespace, or nothing."""
 
 
 def _reject_nul(text: str) -> str:
@@ -253,6 +256,20 @@ def check_document(place: str, key: DocumentKey, body: str) -> None:
     except ValidationError as error:
         refusal = build_refusal(0, error, prefix=f"{key.kind} document: ")
         raise RefusedError(place, (refusal,)) from None
+
+
+def check_namespace(namespace: str) -> None:
+    """Validate the name of a namespace. The empty string stands for none.
+
+    Raises:
+        LedgerError: It is not the name of a Kubernetes namespace.
+    """
+    if not re.fullmatch(NAMESPACE_PATTERN, namespace):
+        raise LedgerError(
+            f"invalid ledger namespace {namespace!r}; use the name of a Kubernetes namespace: at"
+            " most 63 lowercase letters, digits and hyphens",
+            code="InvalidNamespace",
+        )
 
 
 def _normalize_label(record: Kept) -> Kept:

@@ -2,7 +2,7 @@
 
 import logging
 import threading
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -86,7 +86,10 @@ class MonitorController:
         runs = defaultdict(list)
         for run in self._list(TRAINING_RUN):
             runs[namespace_of(run), run["spec"]["deployment"]].append(run)
-        self._reconcilers = {uid: self._reconcilers.get(uid) or self._start() for uid in living}
+        self._reconcilers = {
+            uid: self._reconcilers.get(uid) or self._start(namespace_of(body))
+            for uid, body in living.items()
+        }
         self._poll = self._poll_ledger(listed)
         for uid, body in living.items():
             if self._stop.is_set():
@@ -100,25 +103,29 @@ class MonitorController:
         """Return the latest result for each deployment."""
         return tuple(filter(None, (one.watched for one in self._reconcilers.values())))
 
-    def _start(self) -> Reconciler:
-        return Reconciler(self._api, self._ledger, self._retrainer, self._settings.poll_seconds)
+    def _start(self, namespace: str) -> Reconciler:
+        ledger = self._ledger.in_namespace(namespace)
+        return Reconciler(self._api, ledger, self._retrainer, self._settings.poll_seconds)
 
     def _list(self, kind: Kind) -> list[Object]:
         namespaces = self._settings.namespaces or ("",)
         return [body for namespace in namespaces for body in self._api.list(kind, namespace)]
 
     def _poll_ledger(self, deployments: Sequence[Object]) -> Poll:
-        """Find the deployments that have new data, with a single request to the ledger."""
+        """Find the deployments that have new data, with one ledger request per namespace."""
         now, longest = self._clock(), MAX_POLLS_APART * self._settings.poll_seconds
         uptime = self._poll.uptime + min(max((now - self._poll.now).total_seconds(), 0), longest)
-        revisions = [
-            (name_of(body), revision)
-            for body in deployments
-            if (stable := (body.get("status") or {}).get("stable"))
-            for revision in list_ledger_revisions(stable["name"])
-        ]
+        revisions: dict[str, list[tuple[str, str]]] = defaultdict(list)
+        for body in deployments:
+            if stable := (body.get("status") or {}).get("stable"):
+                names = list_ledger_revisions(stable["name"])
+                revisions[namespace_of(body)] += [(name_of(body), one) for one in names]
+        activity: Counter[str] = Counter()  # equal revision names only cause a needless check
         try:
-            return Poll(now=now, uptime=uptime, activity=self._ledger.read_activity(revisions))
+            # Without deployments, the request still reports an outage.
+            for namespace, asked in revisions.items() or [("", [])]:
+                activity.update(self._ledger.in_namespace(namespace).read_activity(asked))
+            return Poll(now=now, uptime=uptime, activity=activity)
         except LedgerError as error:
             if not self._poll.error:
                 _log.warning("Monitor: %s", error)

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from kfp import kubernetes
 from sluice_components.notify.stage import WEBHOOK
-from sluice_components.predict.job import LEDGER_URL
+from sluice_components.predict.job import LEDGER_NAMESPACE, LEDGER_URL
 from sluice_components.registry_address import REGISTRY_URI, TRACKING_URI
 
 from sluice_pipelines.settings import ClusterSettings, StepSettings
@@ -75,7 +75,7 @@ def secret_keys(step: str) -> tuple[str, ...]:
 
 def config_map_keys(step: str) -> tuple[str, ...]:
     """Return the ConfigMap keys that a step receives."""
-    ledger = (LEDGER_URL,) if step in LEDGER_STEPS else ()
+    ledger = (LEDGER_URL, LEDGER_NAMESPACE) if step in LEDGER_STEPS else ()
     return (*_select_keys(step, S3_ADDRESSES, MLFLOW_ADDRESSES), *ledger)
 
 

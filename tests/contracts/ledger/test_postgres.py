@@ -9,6 +9,7 @@ import psycopg
 import pytest
 from sluice_ledger.batch import RecordBatch, RequestSubject, digest_user, sha256_digest
 from sluice_ledger.errors import LedgerError, RefusedError, StoreError
+from sluice_ledger.postgres.migrate import migrations
 from sluice_ledger.postgres.snapshot import PostgresSnapshot
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.records import Conflicts, MaturityQuery, PairQuery
@@ -326,15 +327,7 @@ def test_programs_that_start_concurrently_create_the_tables_once():
         thread.join()
 
     assert problems == []
-    assert raw(url, "SELECT version FROM ledger_version") == [
-        (1,),
-        (2,),
-        (3,),
-        (4,),
-        (5,),
-        (6,),
-        (7,),
-    ]
+    assert raw(url, "SELECT version FROM ledger_version") == [(one,) for one in migrations()]
 
 
 def test_an_unavailable_database_is_an_error_without_the_password():

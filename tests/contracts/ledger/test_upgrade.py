@@ -245,3 +245,16 @@ def test_an_upgraded_database_keeps_its_sums_and_counts_segments_and_users(old, 
         assert set(storage) <= set(raw.execute(_COHORT_STORAGE)), "a table or key was rebuilt"
         with pytest.raises(psycopg.errors.UndefinedColumn):
             raw.execute("SELECT last, today, tick FROM arrival FOR UPDATE")
+
+
+def test_existing_records_belong_to_the_namespace_that_the_monitor_last_recorded(old, clock):
+    with psycopg.connect(old.replace("+psycopg", "")) as raw:
+        for later in range(2, 7):
+            raw.execute((_V1.parent / f"000{later}.sql").read_text().encode())
+            raw.execute("INSERT INTO ledger_version VALUES (%s)", (later,))
+        for state in (("gone", 1.0), ("shop", 2.0)):
+            raw.execute("INSERT INTO document VALUES ('state', 'churn', %s, 1, %s, '{}')", state)
+    with PostgresLedger(old, clock=clock) as ledger:
+        views = [ledger.in_namespace(one) for one in ("bank", "gone", "shop")]
+        assert [one.take_labels([truth("r40")]).unanswered for one in views] == [1, 1, 0]
+        assert [one.arm_outcomes("churn", STABLE, 210).total for one in views] == [0, 0, 1]

@@ -201,6 +201,21 @@ def test_threads_of_one_client_use_the_ledger_with_different_roles(cluster, ledg
 
 
 @pytest.mark.integration
+def test_labels_go_to_the_namespace_unless_it_only_hosts_the_ledger(cluster, ledger, tmp_path):
+    bank, shop = ledger.in_namespace("bank"), ledger.in_namespace(NAMESPACE)
+    bank.append_predictions([answered(one, deployment="twin") for one in ("same", "own")])
+    shop.append_predictions([answered("same", deployment="twin")])
+    (tmp_path / "labels.csv").write_text("request_id,label\nown,1\n")
+    succeed(cluster, "ledger label labels.csv -n shop")
+    kind = {"apiVersion": MODEL_DEPLOYMENT.api_version, "kind": MODEL_DEPLOYMENT.kind}
+    cluster.api.add([{**kind, "metadata": {"name": "twin"}}], NAMESPACE)
+    (tmp_path / "labels.csv").write_text("request_id,label\nsame,0\n")
+    succeed(cluster, "ledger label labels.csv -n shop")
+    counts = [one.arm_outcomes("twin", "churn-a", 0) for one in (bank, shop)]
+    assert [(one.total, one.wrong) for one in counts] == [(1, 0), (1, 1)]
+
+
+@pytest.mark.integration
 def test_the_review_queue_is_exported_and_labelled(cluster, ledger, tmp_path):
     enqueue(ledger, [review_row("queued", {"age": 30})])
     exported = succeed(cluster, "review export loans queue.csv -n shop")

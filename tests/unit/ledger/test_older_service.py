@@ -6,9 +6,10 @@ import httpx
 import pytest
 from sluice_ledger import http_client
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
-from sluice_ledger.errors import OutdatedServiceError
+from sluice_ledger.errors import LedgerError, OutdatedServiceError
 from sluice_ledger.http_client import HttpLedger
 from sluice_ledger.spool import Spool
+from sluice_ledger.url import open_ledger
 from support.ledger.queries import build_queries
 from support.ledger.rows import answered
 
@@ -29,10 +30,11 @@ class OlderService:
     """Rejects each record that has an unknown field, as the service does."""
 
     def __init__(self):
-        self.kept, self.requests = {}, 0
+        self.kept, self.requests, self.parameters = {}, 0, {}
 
     def __call__(self, request):
         self.requests += 1
+        self.parameters = dict(request.url.params)
         if request.method == "GET":
             error = f"GET {request.url.path}: Not Found; see /v1/openapi.json"
             return httpx.Response(404, json={"error": error})
@@ -89,3 +91,26 @@ def test_a_spool_writes_untagged_blocks_as_before_and_reads_both_kinds(tmp_path)
     assert json.loads(blocks.read_text().splitlines()[0]) == OLD_FIELDS
     assert spool.read_blocks(blocks).blocks == (plain, TAGGED)
     assert spool.read(rows).predictions == tuple(expand_blocks([TAGGED]))
+
+
+@pytest.mark.parametrize(
+    ("query", "argument", "expected"),
+    [("", "", "pod"), ("/?namespace=url", "", "url"), ("?namespace=url", "given", "given")],
+)
+def test_the_namespace_is_sent_as_a_parameter_that_an_older_service_ignores(
+    service, monkeypatch, query, argument, expected
+):
+    monkeypatch.setenv("SLUICE_LEDGER_NAMESPACE", "pod")
+    with open_ledger(f"http://127.0.0.1:1{query}", argument) as ledger:
+        assert ledger.append_predictions([answered("r")]) == 1
+    assert service.parameters == {"namespace": expected}
+
+
+@pytest.mark.parametrize(
+    ("query", "code"),
+    [("namspace=shop", "InvalidLedgerUrl"), ("namespace=a_b", "InvalidNamespace")],
+)
+def test_a_misspelt_namespace_parameter_is_rejected(query, code):
+    with pytest.raises(LedgerError) as error:
+        open_ledger(f"http://127.0.0.1:1?{query}")
+    assert error.value.code == code

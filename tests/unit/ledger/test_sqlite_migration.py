@@ -5,6 +5,7 @@ import json
 import sqlite3
 from contextlib import closing
 from dataclasses import asdict, replace
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -250,8 +251,13 @@ def test_every_query_returns_the_same_result_after_the_upgrade(tmp_path, version
     saved = json.loads(gzip.decompress(archive.read_bytes()))
     with closing(sqlite3.connect(tmp_path / "db", isolation_level=None)) as raw:
         raw.executescript(f"{saved['dump']};PRAGMA user_version = {version}")
+        if version > 2:
+            raw.execute("INSERT INTO document VALUES ('state', 'churn', 'shop', 1, 1, '{}')")
     with SqliteLedger(tmp_path / "db", lambda: BEGIN + HOUR) as ledger:
-        for arguments, results in saved["results"]:
-            found = {one.path: asdict(ledger.query(one)) for one in build_queries(**arguments)}
+        if version > 2:
+            assert ledger.in_namespace("bank").arm_outcomes("churn", "churn-a", 0).total == 0
+        for (arguments, results), namespace in product(saved["results"], ("", "shop")):
+            view = ledger.in_namespace(namespace)
+            found = {one.path: asdict(view.query(one)) for one in build_queries(**arguments)}
             assert results.items() <= json.loads(json.dumps(found)).items(), arguments
     assert len(saved["results"]) > 1

@@ -40,13 +40,16 @@ def test_no_gate_query_or_lookup_scans_a_whole_table(tmp_path):
         ledger.append_predictions([answered("r", subject="ann"), answered("r", "churn-b")])
         ledger.append_labels([truth("r"), truth("r", "0", correction=True)])
         ledger.append_events([happened("e", "r")])
+        for namespace in ("shop", "bank"):
+            ledger.in_namespace(namespace).append_events([happened("e", "r")])
         for query in build_queries():
-            ledger.query(query)
+            ledger.in_namespace("bank").query(query)
         connection.set_trace_callback(None)
         explain = (f"EXPLAIN QUERY PLAN {one}".replace("Inf", "9e999") for one in set(statements))
         steps = {step for one in explain for *_, step in connection.execute(one)}
     scans = {step for step in steps if "SCAN" in step and "CONSTANT" not in step}
-    assert scans == {"SCAN position", "SCAN wanted"}
+    tables = {step.split()[1] for step in scans}
+    assert tables == {"position", "wanted", "asked", "namespace"}
 
 
 @pytest.mark.parametrize("query", [LABELLED_ANSWERS, WAITING_REVIEWS])

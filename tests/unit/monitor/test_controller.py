@@ -8,9 +8,11 @@ from sluice_core.controller.metadata import RESTORING_ANNOTATION
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, MODEL_MONITOR
 from sluice_ledger.monitoring import DocumentKind
 from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_monitor.controller import ControllerSettings, MonitorController
 from sluice_monitor.incident_log import KEPT_INCIDENTS
 from sluice_operator.laptop.home import Home
 from sluice_package.summary import summarize
+from support.kube.memory_api_server import MemoryApiServer
 from support.messages import assert_message
 from support.monitor.monitored_model import NAME, MonitoredModel, draw_customers
 
@@ -31,6 +33,20 @@ def test_a_deployment_is_monitored_without_configuration(model):
     assert (model.status.state, model.status.rows, model.incidents) == ("Ok", 3050, [])
     assert model.condition("Decay").status == "Unknown"
     assert sum(point.rows for point in model.status.history) == 3050
+
+
+def test_deployments_with_one_name_in_two_namespaces_are_monitored_separately(tmp_path):
+    with SqliteLedger(tmp_path / "ledger.db") as ledger:
+        api, settings = MemoryApiServer(), ControllerSettings(poll_seconds=60)
+        shop, bank = (
+            MonitoredModel(api, ledger.in_namespace(one), one) for one in ("shop", "bank")
+        )
+        shop.monitors = [MonitorController(api, ledger, settings, clock=lambda: shop.now)]
+        for _ in range(4):
+            bank.report(bank.summarize(300, age=1).model_dump_json())
+            shop.serve(1)
+        assert (shop.status.rows, bank.status.rows) == (2000, 1200)
+        assert (len(shop.incidents), len(bank.incidents)) == (0, 1)
 
 
 def test_drift_opens_one_incident_that_reports_what_changed(model):

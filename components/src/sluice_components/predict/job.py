@@ -13,6 +13,7 @@ from sluice_components.predict.errors import BatchError
 from sluice_components.project.config import Source
 
 LEDGER_URL: Final = "SLUICE_LEDGER_URL"
+LEDGER_NAMESPACE: Final = "SLUICE_LEDGER_NAMESPACE"
 """Environment variable for the ledger URL, used if no parameter specifies one."""
 DATE: Final = "{date}"
 """The placeholder for the date of the run, in a source or a target."""

@@ -78,7 +78,7 @@ class BatchRecorder:
             LedgerError: A write failed.
         """
         choice, done = self._choice, 0
-        with closing(open_ledger(url)) as ledger:
+        with closing(open_ledger(url, choice.namespace)) as ledger:
             self._declare(ledger)
             selector = self._read_policy(ledger)
             for part in (part for piece in self._spool for part in piece.to_batches(WRITE_ROWS)):

@@ -9,6 +9,7 @@ from contextlib import closing, suppress
 
 import pyarrow as pa
 from sluice_ledger.errors import LedgerError
+from sluice_ledger.interface import Ledger
 from sluice_ledger.records import Prediction, canonical_text
 from sluice_ledger.segments import read_segment_policy
 from sluice_ledger.url import open_ledger
@@ -62,16 +63,19 @@ class Shadow:
                 lambda piece: model.answer(reader.convert(piece)), segments, on_rows
             ):
                 spool.add(pairs)
-            with closing(open_ledger(locations.ledger)) as ledger:
+            with closing(self._open_ledger(locations)) as ledger:
                 for part in (part for piece in spool for part in piece.to_batches(WRITE_ROWS)):
                     ledger.append_predictions(self._build_predictions(part, now))
             return spool.rows
+
+    def _open_ledger(self, locations: Locations) -> Ledger:
+        return open_ledger(locations.ledger, self._job.model.namespace)
 
     def _list_segments(self, package: ModelPackage, locations: Locations) -> list[SegmentColumn]:
         """Return the candidate's segment columns and those that gates have requested."""
         declared, policy = read_segments(package), None
         # an older service has no policies, and an outage is reported when the pairs are written
-        with suppress(LedgerError), closing(open_ledger(locations.ledger)) as ledger:
+        with suppress(LedgerError), closing(self._open_ledger(locations)) as ledger:
             deployment = self._job.model.deployment
             policy = read_segment_policy(ledger, deployment, self._candidate.revision)
         names = {*(one.column for one in declared), *(policy.columns if policy else ())}

@@ -12,6 +12,7 @@ from sluice_ledger.aggregate.commit_rows import Answer, CommitRows, RowKey
 from sluice_ledger.aggregate.segment_sums import add_waiting
 from sluice_ledger.aggregate.tally import find_pairs, identify_pair
 from sluice_ledger.batch import ErasureResult, digest_user, sha256_digest
+from sluice_ledger.namespaces import KeyResolver
 from sluice_ledger.postgres.lookup import parse_answer
 from sluice_ledger.postgres.write import PostgresWriter
 
@@ -41,12 +42,13 @@ ON CONFLICT DO NOTHING
 """
 
 
-def erase(connection: Connection, subject: str, day: date) -> ErasureResult:
+def erase(connection: Connection, subject: str, day: date, keys: KeyResolver) -> ErasureResult:
     """Erase all data about a subject. The caller must hold the writer lock."""
     # model servers send the digest of a user as the subject, and other clients send the key itself
     subjects = {"subjects": [sha256_digest(subject), sha256_digest(digest_user(subject))]}
     requests = list(connection.execute(text(_REQUESTS), subjects).scalars())
     connection.execute(text(_VISITS), subjects)
+    keys.keep_holders(requests)
     asked = {"requests": requests}
     answers, labelled = _delete_rows(connection, requests)
     events = connection.execute(text(_EVENTS), asked).rowcount

@@ -19,7 +19,8 @@ from sluice_ledger.label_parser import LabelParser, parser_for
 from sluice_ledger.postgres.lookup import LOCK_WRITER
 from sluice_ledger.postgres.write import COPY_REVIEW_SUBJECTS
 from sluice_ledger.records import Target
-from sluice_ledger.sql_monitoring import EXPIRED_AT_ONCE, Execute, Rows, SqlMonitoring
+from sluice_ledger.snapshot import Execute, Rows
+from sluice_ledger.sql_monitoring import EXPIRED_AT_ONCE, SqlMonitoring
 
 ACTIVITY = """
 SELECT revision, last
@@ -81,13 +82,13 @@ class PostgresMonitoring(SqlMonitoring):
     @contextmanager
     def _begin_read(self) -> Generator[Execute]:
         with self._transaction("read", "REPEATABLE READ") as connection:
-            yield partial(_execute, connection)
+            yield partial(run_statement, connection)
 
     @override
     @contextmanager
     def _begin_write(self) -> Generator[Execute]:
         with self._transaction("write") as connection:
-            yield partial(_execute, connection)
+            yield partial(run_statement, connection)
 
     @override
     def _select_activity(self, execute: Execute, revisions: Sequence[tuple[str, str]]) -> Rows:
@@ -115,6 +116,7 @@ class PostgresMonitoring(SqlMonitoring):
         return parser_for(Target(**who, classes=tuple(classes), are_texts=are_texts))
 
 
-def _execute(connection: Connection, statement: str, values: Mapping[str, Any]) -> Rows:
+def run_statement(connection: Connection, statement: str, values: Mapping[str, Any]) -> Rows:
+    """Run a statement with named values, and return its rows."""
     result = connection.execute(text(statement), values)
     return result.all() if result.returns_rows else ()

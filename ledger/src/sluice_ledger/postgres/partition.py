@@ -11,7 +11,7 @@ PARTITIONED = (
     *("cohort", "labelled", "worth", "said", "agreed", "labelled_answer"),
     *("segment_cohort", "segment_paired"),
 )
-BY_ROW = ("waiting", "conflict", "erased", "class", "segment_waiting", "visit")
+BY_ROW = ("waiting", "conflict", "erased", "class", "segment_waiting", "visit", "claim")
 _NAME = re.compile(r"(?P<table>[a-z_]+)_(?P<day>\d{8})")
 _PARTITIONS = """
 SELECT child.relname FROM pg_inherits

@@ -5,7 +5,8 @@ import time
 from collections.abc import Callable, Generator, Iterable, Sequence
 from dataclasses import asdict
 from datetime import UTC, date, datetime, timedelta
-from typing import Any
+from functools import partial
+from typing import Any, ClassVar
 
 import psycopg
 from sqlalchemy import Connection, text
@@ -17,6 +18,7 @@ from sluice_ledger.aggregate.commit_rows import LedgerPosition
 from sluice_ledger.base import DatabaseLedger
 from sluice_ledger.batch import BatchResult, ErasureResult, RecordBatch
 from sluice_ledger.errors import RefusedError, StoreError
+from sluice_ledger.namespaces import KeyDialect, KeyResolver
 from sluice_ledger.postgres import lookup
 from sluice_ledger.postgres.backfill import (
     MONITORING_VERSION,
@@ -26,7 +28,7 @@ from sluice_ledger.postgres.backfill import (
 from sluice_ledger.postgres.engine import TRANSACTION_SETTINGS, build_engine
 from sluice_ledger.postgres.erase import erase
 from sluice_ledger.postgres.migrate import migrate
-from sluice_ledger.postgres.monitoring import PostgresMonitoring
+from sluice_ledger.postgres.monitoring import PostgresMonitoring, run_statement
 from sluice_ledger.postgres.partition import drop_days, make_days
 from sluice_ledger.postgres.snapshot import PostgresSnapshot
 from sluice_ledger.postgres.write import PostgresWriter
@@ -44,6 +46,11 @@ def utc_today() -> date:
 
 class PostgresLedger(PostgresMonitoring, DatabaseLedger):
     """A thread-safe `Ledger` in a PostgreSQL database."""
+
+    _KEY_DIALECT: ClassVar[KeyDialect] = KeyDialect(
+        asked="json_array_elements_text(CAST(:keys AS json)) AS asked (value)",
+        request_tables=("prediction", "review"),
+    )
 
     def __init__(
         self,
@@ -76,8 +83,10 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
     def append(self, batches: Sequence[RecordBatch]) -> tuple[BatchResult, ...]:
         """See `DatabaseLedger.append`."""
         with self._write_transaction("write") as (connection, present):
+            resolved = self._build_resolver(connection, present).resolve_batches(batches)
+            batches = [one.batch for one in resolved]
             aggregator = Aggregator(lookup.load_existing_rows(connection, batches), present)
-            results = tuple(aggregator.add_batch(batch) for batch in batches)
+            results = tuple(one.report(aggregator.add_batch(one.batch)) for one in resolved)
             writer = PostgresWriter(connection, present.day)
             writer.write_subjects(one for batch in batches for one in batch.subjects)
             writer.write_commit(aggregator.rows, aggregator.position)
@@ -86,20 +95,24 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
     def declare_targets(self, targets: Iterable[Target]) -> None:
         """See `Ledger.declare_targets`."""
         fit, refusals = validate_records(targets)
-        if fit:
+        if fit := self._with_keys(fit):
             with self._write_transaction("write") as (connection, _):
                 connection.execute(text(lookup.DECLARE), [_target_values(one) for one in fit])
         if refusals:
             raise RefusedError(self._name, refusals)
 
     def erase(self, subject: str) -> ErasureResult:
-        """Erase all data about a subject. Later records for its requests are discarded.
+        """Erase all data about a subject, in every namespace.
+
+        Later records for its requests are discarded.
 
         Raises:
             StoreError: Nothing was erased. A retry may help.
         """
         with self._write_transaction("erase") as (connection, present):
-            return erase(connection, subject, present.day)
+            return erase(
+                connection, subject, present.day, self._build_resolver(connection, present)
+            )
 
     def maintain_partitions(self, days: int) -> tuple[date, ...]:
         """Create upcoming partitions, drop those older than `days`, and return the dropped days.
@@ -147,6 +160,15 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
                 connection.execute(text("UPDATE arrival SET current_day = :day"), {"day": today})
             tick = max(found.tick, to_tick(self._clock()))
             yield connection, LedgerPosition(found.last, today, tick)
+
+    @override
+    @contextlib.contextmanager
+    def _begin_resolving(self) -> Generator[KeyResolver]:
+        with self._write_transaction("write") as (connection, present):
+            yield self._build_resolver(connection, present)
+
+    def _build_resolver(self, connection: Connection, present: LedgerPosition) -> KeyResolver:
+        return KeyResolver(partial(run_statement, connection), self._KEY_DIALECT, present.day)
 
     @override
     def _store_tick(self, tick: int) -> None:

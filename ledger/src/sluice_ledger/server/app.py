@@ -18,6 +18,7 @@ from sluice_ledger.records import Target
 from sluice_ledger.server.auth import Scope, TokensError
 from sluice_ledger.server.errors import RETRY_SECONDS, HttpError
 from sluice_ledger.server.handling import (
+    Namespace,
     Service,
     body_schemas,
     build_response,
@@ -64,13 +65,13 @@ def make_app(service: Service) -> FastAPI:
 
 
 def _add_write_route(app: FastAPI, service: Service, record_type: RecordType) -> None:
-    async def hand_in(request: Request) -> JSONResponse:
+    async def hand_in(request: Request, namespace: Namespace = "") -> JSONResponse:
         async with read_body(request, service) as body:
             parsed = await asyncio.to_thread(
                 parse_body, record_type, request.headers.get("content-type", ""), body
             )
             answered_only = request.query_params.get(api_types.ANSWERED_ONLY) == "true"
-            batch = replace(parsed.batch, answered_only=answered_only)
+            batch = replace(parsed.batch, answered_only=answered_only, namespace=namespace)
             result = await asyncio.wrap_future(service.committer.submit(batch))
         refused = parsed.all_refused(result.refused)
         for fate in ("new", "known", "contradicting", "erased", "corrected"):
@@ -95,11 +96,13 @@ def _add_targets(app: FastAPI, service: Service) -> None:
         status_code=204,
         openapi_extra=describe_body(api_types.TargetsIn),
     )
-    async def declare(request: Request) -> Response:
+    async def declare(request: Request, namespace: Namespace = "") -> Response:
         async with read_body(request, service) as body:
             wanted = parse_model(api_types.TargetsIn, body)
             targets = [Target(**one.model_dump()) for one in wanted.records]
-            await asyncio.to_thread(lambda: service.connection.ledger().declare_targets(targets))
+            await asyncio.to_thread(
+                lambda: service.connection.ledger(namespace).declare_targets(targets)
+            )
         return Response(status_code=204)
 
 

@@ -25,8 +25,8 @@ class LedgerConnection:
         self._failed: StoreError | None = None
         self._failed_at = float("-inf")
 
-    def ledger(self) -> PostgresLedger:
-        """Return the ledger, opening it if necessary.
+    def ledger(self, namespace: str = "") -> PostgresLedger:
+        """Return the ledger or its view of one namespace, opening it if necessary.
 
         Raises:
             StoreError: The ledger cannot be opened.
@@ -34,7 +34,7 @@ class LedgerConnection:
         with self._lock:
             if self._ledger is None:
                 self._ledger = self._open()
-            return self._ledger
+            return self._ledger.in_namespace(namespace) if namespace else self._ledger
 
     def close(self) -> None:
         """Close the ledger if it is open."""

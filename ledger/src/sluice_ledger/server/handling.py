@@ -5,11 +5,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import cache
-from typing import Any, Final, Literal, TypeVar
+from typing import Annotated, Any, Final, Literal, TypeVar
 
-from fastapi import Request
+from fastapi import Query, Request
 from fastapi.responses import JSONResponse
-from pydantic import BaseModel, ValidationError
+from pydantic import BaseModel, Field, ValidationError
 from pydantic.json_schema import models_json_schema
 
 from sluice_ledger import api_types
@@ -28,7 +28,7 @@ from sluice_ledger.server.request_body import (
     check_length,
     describe_result,
 )
-from sluice_ledger.validation import ReviewFields, SummaryFields, format_errors
+from sluice_ledger.validation import NAMESPACE_PATTERN, ReviewFields, SummaryFields, format_errors
 
 BODY_MODELS: Final[tuple[type[BaseModel], ...]] = (
     *(record_type.body_model for record_type in RECORD_TYPES),
@@ -38,6 +38,10 @@ BODY_MODELS: Final[tuple[type[BaseModel], ...]] = (
     Batch[SummaryFields],
     Batch[ReviewFields],
 )
+NamespaceField = Annotated[
+    str, Field(pattern=NAMESPACE_PATTERN, description="The namespace that the records belong to.")
+]
+Namespace = Annotated[NamespaceField, Query()]
 Body = TypeVar("Body", bound=BaseModel)
 
 

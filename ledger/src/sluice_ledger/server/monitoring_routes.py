@@ -18,6 +18,7 @@ from sluice_ledger.server import json_items
 from sluice_ledger.server.auth import Scope
 from sluice_ledger.server.errors import HttpError
 from sluice_ledger.server.handling import (
+    Namespace,
     Service,
     build_response,
     describe_body,
@@ -91,10 +92,10 @@ def add_monitoring_routes(app: FastAPI, service: Service) -> None:
 
 
 def _add_append(app: FastAPI, service: Service, route: _AppendRoute) -> None:
-    def keep(body: bytes) -> JSONResponse:
+    def keep(body: bytes, namespace: str) -> JSONResponse:
         items = json_items.parse_items(body, json_items.RECORDS)
         fit, refused = validate_items(items, route.parse)
-        new = route.append(service.connection.ledger(), list(fit.values()))
+        new = route.append(service.connection.ledger(namespace), list(fit.values()))
         known = len(fit) - new
         for fate, count in (("new", new), ("known", known), ("refused", len(refused))):
             service.metrics.records.labels(route.name, fate).inc(count)
@@ -106,9 +107,9 @@ def _add_append(app: FastAPI, service: Service, route: _AppendRoute) -> None:
         response_model=api_types.TakenOut,
         openapi_extra=describe_body(route.body_model),
     )
-    async def append(request: Request) -> JSONResponse:
+    async def append(request: Request, namespace: Namespace = "") -> JSONResponse:
         async with read_body(request, service) as body:
-            return await asyncio.to_thread(keep, body)
+            return await asyncio.to_thread(keep, body, namespace)
 
 
 def _add_reads(app: FastAPI, service: Service) -> None:
@@ -116,33 +117,37 @@ def _add_reads(app: FastAPI, service: Service) -> None:
     monitor = [Depends(require_scope(service, Scope.MONITOR))]
 
     @app.get(api_types.SUMMARIES, dependencies=monitor)
-    def summaries(deployment: Named, revision: Named, cursor: Cursor) -> api_types.SummariesOut:
+    def summaries(
+        deployment: Named, revision: Named, cursor: Cursor, namespace: Namespace = ""
+    ) -> api_types.SummariesOut:
         return api_types.SummariesOut(
-            connection.ledger().read_summaries(deployment, revision, cursor)
+            connection.ledger(namespace).read_summaries(deployment, revision, cursor)
         )
 
     @app.get(api_types.LABELLED, dependencies=monitor)
     def labelled_answers(
-        deployment: Named, revision: Named, cursor: Cursor
+        deployment: Named, revision: Named, cursor: Cursor, namespace: Namespace = ""
     ) -> api_types.LabelledOut:
         return api_types.LabelledOut(
-            connection.ledger().read_labelled(deployment, revision, cursor)
+            connection.ledger(namespace).read_labelled(deployment, revision, cursor)
         )
 
     @app.get(api_types.REVIEWS, dependencies=[Depends(require_scope(service, Scope.REVIEW))])
-    def reviews(deployment: Named, cursor: Cursor, *, labelled: bool) -> api_types.ReviewsOut:
+    def reviews(
+        deployment: Named, cursor: Cursor, *, labelled: bool, namespace: Namespace = ""
+    ) -> api_types.ReviewsOut:
         return api_types.ReviewsOut(
-            connection.ledger().read_reviews(deployment, cursor, labelled=labelled)
+            connection.ledger(namespace).read_reviews(deployment, cursor, labelled=labelled)
         )
 
     @app.post(
         api_types.ACTIVITY, dependencies=monitor, openapi_extra=describe_body(api_types.ActivityIn)
     )
-    async def activity(request: Request) -> api_types.ActivityOut:
+    async def activity(request: Request, namespace: Namespace = "") -> api_types.ActivityOut:
         async with read_body(request, service) as body:
             asked = await asyncio.to_thread(parse_model, api_types.ActivityIn, body)
             found = await asyncio.to_thread(
-                lambda: connection.ledger().read_activity(asked.revisions)
+                lambda: connection.ledger(namespace).read_activity(asked.revisions)
             )
         return api_types.ActivityOut(activity=dict(found))
 
@@ -162,28 +167,28 @@ def _add_documents(app: FastAPI, service: Service) -> None:
         await require_scope(service, *DOCUMENT_SCOPES.get(asked, (Scope.MONITOR,)))(request)
 
     @app.get(api_types.DOCUMENTS, dependencies=[Depends(allow)])
-    def get_document(key: Key) -> api_types.DocumentOut:
-        return api_types.DocumentOut(document=connection.ledger().get_document(key))
+    def get_document(key: Key, namespace: Namespace = "") -> api_types.DocumentOut:
+        return api_types.DocumentOut(document=connection.ledger(namespace).get_document(key))
 
     @app.put(api_types.DOCUMENTS, dependencies=[Depends(allow)], openapi_extra=_ANY_JSON)
     async def put_document(
-        request: Request, key: Key, version: Version = None
+        request: Request, key: Key, version: Version = None, namespace: Namespace = ""
     ) -> api_types.VersionOut:
         async with read_body(request, service) as body:
-            written = await asyncio.to_thread(_put_document, service, key, body, version)
+            written = await asyncio.to_thread(_put_document, service, namespace, key, body, version)
         return api_types.VersionOut(version=written)
 
     @app.delete(api_types.DOCUMENTS, dependencies=[Depends(allow)])
-    def delete_document(key: Key) -> api_types.DocumentOut:
-        connection.ledger().delete_document(key)
+    def delete_document(key: Key, namespace: Namespace = "") -> api_types.DocumentOut:
+        connection.ledger(namespace).delete_document(key)
         return api_types.DocumentOut(document=None)
 
 
 def _put_document(
-    service: Service, key: DocumentKey, body: bytes, version: int | None
+    service: Service, namespace: str, key: DocumentKey, body: bytes, version: int | None
 ) -> int | None:
     try:
-        return service.connection.ledger().put_document(key, body.decode(), version)
+        return service.connection.ledger(namespace).put_document(key, body.decode(), version)
     except UnicodeDecodeError:
         raise HttpError(
             400, "body: not valid UTF-8; send the document as UTF-8 JSON", code="InvalidBody"

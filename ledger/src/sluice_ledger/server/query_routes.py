@@ -11,6 +11,7 @@ from pydantic import BaseModel, TypeAdapter, create_model
 from sluice_ledger import api_types
 from sluice_ledger.queries import QUERIES, Query
 from sluice_ledger.server.database import LedgerConnection
+from sluice_ledger.server.handling import NamespaceField
 
 
 def add_query_routes(app: FastAPI, connection: LedgerConnection, allowed: Any) -> None:
@@ -35,7 +36,8 @@ def _add_query(
     result: TypeAdapter[Any] = TypeAdapter(kind.result_type)
 
     def run_query(parameters: BaseModel) -> Response:
-        found = connection.ledger().query(kind(**dict(parameters)))
+        values = dict(parameters)
+        found = connection.ledger(values.pop(api_types.NAMESPACE)).query(kind(**values))
         # These responses have always had the key `users` only if there are any.
         omitted = None if getattr(found, "users", True) else {"users"}
         return Response(result.dump_json(found, exclude=omitted), media_type=api_types.JSON)
@@ -43,6 +45,7 @@ def _add_query(
     definitions: dict[str, Any] = {
         one.name: (one.type, ... if one.default is MISSING else one.default) for one in fields(kind)
     }
+    definitions[api_types.NAMESPACE] = (NamespaceField, "")
     model = create_model(kind.__name__, **definitions)
     run_query.__annotations__["parameters"] = Annotated[model, fastapi.Query()]
     app.add_api_route(

@@ -11,7 +11,7 @@ from sluice_ledger.errors import LedgerError
 from sluice_ledger.server.request_body import BODY_BYTES
 
 PREFIX = "SLUICE_LEDGER_"
-OF_CLIENTS = frozenset({"token", "token_file"})
+OF_CLIENTS = frozenset({"token", "token_file", "namespace"})
 """Variables with the same prefix that configure clients rather than the service."""
 
 

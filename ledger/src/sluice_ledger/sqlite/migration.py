@@ -16,6 +16,8 @@ Version 4 had no packed blocks. Its rows stay unpacked.
 Version 5 had no segments or users. Its rows have no tags.
 
 Version 6 joined records on read. `backfill.py` counts its rows once.
+
+Version 7 had no namespaces. Its rows keep their keys.
 """
 
 import sqlite3
@@ -29,6 +31,7 @@ from sluice_ledger.sqlite.schema import (
     TO_VERSION_5,
     TO_VERSION_6,
     TO_VERSION_7,
+    TO_VERSION_8,
     VERSION,
 )
 from sluice_ledger.ticks import TICK_SECONDS
@@ -40,6 +43,7 @@ _TO = {
     5: TO_VERSION_5,
     6: TO_VERSION_6,
     7: TO_VERSION_7,
+    8: TO_VERSION_8,
 }
 
 

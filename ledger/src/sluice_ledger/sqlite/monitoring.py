@@ -12,7 +12,8 @@ from typing_extensions import override
 
 from sluice_ledger.label_parser import LabelParser
 from sluice_ledger.monitoring import SummaryRecord
-from sluice_ledger.sql_monitoring import Execute, Rows, SqlMonitoring
+from sluice_ledger.snapshot import Execute, Rows
+from sluice_ledger.sql_monitoring import SqlMonitoring
 
 ACTIVITY = """
 SELECT revision, last FROM json_each(:revisions) AS asked CROSS JOIN activity
@@ -49,13 +50,13 @@ class SqliteMonitoring(SqlMonitoring):
     def _begin_read(self) -> Generator[Execute]:
         with self._transaction("read", "DEFERRED") as connection:
             self._load_targets(connection)
-            yield partial(_execute, connection)
+            yield partial(run_statement, connection)
 
     @override
     @contextmanager
     def _begin_write(self) -> Generator[Execute]:
         with self._transaction("write", "IMMEDIATE") as connection:
-            yield partial(_execute, connection)
+            yield partial(run_statement, connection)
 
     @override
     def _insert_summaries(self, execute: Execute, summaries: Sequence[SummaryRecord]) -> int:
@@ -77,5 +78,8 @@ class SqliteMonitoring(SqlMonitoring):
         return self._parsers.get((deployment, revision))
 
 
-def _execute(connection: sqlite3.Connection, statement: str, values: Mapping[str, Any]) -> Rows:
+def run_statement(
+    connection: sqlite3.Connection, statement: str, values: Mapping[str, Any]
+) -> Rows:
+    """Run a statement with named values, and return its rows."""
     return connection.execute(statement, values).fetchall()

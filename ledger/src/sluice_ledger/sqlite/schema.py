@@ -10,15 +10,18 @@ holds the first number of each tick, so a row's number determines its arrival ti
 `target` holds the classes that a revision can predict. `correction` holds the values that labels
 had before they were corrected in a file before version 7.
 
-A new file gets the tables of version 6 and then those of version 7, like a migrated one.
+A new file gets the tables of version 6 and then those of later versions, like a migrated one.
 """
 
 from sluice_ledger.sqlite.block_schema import BLOCK_TABLES
 from sluice_ledger.sqlite.count_schema import COUNT_TABLES
 from sluice_ledger.sqlite.monitoring_schema import MONITORING_TABLES
+from sluice_ledger.sqlite.namespace_schema import NAMESPACE_TABLES
 from sluice_ledger.sqlite.tag_schema import TAG_TABLES
 
-VERSION = 7
+VERSION = 8
+COUNTS_VERSION = 7
+"""The first version that counts on write."""
 
 _NEW_IN_VERSION_3 = """CREATE TABLE target (
     sequence   INTEGER PRIMARY KEY,
@@ -103,7 +106,10 @@ CREATE TABLE pair (
 ) WITHOUT ROWID;
 """
 
-TABLES = f"{_COUNTED}{_NEW_IN_VERSION_3}{MONITORING_TABLES}{BLOCK_TABLES}{TAG_TABLES}{COUNT_TABLES}"
+TABLES = (
+    f"{_COUNTED}{_NEW_IN_VERSION_3}{MONITORING_TABLES}{BLOCK_TABLES}{TAG_TABLES}{COUNT_TABLES}"
+    f"{NAMESPACE_TABLES}"
+)
 
 TO_VERSION_2 = """
 CREATE TABLE present (last INTEGER NOT NULL, tick INTEGER NOT NULL);
@@ -150,3 +156,4 @@ TO_VERSION_4 = MONITORING_TABLES
 TO_VERSION_5 = BLOCK_TABLES
 TO_VERSION_6 = TAG_TABLES
 TO_VERSION_7 = COUNT_TABLES
+TO_VERSION_8 = NAMESPACE_TABLES

@@ -8,8 +8,10 @@ import sqlite3
 import threading
 import time
 from collections.abc import Callable, Generator, Iterable, Sequence
+from functools import partial
 from itertools import chain, groupby
 from pathlib import Path
+from typing import ClassVar
 
 from typing_extensions import override
 
@@ -20,14 +22,15 @@ from sluice_ledger.batch import BatchResult, RecordBatch
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
 from sluice_ledger.errors import RefusedError, StoreError
 from sluice_ledger.label_parser import LabelParser, parser_for
+from sluice_ledger.namespaces import KeyDialect, KeyResolver
 from sluice_ledger.records import (
     Target,
 )
 from sluice_ledger.sqlite import lookup
 from sluice_ledger.sqlite.backfill import backfill_counts
 from sluice_ledger.sqlite.migration import create_tables, migrate
-from sluice_ledger.sqlite.monitoring import SqliteMonitoring
-from sluice_ledger.sqlite.schema import VERSION
+from sluice_ledger.sqlite.monitoring import SqliteMonitoring, run_statement
+from sluice_ledger.sqlite.schema import COUNTS_VERSION, VERSION
 from sluice_ledger.sqlite.snapshot import SqliteSnapshot
 from sluice_ledger.sqlite.write import SqliteWriter
 from sluice_ledger.ticks import to_tick
@@ -51,6 +54,10 @@ WHERE classes <> excluded.classes OR are_texts <> excluded.are_texts
 
 class SqliteLedger(SqliteMonitoring, DatabaseLedger):
     """A thread-safe `Ledger` in one SQLite file."""
+
+    _KEY_DIALECT: ClassVar[KeyDialect] = KeyDialect(
+        asked="json_each(:keys) AS asked", request_tables=("prediction", "block", "review")
+    )
 
     def __init__(self, path: Path, clock: Callable[[], float] = time.time) -> None:
         """Open the file, creating it or migrating it to the current version as needed.
@@ -82,7 +89,7 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
 
     def append_blocks(self, blocks: Sequence[PredictionBlock]) -> int:
         """See `BlockLedger.append_blocks`."""
-        if not can_keep_blocks(blocks):
+        if self._namespace or not can_keep_blocks(blocks):
             return self.append_predictions(expand_blocks(blocks))
         filled = [one for one in blocks if one.predictions]
         with self._write_transaction() as (connection, before):
@@ -101,15 +108,18 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
     def append(self, batches: Sequence[RecordBatch]) -> tuple[BatchResult, ...]:
         """See `DatabaseLedger.append`."""
         with self._write_transaction() as (connection, before):
+            resolved = self._build_resolver(connection).resolve_batches(batches)
+            batches = [one.batch for one in resolved]
             existing = lookup.load_for_batches(connection, batches, self._parsers)
             aggregator = Aggregator(existing, before)
-            results = tuple(aggregator.add_batch(batch) for batch in batches)
+            results = tuple(one.report(aggregator.add_batch(one.batch)) for one in resolved)
             SqliteWriter(connection).write_commit(aggregator.rows, before, aggregator.position)
         return results
 
     def declare_targets(self, targets: Iterable[Target]) -> None:
         """See `Ledger.declare_targets`."""
         fit, refusals = validate_records(targets)
+        fit = self._with_keys(fit)
         with self._transaction("write", "IMMEDIATE") as connection:
             for one in fit:
                 classes = json.dumps(one.classes)
@@ -133,8 +143,9 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             create_tables(connection)
         elif 0 < version < VERSION:
             migrate(connection, version, self._clock())
-            self._load_targets(connection)
-            backfill_counts(connection, self._parsers)
+            if version < COUNTS_VERSION:
+                self._load_targets(connection)
+                backfill_counts(connection, self._parsers)
         else:
             raise StoreError(
                 f"{self._path}: the file has ledger schema version {version}, but this version of"
@@ -150,6 +161,15 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             last, tick = connection.execute(_POSITION).fetchone()
             # A clock that moves backwards must not reopen a tick.
             yield connection, LedgerPosition(last, lookup.DAY, max(tick, to_tick(self._clock())))
+
+    @override
+    @contextlib.contextmanager
+    def _begin_resolving(self) -> Generator[KeyResolver]:
+        with self._transaction("write", "IMMEDIATE") as connection:
+            yield self._build_resolver(connection)
+
+    def _build_resolver(self, connection: sqlite3.Connection) -> KeyResolver:
+        return KeyResolver(partial(run_statement, connection), self._KEY_DIALECT, lookup.DAY)
 
     @override
     def _load_targets(self, connection: sqlite3.Connection) -> None:

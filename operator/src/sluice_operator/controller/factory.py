@@ -167,7 +167,7 @@ class SharedClients:
 
 
 class ClientFactory:
-    """Creates the clients of each namespace. Namespaces with the same URL share a client."""
+    """Creates the clients of each namespace. Only ledger clients are never shared."""
 
     def __init__(self, settings: Settings, cluster: KubernetesApi) -> None:
         self._settings, self._cluster = settings, cluster
@@ -213,13 +213,13 @@ class ClientFactory:
     def _open_ledger(self, url: str, namespace: str) -> LedgerEvidence:
         settings = self._settings
         token = LedgerToken(secret=settings.ledger_token_secret, key=settings.ledger_token_key)
-        if url not in self._ledgers:
-            self._ledgers[url] = LedgerEvidence(
+        if namespace not in self._ledgers:
+            self._ledgers[namespace] = LedgerEvidence(
                 partial(open_with_secret, self._cluster, namespace, url, token)
                 if token.secret
-                else partial(open_ledger, url)
+                else partial(open_ledger, url, namespace)
             )
-        return self._ledgers[url]
+        return self._ledgers[namespace]
 
     def _open_registry(self, url: str, tracking: str) -> tuple[ModelUriResolver, RegistrySync]:
         if (url, tracking) not in self._registries:

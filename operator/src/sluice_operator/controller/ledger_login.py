@@ -35,4 +35,4 @@ def open_with_secret(
             raise LedgerError(f"{where} does not exist; {remedy}", code="MissingSecret")
         raise LedgerError(f"{where} has no key {source.key}; {remedy}", code="MissingSecretKey")
     token = base64.b64decode(encoded).decode(errors="replace").strip()
-    return HttpLedger(url, lambda: token)
+    return HttpLedger(url, lambda: token, namespace)

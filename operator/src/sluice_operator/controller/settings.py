@@ -167,7 +167,7 @@ class Settings(PrometheusSettings):
 
         is_unlabelled = self.prometheus_namespace_label == NO_LABEL
         services = {
-            "the ledger": is_shared(self.ledger),
+            "ledger clients without a namespace": is_shared(self.ledger),
             "Prometheus": is_shared(self.prometheus_url) and is_unlabelled,
         }
         return Sharing(

@@ -22,6 +22,7 @@ SPOOL: Item = {"name": "sluice-spool", "mountPath": "/var/lib/sluice/spool"}
 """A volume that preserves predictions not yet in the ledger across a container crash."""
 TOKEN: Item = {"name": "sluice-ledger-token", "mountPath": "/etc/sluice/ledger", "readOnly": True}
 TOKEN_VARIABLE: Item = {"name": "SLUICE_LEDGER_TOKEN_FILE", "value": "/etc/sluice/ledger/token"}
+NAMESPACE_VARIABLE = "SLUICE_LEDGER_NAMESPACE"
 VOLUME_NAMES = frozenset({SPOOL["name"], TOKEN["name"]})
 
 
@@ -37,6 +38,9 @@ def render_pod_spec(target: DeploymentTarget, present: Item) -> Plain:
     has_token = TOKEN["mountPath"] in taken
     variables = [one for one in model.get("env") or () if has_token or one != TOKEN_VARIABLE]
     has_token |= any(one["name"].startswith("SLUICE_LEDGER_TOKEN") for one in variables)
+    variables = [one for one in variables if one["name"] != NAMESPACE_VARIABLE]
+    if target.ledger:
+        variables.insert(0, {"name": NAMESPACE_VARIABLE, "value": target.namespace})
     if target.ledger and SPOOL["mountPath"] not in taken:
         mounts.append(SPOOL)
         volumes.append({"name": SPOOL["name"], "emptyDir": {}})

@@ -4,7 +4,7 @@ import os
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 
-from sluice_components.predict.job import LEDGER_URL
+from sluice_components.predict.job import LEDGER_NAMESPACE, LEDGER_URL
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.url import find_sqlite_file, open_ledger
@@ -44,7 +44,8 @@ def open_named_ledger(
 
             installation = resources.enter_context(connect(target))
             # Threads can use different roles, so the token must not pass through the environment.
-            url, token = installation.open_ledger(""), installation.find_ledger_token(role)
+            url = installation.select_records(installation.open_ledger(""), role)
+            token = installation.find_ledger_token(role)
         yield resources.enter_context(closing(_open(url, token)))
 
 
@@ -53,7 +54,7 @@ def _open(url: str, token: str) -> Ledger:
         return open_ledger(url)
     from sluice_ledger.http_client import HttpLedger  # noqa: PLC0415 - slow to import
 
-    return HttpLedger(url, lambda: token)
+    return HttpLedger(url, lambda: token, os.environ.get(LEDGER_NAMESPACE, ""))
 
 
 @contextmanager

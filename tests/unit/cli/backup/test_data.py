@@ -168,6 +168,7 @@ def test_services_that_run_during_a_restore_continue_with_all_data(source, made,
     for _ in range(7):  # often enough for the driver to prepare the statement
         assert not registry.search_registered_models()
     with target.open_ledger() as ledger:
+        assert not ledger.in_namespace("shop").arm_outcomes("churn", "churn-a", 0).total
         done = restore(target, made, "-o", "json")
         assert done.returncode == 0, done.stderr
         assert target.read_all() == source.read_all()

@@ -1,11 +1,19 @@
-"""An unreadable team ledger token is reported with the Secret to fix."""
+"""How the operator opens the ledger for each namespace."""
+
+from contextlib import closing
 
 import pytest
+from sluice_core.types import GateQuery
 from sluice_kube.resources import SECRET
 from sluice_ledger.errors import LedgerError
+from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_ledger.url import sqlite_url
+from sluice_operator.controller.factory import ClientFactory
 from sluice_operator.controller.ledger_login import open_with_secret
+from sluice_operator.controller.settings import settings_of
 from sluice_operator.seldon.target import LedgerToken
 from support.kube.memory_api_server import MemoryApiServer
+from support.ledger.rows import answered, truth
 from support.messages import raises
 
 TOKEN = LedgerToken(secret="sluice-ledger", key="operator-token")
@@ -21,3 +29,18 @@ def test_the_error_names_the_secret_in_the_deployments_namespace(namespace, code
     cluster.create(SECRET, {"metadata": metadata, "data": {"label-token": "eA=="}})
     with raises(LedgerError, code, f"Secret {namespace}/sluice-ledger", *names):
         open_with_secret(cluster, namespace, "http://127.0.0.1:1", TOKEN)
+
+
+def test_gates_in_a_shared_ledger_count_only_their_own_namespace(tmp_path):
+    url = sqlite_url(tmp_path / "db")
+    factory = ClientFactory(settings_of({"SLUICE_LEDGER": url}), MemoryApiServer())
+    revisions = {"stable": "churn-a", "candidate": "churn-b"}
+    query = GateQuery(gate="g", metric="Accuracy", comparison="Relative", cursor="0,0", **revisions)
+    with SqliteLedger(tmp_path / "db") as ledger:
+        for namespace, label in (("shop", "1"), ("bank", "0")):
+            ledger.in_namespace(namespace).append_predictions([answered("r")])
+            ledger.in_namespace(namespace).append_labels([truth("r", label)])
+    for namespace, wrong in (("shop", 0), ("bank", 1)):
+        with closing(factory._open_ledger(url, namespace)) as evidence:
+            (window,) = evidence.windows("churn", (query,))
+        assert (window.stable.total, window.stable.bad) == (1, wrong)

@@ -230,7 +230,10 @@ def test_model_servers_get_the_token_of_the_ledger_and_a_spool_that_outlives_the
     with_ledger(world)
     world.run(ADOPTED)
     paths, variables = mounted(world)
-    assert variables == {"SLUICE_LEDGER_TOKEN_FILE": "/etc/sluice/ledger/token"}
+    assert variables == {
+        "SLUICE_LEDGER_NAMESPACE": NAMESPACE,
+        "SLUICE_LEDGER_TOKEN_FILE": "/etc/sluice/ledger/token",
+    }
     assert paths["/etc/sluice/ledger"]["secret"] == {
         "secretName": "tokens",
         "items": [{"key": "serving", "path": "token"}],
@@ -266,7 +269,8 @@ def test_an_externally_added_token_and_spool_are_not_duplicated(adopted, variabl
     adopted.cluster.edit(SELDON_DEPLOYMENT, NAMESPACE, DEPLOYMENT, equip)
     with_ledger(adopted)
     adopted.run(ADOPTED)
-    assert mounted(adopted) == ({"/var/lib/sluice/spool": disk}, {variable: "theirs"})
+    variables = {"SLUICE_LEDGER_NAMESPACE": NAMESPACE, variable: "theirs"}
+    assert mounted(adopted) == ({"/var/lib/sluice/spool": disk}, variables)
 
 
 def test_unspecified_replicas_are_left_to_an_autoscaler(world):

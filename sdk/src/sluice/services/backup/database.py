@@ -68,7 +68,8 @@ LAYOUTS: Final = {
     Part.LEDGER: Layout(
         version_table="ledger_version",
         version_column="version",
-        seeds={"ledger_version": "true", "arrival": "true"},
+        # The operator and the monitor register their namespaces even in an empty ledger.
+        seeds=dict.fromkeys(("ledger_version", "arrival", "namespace", "deployment_owner"), "true"),
     ),
     Part.MLFLOW: Layout(
         version_table="alembic_version",

@@ -18,6 +18,7 @@ from sluice_kube.port_forward import PortForward
 from sluice_kube.resources import (
     CONFIG_MAP,
     DEPLOYMENT,
+    MODEL_DEPLOYMENT,
     SECRET,
     SERVICE,
     Object,
@@ -154,7 +155,7 @@ class ClusterInstallation:
 
         Args:
             role: The prefix of the token's key in the ledger's Secret, such as `label`. If it is
-                empty, no token is read.
+                empty, no token is read, and the URL does not select the namespace.
             local_port: The port to listen on, or 0 for any.
         """
         url = self.addresses.get("SLUICE_LEDGER_URL", "").replace("{namespace}", self.namespace)
@@ -164,7 +165,18 @@ class ClusterInstallation:
         url = self.open_url(url or f"http://{name}:8080", local_port)
         if role and (token := self.find_ledger_token(role)):
             self._set_variables({_LEDGER_TOKEN: token})
-        return url
+        return self.select_records(url, role) if role else url
+
+    def select_records(self, url: str, role: str) -> str:
+        """Add the namespace to the ledger's URL, unless the user has chosen another one."""
+        if "SLUICE_LEDGER_NAMESPACE" in os.environ:
+            return url
+        # A namespace without deployments only hosts the ledger, unless it trains its first model.
+        if role != "training":
+            with suppress(ForbiddenError):
+                if not self.api.list(MODEL_DEPLOYMENT, self.namespace):
+                    return url
+        return f"{url}?namespace={self.namespace}"
 
     def find_ledger_token(self, role: str) -> str:
         """Return the ledger's token for a role, or an empty string if the user has set a token."""
