@@ -1,6 +1,7 @@
 """Online predictions."""
 
 import time
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from sluice._boundary import public
@@ -25,6 +26,7 @@ class Predictions(Outcomes):
         probabilities: bool = False,
         id_column: str | None = None,
         user_column: str | None = None,
+        missing: Sequence[str] | None = None,
         token: str | None = None,
         timeout: float = 30.0,
     ) -> "pd.DataFrame":
@@ -40,6 +42,8 @@ class Predictions(Outcomes):
             probabilities: Whether to add a column with the probability of each class.
             id_column: A column with a unique request ID for each row. Defaults to random IDs.
             user_column: A column with the end user, who stays on one revision during a rollout.
+            missing: The strings that mean a missing value, like `source.missing` in the project.
+                Defaults to those of training, such as `NA`, with a warning in a text column.
             token: An API token or a JWT, if the deployment needs one. Defaults to `SLUICE_TOKEN`.
             timeout: The seconds to wait for each row.
 
@@ -60,6 +64,7 @@ class Predictions(Outcomes):
             id_column=id_column,
             user_column=user_column,
             probabilities=probabilities,
+            missing=[missing] if isinstance(missing, str) else missing,
             token=token,
             timeout=timeout,
         )

@@ -122,3 +122,15 @@ def test_the_server_names_a_field_that_a_record_lacks(shared_server):
         raises(sluice.InvalidInputError, "InvalidInput", "region"),
     ):
         predictor.predict({"amount": 5000, "age": 40, "member": True})
+
+
+def test_text_is_trimmed_and_markers_are_missing_values_as_in_training(client, table, model):
+    padded = table.assign(region=table.region + " ", amount="?")
+    expected = model.predict_proba(table.assign(amount=float("nan")))[:, 1]
+    result = client.predict("loans", padded, probabilities=True, missing=["?"])
+    assert result.probability_1.tolist() == pytest.approx(expected)
+    with (
+        pytest.warns(sluice.SluiceWarning, match="region: 'NA'"),
+        raises(sluice.InvalidInputError, "InvalidInput", "region"),
+    ):
+        client.predict("loans", table.assign(region="NA"))

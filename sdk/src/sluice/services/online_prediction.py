@@ -44,6 +44,7 @@ class RequestOptions:
     id_column: str | None
     user_column: str | None
     probabilities: bool
+    missing: Sequence[str] | None
     token: str | None
     timeout: float
 
@@ -69,7 +70,7 @@ def predict_rows(
         open_predictor(url, name, token=options.token, timeout=options.timeout) as model,
     ):
         try:
-            records = _build_records(frame, model.metadata().inputs)
+            records = _build_records(frame, model.metadata().inputs, options.missing)
         except AccessError as error:
             advice = "pass `token`, or set SLUICE_TOKEN"
             raise AccessError(f"{error} ({advice})", code=error.code) from None
@@ -129,7 +130,9 @@ def _read_keys(frame: pd.DataFrame, column: str | None, argument: str) -> list[s
     return keys
 
 
-def _build_records(frame: pd.DataFrame, datatypes: Mapping[str, str]) -> list[dict[str, Any]]:
+def _build_records(
+    frame: pd.DataFrame, datatypes: Mapping[str, str], markers: Sequence[str] | None
+) -> list[dict[str, Any]]:
     """Convert the inputs to the model's types. Other columns are kept for a candidate."""
     others = [name for name in frame.columns if name not in datatypes]
     if missing := [name for name in datatypes if name not in frame]:
@@ -140,19 +143,22 @@ def _build_records(frame: pd.DataFrame, datatypes: Mapping[str, str]) -> list[di
             f" {advice}",
             code="MissingField",
         )
-    columns = {name: _convert(frame[name], datatype) for name, datatype in datatypes.items()}
+    columns = {
+        name: _convert(frame[name], datatype, markers) for name, datatype in datatypes.items()
+    }
     for name in others:
         with suppress(InvalidInputError):  # no model has an input of this kind, such as a list
             columns[name] = [to_json_value(cell) for cell in frame[name]]
     return [dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True)]
 
 
-def _convert(column: "pd.Series[Any]", datatype: str) -> list[Any]:
+def _convert(column: "pd.Series[Any]", datatype: str, markers: Sequence[str] | None) -> list[Any]:
     """Parse cells as training does, so that `"29.85"` is a number and `"Yes"` a Boolean."""
     cells, wanted = _to_arrow(column), _PARSED_TYPES.get(datatype)
+    words = MISSING_WORDS if markers is None else markers
     values: list[Any]
     if wanted is not None:
-        found = convert_column(clean_text(cells, MISSING_WORDS), wanted, f"column {column.name!r}")
+        found = convert_column(clean_text(cells, words), wanted, f"column {column.name!r}")
         for key, cell in zip(column.index, found.unreadable.to_pylist(), strict=True):
             if cell is not None:
                 raise InvalidInputError(
@@ -161,7 +167,14 @@ def _convert(column: "pd.Series[Any]", datatype: str) -> list[Any]:
                 )
         values = found.values.to_pylist()  # noqa: PD011 - not a pandas object
     elif datatype == "BYTES" and not pa.types.is_timestamp(cells.type):
-        values = [text if text and text.strip() else None for text in to_text(cells).to_pylist()]
+        texts = clean_text(to_text(cells), ())
+        values = clean_text(texts, words).to_pylist()
+        if markers is None and (found := sorted(set(texts.to_pylist()) & set(words))):
+            # The server does not report whether the model's project has other markers.
+            warn(
+                f"{column.name}: {found[0]!r} was sent as a missing value, as in training by"
+                " default; if the model's project sets `missing`, pass the same list as `missing`"
+            )
     else:
         values = column.tolist()
     return values
