@@ -11,7 +11,7 @@ from rich.table import Table
 from sluice.services.backup import tasks, view
 from sluice.services.backup.verify_method import Method
 
-from sluice_cli.commands.options import Output
+from sluice_cli.options import Output
 from sluice_cli.output import console, print_json, print_line, print_warning
 
 CREATED = "Backup {name} is complete"

@@ -16,7 +16,7 @@ from sluice.services.history.explain import (
 from sluice.services.history.source import ReplayedAttempt, load_attempt
 from sluice.services.target import Target
 
-from sluice_cli.commands.options import Output
+from sluice_cli.options import Output
 from sluice_cli.output import console, err_console, print_json, print_line
 
 ALL_EQUAL = "all match the record"

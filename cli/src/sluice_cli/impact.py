@@ -7,8 +7,7 @@ from rich.progress import track
 from rich.text import Text
 from sluice.services.impact.trace import format_coverage
 
-from sluice_cli.monitor.screen import render_table
-from sluice_cli.output import TitledPanel, console, err_console
+from sluice_cli.output import TitledPanel, console, err_console, render_table
 
 T = TypeVar("T")
 Plain = Mapping[str, Any]

@@ -18,9 +18,9 @@ from sluice.services.monitor.wording import (
 )
 from sluice.services.target import Target
 
-from sluice_cli.commands.options import Output
-from sluice_cli.monitor.screen import render_columns, render_state, render_table
-from sluice_cli.output import TitledPanel, console, print_json
+from sluice_cli.monitor import render_columns
+from sluice_cli.options import Output
+from sluice_cli.output import TitledPanel, console, print_json, render_state, render_table
 
 
 def show_incidents(target: Target, deployment: str, output: Output, *, only_open: bool) -> None:

@@ -30,7 +30,7 @@ from sluice_cli.commands import (
     token,
     verify,
 )
-from sluice_cli.commands.group import Group, MainGroup
+from sluice_cli.group import Group, MainGroup
 
 app = typer.Typer(
     name="sluice",

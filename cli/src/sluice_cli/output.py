@@ -4,7 +4,7 @@ Output to a pipe or file has no line wrapping or frames, so that `grep` finds wh
 """
 
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 import typer
@@ -19,12 +19,22 @@ from rich.console import (
 from rich.markup import escape
 from rich.panel import Panel
 from rich.segment import Segment
+from rich.table import Table
 from rich.text import Text
-from sluice.services.text import escape_controls
+from sluice.services.text import escape_controls, to_one_line
 from typing_extensions import override
 
 UNWRAPPED_WIDTH: Final = 100_000
 """The width used without a terminal. It exceeds the length of any line."""
+_STATE_STYLES: Final = {
+    "alarm": "bold red",
+    "suspected": "bold yellow",
+    "open": "bold red",
+    "info": "cyan",
+    "ok": "green",
+    "closed": "",
+    "ignored": "dim",
+}
 
 
 class PlainConsole(Console):
@@ -116,3 +126,19 @@ def print_progress(text: str) -> None:
 def print_json(value: Any) -> None:
     """Print JSON to standard output, without wrapping or colour."""
     typer.echo(json.dumps(value, indent=2, default=str))
+
+
+def render_state(state: str) -> Text:
+    """Render a state in its colour. States without a style of their own are yellow."""
+    return Text(state, _STATE_STYLES.get(state.lower(), "yellow"))
+
+
+def render_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> Table:
+    """Render a table with literal cell text, which wraps instead of being truncated."""
+    table = Table(box=None, padding=(0, 2, 0, 0))
+    for title in head:
+        table.add_column(title, overflow="fold")
+    for row in rows:
+        cells = zip(head, map(to_one_line, row), strict=True)
+        table.add_row(*(render_state(c) if title == "state" else Text(c) for title, c in cells))
+    return table

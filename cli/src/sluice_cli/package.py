@@ -9,7 +9,7 @@ from rich.markup import escape
 from sluice.services.packages.integrity import repair_package, verify_folder, verify_version
 from sluice.services.target import Target
 
-from sluice_cli.commands.options import Output
+from sluice_cli.options import Output
 from sluice_cli.output import console, err_console, print_json, print_line
 
 if TYPE_CHECKING:

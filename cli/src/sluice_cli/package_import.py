@@ -8,7 +8,7 @@ import typer
 from sluice.services.packages.importing import NAMED_TWICE, ImportSettings, import_package
 from sluice.services.usage import UsageError
 
-from sluice_cli.commands.options import Output, parse_pairs
+from sluice_cli.options import Output, parse_pairs
 from sluice_cli.output import console, err_console, print_json, print_warning
 
 _LISTS = ("features", "classes", "personal", "keep_missing")

@@ -8,7 +8,7 @@ from rich.text import Text
 from sluice.services.plan import Plan, format_strategy, list_notes, plan_file
 from sluice.services.target import Target
 
-from sluice_cli.commands.options import Output
+from sluice_cli.options import Output
 from sluice_cli.output import TitledPanel, console, print_json
 
 

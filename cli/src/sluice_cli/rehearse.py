@@ -19,7 +19,7 @@ from sluice.services.rehearse.policy import read_policy
 from sluice.services.rehearse.rehearsal import Rehearsal, RehearseOptions, log_count
 from sluice.services.rehearse.report import COLUMNS, RehearsalReport, format_row
 
-from sluice_cli.commands.options import Output
+from sluice_cli.options import Output
 from sluice_cli.output import PlainConsole, console, err_console, print_json
 
 INTERRUPTED_EXIT_CODE = 130

@@ -11,7 +11,7 @@ from sluice.services.monitor.retraining import Run
 from sluice.services.rollout_actions import ANSWER_SECONDS
 from sluice.services.target import Target
 
-from sluice_cli.commands.options import Output
+from sluice_cli.options import Output
 from sluice_cli.output import console, err_console, print_json, print_warning
 from sluice_cli.rollouts import PROMOTED, ROLLED_BACK, UNDECIDED
 

@@ -19,7 +19,7 @@ from sluice.services.rollouts import (
 )
 from sluice.services.target import Target
 
-from sluice_cli.commands.options import Output
+from sluice_cli.options import Output
 from sluice_cli.output import console, err_console, print_json, print_line, print_warning
 from sluice_cli.rollout_view import format_headline, render_rollout
 

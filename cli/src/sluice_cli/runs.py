@@ -23,7 +23,7 @@ from sluice.services.runs import (
 from sluice.services.target import Target, format_hint
 from sluice.services.text import format_count
 
-from sluice_cli.commands.options import Output
+from sluice_cli.options import Output
 from sluice_cli.output import console, print_json
 
 _DIGEST_LENGTH: Final = len("sha256:") + 12

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from rich.table import Table
 from sluice.services.tokens import NewToken, TokenRecord
 
-from sluice_cli.commands.options import Output
+from sluice_cli.options import Output
 from sluice_cli.output import console, print_json, print_line, print_progress, print_warning
 
 

@@ -11,7 +11,7 @@ from rich.text import Text
 from sluice.services.notices import listen
 from sluice.services.training.local import ModuleRunner, show_progress, train_locally
 
-from sluice_cli.commands.group import TERMINAL
+from sluice_cli.group import TERMINAL
 from sluice_cli.output import console
 
 

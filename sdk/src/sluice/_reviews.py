@@ -97,9 +97,8 @@ class Reviews(ClientBase):
 
     @contextmanager
     def _open_queue(self, name: str = "") -> Iterator["ReviewQueue"]:
-        from sluice.services.cluster.presence import warn_if_not_deployed
         from sluice.services.ledger_access import open_target_ledger
-        from sluice.services.review.queue import ReviewQueue
+        from sluice.services.review.queue import ReviewQueue, warn_if_not_deployed
 
         with open_target_ledger(self._target, "review") as ledger:
             if name:

@@ -1,6 +1,6 @@
 import pytest
 from sluice.services.notices import listen_to_process
-from sluice_cli.commands.group import TERMINAL
+from sluice_cli.group import TERMINAL
 
 
 @pytest.fixture(autouse=True)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from sluice.services.monitor.view import MonitorView, follow_changes
 from sluice.services.monitor.wording import COLUMN_HEAD, format_inputs
-from sluice_cli.monitor.screen import render_state
+from sluice_cli.output import render_state
 from sluice_core.api.modelmonitor import ColumnStatus
 from sluice_core.phase import Phase
 from sluice_kube.errors import UnavailableError

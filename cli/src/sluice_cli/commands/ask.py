@@ -6,8 +6,8 @@ from typing import Annotated
 import typer
 from sluice.services.target import Target
 
-from sluice_cli.commands.options import Output, OutputOption, with_target_excluding
 from sluice_cli.commands.rollout import NameArgument
+from sluice_cli.options import Output, OutputOption, with_target_excluding
 
 
 @with_target_excluding("url")

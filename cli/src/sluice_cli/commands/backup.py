@@ -7,7 +7,7 @@ import typer
 from sluice.services.backup.part import Part
 from sluice.services.backup.verify_method import Method
 
-from sluice_cli.commands.options import Output, OutputOption
+from sluice_cli.options import Output, OutputOption
 
 app = typer.Typer(
     help="Create, list, verify and restore backups of a cluster installation.",

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 from sluice.services.target import Target
 
-from sluice_cli.commands.options import ContextOption, KubeconfigOption, NamespaceOption
+from sluice_cli.options import ContextOption, KubeconfigOption, NamespaceOption
 
 
 def demo(  # noqa: PLR0913 - each is an option of the command

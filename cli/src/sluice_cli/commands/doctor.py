@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 from sluice.services.doctor.group import Group
 
-from sluice_cli.commands.options import Output, OutputOption
+from sluice_cli.options import Output, OutputOption
 
 
 def doctor(  # noqa: PLR0913, PLR0917 - each is an option of the command

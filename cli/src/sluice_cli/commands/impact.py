@@ -7,7 +7,7 @@ import typer
 from sluice.services.impact.change_kind import ChangeKind
 from sluice.services.target import DEFAULT_WORKSPACE, Target
 
-from sluice_cli.commands.options import (
+from sluice_cli.options import (
     Output,
     OutputOption,
     WorkspaceOption,

@@ -5,7 +5,7 @@ from typing import Annotated
 import typer
 from sluice.services.target import Target
 
-from sluice_cli.commands.options import (
+from sluice_cli.options import (
     Output,
     OutputOption,
     complete_deployment,

@@ -5,7 +5,7 @@ from typing import Annotated
 import typer
 from sluice.services.target import Target
 
-from sluice_cli.commands.options import with_target_excluding
+from sluice_cli.options import with_target_excluding
 
 app = typer.Typer(
     help="Submit delayed labels and business events for predictions.", no_args_is_help=True

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 from sluice.services.target import HOME, Target
 
-from sluice_cli.commands.options import HomeOption, WorkspaceOption, with_target_excluding
+from sluice_cli.options import HomeOption, WorkspaceOption, with_target_excluding
 
 
 def _parse_host(typed: str) -> str:

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 from sluice.services.target import Target
 
-from sluice_cli.commands.options import Output, OutputOption, complete_deployment, with_target
+from sluice_cli.options import Output, OutputOption, complete_deployment, with_target
 
 
 @with_target
@@ -32,6 +32,6 @@ def monitor(
     """Show drift, accuracy, business metrics and alarms of deployed models."""
     if report is not None and not name:
         raise typer.BadParameter("--report requires the name of a deployment")
-    from sluice_cli.monitor.command import show_monitors
+    from sluice_cli.monitor import show_monitors
 
     show_monitors(target, name, output, report=report, watch=watch)

@@ -9,7 +9,7 @@ import typer
 from sluice.services.component import PORTS, Component
 from sluice.services.target import Target
 
-from sluice_cli.commands.options import Output, OutputOption, with_target_excluding
+from sluice_cli.options import Output, OutputOption, with_target_excluding
 
 
 @with_target_excluding(home=False)

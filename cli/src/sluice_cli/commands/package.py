@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 from sluice.services.target import DEFAULT_WORKSPACE, Target
 
-from sluice_cli.commands.options import (
+from sluice_cli.options import (
     Output,
     OutputOption,
     WorkspaceOption,

@@ -1,12 +1,12 @@
 """`sluice pipeline`: compile and schedule the Kubeflow training pipeline."""
 
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 from sluice.services.target import Target
 
-from sluice_cli.commands.options import (
+from sluice_cli.options import (
     HostOption,
     ImageOption,
     Output,
@@ -93,7 +93,7 @@ def schedule_pipeline(  # noqa: PLR0913, PLR0917 - each is an option of the comm
     Kubeflow interprets the time as UTC, unless its cronScheduleTimezone specifies another zone.
     """
     from sluice.services.training.installation import resolve_options
-    from sluice.services.training.remote import PipelineOptions, replace_schedule
+    from sluice.services.training.remote import PipelineOptions, format_schedule, replace_schedule
 
     from sluice_cli.output import print_json, print_line
 
@@ -118,7 +118,7 @@ def list_schedules(  # noqa: PLR0913, PLR0917 - each is an option of the command
 ) -> None:
     """List the project's schedules."""
     from sluice.services.training.installation import resolve_options
-    from sluice.services.training.remote import PipelineOptions, find_schedules
+    from sluice.services.training.remote import PipelineOptions, find_schedules, format_schedule
 
     from sluice_cli.output import print_json, print_line
 
@@ -132,16 +132,6 @@ def list_schedules(  # noqa: PLR0913, PLR0917 - each is an option of the command
         print_line(format_schedule(one))
     if not found:
         print_line("no schedules; create one with `sluice pipeline schedule CRON`")
-
-
-def format_schedule(one: dict[str, Any]) -> str:
-    """Format a schedule as one line."""
-    times = f"{one['name']}: {one['cron']} (seconds first, {one['timezone']})"
-    if not one["enabled"]:
-        return f"{times}, disabled"
-    if one["next"] is None:
-        return times
-    return f"{times}, next at {one['next'][:16].replace('T', ' ')} {one['timezone']}"
 
 
 @app.command("unschedule")

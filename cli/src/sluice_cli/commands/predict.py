@@ -7,7 +7,7 @@ import typer
 from sluice.services.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.commands.ledger import LedgerOption
-from sluice_cli.commands.options import (
+from sluice_cli.options import (
     HostOption,
     ImageOption,
     SettingsOption,
@@ -120,7 +120,6 @@ def predict(  # noqa: PLR0913 - each is an option of the command
     typed = {key: value for key, value in locals().items() if key != "line"}
     if place.is_cluster and is_typed(line, "workspace") and not (pipeline or pods):
         typer.echo("warning: --workspace does not apply to the registry of a cluster", err=True)
-    from sluice_cli.predict.command import run_batch
-    from sluice_cli.predict.options import PredictOptions
+    from sluice_cli.predict import PredictOptions, run_batch
 
     raise typer.Exit(run_batch(PredictOptions(**typed)))

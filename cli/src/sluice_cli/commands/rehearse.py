@@ -13,7 +13,7 @@ from sluice.services.rehearse.choices import (
 )
 from sluice.services.target import Target
 
-from sluice_cli.commands.options import Output, OutputOption, is_typed, with_target_excluding
+from sluice_cli.options import Output, OutputOption, is_typed, with_target_excluding
 
 _BOTH_WRONG = "share of requests on which exactly one of stable and an equal candidate is right"
 _FileOption = Annotated[Path, typer.Option("--file", "-f", help="the ModelDeployment")]

@@ -7,7 +7,7 @@ import typer
 from sluice.services.target import Target
 
 from sluice_cli.commands.ledger import CONTRADICTED, EncodingOption, ExitCodeOption, LedgerOption
-from sluice_cli.commands.options import (
+from sluice_cli.options import (
     Output,
     OutputOption,
     complete_deployment,

@@ -5,8 +5,8 @@ from typing import Annotated
 import typer
 from sluice.services.target import Target
 
-from sluice_cli.commands.options import Output, OutputOption, read_target, with_target
 from sluice_cli.commands.rollout import NameArgument
+from sluice_cli.options import Output, OutputOption, read_target, with_target
 
 app = typer.Typer(help="Create, list and revoke a deployment's API tokens.", no_args_is_help=True)
 

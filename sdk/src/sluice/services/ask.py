@@ -174,7 +174,7 @@ def _open_router(question: Question) -> Iterator[Router]:
     if url:
         yield Router(url=url if "://" in url else f"http://{url}")
     elif target.is_cluster:
-        from sluice.services.cluster.gateway import open_gateway  # noqa: PLC0415 - slow to import
+        from sluice.services.gateway import open_gateway  # noqa: PLC0415 - slow to import
 
         with open_gateway(target, question.name) as router:
             yield router

@@ -6,19 +6,26 @@ import gc
 import json
 import logging
 import os
+import shlex
 import signal
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from threading import Event
+from threading import Event, Thread
+from typing import Final
 
 from sluice_components.serving_test.runtime import find_serving_python
 from sluice_components.workspace import make_workspace
 from sluice_core.text import LineFormatter
+from sluice_kube.errors import ExternalError
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.url import open_ledger
+from sluice_monitor.controller import ControllerSettings, MonitorController
+from sluice_monitor.retraining.process import build_local_retrainer
+from sluice_monitor.server.metrics import serve_metrics
 from sluice_operator.controller.clock import SteadyClock
 from sluice_operator.controller.settings import prometheus_settings
 from sluice_operator.evidence.by_metric import EvidenceByMetric
@@ -44,11 +51,12 @@ from sluice_package.atomic_write import write_text_atomically
 
 from sluice.services.error_messages import KNOWN_ERRORS, format_error
 from sluice.services.local_labels import run_label_server
-from sluice.services.local_monitor import run_monitor
 from sluice.services.model_registry import WorkspaceRegistry, build_resolver, tracking_uri
 
 PROMETHEUS_SECONDS = 2.0
 """The timeout per query. It is short because the only local controller blocks on it."""
+MONITOR_SETTINGS: Final = ControllerSettings(poll_seconds=1)
+MONITOR_STOP_SECONDS: Final = 10
 
 
 def serve(
@@ -80,7 +88,7 @@ def serve(
         with (
             run_label_server(home, exposed=place.is_exposed) as labels,
             LocalEngine(replace(place, label_port=labels), runtime, build_resolver(uri)) as engine,
-            run_monitor(home, workspace, metrics_port),
+            _run_monitor(home, workspace, metrics_port),
         ):
             clients = _build_clients(engine, home)
             gateway = GatewaySync(home, engine.configure, exposed=place.is_exposed)
@@ -124,6 +132,34 @@ def build_prometheus_sources(environment: Mapping[str, str]) -> dict[str, Eviden
     api = PrometheusClient(settings.access(PROMETHEUS_SECONDS))
     source = PrometheusEvidence(PrometheusCache(api, labels=settings.matchers), RUNTIME)
     return dict.fromkeys(PrometheusEvidence.METRICS, source)
+
+
+@contextmanager
+def _run_monitor(home: Home, workspace: Path, metrics_port: int | None) -> Iterator[None]:
+    """Monitor every local deployment for the duration of the block.
+
+    Raises:
+        ExternalError: The metrics port is unavailable.
+    """
+    with ExitStack() as stack:
+        ledger = stack.enter_context(closing(open_ledger(home.ledger_url)))
+        retrainer = stack.enter_context(closing(build_local_retrainer(home, workspace)))
+        controller = MonitorController(home.objects, ledger, MONITOR_SETTINGS, retrainer)
+        if metrics_port:
+            flags = shlex.join(["--home", str(home.root.absolute())])
+            try:
+                stack.enter_context(closing(serve_metrics(controller, metrics_port, flags=flags)))
+            except OSError as error:
+                raise ExternalError(
+                    f"--metrics-port {metrics_port}: {error.strerror}; choose a free port",
+                    code="PortTaken",
+                ) from error
+        stop = Event()
+        thread = Thread(target=controller.run, args=(stop,), name="monitor", daemon=True)
+        thread.start()
+        stack.callback(thread.join, MONITOR_STOP_SECONDS)
+        stack.callback(stop.set)
+        yield
 
 
 def main() -> None:

@@ -101,7 +101,7 @@ def predict_rows(
 @contextmanager
 def _open_router(target: Target, name: str) -> Iterator[str]:
     if target.is_cluster:
-        from sluice.services.cluster.gateway import open_gateway  # noqa: PLC0415 - slow to import
+        from sluice.services.gateway import open_gateway  # noqa: PLC0415 - slow to import
 
         with open_gateway(target, name) as router:
             yield router.url

@@ -4,10 +4,9 @@ An operator can manage deployments in other namespaces than its own.
 """
 
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
-from sluice_core.errors import SpecError
 from sluice_kube.errors import ClusterError
 
 from sluice.services.notices import warn
@@ -31,19 +30,6 @@ def connect_if_installed(target: Target) -> Iterator["ClusterInstallation | None
                 raise
             warn(str(error))
         yield installation
-
-
-def warn_if_not_deployed(target: Target, name: str) -> None:
-    """Warn if a cluster has no such deployment. Its rows in the ledger may outlive it."""
-    if not target.is_cluster:
-        return
-    from sluice.services.rollouts import open_rollouts  # noqa: PLC0415 - slow to import
-
-    try:
-        with suppress(ClusterError):  # a labeller needs no permission to read deployments
-            open_rollouts(target).find(name)
-    except SpecError as error:
-        warn(str(error))
 
 
 def warn_if_not_installed(target: Target) -> None:

@@ -21,8 +21,8 @@ from sluice_components.registry_address import find_default_uri
 from sluice_components.serving_test.runtime import find_serving_python
 from sluice_components.workspace import make_workspace
 from sluice_package.digest import MANIFEST
-from sluice_package.imported.trial import try_package
 from sluice_package.package import ModelPackage
+from sluice_package.trial import try_package
 
 from sluice.services.deployment_file import advise_on_file
 from sluice.services.model_registry import tracking_uri

@@ -4,18 +4,19 @@ import getpass
 import json
 import time
 from collections.abc import Generator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
 from sluice_components.predict.batch_revision import name_batch_revision
 from sluice_components.reviews.ledger import iterate_reviews
+from sluice_core.errors import SpecError
+from sluice_kube.errors import ClusterError
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import DocumentKey, DocumentKind, ReviewRow
 from sluice_ledger.records import Label
 from sluice_package.contract import Contract
 
-from sluice.services.cluster.presence import warn_if_not_deployed
 from sluice.services.ledger_access import open_named_ledger
 from sluice.services.notices import warn
 from sluice.services.target import Target, format_hint
@@ -116,3 +117,16 @@ def format_inputs(row: ReviewRow) -> dict[str, str]:
         name: "" if value is None else str(value).encode(errors="replace").decode()
         for name, value in json.loads(row.inputs).items()
     }
+
+
+def warn_if_not_deployed(target: Target, name: str) -> None:
+    """Warn if a cluster has no such deployment. Its rows in the ledger may outlive it."""
+    if not target.is_cluster:
+        return
+    from sluice.services.rollouts import open_rollouts  # noqa: PLC0415 - slow to import
+
+    try:
+        with suppress(ClusterError):  # a labeller needs no permission to read deployments
+            open_rollouts(target).find(name)
+    except SpecError as error:
+        warn(str(error))

@@ -299,3 +299,13 @@ def _run_to_dict(kubeflow: Kubeflow, run: RunStatus) -> Plain:
         "seconds": {step.name: step.seconds for step in run.steps},
         "errors": list(run.errors),
     }
+
+
+def format_schedule(one: dict[str, Any]) -> str:
+    """Format a schedule as one line."""
+    times = f"{one['name']}: {one['cron']} (seconds first, {one['timezone']})"
+    if not one["enabled"]:
+        return f"{times}, disabled"
+    if one["next"] is None:
+        return times
+    return f"{times}, next at {one['next'][:16].replace('T', ' ')} {one['timezone']}"

@@ -1,43 +1,63 @@
-"""Renders the monitor's findings on the terminal."""
+"""Shows the monitor's findings on the terminal, once or whenever they change."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 from rich.console import Group, RenderableType
-from rich.table import Table
 from rich.text import Text
 from sluice.services.monitor import wording
-from sluice.services.monitor.view import OUTDATED, ColumnStatus, MonitorStatus, MonitorView
-from sluice.services.text import hide_passwords, to_one_line
+from sluice.services.monitor.view import (
+    OUTDATED,
+    ColumnStatus,
+    MonitorStatus,
+    MonitorView,
+    read_views,
+    watch_views,
+)
+from sluice.services.target import Target
+from sluice.services.text import hide_passwords
 
-from sluice_cli.output import TitledPanel, console
+from sluice_cli.options import Output
+from sluice_cli.output import (
+    TitledPanel,
+    console,
+    print_json,
+    print_progress,
+    render_state,
+    render_table,
+)
 
 MAX_COLUMNS = 8
 """The number of columns shown, chosen so that the whole view fits on one screen."""
-_STYLES = {
-    "alarm": "bold red",
-    "suspected": "bold yellow",
-    "open": "bold red",
-    "info": "cyan",
-    "ok": "green",
-    "closed": "",
-    "ignored": "dim",
-}
 
 
-def render_state(state: str) -> Text:
-    """Render a state in its colour. States without a style of their own are yellow."""
-    return Text(state, _STYLES.get(state.lower(), "yellow"))
+def show_monitors(
+    target: Target, name: str, output: Output, *, report: Path | None, watch: bool
+) -> None:
+    """Show the findings for one deployment, or for all if `name` is empty."""
+    for views in watch_views(target, name) if watch else [read_views(target, name)]:
+        if output is Output.JSON:
+            print_json(views[0].to_dict() if name else [view.to_dict() for view in views])
+        else:
+            if watch and console.is_terminal:
+                console.clear()
+            _print_views(views, name)
+        if report is not None:
+            _write_report(report, target, views[0])
 
 
-def render_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> Table:
-    """Render a table with literal cell text, which wraps instead of being truncated."""
-    table = Table(box=None, padding=(0, 2, 0, 0))
-    for title in head:
-        table.add_column(title, overflow="fold")
-    for row in rows:
-        cells = zip(head, map(to_one_line, row), strict=True)
-        table.add_row(*(render_state(c) if title == "state" else Text(c) for title, c in cells))
-    return table
+def _print_views(views: list[MonitorView], name: str) -> None:
+    if name:
+        print_monitor(views[0])
+    else:
+        console.print(render_monitors(views))
+
+
+def _write_report(path: Path, target: Target, view: MonitorView) -> None:
+    from sluice.services.monitor import report  # noqa: PLC0415 - slow to import
+
+    report.write_page(path, report.render_report(target, view))
+    print_progress(f"wrote {path}")
 
 
 def render_columns(
