@@ -4,10 +4,11 @@ import os
 from collections.abc import Mapping, Sequence
 from ipaddress import ip_address
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from sluice._base import ClientBase, PathLike, make_absolute
 from sluice._boundary import public
+from sluice._options import require_text, use_arguments
 from sluice._rollout import Rollout, check_timeout
 from sluice._rollout_results import RolloutPlan, RolloutStatus, build_status
 from sluice.errors import InvalidInputError
@@ -18,11 +19,15 @@ if TYPE_CHECKING:
 
 Manifest = PathLike | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 
+_ARGUMENTS: Final = {f"--{name}": name for name in ("workspace", "home", "file", "port", "host")}
+"""The Python argument for each flag in the messages that the CLI shares."""
+
 
 class Deployments(ClientBase):
     """The methods of `Client` for deployments and rollouts."""
 
     @public
+    @use_arguments(_ARGUMENTS)
     def deploy(
         self,
         model: ModelVersion | str,
@@ -68,13 +73,13 @@ class Deployments(ClientBase):
                 " use `apply()` for a file",
                 code="InvalidType",
             )
-        request = DeployRequest(
-            model=model, name=name or "", has_labels=labels, policy=policy or {}
-        )
+        name = "" if name is None else require_text(name, "name")
+        request = DeployRequest(model=model, name=name, has_labels=labels, policy=policy or {})
         name, exact = deploy_model(self._target, self._workspace, request)
         return Rollout(name=name, _target=self._target, _model=exact)
 
     @public
+    @use_arguments(_ARGUMENTS)
     def write_deployment(
         self, name: str, file: PathLike | None = None, *, labels: bool = True
     ) -> Path:
@@ -89,11 +94,13 @@ class Deployments(ClientBase):
         """
         from sluice.services.deployment_file import write_deployment
 
+        require_text(name, "name")
         path = Path(file or f"{name}.yaml").expanduser()
         write_deployment(self._target, name, path, self._workspace, has_labels=labels)
         return make_absolute(path)
 
     @public
+    @use_arguments(_ARGUMENTS)
     def apply(self, manifest: Manifest) -> list[Rollout]:
         """Apply ModelDeployments and gate templates, and return the rollout of each deployment.
 
@@ -152,6 +159,7 @@ class Deployments(ClientBase):
         from sluice.services.object_names import parse_object_name
         from sluice.services.rollout_wait import wait_for_deletion
 
+        require_text(name, "name")
         check_timeout(timeout)
         if self._target.is_cluster:
             cluster.delete_object(name, self._target)
@@ -177,10 +185,11 @@ class Deployments(ClientBase):
         """
         from sluice.services.rollouts import open_rollouts
 
-        open_rollouts(self._target).find(name)
+        open_rollouts(self._target).find(require_text(name, "name"))
         return Rollout(name=name, _target=self._target)
 
     @public
+    @use_arguments(_ARGUMENTS)
     def up(
         self, *, port: int | None = None, host: str | None = None, metrics_port: int | None = None
     ) -> str:

@@ -12,6 +12,7 @@ from typing_extensions import override
 
 from sluice._base import PathLike, make_absolute
 from sluice._boundary import public
+from sluice._options import require_text
 from sluice._rollout_results import Attempt, Explanation, RolloutStatus, build_history, build_status
 from sluice.errors import (
     InvalidInputError,
@@ -156,12 +157,14 @@ class Rollout:
         from sluice.services.rollout_actions import request_action
         from sluice.services.rollout_wait import wait_for_revision
 
+        reason = require_text(reason, "reason") if reason else ""
         revision = wait_for_revision(self._target, self.name, self._model) if self._model else ""
         result = request_action(
             self._target, self.name, verb, reason, force=force, revision=revision
         )
         if result.state == "ignored":
-            raise RolloutError(f"{verb} was ignored: {result.warning}", code="ActionIgnored")
+            why = result.warning.replace("`promote --full`", "`promote(full=True)`")
+            raise RolloutError(f"{verb} was ignored: {why}", code="ActionIgnored")
         if result.state == "pending":
             raise WaitTimeoutError(
                 f"requested {result.summary}, but {result.warning}", code="ActionPending"
@@ -189,7 +192,7 @@ class Rollout:
                     " just deployed, call `wait()` first",
                     code="AttemptNotFound",
                 )
-        wait_for_record(self._target, body, attempt)
+        wait_for_record(self._target, body, _require_attempt(attempt))
         return load_attempt(self._target, self.name, attempt)
 
     @override
@@ -208,7 +211,7 @@ class Rollout:
 
 @public
 def explain_record(
-    file: PathLike, *, attempt: int = 0, at: int | str = "", html: PathLike | None = None
+    file: PathLike, *, attempt: int | None = None, at: int | str = "", html: PathLike | None = None
 ) -> Explanation:
     """Explain an attempt from a YAML file with RolloutRuns, without an installation.
 
@@ -220,7 +223,17 @@ def explain_record(
     """
     from sluice.services.history.source import load_attempt
 
-    return _explain(load_attempt(make_absolute(file), "", attempt), at, html)
+    number = 0 if attempt is None else _require_attempt(attempt)
+    return _explain(load_attempt(make_absolute(file), "", number), at, html)
+
+
+def _require_attempt(attempt: object) -> int:
+    if not isinstance(attempt, int) or attempt < 1:
+        raise InvalidInputError(
+            f"`attempt` is {attempt!r}; pass a number from `history()`, or omit it",
+            code="InvalidValue",
+        )
+    return attempt
 
 
 def _explain(record: "ReplayedAttempt", at: int | str, html: PathLike | None) -> Explanation:

@@ -197,6 +197,7 @@ def test_a_paused_rollout_warns_and_can_be_resumed_and_aborted(client, laptop, f
     with pytest.warns(sluice.SluiceWarning, match=r"resume\(\)"):
         fail(sluice.WaitTimeoutError, "RolloutTimeout", rollout.wait, timeout=0)
     assert act(laptop, rollout.resume).phase == "Progressing"
+    assert "full=True" in fail(sluice.RolloutError, "ActionIgnored", act, laptop, rollout.promote)
     act(laptop, rollout.abort, "seen enough")
 
     assert "seen enough" in fail(sluice.RolloutError, "RolledBack", finish, laptop, rollout)
@@ -345,6 +346,10 @@ def test_invalid_options_are_rejected(client, first):
         fail(sluice.InvalidInputError, "InvalidValue", first.wait, timeout=timeout)
     for options in ({"port": 0}, {"port": "9000"}, {"metrics_port": 2**16}, {"host": "my laptop"}):
         fail(sluice.InvalidInputError, "InvalidValue", client.up, **options)
+    for call in (client.rollout, client.delete, client.write_deployment, first.abort):
+        fail(sluice.InvalidInputError, "InvalidValue", call, 3)
+    fail(sluice.InvalidInputError, "InvalidValue", first.explain, attempt="1")
+    assert "`home`" in fail(sluice.SluiceError, "AlreadyRunning", client.up, host="localhost")
     fail(sluice.InvalidInputError, "AlreadyRunning", client.up, port=2)
     fail(sluice.InvalidInputError, "ConflictingArguments", sluice.Client(namespace="shop").down)
 
