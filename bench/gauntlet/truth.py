@@ -3,8 +3,8 @@
 import pandas as pd
 from candidates import Candidate, Truth
 from sluice_core.api.load import load
+from sluice_core.api.metric import LABEL_METRICS
 from sluice_core.api.v1alpha1 import Gate
-from sluice_operator.rollout.gates import LABEL_METRICS
 from workspace import Workspace
 
 

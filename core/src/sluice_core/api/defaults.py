@@ -5,6 +5,7 @@ from datetime import timedelta
 from types import MappingProxyType
 
 from sluice_core.api.gate import MAX_GATES
+from sluice_core.api.metric import DELAYED_METRICS
 from sluice_core.api.v1alpha1 import (
     AnalysisStep,
     Comparison,
@@ -54,9 +55,6 @@ MAX_DURATION, MAX_DURATION_WITH_LABELS = timedelta(hours=24), timedelta(hours=16
 """One daily cycle, or one weekly cycle if labels or events must arrive first. The rollout then
 pauses for a user. At 5% of 0.2 requests/s, 250 requests take seven hours.
 """
-_DELAYED_METRICS = frozenset(
-    {Metric.ACCURACY, Metric.MEAN_ABSOLUTE_ERROR, Metric.LABEL_COVERAGE, Metric.BUSINESS_KPI}
-)
 
 
 def apply_defaults(spec: Spec) -> Spec:
@@ -141,7 +139,7 @@ def _build_analysis(names: tuple[str, ...], gates: tuple[Gate, ...], least: time
     if not names:
         return Step(pause=PauseStep(duration=least))
     awaited = tuple(dict.fromkeys(names))
-    late = any(gate.metric in _DELAYED_METRICS for gate in gates if gate.name in awaited)
+    late = any(gate.metric in DELAYED_METRICS for gate in gates if gate.name in awaited)
     most = MAX_DURATION_WITH_LABELS if late else MAX_DURATION
     return Step(analysis=AnalysisStep(gates=awaited, min_duration=least, max_duration=most))
 

@@ -1,10 +1,12 @@
 """Gate metrics and comparisons, and the defaults for each combination.
 
-These tables are the single source for the types, the admission rules and their CEL.
+`METRICS` defines each metric once. The types, the admission rules and their CEL, the rollout rules
+and the messages derive from it.
 """
 
 from collections.abc import Mapping
-from enum import StrEnum
+from dataclasses import dataclass
+from enum import Enum, StrEnum, auto
 from types import MappingProxyType
 from typing import Any
 
@@ -66,80 +68,102 @@ class Comparison(StrEnum):
     """
 
 
-COMPARISONS: Mapping[Metric, tuple[Comparison, ...]] = MappingProxyType(
-    {
-        Metric.ERROR_RATE: (Comparison.RELATIVE, Comparison.ABSOLUTE),
-        Metric.LATENCY_EXCEEDANCE: (Comparison.RELATIVE, Comparison.ABSOLUTE),
-        Metric.ACCURACY: (Comparison.RELATIVE, Comparison.ABSOLUTE, Comparison.PAIRED),
-        Metric.MEAN_ABSOLUTE_ERROR: (Comparison.RELATIVE, Comparison.ABSOLUTE, Comparison.PAIRED),
-        Metric.PREDICTION_SHIFT: (Comparison.RELATIVE, Comparison.PAIRED),
-        Metric.FEATURE_DRIFT: (Comparison.ABSOLUTE,),
-        Metric.SAMPLE_RATIO: (Comparison.ABSOLUTE,),
-        Metric.LABEL_COVERAGE: (Comparison.RELATIVE,),
-        Metric.BUSINESS_KPI: (Comparison.RELATIVE,),
-        Metric.COUNTERS: (Comparison.RELATIVE, Comparison.ABSOLUTE),
-        Metric.REJECTION_RATE: (Comparison.RELATIVE,),
-    }
-)
-"""The comparisons that each metric supports. The first is the default."""
+class Family(Enum):
+    """What a metric counts, which determines the fields and rules that apply to its gates."""
 
-RATIO_BY_CONSTANT = frozenset({Metric.FEATURE_DRIFT, Metric.SAMPLE_RATIO})
-"""Absolute metrics whose reference arrives with the counts. `margin` is a ratio to it."""
+    FAILURES = auto()
+    """Requests that went wrong. They are known at once, and can come in bursts."""
+    QUALITY = auto()
+    """Differences between predictions and their labels."""
+    COVERAGE = auto()
+    """Mature predictions, including those without a label."""
+    EVENTS = auto()
+    """Business events that follow predictions."""
+    DISTRIBUTION = auto()
+    """Frequencies of classes, bins or revisions."""
 
-NO_RATES = RATIO_BY_CONSTANT | {Metric.MEAN_ABSOLUTE_ERROR}
-"""Metrics whose Absolute `margin` is not a share of requests."""
 
-TOLERANT_METRICS: Mapping[Comparison, frozenset[Metric]] = MappingProxyType(
-    {
-        Comparison.RELATIVE: frozenset(
-            {
-                Metric.ERROR_RATE,
-                Metric.LATENCY_EXCEEDANCE,
-                Metric.ACCURACY,
-                Metric.MEAN_ABSOLUTE_ERROR,
-                Metric.COUNTERS,
-                Metric.REJECTION_RATE,
-            }
-        ),
-        Comparison.PAIRED: frozenset({Metric.ACCURACY, Metric.MEAN_ABSOLUTE_ERROR}),
-    }
-)
-"""Gates that accept a `tolerance`. LatencyExceedance also needs a `threshold` for it."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MetricDefinition:
+    """The properties of a metric that do not depend on its data source."""
 
-BURST_METRICS = frozenset(
-    {Metric.ERROR_RATE, Metric.LATENCY_EXCEEDANCE, Metric.COUNTERS, Metric.REJECTION_RATE}
-)
-"""Gates that accept `maxBurst`."""
-DEFAULT_MAX_BURST = 10
-LATE_HARM_METRICS = BURST_METRICS | {
-    Metric.ACCURACY,
-    Metric.MEAN_ABSOLUTE_ERROR,
-    Metric.BUSINESS_KPI,
-}
-"""Gates that accept `detectLateHarm`."""
+    family: Family
+    margins: Mapping[Comparison, float]
+    """The supported comparisons with their default margins. The first comparison is the default."""
+    noun: str
+    """The name of what is counted, in messages."""
+    predicate: str = ""
+    """For a rate: what a revision does in a bad event, as in "the candidate is slow"."""
+    axis: str = ""
+    """For a rate: the name of a bad event in plots."""
+
 
 NO_MARGIN = 0.0
 """Placeholder for a missing margin that has no default. Admission rejects it."""
 
-MARGINS: Mapping[tuple[Metric, Comparison], float] = MappingProxyType(
+_RELATIVE, _ABSOLUTE, _PAIRED = Comparison.RELATIVE, Comparison.ABSOLUTE, Comparison.PAIRED
+METRICS: Mapping[Metric, MetricDefinition] = MappingProxyType(
     {
-        (Metric.ERROR_RATE, Comparison.RELATIVE): 1.5,
-        (Metric.LATENCY_EXCEEDANCE, Comparison.RELATIVE): 1.5,
-        (Metric.ACCURACY, Comparison.RELATIVE): 1.2,
-        (Metric.ACCURACY, Comparison.PAIRED): 0.02,
-        (Metric.MEAN_ABSOLUTE_ERROR, Comparison.RELATIVE): 1.1,
-        (Metric.MEAN_ABSOLUTE_ERROR, Comparison.PAIRED): 0.05,
-        (Metric.PREDICTION_SHIFT, Comparison.RELATIVE): 2.0,
-        (Metric.PREDICTION_SHIFT, Comparison.PAIRED): 0.05,
-        (Metric.FEATURE_DRIFT, Comparison.ABSOLUTE): 2.0,
-        (Metric.SAMPLE_RATIO, Comparison.ABSOLUTE): 1.25,
-        (Metric.LABEL_COVERAGE, Comparison.RELATIVE): 1.25,
-        (Metric.BUSINESS_KPI, Comparison.RELATIVE): 1.05,
-        (Metric.COUNTERS, Comparison.RELATIVE): 1.5,
-        (Metric.REJECTION_RATE, Comparison.RELATIVE): 0.04,
+        Metric.ERROR_RATE: MetricDefinition(
+            family=Family.FAILURES,
+            margins={_RELATIVE: 1.5, _ABSOLUTE: NO_MARGIN},
+            noun="errors",
+            predicate="fails requests",
+            axis="failed",
+        ),
+        Metric.LATENCY_EXCEEDANCE: MetricDefinition(
+            family=Family.FAILURES,
+            margins={_RELATIVE: 1.5, _ABSOLUTE: NO_MARGIN},
+            noun="slow responses",
+            predicate="is slow",
+            axis="slow",
+        ),
+        Metric.ACCURACY: MetricDefinition(
+            family=Family.QUALITY,
+            margins={_RELATIVE: 1.2, _ABSOLUTE: NO_MARGIN, _PAIRED: 0.02},
+            noun="incorrect predictions",
+            predicate="is wrong",
+            axis="wrong",
+        ),
+        Metric.MEAN_ABSOLUTE_ERROR: MetricDefinition(
+            family=Family.QUALITY,
+            margins={_RELATIVE: 1.1, _ABSOLUTE: NO_MARGIN, _PAIRED: 0.05},
+            noun="mean error",
+        ),
+        Metric.PREDICTION_SHIFT: MetricDefinition(
+            family=Family.DISTRIBUTION, margins={_RELATIVE: 2.0, _PAIRED: 0.05}, noun="predictions"
+        ),
+        Metric.FEATURE_DRIFT: MetricDefinition(
+            family=Family.DISTRIBUTION, margins={_ABSOLUTE: 2.0}, noun="inputs"
+        ),
+        Metric.SAMPLE_RATIO: MetricDefinition(
+            family=Family.DISTRIBUTION, margins={_ABSOLUTE: 1.25}, noun="requests"
+        ),
+        Metric.LABEL_COVERAGE: MetricDefinition(
+            family=Family.COVERAGE,
+            margins={_RELATIVE: 1.25},
+            noun="unlabelled predictions",
+            axis="unlabelled",
+        ),
+        Metric.BUSINESS_KPI: MetricDefinition(
+            family=Family.EVENTS, margins={_RELATIVE: 1.05}, noun="business metric"
+        ),
+        Metric.COUNTERS: MetricDefinition(
+            family=Family.FAILURES,
+            margins={_RELATIVE: 1.5, _ABSOLUTE: NO_MARGIN},
+            noun="bad events",
+            predicate="causes bad events",
+            axis="bad events",
+        ),
+        Metric.REJECTION_RATE: MetricDefinition(
+            family=Family.FAILURES,
+            margins={_RELATIVE: 0.04},
+            noun="rejected requests",
+            axis="rejected",
+        ),
     }
 )
-"""Default margins. An Absolute rate has no default, because it depends on the service.
+"""Every metric. An Absolute rate has no default margin, because it depends on the service.
 
 Source: 1.5 for ratios of rates is the lowest of the margins (1.5 to 2) whose time to a verdict is
 known at 2 to 20 requests/s. Wrong predictions are more frequent than errors, so 1.2 can be proven.
@@ -149,6 +173,36 @@ as often is a large effect according to Cohen (w of 0.5 at a share of 20%). 1.25
 bioequivalence limit for ratios (EMA, CPMP/EWP/QWP/1401/98 Rev. 1). About 100,000 predictions per
 revision resolve 5% of a mean at a conversion rate of 10%.
 """
+
+
+def _select(*families: Family) -> frozenset[Metric]:
+    return frozenset(metric for metric, one in METRICS.items() if one.family in families)
+
+
+COMPARISONS: Mapping[Metric, tuple[Comparison, ...]] = MappingProxyType(
+    {metric: tuple(one.margins) for metric, one in METRICS.items()}
+)
+"""The comparisons that each metric supports. The first is the default."""
+
+RATIO_BY_CONSTANT = frozenset({Metric.FEATURE_DRIFT, Metric.SAMPLE_RATIO})
+"""Absolute metrics whose reference arrives with the counts. `margin` is a ratio to it."""
+NO_RATES = RATIO_BY_CONSTANT | {Metric.MEAN_ABSOLUTE_ERROR}
+"""Metrics whose Absolute `margin` is not a share of requests."""
+LABEL_METRICS = _select(Family.QUALITY)
+"""Metrics that compare predictions with labels. Their gates accept `by`."""
+COVERAGE_METRICS = _select(Family.COVERAGE)
+"""Metrics that always wait for labels, and require no minimum share of them."""
+DELAYED_METRICS = _select(Family.QUALITY, Family.COVERAGE, Family.EVENTS)
+"""Metrics that wait for labels or events."""
+BURST_METRICS = _select(Family.FAILURES)
+"""Gates that accept `maxBurst`."""
+DEFAULT_MAX_BURST = 10
+LATE_HARM_METRICS = _select(Family.FAILURES, Family.QUALITY, Family.EVENTS)
+"""Gates that accept `detectLateHarm`."""
+TOLERANT_METRICS: Mapping[Comparison, frozenset[Metric]] = MappingProxyType(
+    {_RELATIVE: BURST_METRICS | LABEL_METRICS, _PAIRED: LABEL_METRICS}
+)
+"""Gates that accept a `tolerance`. LatencyExceedance also needs a `threshold` for it."""
 
 ALPHA, SAMPLE_RATIO_ALPHA = 0.01, 0.001
 """SampleRatio has a lower alpha because it is checked throughout every rollout and fails only if
@@ -168,7 +222,7 @@ def default_margin(gate: Mapping[str, Any]) -> float:
     error = gate.get("error")
     if error is not None and error.margin_unit == "Target":
         return NO_MARGIN
-    return MARGINS.get((gate["metric"], gate["comparison"]), NO_MARGIN)
+    return METRICS[gate["metric"]].margins.get(gate["comparison"], NO_MARGIN)
 
 
 def default_alpha(gate: Mapping[str, Any]) -> float:

@@ -1,22 +1,11 @@
 """Validate, add and format the counts of revisions."""
 
+from sluice_core.api.metric import METRICS
 from sluice_core.types import Arm, Cohort, Window
 
 from sluice_operator.message import Message
 
-METRIC_WORDS = {
-    "ErrorRate": "errors",
-    "LatencyExceedance": "slow responses",
-    "Accuracy": "incorrect predictions",
-    "MeanAbsoluteError": "mean error",
-    "PredictionShift": "predictions",
-    "FeatureDrift": "inputs",
-    "SampleRatio": "requests",
-    "LabelCoverage": "unlabelled predictions",
-    "BusinessKPI": "business metric",
-    "Counters": "bad events",
-    "RejectionRate": "rejected requests",
-}
+_NOUNS: dict[str, str] = {metric: one.noun for metric, one in METRICS.items()}
 """The display name of each metric's bad events."""
 MISSING_COVERAGE = Message(
     "MissingCoverage", "the data source returned no counts of mature predictions"
@@ -26,7 +15,7 @@ MISSING_COVERAGE = Message(
 def describe_metric(metric: str) -> str:
     """Replace the metric's name with its display name, keeping any detail that follows it."""
     name, space, detail = metric.partition(" ")
-    return f"{METRIC_WORDS.get(name, name)}{space}{detail}"
+    return f"{_NOUNS.get(name, name)}{space}{detail}"
 
 
 def arm_problem(who: str, arm: Arm | None) -> str:

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import timedelta
 from functools import lru_cache
 
+from sluice_core.api.metric import COVERAGE_METRICS, LABEL_METRICS
 from sluice_core.api.scalars import format_duration
 from sluice_core.api.v1alpha1 import (
     AnswerPart,
@@ -33,9 +34,6 @@ from sluice_operator.rollout.users import (
     format_rollout_id,
     is_dominated,
 )
-
-LABEL_METRICS = frozenset({Metric.ACCURACY, Metric.MEAN_ABSOLUTE_ERROR})
-"""Metrics that compare predictions with labels."""
 
 
 @lru_cache(maxsize=4096)
@@ -78,7 +76,7 @@ def _describe_question(gate: Gate) -> Iterator[str]:
 
 def _min_coverage(gate: Gate) -> float:
     """Return the required label coverage. LabelCoverage itself requires none."""
-    labels = None if gate.metric is Metric.LABEL_COVERAGE else gate.labels
+    labels = None if gate.metric in COVERAGE_METRICS else gate.labels
     return 0.0 if labels is None else labels.min_coverage
 
 

@@ -1,5 +1,6 @@
 """Report whether a rollout has judged the quality of the candidate's predictions."""
 
+from sluice_core.api.metric import LABEL_METRICS
 from sluice_core.api.v1alpha1 import Gate, Metric, Spec
 from sluice_core.text import format_count
 from sluice_core.types import ModelComparison, Verdict
@@ -10,7 +11,7 @@ from sluice_operator.judge.segment_findings import (
     is_harmed_overall,
 )
 from sluice_operator.message import Message
-from sluice_operator.rollout.gates import LABEL_METRICS, find_enforced_gates, get_gate_state
+from sluice_operator.rollout.gates import find_enforced_gates, get_gate_state
 from sluice_operator.rollout.segment_columns import supports_segments
 from sluice_operator.rollout.status import GateState, Status
 from sluice_operator.rollout.users import DOMINANT_USER, is_dominated

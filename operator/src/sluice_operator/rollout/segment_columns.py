@@ -8,6 +8,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from sluice_core.api.gate import MAX_SEGMENT_COLUMNS, MAX_TOTAL_SEGMENT_COLUMNS
+from sluice_core.api.metric import LABEL_METRICS
 from sluice_core.api.v1alpha1 import AnalysisStep, Comparison, Gate, Spec
 from sluice_core.types import ModelComparison, Verdict
 
@@ -19,7 +20,7 @@ from sluice_operator.judge.segments import (
     blocks_safety,
     find_problem,
 )
-from sluice_operator.rollout.gates import LABEL_METRICS, find_objectives, get_gate_state
+from sluice_operator.rollout.gates import find_objectives, get_gate_state
 from sluice_operator.rollout.status import PauseReason, Status
 
 TAG_GRACE = timedelta(minutes=2)

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime, timedelta
 
+from sluice_core.api.metric import BURST_METRICS, LABEL_METRICS
 from sluice_core.api.v1alpha1 import Comparison, Gate, Metric, Spec
 from sluice_core.phase import Phase
 from sluice_core.types import Cohort, Event, Observation, Verdict, Window
@@ -11,7 +12,6 @@ from sluice_core.types import Cohort, Event, Observation, Verdict, Window
 from sluice_operator.judge.update import problem_of, update
 from sluice_operator.message import Message
 from sluice_operator.rollout.gates import (
-    LABEL_METRICS,
     find_awaited_gates,
     format_verdict,
     get_gate_state,
@@ -34,10 +34,6 @@ coverage of 90%, at least 16 of 20 have a label 96% of the time.
 """
 MAX_WINDOW_AGE = timedelta(hours=3)
 """How long a window may grow. Prometheus is read for at most 6 hours from the cursor."""
-_INSTANT_METRICS = frozenset(
-    {Metric.ERROR_RATE, Metric.LATENCY_EXCEEDANCE, Metric.COUNTERS, Metric.REJECTION_RATE}
-)
-"""Metrics whose counts are distorted while a process restarts."""
 
 
 def update_status(spec: Spec, status: Status, seen: Observation) -> RuleResult:
@@ -191,7 +187,7 @@ def _overlaps_stable_outage(gate: Gate, status: Status, seen: Observation) -> bo
     candidate safe that fails ten times as often, so the next window begins after them. Metrics on
     predictions and labels concern earlier requests and are kept.
     """
-    if gate.comparison is not Comparison.RELATIVE or gate.metric not in _INSTANT_METRICS:
+    if gate.comparison is not Comparison.RELATIVE or gate.metric not in BURST_METRICS:
         return False
     return status.stable_away or _is_stable_down(status, seen)
 

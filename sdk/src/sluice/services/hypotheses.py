@@ -1,18 +1,12 @@
 """States in plain words what a gate tests. Harm and safety have different limits."""
 
+from sluice_core.api.metric import METRICS
 from sluice_core.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric
 from sluice_operator.judge.segment_e_values import THIN_SHARE, compute_limits
 from sluice_operator.judge.segment_findings import SegmentFinding, format_figures, format_limit
 from sluice_operator.rollout.gates import build_hypotheses
 
 _EXAMPLE_SHARES = (0.5, 0.1)
-
-_EVENTS = {
-    Metric.ERROR_RATE: "fails requests",
-    Metric.LATENCY_EXCEEDANCE: "is slow",
-    Metric.ACCURACY: "is wrong",
-    Metric.COUNTERS: "causes bad events",
-}
 
 
 def describe_harm(gate: Gate) -> str:
@@ -62,7 +56,7 @@ def _describe_any_difference(gate: Gate) -> str:
         Metric.MEAN_ABSOLUTE_ERROR: "has a higher mean error than stable",
         Metric.REJECTION_RATE: "rejects more requests than stable",
     }
-    worse = other.get(gate.metric) or f"{_EVENTS[gate.metric]} more often than stable"
+    worse = other.get(gate.metric) or f"{METRICS[gate.metric].predicate} more often than stable"
     return f"{worse} (by any amount at all)"
 
 
@@ -100,5 +94,5 @@ def _describe(gate: Gate, side: str, limit: float) -> str:
     if text := own.get((gate.metric, gate.comparison)) or own.get((gate.metric, None)):
         return text
     if gate.comparison is Comparison.ABSOLUTE:
-        return f"{_EVENTS[gate.metric]} {percent}% of the time"
-    return f"{_EVENTS[gate.metric]} {bound} times as often as stable"
+        return f"{METRICS[gate.metric].predicate} {percent}% of the time"
+    return f"{METRICS[gate.metric].predicate} {bound} times as often as stable"

@@ -1,16 +1,19 @@
 """Metrics: their supported comparisons and their defaults."""
 
 import pytest
+from sluice.services.hypotheses import describe_harm, describe_safety
 from sluice_core.api.load import parse
-from sluice_core.api.metric import COMPARISONS, MARGINS
+from sluice_core.api.metric import COMPARISONS, COVERAGE_METRICS, LABEL_METRICS, METRICS, Family
 from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric
 from sluice_core.errors import SpecError
+from sluice_core.types import GateQuery
 from sluice_operator.rollout.gates import build_hypotheses as sequential_test_of
+from sluice_operator.simulation.traffic import REQUESTS
+from sluice_operator.simulation.windows import find_kind
 from support.admission.objects import COUNTERS, FIGURE, LABELS, gates
 from support.messages import raises
 
 NEEDS = {
-    Metric.LABEL_COVERAGE: {"labels": LABELS},
     Metric.BUSINESS_KPI: {"kpi": FIGURE},
     Metric.COUNTERS: {"counters": COUNTERS},
 }
@@ -21,10 +24,10 @@ def gate_of(metric: Metric, comparison: Comparison) -> dict:
     """Return the minimal valid gate for a metric and a comparison."""
     gate = {"name": "g", "metric": metric.value, "comparison": comparison.value}
     gate |= NEEDS.get(metric, {})
-    labelled = {Metric.ACCURACY, Metric.MEAN_ABSOLUTE_ERROR}
-    if metric in labelled and comparison is not Comparison.PAIRED:
+    is_split = metric in LABEL_METRICS and comparison is not Comparison.PAIRED
+    if is_split or metric in COVERAGE_METRICS:
         gate["labels"] = LABELS
-    if (metric, comparison) not in MARGINS:
+    if not METRICS[metric].margins.get(comparison):
         gate["margin"] = "0.01"
     if (metric, comparison) == (Metric.LATENCY_EXCEEDANCE, Comparison.ABSOLUTE):
         gate["threshold"] = "250ms"
@@ -45,6 +48,17 @@ def test_every_admitted_comparison_has_a_sequential_test(
 ) -> None:
     gate, _ = admitted(gate_of(metric, comparison))
     assert sequential_test_of(gate).margin == gate.margin
+
+
+@pytest.mark.parametrize(("metric", "comparison"), PAIRS)
+def test_every_gate_is_described_and_simulated_with_its_own_counts(metric, comparison) -> None:
+    gate, _ = admitted(gate_of(metric, comparison))
+    assert not any(text.startswith(" ") for text in (describe_harm(gate), describe_safety(gate)))
+    query = GateQuery(
+        gate="g", metric=metric, comparison=comparison, stable="a", candidate="b", cursor=""
+    )
+    if find_kind(query) == REQUESTS:
+        assert METRICS[metric].family is Family.FAILURES or metric is Metric.SAMPLE_RATIO
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,8 @@ from sluice_core.api.metric import (
     ALPHA,
     BURST_METRICS,
     COMPARISONS,
+    COVERAGE_METRICS,
+    LABEL_METRICS,
     LATE_HARM_METRICS,
     NO_MARGIN,
     NO_RATES,
@@ -43,6 +45,10 @@ _GATE = "spec.gates[]"
 def _cel_list(metrics: frozenset[Metric]) -> str:
     """Format the metrics as a CEL list."""
     return "[" + ", ".join(f"'{metric}'" for metric in sorted(metrics)) + "]"
+
+
+def _name_all(metrics: frozenset[Metric]) -> str:
+    return " and ".join(sorted(metrics))
 
 
 def _comparable_by(comparison: Comparison) -> str:
@@ -166,9 +172,9 @@ def _target_unit_needs_pairs(gate: Gate) -> str:
 
 
 def _counts_labels(gate: Gate) -> bool:
-    if gate.metric in {Metric.ACCURACY, Metric.MEAN_ABSOLUTE_ERROR}:
+    if gate.metric in LABEL_METRICS:
         return gate.comparison is not Comparison.PAIRED
-    return gate.metric is Metric.LABEL_COVERAGE
+    return gate.metric in COVERAGE_METRICS
 
 
 def _labels_are_needed(gate: Gate) -> str:
@@ -265,7 +271,7 @@ def _answer_is_not_needed(gate: Gate) -> str:
 
 
 def _segments_are_supported(gate: Gate) -> str:
-    compares_errors = gate.metric in {Metric.ACCURACY, Metric.MEAN_ABSOLUTE_ERROR}
+    compares_errors = gate.metric in LABEL_METRICS
     if gate.by is None or (compares_errors and gate.comparison is not Comparison.ABSOLUTE):
         return ""
     return (
@@ -318,9 +324,9 @@ def _build_rule(
     return Rule(name=name, at=at, cel=cel, message=message, check_gate=check, kinds=WITH_GATES)
 
 
+_IS_COVERAGE = " || ".join(f"self.metric == '{one}'" for one in sorted(COVERAGE_METRICS))
 _COUNTS_LABELS = (
-    "(self.metric == 'LabelCoverage' || (self.metric in ['Accuracy', 'MeanAbsoluteError']"
-    f" && {_COMPARISON} != 'Paired'))"
+    f"({_IS_COVERAGE} || (self.metric in {_cel_list(LABEL_METRICS)} && {_COMPARISON} != 'Paired'))"
 )
 _IN_TARGET = "(has(self.error) && has(self.error.marginUnit) && self.error.marginUnit == 'Target')"
 _IS_IN_TARGET_UNIT = (
@@ -411,8 +417,8 @@ FIELD = (
     _build_rule(
         "labels-are-not-needed",
         f"{_COUNTS_LABELS} || !has(self.labels)",
-        "labels: only LabelCoverage, and Accuracy and MeanAbsoluteError gates that are not Paired,"
-        " use this field; remove it",
+        f"labels: only {_name_all(COVERAGE_METRICS)}, and {_name_all(LABEL_METRICS)} gates that are"
+        " not Paired, use this field; remove it",
         _labels_are_not_needed,
     ),
     _build_rule(
@@ -457,9 +463,9 @@ FIELD = (
     ),
     _build_rule(
         "segments-are-supported",
-        "!has(self.by) || (self.metric in ['Accuracy', 'MeanAbsoluteError']"
+        f"!has(self.by) || (self.metric in {_cel_list(LABEL_METRICS)}"
         f" && {_COMPARISON} != 'Absolute')",
-        "by: segments are only supported for Paired and Relative Accuracy and MeanAbsoluteError;"
+        f"by: segments are only supported for Paired and Relative {_name_all(LABEL_METRICS)};"
         " remove it",
         _segments_are_supported,
     ),

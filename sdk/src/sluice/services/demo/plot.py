@@ -5,6 +5,7 @@ from functools import partial
 
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
+from sluice_core.api.metric import METRICS
 from sluice_core.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric, Spec
 from sluice_core.types import Verdict
 
@@ -12,15 +13,6 @@ from sluice.services.demo.time_series import AttemptTimeSeries, GateTimeSeries, 
 from sluice.services.svg import CANDIDATE, HARM, SAFE, SEGMENT_HARM, STABLE, to_svg, use_style
 
 SMOOTH_WINDOWS = 10
-_RATES = {
-    Metric.ERROR_RATE: "failed",
-    Metric.LATENCY_EXCEEDANCE: "slow",
-    Metric.REJECTION_RATE: "rejected",
-    Metric.ACCURACY: "wrong",
-    Metric.LABEL_COVERAGE: "unlabelled",
-    Metric.COUNTERS: "bad events",
-}
-"""What each metric counts as bad. The other metrics have no such rate."""
 SHOWN_EVENTS = frozenset({"RollingBack", "RolledBack", "Promoting", "Promoted", "StepStarted"})
 
 
@@ -36,7 +28,7 @@ def draw_timeline(spec: Spec, series: AttemptTimeSeries) -> Figure:
     gates = [(gate, series.gates[gate.name]) for gate in spec.gates if gate.name in series.gates]
     for gate, seen in sorted(gates, key=lambda pair: pair[1].verdict is not Verdict.HARM):
         arms = (arm for window in seen.windows for arm in (window.stable, window.candidate))
-        if gate.metric in _RATES and any(arm and arm.total for arm in arms):
+        if METRICS[gate.metric].axis and any(arm and arm.total for arm in arms):
             panels.append(partial(_plot_error_rates, gate, seen))
         panels.append(partial(_plot_evidence, gate, seen))
         if any(bound is not None for bound in (*seen.low, *seen.high)):
@@ -75,7 +67,7 @@ def _plot_error_rates(gate: Gate, seen: GateTimeSeries, axes: Axes) -> None:
     stable, candidate = compute_error_rates(seen.windows, SMOOTH_WINDOWS)
     axes.plot(seen.at, [_percent(r) for r in stable], color=STABLE, label="stable")
     axes.plot(seen.at, [_percent(r) for r in candidate], color=CANDIDATE, label="candidate")
-    axes.set_ylabel(f"{gate.name}:\n{_RATES[gate.metric]}, %")
+    axes.set_ylabel(f"{gate.name}:\n{METRICS[gate.metric].axis}, %")
     highest = max((100 * rate for rate in (*stable, *candidate) if rate is not None), default=0)
     axes.set_ylim(-0.02 * max(highest, 1), 1.1 * max(highest, 1))
 
