@@ -45,7 +45,8 @@ class Predictions(Outcomes):
             missing: The strings that mean a missing value, like `source.missing` in the project.
                 Defaults to those of training, such as `NA`, with a warning in a text column.
             token: An API token or a JWT, if the deployment needs one. Defaults to `SLUICE_TOKEN`.
-            timeout: The seconds to wait for each row.
+            timeout: The seconds to wait for each row, and in local mode for a model server that is
+                still starting.
 
         Returns:
             A DataFrame with the table's index, and the columns `prediction`, `revision` and

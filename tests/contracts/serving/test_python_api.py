@@ -70,9 +70,10 @@ def test_other_forms_of_a_table_get_the_same_predictions(client, table, model, c
         (lambda table: table.head(0), "EmptyTable", ["no rows"]),
         (lambda table: table.to_dict("records"), "NotATable", ["list"]),
         (lambda table: table.assign(age=[30, "old", 30, 30]), "TypeMismatch", ["row b", "'old'"]),
+        (lambda table: table.assign(age=float("inf")), "TypeMismatch", ["row d", "'inf'"]),
         (lambda table: table.assign(age=[30, 30, 350, 30]), "InvalidInput", ["row a", "350"]),
     ],
-    ids=["missing", "misspelt", "duplicate", "empty", "list", "type", "range"],
+    ids=["missing", "misspelt", "duplicate", "empty", "list", "type", "inf", "range"],
 )
 def test_an_invalid_table_is_reported_with_the_cause(client, table, spoil, code, words):
     with raises(sluice.InvalidInputError, code, *words):

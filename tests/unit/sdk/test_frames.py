@@ -54,6 +54,14 @@ def test_named_index_is_kept_and_also_becomes_a_column():
     assert list(indexed.columns) == list(CELLS)
 
 
+def test_intervals_and_periods_are_the_same_text_with_and_without_missing_values():
+    table = pd.DataFrame(
+        {"age": pd.cut([5, 99], [0, 10]), "month": pd.PeriodIndex(["2013-01", None], freq="M")}
+    )
+    for rows in (table, table.head(1)):
+        assert to_frame(rows).dropna().to_dict("list") == {"age": ["(0, 10]"], "month": ["2013-01"]}
+
+
 def test_unnamed_index_is_not_a_column():
     assert_frame_equal(to_frame(PLAIN.iloc[::-1]), PLAIN.iloc[::-1])
 

@@ -6,6 +6,7 @@ import polars as pl
 import pyarrow as pa
 import pytest
 import sluice
+from sluice.services.outcomes import build_labels
 from sluice_ledger.records import Target
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.ledger.review_rows import enqueue, review_row
@@ -29,6 +30,13 @@ def ledger(tmp_path, monkeypatch):
 @pytest.fixture
 def client(ledger, tmp_path):
     return sluice.Client(home=tmp_path)
+
+
+def test_intervals_are_labels_with_the_text_that_training_gives_them():
+    bins = pd.Series(pd.cut([5, 15, 99], [0, 10, 20]), index=IDS.index)
+    with pytest.warns(sluice.SluiceWarning, match="skipped 1 of 3"):
+        labels = build_labels(IDS, bins, 0, correct=False, by="")
+    assert [one.label for one in labels] == ["(0, 10]", "(10, 20]"]
 
 
 def read_labels(client):

@@ -40,6 +40,8 @@ INVALID = {
     "duplicate": (ROWS.rename(columns={"late": "age"}), "several columns named 'age'"),
     "misspelt": (ROWS.rename(columns={"age": "aeg"}), r"^\S*`(data|table)`: .*'age'.*'aeg'"),
     "array": (ROWS.to_numpy(), "not ndarray"),
+    "row": (ROWS.iloc[0], r"not Series; .*iloc\[\[0\]\]"),
+    "record": (ROWS.iloc[0].to_dict(), r"not dict; .*DataFrame\(\[record\]\)"),
 }
 
 

@@ -1,14 +1,17 @@
 """Converts the in-memory tables of pandas, Polars and Arrow to one plain form."""
 
 from collections import Counter
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
 
 import pandas as pd
 import pyarrow as pa
 from sluice_components.table.arrow_types import simplify_type
 
 from sluice.errors import InvalidInputError
+
+_RANGES: Final = (pd.IntervalDtype, pd.PeriodDtype)
+"""Types that become text, such as the intervals of `pandas.cut`."""
 
 
 def is_table(value: object) -> bool:
@@ -23,8 +26,8 @@ def to_frame(table: Any, argument: str = "data") -> pd.DataFrame:
     """Return a table as a pandas DataFrame with unique string column names and plain types.
 
     The index is kept, and each of its named levels also becomes a column. Categorical columns are
-    decoded. An integer or Boolean column with missing values holds Python objects and None, so
-    that no digits are lost. The input is not modified.
+    decoded, and intervals and periods become text. An integer or Boolean column with missing values
+    holds Python objects and None, so that no digits are lost. The input is not modified.
 
     Args:
         table: A pandas or Polars DataFrame, or an Arrow table.
@@ -36,7 +39,7 @@ def to_frame(table: Any, argument: str = "data") -> pd.DataFrame:
     if not is_table(table):
         raise InvalidInputError(
             f"`{argument}` must be a pandas or Polars DataFrame or an Arrow table, not"
-            f" {type(table).__name__}; convert it with `pandas.DataFrame(...)`",
+            f" {type(table).__name__}; {_advise_conversion(table)}",
             code="NotATable",
         )
     frame = table if isinstance(table, pd.DataFrame) else _read_arrow(table, argument)
@@ -54,10 +57,18 @@ def to_frame(table: Any, argument: str = "data") -> pd.DataFrame:
             code="EmptyTable",
         )
     plain = {
-        name: _simplify(column.reset_index(drop=True))
+        name: simplify_column(column.reset_index(drop=True))
         for name, column in (levels | columns).items()
     }
     return pd.DataFrame(plain).set_axis(frame.index)
+
+
+def _advise_conversion(value: object) -> str:
+    if isinstance(value, pd.Series):
+        return "select a row with `df.iloc[[0]]`, or convert a column with `to_frame()`"
+    if isinstance(value, Mapping) and all(map(pd.api.types.is_scalar, value.values())):
+        return "convert a record with `pandas.DataFrame([record])`"
+    return "convert it with `pandas.DataFrame(...)`"
 
 
 def _read_arrow(table: Any, argument: str) -> pd.DataFrame:
@@ -93,15 +104,20 @@ def _name_columns(labels: Sequence[object], argument: str) -> list[str]:
     return names
 
 
-def _simplify(column: "pd.Series[Any]") -> "pd.Series[Any]":
+def simplify_column(column: "pd.Series[Any]") -> "pd.Series[Any]":
     """Replace categorical, nullable, sparse and Arrow types with the default ones of pandas."""
     kind = column.dtype
     if isinstance(kind, pd.SparseDtype):
-        return _simplify(pd.Series(column.to_numpy()))
+        return simplify_column(pd.Series(column.to_numpy()))
+    if isinstance(kind, _RANGES):
+        return simplify_column(column.astype("category"))
     if isinstance(kind, pd.CategoricalDtype):
         known = kind.categories
+        if isinstance(known.dtype, _RANGES):
+            # Decoding first would turn `(0, 10]` into `(0.0, 10.0]` if any value is missing.
+            known = pd.Index([str(one) for one in known], dtype="string")
         values = pd.array(known.to_numpy()) if known.dtype.kind in "iub" else known.array
-        return _simplify(pd.Series(values.take(column.cat.codes.to_numpy(), allow_fill=True)))
+        return simplify_column(pd.Series(values.take(column.cat.codes.to_numpy(), allow_fill=True)))
     if isinstance(kind, pd.StringDtype):
         return column.astype(object).where(column.notna(), None).infer_objects()
     if isinstance(kind, pd.ArrowDtype) or hasattr(kind, "numpy_dtype"):

@@ -4,6 +4,7 @@ Each row is a request of its own. It therefore has its own ID for a label, and a
 counts it like an application's request.
 """
 
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
@@ -13,11 +14,12 @@ from typing import Any, Final
 
 import pandas as pd
 import pyarrow as pa
-from sluice_client import Prediction
+from sluice_client import Prediction, Predictor
 from sluice_client.v2 import PROBABILITIES, to_json_value
+from sluice_components.errors import ContractError
 from sluice_components.table.arrow_types import to_text
 from sluice_components.table.cells import clean_text
-from sluice_components.table.convert import convert_column
+from sluice_components.table.convert import SettledFormat, convert_column
 from sluice_components.table.format import MISSING_WORDS
 from sluice_kube.errors import ExternalError
 from sluice_package.portable.output_rule import PROBABILITY_PREFIX
@@ -30,6 +32,7 @@ from sluice.services.target import Target
 
 THREADS: Final = 4
 """The number of concurrent requests, which hides the latency of a forwarded port."""
+_POLL_SECONDS: Final = 0.2
 _PARSED_TYPES: Final = {
     "INT64": ColumnType.INTEGER,
     "FP64": ColumnType.FLOAT,
@@ -70,7 +73,8 @@ def predict_rows(
         open_predictor(url, name, token=options.token, timeout=options.timeout) as model,
     ):
         try:
-            records = _build_records(frame, model.metadata().inputs, options.missing)
+            inputs = _read_inputs(model, 0 if target.is_cluster else options.timeout)
+            records = _build_records(frame, inputs, options.missing)
         except AccessError as error:
             advice = "pass `token`, or set SLUICE_TOKEN"
             raise AccessError(f"{error} ({advice})", code=error.code) from None
@@ -110,11 +114,23 @@ def _open_router(target: Target, name: str) -> Iterator[str]:
         url = find_router(target.home)
     except ExternalError as error:
         raise UnavailableError(
-            f"{target.home}: Sluice is not running; deploy a model with `Client.deploy`, or use"
-            " `Client(namespace=...)` for a cluster",
+            f"{target.home}: Sluice is not running; start it with `Client.up` or `Client.deploy`,"
+            " or use `Client(namespace=...)` for a cluster",
             code=error.code,
         ) from None
     yield url
+
+
+def _read_inputs(model: Predictor, patience: float) -> Mapping[str, str]:
+    """Return the datatype of each input. Wait up to `patience` seconds for a starting server."""
+    deadline = time.monotonic() + patience
+    while True:
+        try:
+            return model.metadata().inputs
+        except UnavailableError as error:
+            if error.code != "Unavailable" or time.monotonic() >= deadline:
+                raise
+        time.sleep(_POLL_SECONDS)
 
 
 def _read_keys(frame: pd.DataFrame, column: str | None, argument: str) -> list[str | None]:
@@ -158,7 +174,11 @@ def _convert(column: "pd.Series[Any]", datatype: str, markers: Sequence[str] | N
     words = MISSING_WORDS if markers is None else markers
     values: list[Any]
     if wanted is not None:
-        found = convert_column(clean_text(cells, words), wanted, f"column {column.name!r}")
+        cells, where = clean_text(cells, words), f"column {column.name!r}"
+        try:
+            found = convert_column(cells, wanted, where)
+        except ContractError:  # no cell is valid, but the advice for a file does not apply
+            found = convert_column(cells, wanted, where, SettledFormat())
         for key, cell in zip(column.index, found.unreadable.to_pylist(), strict=True):
             if cell is not None:
                 raise InvalidInputError(
@@ -169,10 +189,10 @@ def _convert(column: "pd.Series[Any]", datatype: str, markers: Sequence[str] | N
     elif datatype == "BYTES" and not pa.types.is_timestamp(cells.type):
         texts = clean_text(to_text(cells), ())
         values = clean_text(texts, words).to_pylist()
-        if markers is None and (found := sorted(set(texts.to_pylist()) & set(words))):
+        if markers is None and (seen := sorted(set(texts.to_pylist()) & set(words))):
             # The server does not report whether the model's project has other markers.
             warn(
-                f"{column.name}: {found[0]!r} was sent as a missing value, as in training by"
+                f"{column.name}: {seen[0]!r} was sent as a missing value, as in training by"
                 " default; if the model's project sets `missing`, pass the same list as `missing`"
             )
     else:

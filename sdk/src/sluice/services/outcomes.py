@@ -18,6 +18,7 @@ from sluice_ledger.records import KpiEvent, Label, canonical_text
 from sluice_ledger.validation import validate_records
 
 from sluice.errors import InvalidInputError
+from sluice.services.frames import simplify_column
 from sluice.services.notices import warn
 
 ARRIVAL_SECONDS: Final = 3.0
@@ -98,7 +99,7 @@ def _pair(request_id: Any, **others: Any) -> list[dict[str, Any]]:
                 " pass one value for each request",
                 code="LengthMismatch",
             )
-    plain = {name: [to_json_value(one, name) for one in some] for name, some in columns.items()}
+    plain = {name: [_to_plain(one, name) for one in some] for name, some in columns.items()}
     rows = [dict(zip(plain, row, strict=True)) for row in zip(*plain.values(), strict=True)]
     for name in plain:
         kept = [row for row in rows if row[name] is not None and str(row[name]).strip()]
@@ -113,8 +114,15 @@ def _pair(request_id: Any, **others: Any) -> list[dict[str, Any]]:
     return rows
 
 
+def _to_plain(value: Any, name: str) -> Any:
+    """Return a JSON value. An interval or a period is text, as it was in training."""
+    return str(value) if isinstance(value, pd.Interval | pd.Period) else to_json_value(value, name)
+
+
 def _to_list(values: Any, name: str) -> list[Any] | None:
     """Return the values of a sequence, or None for a scalar."""
+    if isinstance(getattr(values, "dtype", None), pd.CategoricalDtype):
+        return list(simplify_column(pd.Series(values)))
     if hasattr(values, "to_pylist") and not hasattr(values, "column_names"):
         return list(values.to_pylist())
     dimensions = len(getattr(values, "shape", (0,)))
@@ -211,8 +219,11 @@ class _Totals(Generic[Record]):
             for result in results
             for one in result.contradictions
         ]
-        if problems := self.rejected + conflicts:
-            more = [f"and {len(problems) - _MAX_SHOWN:,} more"] * (len(problems) > _MAX_SHOWN)
+        problems: list[str] = self.rejected + conflicts
+        if problems:
+            more: list[str] = [f"and {len(problems) - _MAX_SHOWN:,} more"] * (
+                len(problems) > _MAX_SHOWN
+            )
             title = f"the ledger rejected {len(problems):,} of the {what} and stored any others:"
             code = "RecordsRejected" if self.rejected else f"Conflicting{what.title()}"
             raise InvalidInputError("\n".join([title, *problems[:_MAX_SHOWN], *more]), code=code)

@@ -66,5 +66,5 @@ def _to_arrow(name: str, cells: "pd.Series[Any]") -> pa.Array:
             code="UnsupportedColumn",
         ) from error
     if isinstance(found.type, pa.BaseExtensionType) and found.type != pa.uuid():
-        found = pa.array(cells.astype("string"))  # intervals from `pandas.cut`, and periods
+        found = pa.array(cells.astype("string"))
     return found.cast(pa.string()) if pa.types.is_large_string(found.type) else found
