@@ -167,17 +167,20 @@ class RemoteBatch:
     model: str
     _batch: "remote.RemoteBatch" = field(repr=False)
 
+    @public
     def run_pod(self, *, progress: bool = False) -> BatchResult:
         """Run the batch in a Pod, without Kubeflow, and wait for its result."""
         with use_arguments(ARGUMENTS), show_progress(is_shown=progress):
             return build_result(self._batch.run_pod())
 
+    @public
     def start(self, *, wait: bool = True, progress: bool = False) -> BatchRun:
         """Run the batch in Kubeflow, which keeps the result."""
         with use_arguments(ARGUMENTS), show_progress(is_shown=progress):
             _, run = self._batch.start(wait=wait)
         return BatchRun(id=run["run"], state=str(run["state"]), url=run["address"])
 
+    @public
     def schedule(self, cron: str) -> BatchSchedule:
         """Run the batch in Kubeflow on a cron schedule, in UTC. This replaces its old schedule."""
         with use_arguments(ARGUMENTS):
@@ -186,11 +189,13 @@ class RemoteBatch:
             name=name, next_at=made["next"] and datetime.fromisoformat(made["next"])
         )
 
+    @public
     def unschedule(self) -> bool:
         """Stop the recurring runs of the batch, and return whether it had a schedule."""
         with use_arguments(ARGUMENTS):
             return self._batch.unschedule()
 
+    @public
     def compile(self, path: PathLike) -> None:
         """Write the batch to a file, as a Kubeflow pipeline."""
         with use_arguments(ARGUMENTS):

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from sluice._base import PathLike, make_absolute
 from sluice._batch_results import ARGUMENTS, BatchResult, RemoteBatch, build_result
+from sluice._boundary import public
 from sluice._models import ModelReference, Models
 from sluice._options import format_source, to_location, to_names, use_arguments
 from sluice._rollout import show_progress
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
 class Batches(Models):
     """The methods of `Client` for batch prediction."""
 
+    @public
     def predict_batch(
         self,
         model: ModelReference,
@@ -96,7 +98,7 @@ class Batches(Models):
                 prefix=prefix,
                 probabilities=probabilities,
                 record=record,
-                base=base and to_location(base, "base"),
+                base=to_location(base, "base") if base else "",
                 ledger=ledger,
             )
             outcome = predict_here(settings, _log_rows)
@@ -109,6 +111,7 @@ class Batches(Models):
                 predictions = predictions.drop(columns=levels).set_axis(frame.index)
             return build_result(outcome, predictions)
 
+    @public
     def remote_batch(
         self,
         model: ModelVersion | str,

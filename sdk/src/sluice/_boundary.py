@@ -14,6 +14,7 @@ from sluice_package.errors import PackageError
 from sluice_pipelines import errors as pipelines
 
 from sluice import errors
+from sluice._environment_defaults import TEMPORARY_DEFAULTS
 from sluice._interrupts import protect_imports
 from sluice.services.error_messages import KNOWN_ERRORS, format_message
 
@@ -66,11 +67,14 @@ _CODES: Final[dict[str, type[errors.SluiceError]]] = {
 
 
 def public(function: Callable[P, R]) -> Callable[P, R]:
-    """Make a function raise only the exceptions of `sluice.errors` for known failures."""
+    """Make a function raise only the exceptions of `sluice.errors` for known failures.
+
+    Its imports also survive Ctrl-C, and it leaves no environment variables behind.
+    """
 
     @wraps(function)
     def call(*args: P.args, **kwargs: P.kwargs) -> R:
-        with protect_imports(), translate_errors():
+        with protect_imports(), TEMPORARY_DEFAULTS, translate_errors():
             return function(*args, **kwargs)
 
     return call

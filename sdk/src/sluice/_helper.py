@@ -21,6 +21,7 @@ from tempfile import TemporaryFile
 from typing import Any, Final
 
 from sluice.errors import SluiceError
+from sluice.services.environment import read_user_variables
 from sluice.services.notices import inform, warn
 
 IDLE_SECONDS: Final = 15 * 60
@@ -46,6 +47,7 @@ class Helper:
             self._process = subprocess.Popen(
                 [sys.executable, "-c", _PROGRAM, paths, str(theirs.fileno())],
                 pass_fds=[theirs.fileno()],
+                env=read_user_variables(),
                 stdin=subprocess.DEVNULL,
                 stdout=self._output,
                 stderr=self._output,
@@ -66,7 +68,7 @@ class Helper:
             SluiceError: The function raised it, or the process died.
         """
         try:
-            self._connection.send((function, arguments, dict(os.environ)))
+            self._connection.send((function, arguments, read_user_variables()))
             while (message := self._connection.recv())[0] in _NOTICES:
                 _NOTICES[message[0]](message[1])
         except (EOFError, ConnectionError):

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
+from sluice._boundary import public
 from sluice._display import format_card, format_table
 from sluice._options import use_arguments, warn_all
 from sluice.errors import InvalidInputError
@@ -49,6 +50,7 @@ class Model:
 
         return pd.DataFrame(self._list_inputs(), columns=list(_INPUT_FIELDS)).set_index("name")
 
+    @public
     def predict(
         self,
         table: Any,
@@ -136,7 +138,7 @@ class ModelImport:
             "inputs": ", ".join(self.inputs),
             "unused": ", ".join(self.unused) or "none",
         }
-        return format_card("Imported model", fields | _format_metrics(self.metrics))
+        return format_card("Imported model", {**fields, **_format_metrics(self.metrics)})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

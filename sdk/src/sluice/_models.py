@@ -10,6 +10,7 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any, Final
 
 from sluice._base import ClientBase, PathLike, make_absolute
+from sluice._boundary import public
 from sluice._model_results import EdgeBundle, Model, ModelImport, PackageCheck, PackageRepair
 from sluice._options import format_source, to_location, to_names, use_arguments, warn_all
 from sluice._rollout import show_progress
@@ -44,6 +45,7 @@ _IMPORTING: Final = threading.Lock()
 class Models(ClientBase):
     """The methods of `Client` for loading, importing, listing and exporting models."""
 
+    @public
     def load_model(
         self, model: ModelReference, *, registry: str = "", base: PathLike = ""
     ) -> Model:
@@ -79,6 +81,7 @@ class Models(ClientBase):
                 _loaded=loaded,
             )
 
+    @public
     def import_model(
         self,
         model: Any,
@@ -181,9 +184,12 @@ class Models(ClientBase):
             metrics=done.package.metrics.get("metrics", {}),
             inputs=tuple(column.name for column in done.package.contract.input.columns),
             unused=tuple(done.made.unused),
-            _version=done.version and self._build_version(done.version, is_own=not register_in),
+            _version=self._build_version(done.version, is_own=not register_in)
+            if done.version
+            else None,
         )
 
+    @public
     def model_versions(self, name: str = "") -> "pd.DataFrame":
         """Return the registered versions of one or all models, indexed by URI.
 
@@ -204,6 +210,7 @@ class Models(ClientBase):
             "uri"
         )
 
+    @public
     def model_version(self, uri: str) -> ModelVersion:
         """Return the version that `models:/NAME/NUMBER` or `models:/NAME@ALIAS` refers to now.
 
@@ -216,6 +223,7 @@ class Models(ClientBase):
         with use_arguments(_ARGUMENTS), opened as registry:
             return self._build_version(registry.find_version(str(uri)))
 
+    @public
     def export_model(
         self, model: ModelReference, to: PathLike | None = None, *, registry: str = ""
     ) -> EdgeBundle:
@@ -242,6 +250,7 @@ class Models(ClientBase):
             total_bytes=bundle.total_bytes,
         )
 
+    @public
     def verify_package(self, model: ModelReference) -> PackageCheck:
         """Compare each file of a version or a package folder with its digest."""
         from sluice.services.packages.integrity import verify_folder, verify_version
@@ -255,6 +264,7 @@ class Models(ClientBase):
                 found = verify_folder(location)
         return PackageCheck(digest=found.digest, difference=found.difference)
 
+    @public
     def repair_package(
         self, model: ModelVersion | str, *, copies: Sequence[PathLike] = (), registry: str = ""
     ) -> PackageRepair:
@@ -360,7 +370,7 @@ def _write_sample(table: Any, named: set[str]) -> Iterator[Path]:
 @contextmanager
 def _write_estimator(estimator: object) -> Iterator[Path]:
     """Yield a pickle of an estimator, including any code that a notebook has defined for it."""
-    import cloudpickle
+    import cloudpickle  # type: ignore[import-untyped]
 
     kind = type(estimator).__name__
     if isinstance(estimator, type) or not callable(getattr(estimator, "predict", None)):

@@ -595,7 +595,11 @@ def test_the_python_api_imports_lists_and_loads_models(trained, tmp_path, monkey
     deploy(trained, "credit", version.uri)
     for model in (load_model(version), client.load_model("credit")):
         assert model.predict(rows)["prediction"].tolist() == estimator.predict(rows).tolist()
-    assert client.predict_batch("credit", rows, record=False).model == version.uri
+    variables = dict(os.environ)
+    with ThreadPoolExecutor(2) as pool:  # each call closes the port that it has forwarded
+        batches = pool.map(lambda _: client.predict_batch("credit", rows, record=False), "ab")
+        assert [batch.model for batch in batches] == [version.uri] * 2
+    assert dict(os.environ) == variables
     assert ("AWS_SECRET_ACCESS_KEY" in os.environ, capfd.readouterr().out) == (False, "")
     assert not list(tmp_path.rglob("mlflow.db"))
 

@@ -1,11 +1,13 @@
 """Ctrl-C during a call of the Python API."""
 
+import inspect
 import signal
 import sys
 import threading
 from importlib import import_module
 
 import pytest
+import sluice
 from sluice._boundary import public
 
 
@@ -36,3 +38,15 @@ def test_ctrl_c_takes_effect_at_once_in_a_script_that_is_being_imported(tmp_path
     monkeypatch.syspath_prepend(tmp_path)
     with pytest.raises(KeyboardInterrupt):
         import_module("own_script")
+
+
+@pytest.mark.parametrize("owner", [sluice.Client, sluice.Model, sluice.RemoteBatch])
+def test_every_method_protects_its_imports(owner):
+    methods = inspect.getmembers(owner, inspect.isfunction)
+    unprotected = [
+        name
+        for name, method in methods
+        if not (name.startswith("_") or inspect.isgeneratorfunction(method))
+        and method.__code__ is not public(print).__code__
+    ]
+    assert unprotected == []

@@ -4,7 +4,6 @@ Invariant: a package has a `model.onnx` only if no compared row differs.
 """
 
 import logging
-import warnings
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Final
@@ -28,6 +27,7 @@ from sluice_components.compile.comparison import (
 from sluice_components.compile.conversion import Conversion, convert_model, plan_inputs
 from sluice_components.compile.graph import NotCompiledError
 from sluice_components.compile.probes import build_check_rows, build_probes, read_columns
+from sluice_components.thread_warnings import ignore_warnings
 
 _LOG: Final = logging.getLogger(__name__)
 
@@ -51,7 +51,7 @@ def compile_model(
         graph: An existing ONNX model with the tensors listed in docs/internals/compilation.md.
     """
     try:
-        with warnings.catch_warnings(action="ignore"):  # probes overflow on purpose
+        with ignore_warnings():  # probes overflow on purpose
             conversion = _convert(model, contract, graph)
             compilation = _compare(model, contract, read_columns(rows, contract), conversion)
     except Exception as error:  # noqa: BLE001 - a converter must never fail a training run

@@ -60,6 +60,7 @@ from sluice_components.imported.sample import SampleTable, format_names
 from sluice_components.imported.schema import widen_features, with_inputs
 from sluice_components.model_inputs import class_text
 from sluice_components.plural import format_count
+from sluice_components.thread_warnings import ignore_warnings
 
 FEW_ROWS: Final = 500
 _LONGEST_CAUSE: Final = 400
@@ -102,7 +103,7 @@ def import_model(
         # Libraries warn about the unusual rows that are used to probe the schema.
         with (
             TemporaryDirectory(prefix="sluice-import-") as scratch,
-            warnings.catch_warnings(action="ignore"),
+            ignore_warnings(),
         ):
             return _import(request, Path(scratch), to, on_step)
     except BaseException as error:
@@ -193,7 +194,9 @@ def _compile(
 
 def _load(folder: Path, stored: StoredModel, notes: list[str]) -> tuple[SourceModel, Features]:
     try:
-        with warnings.catch_warnings(record=True, action="always") as caught:
+        with warnings.catch_warnings(
+            record=True, action="always", category=InconsistentVersionWarning
+        ) as caught:
             source = SourceModel(folder, stored.storage)
         if not hasattr(source.native, "predict") and stored.storage.format is not Format.ONNX:
             raise ModelImportError(  # noqa: TRY301 - re-raised below
@@ -217,6 +220,9 @@ def _load(folder: Path, stored: StoredModel, notes: list[str]) -> tuple[SourceMo
             "code",
             code="ModelLoadFailed",
         ) from error
+    for one in caught:
+        if not isinstance(one.message, InconsistentVersionWarning):  # from another thread
+            warnings.showwarning(one.message, one.category, one.filename, one.lineno)
     other = [w.message for w in caught if isinstance(w.message, InconsistentVersionWarning)]
     if other and not notes:
         notes.append(

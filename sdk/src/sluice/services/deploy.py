@@ -34,7 +34,7 @@ from sluice.services.target import Target, format_hint
 
 _ATTEMPTS: Final = 10
 _DEPLOYING: Final = Lock()
-"""Access to a cluster's registry sets environment variables, so two calls must not overlap."""
+"""Two threads must not both find a deployment missing and create it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -191,10 +191,10 @@ def _create(place: _Place, name: str, release: _Release, request: DeployRequest)
         spec = parse_value(format_deployment(name, format_version(name, "1"), gate))["spec"]
         for warning in () if "gates" in request.policy else gate.warnings:
             warn(f"{name}: {warning}")
-    spec |= {"access": {"tokens": {}}} if needs_token else {}
+    spec = {**spec, "access": {"tokens": {}}} if needs_token else spec
     # With the digest, a version number that a recreated registry reuses is another revision.
     digest = "" if parse_alias(release.uri) else release.model.digest
-    spec = _merge_spec(spec | {"model": {}}, request.policy, Model(uri=release.uri, digest=digest))
+    spec = _merge_spec({**spec, "model": {}}, request.policy, Model(uri=release.uri, digest=digest))
     wanted = _parse({"name": name}, spec)
     if not target.is_cluster:
         local.apply_documents(wanted, target.home, Path.cwd())

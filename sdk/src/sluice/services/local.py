@@ -28,6 +28,7 @@ from sluice_operator.laptop.home import Home, read_json
 from sluice_operator.laptop.lock import already_running_error, lock_owner_pid
 from sluice_operator.local.free_ports import LOOPBACK, PortPool, format_url, is_free
 
+from sluice.services.environment import read_user_variables
 from sluice.services.home import open_home
 from sluice.services.notices import inform, warn, warn_about_cluster
 from sluice.services.object_names import DEPLOYMENT, parse_object_name
@@ -82,6 +83,7 @@ def start(
         begin = sink.tell()
         child = subprocess.Popen(
             [*_server_command(home, port, workspace), *metrics, "--host", host],
+            env=read_user_variables(),
             stdin=subprocess.DEVNULL,
             stdout=sink,
             stderr=sink,

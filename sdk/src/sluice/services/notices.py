@@ -5,11 +5,13 @@ logger `sluice` at the level INFO.
 """
 
 import logging
+import sys
 import warnings
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass
+from types import FrameType
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -19,7 +21,17 @@ if TYPE_CHECKING:
 def _issue_warning(text: str) -> None:
     from sluice.errors import SluiceWarning  # noqa: PLC0415 - keeps `sluice --help` fast
 
-    warnings.warn(text, SluiceWarning, stacklevel=3)
+    frame = sys._getframe()  # noqa: SLF001 - documented
+    while frame.f_back and _is_internal(frame):
+        frame = frame.f_back
+    # Without a registry, Python also shows a repeated warning, which concerns other rows.
+    place = frame.f_code.co_filename, frame.f_lineno, frame.f_globals.get("__name__", "")
+    warnings.warn_explicit(text, SluiceWarning, *place)
+
+
+def _is_internal(frame: FrameType) -> bool:
+    package = frame.f_globals.get("__name__", "").partition(".")[0]
+    return package in {"sluice", "contextlib", "functools"} or package.startswith("sluice_")
 
 
 def _ignore_steps() -> "AbstractContextManager[OnProgress]":

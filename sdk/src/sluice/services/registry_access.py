@@ -16,12 +16,13 @@ from sluice_components.registry import (
     version_by_alias,
     version_by_number,
 )
-from sluice_components.registry_address import REGISTRY_URI, find_default_uri, refuse_catalog
+from sluice_components.registry_address import REGISTRY_URI, refuse_catalog
 from sluice_core.errors import ModelNotFoundError
 from sluice_core.text import hide_passwords
 from sluice_core.types import Revision
 from sluice_package.package import ModelPackage
 
+from sluice.services.environment import STORE_LOCK, read_user_variables
 from sluice.services.model_registry import build_resolver, open_workspace, tracking_uri
 from sluice.services.notices import warn_about_variable
 from sluice.services.target import Target, format_hint
@@ -113,9 +114,9 @@ def open_registry(
     Raises:
         ClusterError: The cluster's registry or store cannot be reached.
     """
-    variable = "" if named is None else find_default_uri()
     if not target.is_cluster:
-        uri = named or ("" if (workspace / "mlflow.db").exists() else variable)
+        has_own = named is None or (workspace / "mlflow.db").exists()
+        uri = named or ("" if has_own else find_user_registry())
         yield Registry(
             uri=uri or tracking_uri(workspace),
             place=hide_passwords(uri) or str(workspace),
@@ -125,7 +126,8 @@ def open_registry(
         return
     from sluice.services.cluster import installation as cluster  # noqa: PLC0415 - slow to import
 
-    with cluster.connect(target) as installation:
+    with STORE_LOCK, cluster.connect(target) as installation:
+        variable = "" if named is None else find_user_registry()
         if variable and not named:
             name = REGISTRY_URI if os.environ.get(REGISTRY_URI) else TRACKING_URI
             warn_about_variable(name, "registry")
@@ -135,6 +137,12 @@ def open_registry(
             provide_store(installation)
         place = hide_passwords(own) or f"the registry in {installation.place}"
         yield Registry(uri=uri, place=place, target=target, installation=installation)
+
+
+def find_user_registry() -> str:
+    """Return the registry in the user's MLflow variables, or an empty string."""
+    variables = read_user_variables()
+    return variables.get(REGISTRY_URI) or variables.get(TRACKING_URI, "")
 
 
 def provide_store(installation: "ClusterInstallation") -> None:

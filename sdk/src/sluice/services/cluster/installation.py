@@ -26,6 +26,7 @@ from sluice_kube.resources import (
     namespace_of,
 )
 
+from sluice.services.environment import PROXY_BYPASS, override_variables, read_user_variables
 from sluice.services.target import Target
 
 OPTIONS: Final = ClientOptions(
@@ -84,7 +85,7 @@ class ClusterInstallation:
     """Sluice in one namespace. Each method returns a URL that works on this machine.
 
     Libraries read credentials from the environment, so the `open_` methods also set variables for
-    this process and its children.
+    this process and its children. If other threads may do the same, hold `STORE_LOCK`.
     """
 
     def __init__(
@@ -101,7 +102,9 @@ class ClusterInstallation:
         """The namespace and context, for messages."""
         self._resources = resources
         self._forwards: dict[tuple[str, str, int], PortForward] = {}
-        self._own_variables = frozenset(name for name, value in os.environ.items() if value)
+        self._own_variables = frozenset(
+            name for name, value in read_user_variables().items() if value
+        )
         self._services = self._list_services()
         if not self._services and not self.addresses:
             raise self._not_installed()
@@ -259,7 +262,7 @@ class ClusterInstallation:
                 f"{error}; run `{self._doctor}` to see why", code=error.code
             ) from error
         self._forwards[key] = self._resources.enter_context(closing(forward))
-        self._bypass_proxy()
+        self._resources.enter_context(PROXY_BYPASS)
         return forward.port
 
     def _find_host(self, host: str) -> Object | None:
@@ -346,16 +349,8 @@ class ClusterInstallation:
     def _is_set(self, variable: str) -> bool:
         return not self._own_variables.isdisjoint((variable, f"{variable}_FILE"))
 
-    def _bypass_proxy(self) -> None:
-        exempt = os.environ.get("no_proxy") or os.environ.get("NO_PROXY", "")
-        if exempt != "*" and "127.0.0.1" not in exempt.split(","):
-            hosts = ",".join(filter(None, (exempt, "127.0.0.1")))
-            self._set_variables({"no_proxy": hosts, "NO_PROXY": hosts})
-
     def _set_variables(self, values: Mapping[str, str | None]) -> None:
-        for name, value in values.items():
-            self._resources.callback(_set_variable, name, os.environ.get(name))
-            _set_variable(name, value)
+        self._resources.enter_context(override_variables(values))
 
     def _not_installed(self) -> ClusterError:
         others: list[str] = []
@@ -366,10 +361,3 @@ class ClusterInstallation:
             f"Sluice is not installed in {self.place}; {advice or 'check -n and --context'}",
             code="NotInstalled",
         )
-
-
-def _set_variable(name: str, value: str | None) -> None:
-    if value is None:
-        os.environ.pop(name, None)
-    else:
-        os.environ[name] = value

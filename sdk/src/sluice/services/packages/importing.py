@@ -25,6 +25,7 @@ from sluice_package.package import ModelPackage
 from sluice_package.trial import try_package
 
 from sluice.services.deployment_file import advise_on_file
+from sluice.services.environment import STORE_LOCK
 from sluice.services.model_registry import tracking_uri
 from sluice.services.notices import warn
 from sluice.services.project import parse_source, require_name
@@ -235,7 +236,7 @@ def _open_destination(options: ImportSettings) -> Iterator[tuple[str, str]]:
     if options.place.is_cluster:
         from sluice.services.cluster.installation import connect  # noqa: PLC0415 - slow to import
 
-        with connect(options.place) as installation:
+        with STORE_LOCK, connect(options.place) as installation:
             uri = installation.open_registry()
             installation.open_store()
             yield uri, ""

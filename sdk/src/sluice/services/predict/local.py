@@ -8,16 +8,17 @@ from sluice_components.predict.job import LEDGER_URL, BatchJob, Locations, Model
 from sluice_components.predict.model import choose_stable
 from sluice_components.predict.progress import OnRows, ProgressLog, format_progress
 from sluice_components.predict.stage import predict
-from sluice_components.registry_address import find_default_uri
 from sluice_core.api.monitor import Monitor
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.url import find_sqlite_file
 from sluice_operator.laptop.home import Home
 
+from sluice.services.environment import STORE_LOCK
 from sluice.services.model_registry import tracking_uri
 from sluice.services.notices import show_steps
 from sluice.services.predict.outcome import BatchOutcome
 from sluice.services.predict.settings import BatchSettings, ModelSettings
+from sluice.services.registry_access import find_user_registry
 from sluice.services.rollouts import open_rollouts
 from sluice.services.target import Target
 
@@ -83,13 +84,13 @@ def open_locations(
         return
     from sluice.services.predict.cluster import complete_locations  # noqa: PLC0415 - slow to import
 
-    with complete_locations(named, job, options.place) as locations:
+    with STORE_LOCK, complete_locations(named, job, options.place) as locations:
         yield locations
 
 
 def _find_registry(options: ModelSettings) -> str:
     """Return the registry URI. A cluster deployment does not default to the local workspace."""
-    named = find_default_uri()
+    named = find_user_registry()
     if options.registry or options.place.is_cluster:
         return options.registry or named
     has_own = (options.workspace / "mlflow.db").exists()

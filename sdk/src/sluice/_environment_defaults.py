@@ -1,0 +1,37 @@
+"""Removes the environment variables that a call of the Python API sets for its libraries.
+
+They would otherwise change the behaviour of the caller's own MLflow and boto3 clients.
+"""
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from sluice_components.credentials import IN_FILES
+
+from sluice.services.environment import SharedContext
+
+DEFAULTS: Final = {
+    "MLFLOW_DISABLE_TELEMETRY": "true",
+    "MLFLOW_ENABLE_ARTIFACTS_PROGRESS_BAR": "false",
+    "MLFLOW_SUPPRESS_PRINTING_URL_TO_STDOUT": "true",
+    "AWS_REQUEST_CHECKSUM_CALCULATION": "when_required",
+    "AWS_RESPONSE_CHECKSUM_VALIDATION": "when_required",
+}
+"""The values that Sluice sets on first use of a library."""
+
+
+@contextmanager
+def _remove_defaults() -> Iterator[None]:
+    unset = [name for name in (*DEFAULTS, *IN_FILES) if name not in os.environ]
+    try:
+        yield
+    finally:
+        for name in unset:
+            is_from_file = name in IN_FILES and os.environ.get(f"{name}_FILE")
+            if is_from_file or os.environ.get(name) == DEFAULTS.get(name):
+                os.environ.pop(name, None)
+
+
+TEMPORARY_DEFAULTS: Final = SharedContext(_remove_defaults)
