@@ -21,7 +21,7 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import asdict, dataclass, field, fields
+from dataclasses import MISSING, asdict, dataclass, field, fields
 from datetime import timedelta
 from pathlib import Path
 
@@ -54,7 +54,8 @@ SELECT day, 0, md5(day::text || number), 0, 'bench', 'bench-0', '1', 0.5, false,
 FROM unnest(CAST(%s AS date[])) AS day, generate_series(1, %s) AS number
 """
 
-FIELDS = tuple(field.name for field in fields(Prediction))
+FIELDS = tuple(one.name for one in fields(Prediction) if one.default is MISSING)
+"""The required fields. The writers send no segments or subjects."""
 ALL_ROWS = """
 SELECT request_id, row_index, deployment, revision, prediction, confidence, mirrored, at
 FROM prediction WHERE revision <> 'bench-0'
