@@ -4,7 +4,7 @@ import re
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from http import HTTPStatus
 from typing import Any, Final, TypeAlias
@@ -80,16 +80,24 @@ class ModelEndpoint:
         """The inputs of all revisions seen so far, so that a rollout invalidates no field."""
         self._inferred: Mapping[str, str] = {}
         self._expires = 0.0
+        self._metadata_path = f"/v2/models/{name}"
 
     def describe(self, deadline: float | None = None) -> Exchange[ModelMetadata]:
         """Fetch the metadata. With a deadline, make only one attempt."""
         server = self._server
         request = Request(
-            url=server.join(f"/v2/models/{self._name}"),
+            url=server.join(self._metadata_path),
             headers=server.build_headers(),
             deadline=deadline or time.monotonic() + server.timeout,
         )
-        response = yield from send(request, 0 if deadline else server.retries)
+        retries = 0 if deadline else server.retries
+        response = yield from send(request, retries)
+        if response.status_code == HTTPStatus.BAD_REQUEST:
+            # The agent of Seldon Core 2.10 rejects every path without /infer.
+            path = f"/v2/models/{self._name}/infer"
+            request = replace(request, url=server.join(path))
+            response = yield from send(request, retries)
+            self._metadata_path = path if response.is_success else self._metadata_path
         raise_for_status(request, response)
         document = read_document(response)
         try:

@@ -14,6 +14,7 @@ from typing import Any, Final, Generic, Self, TypeVar
 
 import httpx
 
+from sluice_client.connections import Connections, Http
 from sluice_client.endpoints import ModelEndpoint, Server, Token, format_id, submit
 from sluice_client.errors import InvalidInputError, SluiceWarning
 from sluice_client.results import ModelMetadata, Prediction, Submission
@@ -22,17 +23,11 @@ from sluice_client.v2 import Record, to_json_value
 
 TIMEOUT_SECONDS: Final = 30.0
 """Longer than the gateway's timeouts. Gates can miss a request that the client abandons."""
-_LIMITS: Final = httpx.Limits(max_connections=100, keepalive_expiry=4)
-"""Model servers close idle connections after 5 seconds, which could fail a request in flight."""
-_WITHOUT_PROXY: Final = dict.fromkeys(
-    f"all://{host}" for host in ("localhost", "127.0.0.1", "[::1]", "*.svc", "*.cluster.local")
-)
 T = TypeVar("T")
-Http = TypeVar("Http", httpx.Client, httpx.AsyncClient)
 
 
 class _Base(Generic[Http]):
-    _http: Http
+    _kind: type[Http]
 
     def __init__(  # noqa: PLR0913 - the options are keyword arguments
         self,
@@ -67,11 +62,7 @@ class _Base(Generic[Http]):
         )
         self._model = ModelEndpoint(self._server, name, allow_extra=allow_extra)
         self._ledger_url, self._ledger_token = ledger_url, ledger_token
-        self._owns_http = http_client is None
-        self._http = http_client or self._create_http()
-
-    def _create_http(self) -> Http:
-        raise NotImplementedError
+        self._pools: Connections[Http] = Connections(self._kind, self._server.url, http_client)
 
     def __repr__(self) -> str:  # type: ignore[explicit-override]  # needs Python 3.12
         url = self._server.url.copy_with(userinfo=b"")
@@ -120,7 +111,7 @@ class _Base(Generic[Http]):
 class Predictor(_Base[httpx.Client]):
     """Requests predictions from one deployment, and sends their labels and business events.
 
-    Create one predictor and reuse it. Threads can share it. It connects on the first request.
+    Create one predictor and reuse it. Threads and forked processes can share it.
 
     Args:
         url: The base URL of the gateway, such as `http://127.0.0.1:9000`.
@@ -138,8 +129,7 @@ class Predictor(_Base[httpx.Client]):
         http_client: An `httpx.Client` with your own TLS or proxy settings. You must close it.
     """
 
-    def _create_http(self) -> httpx.Client:  # type: ignore[explicit-override]  # needs Python 3.12
-        return httpx.Client(limits=_LIMITS, mounts=_WITHOUT_PROXY)
+    _kind = httpx.Client
 
     def predict(
         self,
@@ -225,8 +215,8 @@ class Predictor(_Base[httpx.Client]):
 
     def close(self) -> None:
         """Close the connections."""
-        if self._owns_http:
-            self._http.close()
+        for http in self._pools.release():
+            http.close()
 
     def __enter__(self) -> Self:
         return self
@@ -248,17 +238,17 @@ class Predictor(_Base[httpx.Client]):
                 time.sleep(step)
 
     def _send(self, request: Request) -> Outcome:
+        http = self._pools.find(request.url)
         try:
-            return self._http.send(request.build(self._http))
+            return http.send(request.build(http))
         except httpx.RequestError as error:
             return error
 
 
 class AsyncPredictor(_Base[httpx.AsyncClient]):
-    """A `Predictor` for asyncio, with the same arguments and methods. Use it in one event loop."""
+    """A `Predictor` for asyncio, with the same arguments and methods."""
 
-    def _create_http(self) -> httpx.AsyncClient:  # type: ignore[explicit-override]  # needs 3.12
-        return httpx.AsyncClient(limits=_LIMITS, mounts=_WITHOUT_PROXY)
+    _kind = httpx.AsyncClient
 
     async def predict(
         self,
@@ -308,8 +298,8 @@ class AsyncPredictor(_Base[httpx.AsyncClient]):
 
     async def aclose(self) -> None:
         """Close the connections."""
-        if self._owns_http:
-            await self._http.aclose()
+        for http in self._pools.release(asyncio.get_running_loop()):
+            await http.aclose()
 
     async def __aenter__(self) -> Self:
         return self
@@ -331,8 +321,9 @@ class AsyncPredictor(_Base[httpx.AsyncClient]):
                 await asyncio.sleep(step)
 
     async def _send(self, request: Request) -> Outcome:
+        http = self._pools.find(request.url, asyncio.get_running_loop())
         try:
-            return await self._http.send(request.build(self._http))
+            return await http.send(request.build(http))
         except httpx.RequestError as error:
             return error
 

@@ -11,7 +11,7 @@ would also count that error several times against the revision, and hide it from
 import json
 import random
 import time
-from collections.abc import Generator, Mapping
+from collections.abc import Generator, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
@@ -77,8 +77,29 @@ class Request:
             self.url,
             content=None if body is None else json.dumps(body).encode(),
             headers={**self.headers, **kind},
-            timeout=self.seconds_left,
+            extensions={"timeout": _TimeLeft(self)},
         )
+
+
+class _TimeLeft(Mapping[str, float]):
+    """The timeout of each phase of a request, which httpcore reads when the phase begins.
+
+    With one fixed value, each of the four phases could take the whole timeout.
+    """
+
+    _PHASES: Final = ("pool", "connect", "write", "read")
+
+    def __init__(self, request: Request) -> None:
+        self._request = request
+
+    def __getitem__(self, phase: str) -> float:  # type: ignore[explicit-override]  # needs 3.12
+        return dict.fromkeys(self._PHASES, self._request.seconds_left)[phase]
+
+    def __iter__(self) -> Iterator[str]:  # type: ignore[explicit-override]
+        return iter(self._PHASES)
+
+    def __len__(self) -> int:  # type: ignore[explicit-override]
+        return len(self._PHASES)
 
 
 T = TypeVar("T")
@@ -132,7 +153,7 @@ def _read_retry_after(response: httpx.Response) -> float | None:
 
 
 def _describe_failure(request: Request, error: httpx.RequestError) -> UnavailableError:
-    if isinstance(error, httpx.ReadTimeout | httpx.WriteTimeout):
+    if isinstance(error, httpx.ReadTimeout | httpx.WriteTimeout | httpx.PoolTimeout):
         return UnavailableError(
             f"{request.shown_url} did not respond within the timeout; check the server's load, or"
             " increase the timeout",
@@ -158,6 +179,9 @@ def raise_for_status(request: Request, response: httpx.Response, advice: str = "
     if response.is_success:
         return
     status = response.status_code
+    if response.next_request:  # following it could send the record to another server, or drop it
+        target = response.next_request.url.copy_with(userinfo=b"", query=None, fragment=None)
+        advice = f"; it redirects to {target}, so correct the base URL or check the login"
     message = read_document(response).get("error") or f"{request.shown_url} returned HTTP {status}"
     kind, code = _ERRORS.get(status, (SluiceError, "RequestFailed"))
     raise kind(f"{message}{advice}", code=code)

@@ -113,6 +113,8 @@ def read_predictions(
     Raises:
         LookupError, TypeError, ValueError, AttributeError: The response is not valid.
     """
+    if document.get("id") not in {None, request_id}:
+        raise ValueError("the response belongs to another request")
     columns = {output["name"]: _read_output(output, rows) for output in document["outputs"]}
     main = "prediction" if "prediction" in columns else document["outputs"][0]["name"]
     parameters = document.get("parameters") or {}

@@ -127,6 +127,7 @@ def test_a_request_that_no_model_processed_is_retried_with_the_same_id(connect, 
         (httpx.Response(504), UnavailableError, "Unavailable"),
         (httpx.Response(401), AccessError, "Unauthorized"),
         (httpx.Response(200, text="<html>"), SluiceError, "UnexpectedResponse"),
+        (httpx.Response(200, json=OUTPUTS | {"id": "other"}), SluiceError, "UnexpectedResponse"),
         (httpx.Response(429, headers={"retry-after": "3600"}), UnavailableError, "RateLimited"),
         (httpx.Response(429, headers={"retry-after": "9"}), UnavailableError, "RateLimited"),
     ],
@@ -138,6 +139,36 @@ def test_a_prediction_is_not_retried_if_that_is_unsafe_or_too_late(
     with pytest.raises(kind) as raised:
         connect(timeout=8).predict(RECORD)
     assert (raised.value.code, len(gateway.posts)) == (code, 1)
+
+
+def test_a_redirect_is_reported_with_its_target_and_not_followed(model, gateway):
+    gateway.script = [httpx.Response(308, headers={"location": "https://other.test/a?key=secret"})]
+    with pytest.raises(SluiceError, match=r"redirects to https://other\.test/a,"):
+        model.predict(RECORD)
+    assert len(gateway.posts) == 1
+
+
+def test_each_phase_of_a_request_gets_only_the_time_that_is_left(model, gateway, monkeypatch):
+    clock = SimpleNamespace(monotonic=lambda: 100.0)
+    for module in ("retries", "endpoints"):
+        monkeypatch.setattr(f"sluice_client.{module}.time", clock)
+    model.predict(RECORD)
+    timeouts = gateway.posts[0].extensions["timeout"]
+    assert timeouts.get("connect") == 30
+    clock.monotonic = lambda: 128.0
+    assert timeouts.get("read") == 2
+
+
+def test_the_metadata_is_found_behind_an_agent_that_rejects_paths_without_infer(gateway):
+    paths = []
+
+    def agent(request):
+        paths.append(request.url.path.rpartition("/")[2])
+        return gateway(request) if "/infer" in request.url.path else httpx.Response(400)
+
+    model = Predictor(URL, "loans", http_client=httpx.Client(transport=httpx.MockTransport(agent)))
+    assert list(model.metadata().inputs) == list(model.metadata().inputs) == list(RECORD)
+    assert paths == ["loans", "infer", "infer"]
 
 
 def test_the_number_of_retries_is_limited(connect, gateway):

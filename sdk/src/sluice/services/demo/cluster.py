@@ -102,7 +102,11 @@ class ClusterDemo:
         headers = {"content-type": "application/json"}
         try:
             response = httpx.post(
-                self._url, content=request.body, headers=headers, timeout=TIMEOUT_SECONDS
+                self._url,
+                content=request.body,
+                headers=headers,
+                timeout=TIMEOUT_SECONDS,
+                trust_env=False,
             )
             problem = "" if response.is_success else f"HTTP {response.status_code} {response.text}"
         except httpx.HTTPError as error:

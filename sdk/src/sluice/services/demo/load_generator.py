@@ -109,7 +109,9 @@ class LoadGenerator:
 
     async def _run(self) -> None:
         limits = httpx.Limits(max_connections=128, max_keepalive_connections=32)
-        async with httpx.AsyncClient(timeout=TIMEOUT_SECONDS, limits=limits) as client:
+        async with httpx.AsyncClient(
+            timeout=TIMEOUT_SECONDS, limits=limits, trust_env=False
+        ) as client:
             labelling = asyncio.create_task(self._submit_labels_regularly())
             async with asyncio.TaskGroup() as open_requests:
                 await self._send_at_rate(client, open_requests)
