@@ -30,6 +30,10 @@ FORMATS = {
     "instances as lists": lambda frame: {"instances": frame.to_numpy().tolist()},
     "inputs": lambda frame: {"inputs": frame.to_dict("list"), "params": {}},
     "inputs as records": lambda frame: {"inputs": frame.to_dict("records")},
+    "KServe columns": lambda frame: {"inputs": [frame.to_dict("list")]},
+    "KServe tables": lambda frame: {
+        "instances": [frame[:1].to_dict("records"), frame[1:].to_dict()]
+    },
     "inputs as lists": lambda frame: {"inputs": frame.to_numpy().tolist()},
 }
 
@@ -127,6 +131,9 @@ REJECTED = {
     "split without data": ({"dataframe_split": {"columns": NAMES}}, "data"),
     "split with few names": ({"dataframe_split": {"columns": ["age"], "data": [VALUES]}}, "row 0"),
     "split with bad names": ({"dataframe_split": {"columns": "age", "data": [[4]]}}, "columns"),
+    "split with misspelt names": ({"dataframe_split": {"cols": NAMES, "data": [VALUES]}}, "cols"),
+    "ragged table": ({"instances": [{"age": [40, 41], "amount": [1]}]}, "instances[0]"),
+    "table and record": ({"instances": [[LOAN], LOAN]}, "item 1"),
     "repeated name": ({"dataframe_split": {"columns": ["age"] * 2, "data": [[40, 41]]}}, "age"),
     "two envelopes": ({"instances": [LOAN], "inputs": [LOAN]}, "instances", "inputs"),
     "params": ({"instances": [LOAN], "params": {"threshold": 0.3}}, "params"),
@@ -206,6 +213,10 @@ def test_the_openapi_document_has_the_contract_and_examples_that_work(server, pa
     }
     statuses = {name: post(server, body).status_code for name, body in examples.items()}
     assert statuses == dict.fromkeys(BodyFormat, 200)
+
+
+def test_the_metadata_has_a_second_path_that_seldons_agent_accepts(server):
+    assert server.client.get(INFER).json() == server.client.get("/v2/models/loans").json()
 
 
 def test_an_unknown_model_has_no_openapi_document(server):

@@ -21,6 +21,7 @@ from sluice_serving.errors import RejectedRequestError, RequestProblem
 from sluice_serving.text import format_value
 
 MAX_INPUTS = 25_000
+_SPLIT_KEYS = frozenset({"columns", "data", "index"})
 _TENSOR_KEYS = frozenset({"name", "shape", "datatype", "data", "parameters"})
 
 
@@ -171,7 +172,10 @@ def read_json_rows(document: Any, body_format: BodyFormat) -> JsonRows:
     if body_format is BodyFormat.DATAFRAME_SPLIT:
         return _read_split(content)
     if type(content) is list:
-        return _read_rows(body_format, content)
+        has_tables = bool(content) and _is_table(content[0])
+        return _read_rows(
+            body_format, _join_tables(body_format, content) if has_tables else content
+        )
     _check_width(body_format, len(content))
     return NamedColumns({name: v if type(v) is list else [v] for name, v in content.items()})
 
@@ -192,6 +196,36 @@ def _looks_like_tensors(inputs: Any) -> bool:
         or type(first.get("data")) is list
         or (first.keys() <= _TENSOR_KEYS and ("name" in first or "datatype" in first))
     )
+
+
+def _is_table(item: Any) -> bool:
+    """Recognize a list of records, or an object whose values are all lists or all objects.
+
+    KServe reads such an instance with `pandas.DataFrame`. Source: `get_predict_input` of KServe.
+    """
+    if type(item) is list:
+        return bool(item) and type(item[0]) is dict
+    return type(item) is dict and set(map(type, item.values())) in ({list}, {dict})
+
+
+def _join_tables(field: str, tables: list[Any]) -> list[Any]:
+    """Return the records of all tables, in order."""
+    records: list[Any] = []
+    for place, table in enumerate(tables):
+        if not _is_table(table):
+            text = f"item {place} is not a table like item 0; send an object for each row"
+            raise _reject(field, text, "InvalidShape")
+        records += table if type(table) is list else _list_records(f"{field}[{place}]", table)
+    return records
+
+
+def _list_records(field: str, columns: dict[str, Any]) -> list[dict[str, Any]]:
+    """Transpose columns that are lists, or objects with a value for each row label."""
+    labels = [one.keys() if type(one) is dict else range(len(one)) for one in columns.values()]
+    if any(one != labels[0] for one in labels):
+        text = "its columns have different rows; send one value per row in each column"
+        raise _reject(field, text, "ShapeMismatch")
+    return [{name: one[row] for name, one in columns.items()} for row in labels[0]]
 
 
 def _read_rows(field: str, rows: list[Any]) -> JsonRows:
@@ -215,6 +249,10 @@ def _read_split(content: Any) -> JsonRows:
     if type(rows) is not list or not set(map(type, rows)) <= {list}:
         raise _reject(field, "is missing or invalid; send one list per row", "InvalidField")
     names = content.get("columns")
+    if names is None and (unknown := sorted(content.keys() - _SPLIT_KEYS)):
+        # Reading the values by position could assign them to the wrong inputs.
+        text = f"has the unknown key {format_value(unknown[0])}; send the names in `columns`"
+        raise _reject("dataframe_split", text, "InvalidField")
     if names is None or not rows:
         return _read_rows(field, rows)
     if type(names) is not list or not set(map(type, names)) <= {str, int}:

@@ -39,6 +39,8 @@ _MODEL_PATH = r"/v2/models/(?P<name>[^/]+)(/versions/(?P<version>[^/]+))?"
 _INFER_PATH = re.compile(rf"{_MODEL_PATH}/(infer|generate)(?P<stream>_stream)?")
 _OPENAPI_PATH = re.compile(rf"{_MODEL_PATH}(/infer)?/openapi\.json")
 """The gateway adds `/infer`, because the agent of Seldon Core 2.10 rejects all other paths."""
+_METADATA_PATH = re.compile(rf"({_MODEL_PATH})/infer")
+"""A GET returns the model's metadata, whose standard path that agent rejects too."""
 MAX_MEMBERS = 16
 """The maximum number of gzip members. Each one copies the rest of the body."""
 _ENCODINGS = {"gzip": 31, "deflate": 47}
@@ -126,6 +128,8 @@ async def _forward_request(
         raise HttpError(
             HTTPStatus.METHOD_NOT_ALLOWED, f"method {format_value(scope['method'])} is not allowed"
         )
+    if scope["method"] == "GET" and (path := _METADATA_PATH.fullmatch(scope["path"])):
+        scope = scope | {"path": path[1]}
     if scope["method"] not in {"POST", "PUT", "PATCH"}:
         await app(scope, receive, sender.send)
         return

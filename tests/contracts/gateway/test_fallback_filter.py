@@ -205,6 +205,9 @@ RECORD = {"id": "row", "inputs": 1, "shape": 'a"],{', "instances": None}
         ({"inputs": [RECORD] * 2}, 2),
         ({"inputs": {"a": [1, 2, 3], "b": ["x", "y", "z"]}}, 3),
         ({"inputs": RECORD}, 1),
+        ({"inputs": [{"a": [1, 2], "b": [3, 4]}, {"a": {"0": 5}, "b": {"0": 6}}]}, 3),
+        ({"instances": [[RECORD] * 2, [RECORD]]}, 3),
+        ({"instances": [{"tags": [1, 2], "a": 3}]}, 1),
     ],
 )
 def test_the_default_for_plain_json_has_a_prediction_for_each_row(gateway, body, rows, indent):

@@ -46,14 +46,16 @@ local function opens(json, at, bracket)
   return at ~= nil and json:sub(at, at) == bracket
 end
 
--- Returns the length of a list. Returns nil if it is empty, malformed or not a list.
-local function count_items(json, at)
+-- Returns the length of a list, or the sum of `weigh` over its items. Returns nil if it is empty,
+-- malformed or not a list.
+local function count_items(json, at, weigh)
   local items = 0
   at = opens(json, at, "[") and json:match("^%s*()", at + 1)
   while at do
     local after = skip_value(json, at)
-    if not after then return nil end
-    items = items + 1
+    local weight = after and (not weigh and 1 or weigh(json, at))
+    if not weight then return nil end
+    items = items + weight
     if json:match("^%s*%]", after) then return items end
     at = json:match("^%s*,%s*()", after)
   end
@@ -74,10 +76,24 @@ local function read_object(json, at)
   end
 end
 
+-- Returns the rows of a KServe instance that is a whole table, or nil for any other value.
+local function count_table(json, at)
+  if json:match("^%[%s*{", at) then return count_items(json, at) end
+  local columns, first = read_object(json, at)
+  if not columns then return nil end
+  for _, column in pairs(columns) do
+    if not opens(json, column, json:sub(first, first)) then return nil end
+  end
+  local labelled, rows = read_object(json, first), 0
+  if not labelled then return count_items(json, first) end
+  for _ in pairs(labelled) do rows = rows + 1 end
+  return rows
+end
+
 local function count_envelope(json, key, at)
   local members, first = read_object(json, at)
   if key == "dataframe_split" then return members and count_items(json, members.data) end
-  if not members then return count_items(json, at) end
+  if not members then return count_items(json, at, count_table) or count_items(json, at) end
   if opens(json, first, "[") then return count_items(json, first) end
   return 1
 end
