@@ -25,7 +25,8 @@ def tabulate_reviews(rows: Sequence[ReviewRow]) -> pd.DataFrame:
         [(row.request_id, row.row, row.revision, row.reason.value) for row in rows],
         columns=["request_id", "row", "revision", "reason"],
     )
-    outcomes = _build_frame(rows).assign(by=[row.labelled_by or None for row in rows])
+    outcomes = _build_frame(rows)
+    outcomes["by"] = [row.labelled_by or None for row in rows]
     inputs = pd.DataFrame([json.loads(row.inputs) for row in rows]).add_prefix("input.")
     return pd.concat([keys, outcomes, inputs], axis="columns")
 
