@@ -6,6 +6,7 @@ for a logged model, and `runs:/ID/PATH` for the artifacts of a run.
 
 import os
 import re
+import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
 from importlib import import_module
@@ -40,6 +41,9 @@ def prepare_mlflow() -> None:
     os.environ.setdefault("MLFLOW_DISABLE_TELEMETRY", "true")
     os.environ.setdefault("MLFLOW_ENABLE_ARTIFACTS_PROGRESS_BAR", "false")
     os.environ.setdefault("MLFLOW_SUPPRESS_PRINTING_URL_TO_STDOUT", "true")
+    # A notebook would show these warnings, which concern MLflow's own code and its progress bars.
+    warnings.filterwarnings("ignore", "The ``noload`` loader", module="mlflow")
+    warnings.filterwarnings("ignore", "IProgress not found", module="tqdm")
     read_secret_files()
     disable_extra_checksums()
 

@@ -46,8 +46,19 @@ LIBRARIES: Final = (
     "sluice_components.compile.stage",
     "sluice_components.package.stage",
     "sluice_components.register.stage",
+    "sluice_components.refit.stage",
+    "sluice_components.evaluate.show",
+    "sluice_components.package.signature",
+    "alembic.config",
+    "mlflow.pyfunc",
+    "narwhals._pandas_like.namespace",
+    "pandas.core.arrays.arrow.extension_types",
+    "pyarrow.dataset",
+    "pyarrow.pandas_compat",
+    "sqlalchemy.dialects.sqlite",
 )
-"""The modules needed by the steps that rerun whenever a parameter changes."""
+"""The modules needed by the steps that rerun whenever a parameter changes, including those that
+libraries import on first use."""
 SHARED_LIBRARIES: Final = (
     "kfp.dsl.executor",
     "sklearn.ensemble",

@@ -8,6 +8,7 @@ import matplotlib as mpl
 import numpy as np
 from matplotlib.backends.backend_svg import FigureCanvasSVG
 from matplotlib.figure import Figure
+from matplotlib.layout_engine import ConstrainedLayoutEngine
 
 from sluice_components.evaluate.curves import select_weakest
 from sluice_components.evaluation_report import (
@@ -30,6 +31,8 @@ LETTER_INCHES: Final = 0.08
 LINE_INCHES: Final = 0.17
 LARGEST_POINT: Final = 60.0
 """Area in square points."""
+SVG_DPI: Final = 72
+"""The resolution at which the SVG backend measures text."""
 STYLE: Final = {
     "svg.fonttype": "none",  # text stays text: small, sharp and searchable
     "svg.hashsalt": "sluice",
@@ -222,9 +225,11 @@ def _write_cells(axes: Any, counts: Any, shares: Any) -> None:
 
 def _render_svg(draw: Callable[[Any], None], *, width: float, height: float) -> str:
     with mpl.rc_context(STYLE):
-        figure = Figure(figsize=(width, height), layout="constrained")
+        figure = Figure(figsize=(width, height), dpi=SVG_DPI)
         FigureCanvasSVG(figure)
         draw(figure.add_subplot())
+        # With a layout engine on the figure, `savefig` would draw everything twice.
+        ConstrainedLayoutEngine().execute(figure)
         text = io.StringIO()
         figure.savefig(text, format="svg", metadata={"Date": None}, transparent=True)
     svg = text.getvalue()

@@ -5,6 +5,7 @@ the same data, code, parameters and environment always give the same digest.
 """
 
 import contextlib
+import importlib
 import logging
 import os
 import pickle
@@ -129,7 +130,7 @@ def save_model(model: Any, contract: Contract, to: Path) -> None:
 
     logging.getLogger("mlflow.sklearn").setLevel(logging.ERROR)  # warns about pickle
     logging.getLogger("mlflow.utils.environment").setLevel(logging.ERROR)  # warns about missing pip
-    with _write_code(model) as files:
+    with _write_code(model) as files, _skip_requirement_check():
         mlflow.sklearn.save_model(
             model,
             str(to),
@@ -139,6 +140,21 @@ def save_model(model: Any, contract: Contract, to: Path) -> None:
             pip_requirements=list(pinned_requirements(model)),
             code_paths=files or None,
         )
+
+
+@contextlib.contextmanager
+def _skip_requirement_check() -> Iterator[None]:
+    """Keep MLflow from scanning all installed packages to check pins that were just read from them.
+
+    The scan takes longer than the rest of this step, and its only result is a warning.
+    """
+    module: Any = importlib.import_module("mlflow.utils.environment")
+    check = module.warn_dependency_requirement_mismatches
+    module.warn_dependency_requirement_mismatches = lambda _: None
+    try:
+        yield
+    finally:
+        module.warn_dependency_requirement_mismatches = check
 
 
 @contextlib.contextmanager
