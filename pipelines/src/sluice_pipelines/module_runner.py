@@ -87,6 +87,8 @@ class ModuleRunner:
         self._variables = variables
         self._asked = threading.Lock()
         self._is_ready = False
+        self.inline_steps: frozenset[str] = frozenset()
+        """The pipeline steps that the calling process runs itself."""
 
     def run(
         self,

@@ -11,7 +11,12 @@ from multiprocessing.connection import Connection
 from queue import SimpleQueue
 from typing import Any
 
-from sluice_pipelines.module_runner import PATIENT_THREADS, fork_module_runner
+from sluice_pipelines.module_runner import (
+    PATIENT_THREADS,
+    SHARED_LIBRARIES,
+    ModuleRunner,
+    fork_module_runner,
+)
 from sluice_pipelines.progress import OnProgress, Step, StepState
 
 from sluice.errors import SluiceError
@@ -24,6 +29,7 @@ def serve(descriptor: int) -> None:
     """Run the calls that arrive on a socket, until an interrupt or the end of the caller."""
     signal.signal(signal.SIGINT, signal.default_int_handler)
     os.environ.setdefault(*PATIENT_THREADS)
+    os.environ.setdefault("MLFLOW_DISABLE_TELEMETRY", "true")
     connection = Connection(descriptor)
     os.set_inheritable(descriptor, False)  # noqa: FBT003 - positional-only argument
     # A fork that kept the socket would hide the death of this process from the caller.
@@ -36,7 +42,7 @@ def serve(descriptor: int) -> None:
         stack.enter_context(listen_to_process(listener))
         calls: SimpleQueue[Any] = SimpleQueue()
         calls.put(first := connection.recv())
-        extra = [stack.enter_context(fork_module_runner())] if first[0] == "train_here" else []
+        extra = [_start_runner(stack)] if first[0] == "train_here" else []
         threading.Thread(target=_receive, args=(connection, calls), daemon=True).start()
         while True:
             function, arguments, variables = calls.get()
@@ -44,6 +50,16 @@ def serve(descriptor: int) -> None:
             first = (function, arguments, variables)
             send(*_call(function, [*arguments, *extra]))
     os._exit(0)  # the interpreter would take a second to collect all libraries
+
+
+def _start_runner(stack: ExitStack) -> ModuleRunner:
+    """Start the fork server for the steps. This process runs the registry's steps itself."""
+    shared = (*SHARED_LIBRARIES, "mlflow.store.tracking.sqlalchemy_store")
+    runner = stack.enter_context(fork_module_runner(shared))
+    from sluice_pipelines.forked_steps import REGISTRY_STEPS
+
+    runner.inline_steps = REGISTRY_STEPS
+    return runner
 
 
 def _receive(connection: Connection, calls: "SimpleQueue[Any]") -> None:
