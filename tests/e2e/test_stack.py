@@ -75,7 +75,7 @@ def better(stack: Stack, trainer: Trainer) -> str:
 def narrow(stack: Stack, trainer: Trainer) -> str:
     """URI of a version whose training data lacks some of the users."""
     with stack.timed("training of a version that lacks users"):
-        return str(trainer.train_in_job("narrow", raw="some")["model"])
+        return trainer.train_from_python("narrow", raw="some")
 
 
 def answered(users: Users) -> Counter[str]:

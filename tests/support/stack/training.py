@@ -11,6 +11,7 @@ from typing import Any
 
 import boto3
 import httpx
+import sluice
 import yaml
 
 from support.data.training_projects import tumour_rows, write_tumour_project
@@ -83,6 +84,16 @@ class Trainer:
         done = self.stack.sluice("train", "-f", str(file), "-n", NAMESPACE, "-o", "json")
         assert done.returncode == 0, f"{done.stderr[-4000:]}\n{self.stack.pods()}"
         return json.loads(done.stdout)
+
+    def train_from_python(self, version: str, *, raw: str = "all") -> str:
+        """Return the version that `Client.train` registers for a project with a local file."""
+        file = _write_project(self.folder / version)
+        _raw_tables()[raw].to_csv(file.parent / "tumours.csv", index=False)
+        client = sluice.Client(namespace=NAMESPACE, kubeconfig=self.stack.kubeconfig)
+        run = client.train(file)
+        assert run.metrics["roc_auc"] > run.baseline["roc_auc"]
+        assert client.runs(run.name)["model"].iloc[0] == run.model.uri
+        return run.model.uri
 
     def copied(self, uri: str, name: str) -> str:
         """Copy a version's package and return its URI: the same model as another revision."""
