@@ -128,6 +128,7 @@ SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = 
     "bench/cli/start.py": ("bench/start.json", claims),
     "bench/client/footprint.py": ("bench/footprint.json", claims),
     "bench/pipeline/changed_parameter.py": ("bench/changed-parameter.json", claims),
+    "bench/pipeline/notebook_parameter.py": ("bench/notebook-parameter.json", claims),
     "bench/pipeline/full_year.py": ("bench/pipeline.json", year),
     "bench/pipeline/large_table.py": ("bench/large-table.json", claims),
     "bench/pipeline/oversized_inputs.py": ("bench/oversized-inputs.json", claims),
