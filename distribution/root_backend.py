@@ -19,6 +19,12 @@ def build_wheel(wheel_directory: str, *options: Any, **named: Any) -> str:
         return build.build_wheel(str(target), *options, **named)
 
 
+def get_requires_for_build_editable(*options: Any, **named: Any) -> list[str]:
+    """Return the packages that hatchling needs for an editable wheel."""
+    with chdir(_HERE):
+        return build.get_requires_for_build_editable(*options, **named)
+
+
 def build_editable(wheel_directory: str, *options: Any, **named: Any) -> str:
     """Build the wheel for `pip install --editable`, and return its file name."""
     target = Path(wheel_directory).resolve()

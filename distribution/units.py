@@ -36,6 +36,8 @@ class UnitFiles(BuildHookInterface):
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         """Copy the packages into the wheel, or refer to them in an editable installation."""
+        if self.target_name != "wheel":  # an archive of this folder would lack the units
+            raise SystemExit("Sluice has no source distribution. Add --wheel, or run `make wheel`.")
         sources = [unit / "src" for unit in list_units()]
         if version == "editable":
             self._scratch = TemporaryDirectory()

@@ -85,6 +85,12 @@ def test_the_repository_installs_the_same_files_and_requirements_as_the_wheel(
     assert [name for name in names if not (tmp_path / name).exists()] == []
 
 
+@pytest.mark.parametrize("folder", [ROOT, ROOT / "distribution"], ids=["root", "subdirectory"])
+def test_an_editable_installation_refers_to_the_checkout(folder, tmp_path) -> None:
+    run(UV, "pip", "install", "--no-deps", "--target", tmp_path, "--editable", folder, cwd=ROOT)
+    assert str(ROOT / "sdk" / "src") in (tmp_path / "sluice.pth").read_text().splitlines()
+
+
 @pytest.mark.smoke
 def test_the_python_api_and_the_command_work_outside_of_the_checkout(environment, tmp_path) -> None:
     (port,) = free_ports(1)
