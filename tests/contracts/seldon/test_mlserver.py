@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 import pytest
+from sluice_client import Predictor
 from sluice_core.types import DesiredTraffic, Revision
 from sluice_kube.resources import SELDON_SERVER
 from support.eventually import eventually
@@ -38,6 +39,8 @@ def test_packages_replace_one_another_on_a_real_mlserver(driven: Driven):
     one, two = _packaged(driven, "a"), _packaged(driven, "b")
     driven.settle(DesiredTraffic(stable=one), START_SECONDS)
     assert _asked(driven) == (OK, {one.name})
+    with Predictor(driven.world.url, driven.name) as model:
+        assert "amount" in model.metadata().inputs
     driven.settle(DesiredTraffic(stable=one, candidate=two, weight=50), START_SECONDS)
     assert _asked(driven) == (OK, {one.name, two.name})
     driven.settle(DesiredTraffic(stable=one), START_SECONDS)

@@ -150,6 +150,8 @@ class Agent:
         started = time.perf_counter()
         if internal and internal not in self._sources:
             answer = Answer(status=404, body=b"404 page not found\n")
+        elif self._release.needs_infer_path and "/infer" not in asked.path:
+            return Answer(status=400, body=b"Failed to get path termination for request")
         else:
             answer = await self._asked_twice(internal, _renamed(asked, internal, body))
         if internal:

@@ -38,6 +38,8 @@ class Release:
     """Bytes of Model updates after which the operator gets none until it restarts; 0 for never."""
     server_condition: str
     """The Server condition that reports that its Pods are ready."""
+    needs_infer_path: bool
+    """Whether the agent rejects a path without `/infer`, such as that of the metadata."""
 
 
 V2_6_0 = Release(
@@ -55,6 +57,7 @@ V2_6_0 = Release(
     counts_available=False,
     unread_bytes=65_536,
     server_condition="StatefulSetReady",
+    needs_infer_path=False,
 )
 V2_10_2 = Release(
     name="2.10.2",
@@ -71,5 +74,6 @@ V2_10_2 = Release(
     counts_available=True,
     unread_bytes=0,
     server_condition="StatefulSetOrDeploymentReady",
+    needs_infer_path=True,
 )
 RELEASES = {release.name: release for release in (V2_6_0, V2_10_2)}
