@@ -149,3 +149,10 @@ def test_a_url_opens_the_file_that_it_names(tmp_path):
 def test_an_unsupported_url_is_rejected_with_an_example(url):
     with raises(LedgerError, "InvalidLedgerUrl", "sqlite:///ledger.db"):
         open_ledger(url)
+
+
+def test_an_old_sqlite_library_is_reported_before_the_file_is_changed(tmp_path, monkeypatch):
+    monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 34, 1))
+    with pytest.raises(StoreError, match=r"needs SQLite 3\.35"):
+        SqliteLedger(tmp_path / "ledger.db")
+    assert not (tmp_path / "ledger.db").exists()

@@ -37,6 +37,8 @@ from sluice_ledger.ticks import to_tick
 from sluice_ledger.validation import can_keep_blocks, validate_records
 
 BUSY_SECONDS = 10.0
+_MIN_SQLITE = (3, 35)
+"""The first version with `RETURNING`."""
 _BUSY_PAUSE_SECONDS = 0.01
 _PRIMARY_CODE = 0xFF
 """Mask for the primary code of an extended result code. Source: sqlite.org/rescode.html"""
@@ -69,6 +71,13 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
         Raises:
             StoreError: The file cannot be opened, is not a ledger, or has a newer version.
         """
+        if sqlite3.sqlite_version_info < _MIN_SQLITE:
+            raise StoreError(
+                f"{path}: the ledger needs SQLite 3.35 or later, but this Python has"
+                f" {sqlite3.sqlite_version}; reinstall Sluice with `uv tool install"
+                " --managed-python --python 3.12`, whose Python includes a recent SQLite",
+                code="DatabaseFailed",
+            )
         self._path = path
         self._name = str(path)
         self._clock = clock
@@ -252,6 +261,8 @@ def _connect(path: Path) -> sqlite3.Connection:
     try:
         _use_write_ahead_log(connection)
         connection.execute("PRAGMA synchronous = FULL")
+        # On macOS, fsync may reorder writes, so that a power failure could corrupt the file.
+        connection.execute("PRAGMA checkpoint_fullfsync = ON")
         connection.execute(lookup.CREATE_WANTED)
     except sqlite3.Error:
         connection.close()
