@@ -13,10 +13,14 @@ Source: prctl(2), PR_SET_PDEATHSIG: kept over execve, sent when the *thread* tha
 
 import ctypes
 import os
+import resource
 import signal
 import sys
+from contextlib import suppress
 
 PR_SET_PDEATHSIG = 1
+OPEN_FILES = 10_240
+"""macOS allows only 256 by default, which a gateway exceeds under load. This is its `OPEN_MAX`."""
 WATCHDOG = ("/bin/sh", "-c", "read line; kill -s KILL 0", "sluice-watchdog")
 """Kills its process group at the end of its input."""
 
@@ -38,9 +42,19 @@ def start_watchdog(pipe: int) -> None:
     os.close(pipe)
 
 
+def raise_file_limit() -> None:
+    """Raise the limit on open files to `OPEN_FILES`, as far as the hard limit allows."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    wanted = OPEN_FILES if hard == resource.RLIM_INFINITY else min(OPEN_FILES, hard)
+    if soft != resource.RLIM_INFINITY and soft < wanted:
+        with suppress(ValueError, OSError):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+
+
 def main(method: str, number: str, *command: str) -> None:
     """Tie this process to its parent, and execute the command."""
     {"signal": request_death_signal, "pipe": start_watchdog}[method](int(number))
+    raise_file_limit()
     try:
         os.execv(command[0], command)  # noqa: S606 - executing the command is the purpose
     except OSError as error:

@@ -1,16 +1,17 @@
 """Waits for any process to exit, without reaping it.
 
 Linux reports the exit through a process file descriptor. macOS, Linux before 5.3 and some builds of
-Python have none, so the process is polled there.
+Python have none, so the process is polled there. `select` is avoided, because it rejects
+descriptors above 1023.
 
 Source: pidfd_open(2).
 """
 
 import os
-import select
 import signal
 import time
 from contextlib import suppress
+from multiprocessing.connection import wait
 from typing import Final, Protocol
 
 import psutil
@@ -47,7 +48,7 @@ class _DescriptorWatch:
         self._descriptor = os.pidfd_open(pid)
 
     def wait(self, seconds: float, *wake_fds: int) -> bool:
-        return self._descriptor in select.select([self._descriptor, *wake_fds], [], [], seconds)[0]
+        return self._descriptor in wait([self._descriptor, *wake_fds], seconds)
 
     def terminate(self) -> None:
         with suppress(ProcessLookupError):
@@ -68,7 +69,7 @@ class _PollingWatch:
         deadline = time.monotonic() + seconds
         while self._is_running():
             left = deadline - time.monotonic()
-            if left <= 0 or select.select(wake_fds, [], [], min(left, POLL_SECONDS))[0]:
+            if left <= 0 or wait(wake_fds, min(left, POLL_SECONDS)):
                 return False
         return True
 

@@ -4,6 +4,7 @@ import errno
 import itertools
 import random
 import socket
+import sys
 import threading
 from collections.abc import Iterable
 from ipaddress import ip_address
@@ -15,12 +16,13 @@ PORTS = range(20_000, 30_000)
 """Below Linux's ephemeral port range. Otherwise an outgoing connection could take a port between
 the check that it is free and the server's bind."""
 _RESERVE_SECONDS = 1.0
+CAN_SHADOW_PORTS = sys.platform != "linux"
+"""With SO_REUSEADDR, macOS lets one program bind 127.0.0.1 and another 0.0.0.0 on the same port."""
 
 
 def format_url(host: str, port: int) -> str:
     """Return the URL at which this machine reaches a local server on `host` and `port`."""
-    if ip_address(host).is_unspecified:
-        host = "::1" if ":" in host else LOOPBACK
+    host = _find_own_address(host)
     return f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
 
 
@@ -37,9 +39,9 @@ def require_free_port(port: int, option: str, host: str = LOOPBACK) -> None:
         ServingEngineError: The host is not an address of this machine.
     """
     refused = _try_bind(host, port)
-    if refused is None:
+    if refused is None and not (CAN_SHADOW_PORTS and _has_listener(host, port)):
         return
-    if refused.errno in {errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT}:
+    if refused and refused.errno in {errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT}:
         raise ServingEngineError(
             f"{host} is not an address of this machine; pass one with --host, or 0.0.0.0 for all",
             code="InvalidHost",
@@ -48,6 +50,20 @@ def require_free_port(port: int, option: str, host: str = LOOPBACK) -> None:
         f"{host}:{port} is in use by another program; stop that program, or pass another port with"
         f" {option}"
     )
+
+
+def _has_listener(host: str, port: int) -> bool:
+    try:
+        socket.create_connection((_find_own_address(host), port), _RESERVE_SECONDS).close()
+    except OSError:
+        return False
+    return True
+
+
+def _find_own_address(host: str) -> str:
+    if not ip_address(host).is_unspecified:
+        return host
+    return "::1" if ":" in host else LOOPBACK
 
 
 def _try_bind(host: str, port: int) -> OSError | None:

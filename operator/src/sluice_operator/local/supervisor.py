@@ -5,11 +5,11 @@ health check is due. Its state is an immutable `ProgramState` that is replaced a
 """
 
 import os
-import select
 import threading
 import weakref
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from multiprocessing.connection import wait
 from typing import Protocol
 
 from sluice_core.local.cpu_usage import CpuActivity
@@ -226,7 +226,7 @@ class Supervisor:
                 self._set_state(self._state.after_health_check(health, activity))
 
     def _wait_for_wake_up(self, seconds: float) -> bool:
-        return bool(select.select([self._wake_fd], [], [], seconds)[0])
+        return bool(wait([self._wake_fd], seconds))
 
     def _set_state(self, state: ProgramState) -> None:
         before, self._state = self._state, state

@@ -1,6 +1,8 @@
 """Waiting for processes and ending them with their parent, with and without Linux's calls."""
 
+import fcntl
 import os
+import resource
 import signal
 import socket
 import subprocess
@@ -73,6 +75,29 @@ def test_a_write_to_a_descriptor_ends_the_wait(sleeper):
     with closing(watch_exit(sleeper.pid)) as watch, reader, writer:
         writer.send(b".")
         assert not watch.wait(600, reader.fileno())
+
+
+@pytest.fixture
+def limit_files():
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    yield lambda number: resource.setrlimit(resource.RLIMIT_NOFILE, (number, hard))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+
+
+def test_a_process_with_many_open_files_can_wait(sleeper, limit_files):
+    limit_files(2048)
+    with open(os.devnull) as empty, closing(watch_exit(sleeper.pid)) as watch:  # noqa: PTH123
+        high = fcntl.fcntl(empty, fcntl.F_DUPFD, 1024)
+        assert not watch.wait(0.01, high)
+        os.close(high)
+
+
+def test_a_program_can_open_more_files_than_a_low_default_allows(tmp_path, limit_files):
+    limit_files(1024)
+    process = Process(("/bin/sh", "-c", "ulimit -n"), tmp_path / "log")
+    eventually(process.ended)
+    process.close()
+    assert int((tmp_path / "log").read_text()) > 1024
 
 
 def test_a_program_dies_with_its_killed_parent_also_during_a_graceful_shutdown(tmp_path):

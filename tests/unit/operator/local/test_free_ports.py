@@ -42,3 +42,15 @@ def test_a_pool_skips_a_port_that_is_in_use():
             PortPool(range(taken, taken + 1)).acquire()
         with raises(PortTakenError, "PortTaken", taken, "--port"):
             require_free_port(taken, "--port")
+
+
+def test_a_port_is_taken_if_it_has_a_listener_even_where_binding_it_succeeds(monkeypatch):
+    monkeypatch.setattr("sluice_operator.local.free_ports.CAN_SHADOW_PORTS", True)
+    monkeypatch.setattr("sluice_operator.local.free_ports._try_bind", lambda *_: None)
+    with socket.socket() as other:
+        other.bind(("127.0.0.1", 0))
+        port = other.getsockname()[1]
+        require_free_port(port, "--port")
+        other.listen()
+        with pytest.raises(PortTakenError):
+            require_free_port(port, "--port")
