@@ -1,6 +1,5 @@
 from ._batch_results import BatchResult as BatchResult
 from ._batch_results import BatchRun as BatchRun
-from ._batch_results import BatchSchedule as BatchSchedule
 from ._batch_results import RemoteBatch as RemoteBatch
 from ._client import Client as Client
 from ._ledger import EventTotals as EventTotals
@@ -20,6 +19,8 @@ from ._operation_results import Diagnosis as Diagnosis
 from ._operation_results import Impact as Impact
 from ._operation_results import Rehearsal as Rehearsal
 from ._operation_results import Restoration as Restoration
+from ._pipeline import Schedule as Schedule
+from ._pipeline import TrainingPipeline as TrainingPipeline
 from ._rollout import Rollout as Rollout
 from ._rollout import explain_record as explain_record
 from ._rollout_results import Attempt as Attempt
@@ -32,6 +33,7 @@ from ._run import Run as Run
 from ._run import Verification as Verification
 from ._tokens import Token as Token
 from ._training import train as train
+from ._version import __version__ as __version__
 from .errors import AccessError as AccessError
 from .errors import InvalidInputError as InvalidInputError
 from .errors import NotFoundError as NotFoundError

@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final
 
 from sluice._base import PathLike, make_absolute
@@ -10,6 +9,7 @@ from sluice._boundary import public
 from sluice._display import format_card, format_table
 from sluice._monitoring_results import build_drift_frame, build_frame
 from sluice._options import use_arguments, warn_all
+from sluice._pipeline import Schedule, build_schedule
 from sluice._rollout import show_progress
 from sluice.errors import InvalidInputError
 
@@ -149,14 +149,6 @@ class BatchRun:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class BatchSchedule:
-    """A recurring Kubeflow run of a batch, with its pipeline's name and its next start."""
-
-    name: str
-    next_at: datetime | None
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class RemoteBatch:
     """A batch that runs in a cluster when one of its methods is called.
 
@@ -181,13 +173,11 @@ class RemoteBatch:
         return BatchRun(id=run["run"], state=str(run["state"]), url=run["address"])
 
     @public
-    def schedule(self, cron: str) -> BatchSchedule:
+    def schedule(self, cron: str) -> Schedule:
         """Run the batch in Kubeflow on a cron schedule, in UTC. This replaces its old schedule."""
         with use_arguments(ARGUMENTS):
             name, made = self._batch.schedule(cron)
-        return BatchSchedule(
-            name=name, next_at=made["next"] and datetime.fromisoformat(made["next"])
-        )
+        return build_schedule(name, made)
 
     @public
     def unschedule(self) -> bool:

@@ -1,6 +1,6 @@
 """Translates the errors of Sluice's units into the exceptions of the Python API."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import wraps
 from typing import Final, ParamSpec, TypeVar
@@ -17,6 +17,7 @@ from sluice import errors
 from sluice._environment_defaults import TEMPORARY_DEFAULTS
 from sluice._interrupts import protect_imports
 from sluice.services.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.python_wording import reword
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -81,16 +82,22 @@ def public(function: Callable[P, R]) -> Callable[P, R]:
 
 
 @contextmanager
-def translate_errors() -> Iterator[None]:
-    """Raise a known error of the block as a public exception, with the same message and code."""
+def translate_errors(arguments: Mapping[str, str] | None = None) -> Iterator[None]:
+    """Raise a known error of the block as a public exception, worded for a Python caller.
+
+    Args:
+        arguments: The Python argument for each flag that is specific to the called method.
+    """
     try:
         yield
-    except errors.SluiceError:
+    except errors.SluiceError as error:
+        error.args = (reword(str(error), arguments),)
         raise
     except KNOWN_ERRORS as error:
         code = getattr(error, "code", "")
+        message = reword(format_message(error), arguments)
         # The original is not chained, because its message may contain the password of a URL.
-        raise _choose_class(error, code)(format_message(error), code=code) from None
+        raise _choose_class(error, code)(message, code=code) from None
 
 
 def _choose_class(error: BaseException, code: str) -> type[errors.SluiceError]:

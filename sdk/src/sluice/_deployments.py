@@ -13,13 +13,14 @@ from sluice._rollout import Rollout, check_timeout
 from sluice._rollout_results import RolloutPlan, RolloutStatus, build_status
 from sluice.errors import InvalidInputError
 from sluice.services.model_version import ModelVersion
+from sluice.services.python_wording import reword
 
 if TYPE_CHECKING:
     from sluice_core.api.load import Documents
 
 Manifest = PathLike | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 
-_ARGUMENTS: Final = {f"--{name}": name for name in ("workspace", "home", "file", "port", "host")}
+_ARGUMENTS: Final = {f"--{name}": name for name in ("file", "port", "host")}
 """The Python argument for each flag in the messages that the CLI shares."""
 
 
@@ -140,7 +141,7 @@ class Deployments(ClientBase):
                 name=one["name"],
                 strategy=one["strategy"],
                 judges_quality=one["quality"]["required"],
-                notes=tuple(list_notes(one)),
+                notes=tuple(map(reword, list_notes(one))),
                 details=one,
             )
             for one in build_plans(wanted, str(file or "manifest"), self._target)

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from html import escape
 
-_CELL = 'style="text-align: left"'
+_CELL = 'style="text-align: left; padding: 0.2em 0.6em"'
 
 
 def format_card(title: str, fields: Mapping[str, object], *sections: str) -> str:

@@ -186,15 +186,13 @@ class Outcomes(ClientBase):
 
 @contextmanager
 def blame_file() -> Iterator[None]:
-    """Raise a problem of a label file as invalid input, with Python's names for the options."""
+    """Raise a problem of a label file as invalid input."""
     try:
         yield
     except StoreError:
         raise
     except LedgerError as error:
-        message = str(error).replace("--encoding cp1252", '`encoding="cp1252"`')
-        message = message.replace("--encoding", "encoding").replace("with --by", "with `by`")
-        raise InvalidInputError(message, code=error.code) from None
+        raise InvalidInputError(str(error), code=error.code) from None
 
 
 def _locate(path: PathLike) -> str:

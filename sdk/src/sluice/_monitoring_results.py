@@ -12,6 +12,7 @@ from sluice._display import format_card, format_table
 from sluice._rollout import check_timeout, show_progress
 from sluice.errors import RolloutError, TrainingError, UnavailableError, WaitTimeoutError
 from sluice.services.notices import inform
+from sluice.services.python_wording import reword
 from sluice.services.target import Target
 from sluice.services.text import hide_passwords
 
@@ -115,7 +116,8 @@ class MonitorReport:
         from sluice.services.monitor.wording import format_signals
 
         status = self._view.status
-        return format_signals(status, is_outdated=self.state == OUTDATED) if status else []
+        rows = format_signals(status, is_outdated=self.state == OUTDATED) if status else []
+        return [tuple(map(reword, row)) for row in rows]
 
     def _repr_html_(self) -> str:
         from sluice.services.monitor import wording
@@ -143,7 +145,7 @@ def build_report(target: Target, view: "MonitorView") -> MonitorReport:
     return MonitorReport(
         name=view.name,
         state=view.state,
-        message=view.message,
+        message=reword(view.message),
         model=hide_passwords(status.uri),
         rows=status.rows,
         checked_at=status.checked_at,
@@ -323,7 +325,7 @@ def build_retraining(target: Target, run: "Run") -> Retraining:
         outcome=str(run.outcome),
         model=run.status.model or None,
         cause=format_cause(run),
-        message=format_detail(run),
+        message=reword(format_detail(run)),
         started_at=run.status.started_at,
         is_finished=run.settled_at is not None,
         _target=target,

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from sluice._base import PathLike, make_absolute
 from sluice._boundary import public
 from sluice._display import format_card, format_table
-from sluice._options import name_arguments
+from sluice.services.python_wording import reword
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -106,10 +106,10 @@ def build_impact(found: Mapping[str, Any], arguments: Mapping[str, str]) -> Impa
     """Convert the result of a trace, and name Python arguments in its advice."""
 
     def convert(rows: Iterable[Mapping[str, Any]], *columns: str) -> "pd.DataFrame":
-        return _to_frame(columns, ([reword(row[name]) for name in columns] for row in rows))
+        return _to_frame(columns, ([convert_cell(row[name]) for name in columns] for row in rows))
 
-    def reword(value: object) -> object:
-        return name_arguments(str(value), arguments) if isinstance(value, str) else value
+    def convert_cell(value: object) -> object:
+        return reword(str(value), arguments) if isinstance(value, str) else value
 
     steps = ({"project": one["file"], **step} for one in found["projects"] for step in one["steps"])
     return Impact(
@@ -119,7 +119,7 @@ def build_impact(found: Mapping[str, Any], arguments: Mapping[str, str]) -> Impa
         steps=convert(steps, "project", "name", "effect", "why"),
         models=convert(found["models"], "uri", "aliases", "role", "why"),
         deployments=convert(found["deployments"], "name", "reasons", "retrains", "retraining"),
-        not_inspected=tuple(name_arguments(gap, arguments) for gap in found["notLookedAt"]),
+        not_inspected=tuple(reword(gap, arguments) for gap in found["notLookedAt"]),
         details=found,
     )
 

@@ -2,22 +2,15 @@
 
 import json
 import os
-import re
-import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any, Final
+from typing import Any
 
 from sluice._base import make_absolute
 from sluice._boundary import translate_errors
 from sluice.errors import InvalidInputError, SluiceError
 from sluice.services.notices import warn
-
-_OPTION: Final = re.compile(
-    r"`sluice [^`]*`|(?<![\w'/-])(?P<flag>--[a-z]+(-[a-z]+)*)(?![\w'=])"
-    r"( (?P<pair>'[^']+=[^']*'(\"'\"('[^']*')?)*|\w+=('[^']*'|[^\s;,)]+)|NAME\b))?"
-)
-"""Matches a whole command, which stays as it is, or a flag with an optional `KEY=VALUE`."""
+from sluice.services.python_wording import reword
 
 
 def require_text(value: object, argument: str) -> str:
@@ -56,27 +49,10 @@ def format_source(path: str, options: Mapping[str, Any] | None, query: str = "")
     return keys | {"path": path} | ({"query": query} if query else {})
 
 
-def name_arguments(text: str, arguments: Mapping[str, str]) -> str:
-    """Replace each command-line flag in a message with the Python argument that it maps to."""
-
-    def replace(found: re.Match[str]) -> str:
-        if (name := arguments.get(found["flag"])) is None:
-            return found[0]
-        if found["pair"] in {None, "NAME"}:
-            return f"`{name}`"
-        try:
-            key, _, value = "".join(shlex.split(found["pair"])).partition("=")
-        except ValueError:
-            return f"`{name}` {found['pair']}"
-        return f"`{name}={{{key!r}: {value!r}}}`"
-
-    return _OPTION.sub(replace, text)
-
-
 def warn_all(texts: Iterable[str], arguments: Mapping[str, str]) -> None:
     """Issue warnings that name Python arguments instead of command-line flags."""
     for text in texts:
-        warn(name_arguments(text, arguments))
+        warn(reword(text, arguments))
 
 
 @contextmanager
@@ -90,12 +66,12 @@ def use_arguments(
         files: What to call each temporary file. The block can add entries.
     """
     try:
-        with translate_errors():
+        with translate_errors(arguments):
             yield
     except SluiceError as error:
         text = str(error)
         for path, name in (files or {}).items():
             for form in sorted((path, os.path.relpath(path)), key=len, reverse=True):
                 text = text.replace(form, name)
-        error.args = (name_arguments(text, arguments),)
+        error.args = (text,)
         raise

@@ -22,6 +22,7 @@ from sluice.errors import (
     WaitTimeoutError,
 )
 from sluice.services import notices
+from sluice.services.python_wording import reword
 from sluice.services.target import Target
 
 if TYPE_CHECKING:
@@ -144,13 +145,7 @@ class Rollout:
 
         A second undo, or one that restores a rolled-back model, requires `force`.
         """
-        try:
-            return self._act("Undo", reason, force=force)
-        except InvalidInputError as error:
-            if error.code != "RepeatedUndo":
-                raise
-            why = str(error).rpartition(" run `")[0]
-            raise InvalidInputError(f"{why} pass `force=True`", code=error.code) from None
+        return self._act("Undo", reason, force=force)
 
     @public
     def _act(self, verb: str, reason: str, *, force: bool = False) -> RolloutStatus:
@@ -163,8 +158,7 @@ class Rollout:
             self._target, self.name, verb, reason, force=force, revision=revision
         )
         if result.state == "ignored":
-            why = result.warning.replace("`promote --full`", "`promote(full=True)`")
-            raise RolloutError(f"{verb} was ignored: {why}", code="ActionIgnored")
+            raise RolloutError(f"{verb} was ignored: {result.warning}", code="ActionIgnored")
         if result.state == "pending":
             raise WaitTimeoutError(
                 f"requested {result.summary}, but {result.warning}", code="ActionPending"
@@ -281,5 +275,6 @@ def show_progress(*, is_shown: bool) -> Iterator[None]:
     if not is_shown:
         yield
         return
-    with notices.listen(notices.Listener(inform=lambda text: print(text, file=sys.stderr))):  # noqa: T201 - requested
+    listener = notices.Listener(inform=lambda text: print(reword(text), file=sys.stderr))  # noqa: T201 - requested
+    with notices.listen(listener):
         yield

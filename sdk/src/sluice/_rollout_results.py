@@ -9,6 +9,7 @@ from typing import Any
 from typing_extensions import override
 
 from sluice._display import format_card, format_table
+from sluice.services.python_wording import reword
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,7 +73,7 @@ def build_status(view: Mapping[str, Any]) -> RolloutStatus:
     return RolloutStatus(
         name=view["name"],
         phase=view["phase"],
-        message=name_models(dict(view), view["message"]),
+        message=reword(name_models(dict(view), view["message"])),
         stable=uris.get(view["stable"]),
         candidate=uris.get(view["candidate"]),
         weight=view["weight"],
@@ -81,7 +82,7 @@ def build_status(view: Mapping[str, Any]) -> RolloutStatus:
                 name=one["name"],
                 verdict=one["verdict"],
                 samples=one.get("samples", 0),
-                explanation=one["explanation"],
+                explanation=reword(one["explanation"]),
             )
             for one in view.get("gates", ())
         ),

@@ -22,11 +22,13 @@ class Check:
         name: An acceptance rule such as `roc_auc >= 0.55`, `champion`, or the name of a check.
         passed: Whether the condition allows the model to be registered.
         detail: The measured value, or an explanation.
+        is_warning: Whether the check found a problem that does not prevent registration.
     """
 
     name: str
     passed: bool
     detail: str
+    is_warning: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, repr=False)
@@ -37,6 +39,7 @@ class Run:
         id: The ID of the MLflow run.
         name: The name of the model.
         metrics: The metrics on the hold-out (test set).
+        estimator: The full name of the estimator's class. Empty for an imported model.
         rejection: Why the model was rejected, or an empty string.
         baseline: The metrics of the best constant prediction. Empty for a rejected model.
         checks: The acceptance rules and other checks. Empty for a rejected model.
@@ -50,6 +53,7 @@ class Run:
     id: str
     name: str
     metrics: Mapping[str, float]
+    estimator: str = ""
     rejection: str = ""
     baseline: Mapping[str, float] = field(default_factory=dict)
     checks: tuple[Check, ...] = ()
@@ -112,9 +116,17 @@ class Run:
             (name, f"{value:.4g}", f"{self.baseline[name]:.4g}" if name in self.baseline else "")
             for name, value in self.metrics.items()
         ]
-        checks = [(c.name, "passed" if c.passed else "failed", c.detail) for c in self.checks]
+        checks = [
+            (c.name, "warning" if c.is_warning else "passed" if c.passed else "failed", c.detail)
+            for c in self.checks
+        ]
         lines = [*(f"Warning: {text}" for text in self.warnings), *self.notes]
-        fields = {"Run": self.id, "Reason": self.rejection, "Report": self.report}
+        fields = {
+            "Run": self.id,
+            "Estimator": self.estimator,
+            "Reason": self.rejection,
+            "Report": self.report,
+        }
         return format_card(
             f"{self._model}: accepted" if self._model else f"{self.name}: rejected",
             {name: value for name, value in fields.items() if value},

@@ -59,7 +59,11 @@ def read_run(target: Target, workspace: Path, named: str) -> Run:
     with open_registry(target, workspace, None) as registry:
         found = pick_run(read_runs(registry.connect()), named, target)
         run = Run(
-            id=found.id, name=found.model, metrics=_select_metrics(found), rejection=_explain(found)
+            id=found.id,
+            name=found.model,
+            metrics=_select_metrics(found),
+            estimator=found.parameters.get("estimator.class", ""),
+            rejection=_explain(found),
         )
         if not found.version:
             return run
@@ -86,7 +90,12 @@ def add_evaluation(run: Run, package: ModelPackage) -> Run:
     if (champion := found.champion).standing is not ChampionResult.NOT_ASKED:
         checks.append(Check(name="champion", passed=champion.passed, detail=champion.describe()))
     checks += [
-        Check(name=one.name, passed=one.state is not CheckState.FAILED, detail=one.reason)
+        Check(
+            name=one.name,
+            passed=one.state is not CheckState.FAILED,
+            detail=one.reason,
+            is_warning=one.state is CheckState.WARNING,
+        )
         for one in found.checks
     ]
     dropped = found.selection.dropped if found.selection else ()

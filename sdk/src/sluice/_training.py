@@ -1,27 +1,20 @@
 """Training and runs."""
 
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from sluice._base import ClientBase, PathLike, make_absolute
 from sluice._boundary import public
+from sluice._options import to_location
+from sluice._pipeline import TrainingPipeline
 from sluice._rollout import show_progress
 from sluice._run import Run, Verification
-from sluice.errors import InvalidInputError, SluiceError
+from sluice.errors import InvalidInputError
 from sluice.services.model_version import ModelVersion
 
 if TYPE_CHECKING:
     import pandas as pd
-
-_WORDING: Final = {
-    "--target": "`target`",
-    "--workspace": "`workspace`",
-    "rule in the project file": "rule in `config` or the project file",
-    "`sluice runs`": "`Client.runs()`",
-}
-"""The Python names for the options and commands that shared messages refer to."""
 
 
 class Training(ClientBase):
@@ -58,7 +51,7 @@ class Training(ClientBase):
         workspace = self._workspace
         request = locate_data(data, target, name, workspace)
         request = replace(request, config={**request.config, **changes}, params=parameters)
-        with show_progress(is_shown=progress), _name_arguments():
+        with show_progress(is_shown=progress):
             run: Run = (
                 call_once("train_in_cluster", request, workspace, self._target)
                 if self._target.is_cluster
@@ -92,8 +85,7 @@ class Training(ClientBase):
         """
         from sluice._run_records import read_run
 
-        with _name_arguments():
-            return read_run(self._target, self._workspace, self._name_version(run))
+        return read_run(self._target, self._workspace, self._name_version(run))
 
     @public
     def verify(
@@ -110,11 +102,43 @@ class Training(ClientBase):
         from sluice._helper import call_once
 
         base = None if folder is None else make_absolute(folder)
-        with show_progress(is_shown=progress), _name_arguments():
+        with show_progress(is_shown=progress):
             found: Verification = call_once(
                 "verify", self._name_version(model), base, self._workspace, self._target
             )
         return found
+
+    @public
+    def pipeline(
+        self,
+        project: PathLike = ".",
+        *,
+        settings: PathLike | None = None,
+        host: str = "",
+        image: str = "",
+    ) -> TrainingPipeline:
+        """Return a project's Kubeflow pipeline, to compile or schedule it. This does not start it.
+
+        Args:
+            project: A `sluice.yaml` or its folder, such as the result of `Run.save_project`.
+            settings: A cluster.yaml. Defaults to the one next to the project file, if there is one.
+                The installation of a cluster client provides the settings that it lacks.
+            host: The URL of the Kubeflow Pipelines API.
+            image: The step image, with a fixed tag.
+        """
+        from sluice._training_request import PROJECT_FILE
+        from sluice.services.training.remote import PipelineOptions
+
+        path = make_absolute(to_location(project, "project"))
+        options = PipelineOptions(
+            file=path / PROJECT_FILE if path.is_dir() else path,
+            settings=None if settings is None else make_absolute(settings),
+            host=host,
+            image=image,
+            target=self._target,
+        )
+        options.load_project()  # reports a missing or invalid file now
+        return TrainingPipeline(file=options.file, _options=options)
 
     def _name_version(self, model: ModelVersion | str | int) -> str:
         """Return a version as text. Its number would mean another model in another registry."""
@@ -150,7 +174,8 @@ def train(
         name: The name of the model. Defaults to that of the project, or of the target column.
         estimator: A classifier or regressor such as `RandomForestClassifier(max_depth=8)`, or the
             full name of its class. Only its class and parameters are used.
-        params: Parameters for the estimator, in addition to those that it already has.
+        params: Parameters for the estimator, in addition to those that it already has. Without
+            `estimator`, Sluice chooses one for the table, and `Run.estimator` names it.
         config: Keys of `sluice.yaml`, such as `acceptance` or `tune`. Each replaces the same key of
             the project, and None removes it.
         workspace: The folder for artifacts and the model registry. Defaults to `build/sluice`.
@@ -169,15 +194,3 @@ def train(
         config=config,
         progress=progress,
     )
-
-
-@contextmanager
-def _name_arguments() -> Iterator[None]:
-    try:
-        yield
-    except SluiceError as error:
-        message = str(error)
-        for option, argument in _WORDING.items():
-            message = message.replace(option, argument)
-        error.args = (message,)
-        raise

@@ -16,6 +16,7 @@ from sluice._training_request import PROJECT_FILE, Table, TrainingRequest
 from sluice.errors import NotFoundError
 from sluice.services.model_version import ModelVersion
 from sluice.services.notices import show_steps, warn
+from sluice.services.python_wording import reword
 from sluice.services.registry_access import open_registry
 from sluice.services.target import Target
 from sluice.services.training.project_text import (
@@ -56,12 +57,18 @@ def train_here(request: TrainingRequest, workspace: Path, runner: ModuleRunner) 
         digest=result.digest,
         workspace=workspace,
     )
-    run = Run(id=result.run_id, name=model.name, metrics=dict(result.metrics), _model=model)
+    run = Run(
+        id=result.run_id,
+        name=model.name,
+        metrics=dict(result.metrics),
+        estimator=prepared.project.estimator.class_,
+        _model=model,
+    )
     run = add_evaluation(run, ModelPackage.open(result.built or result.package_path))
     return replace(
         run,
-        warnings=tuple(warnings),
-        notes=(*prepared.findings, *run.notes, *summary.hints),
+        warnings=tuple(map(reword, warnings)),
+        notes=tuple(map(reword, (*prepared.findings, *run.notes, *summary.hints))),
         project=prepared.text,
         report=result.report,
         quarantine=result.quarantine,
@@ -91,7 +98,10 @@ def train_in_cluster(request: TrainingRequest, workspace: Path, target: Target) 
         )
     run = read_run(target, workspace, result["model"])
     return replace(
-        run, notes=(*prepared.findings, *run.notes), project=prepared.text, _base=request.base
+        run,
+        notes=tuple(map(reword, (*prepared.findings, *run.notes))),
+        project=prepared.text,
+        _base=request.base,
     )
 
 
@@ -122,5 +132,5 @@ def verify(model: str, folder: Path | None, workspace: Path, target: Target) -> 
         summary=found.verdict,
         step=found.data["step"],
         differences=tuple(found.data["differences"]),
-        notes=tuple(note.replace("--folder", "`folder`") for note in found.notes),
+        notes=tuple(map(reword, found.notes)),
     )

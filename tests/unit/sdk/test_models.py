@@ -14,7 +14,6 @@ import sluice
 from pandas.testing import assert_frame_equal
 from sklearn.datasets import load_diabetes
 from sklearn.linear_model import LinearRegression, LogisticRegression
-from sluice._options import name_arguments
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_operator.laptop.home import Home
 from support.kubeflow.double import kubeflow_double
@@ -202,18 +201,6 @@ NOT_FOUND, BAD = sluice.NotFoundError, sluice.InvalidInputError
 def test_a_mistake_is_named_with_its_argument(client, folder, call, error, text):
     with pytest.raises(error, match=text):
         call(client, folder)
-
-
-@pytest.mark.parametrize(
-    ("text", "expected"),
-    [
-        ("pass --fill 'home town=none'; or --to", "pass `fill={'home town': 'none'}`; or `to`"),
-        ("pass --fill decimal=','", "pass `fill={'decimal': ','}`"),
-        ("run `sluice package --to x` on '--to' with --other", None),
-    ],
-)
-def test_flags_become_arguments_outside_commands_and_values(text, expected):
-    assert name_arguments(text, {"--fill": "fill", "--to": "to"}) == (expected or text)
 
 
 @pytest.mark.integration

@@ -162,7 +162,7 @@ def test_a_retraining_without_a_promotion_raises(client, home, deployed, verdict
 def test_a_retraining_does_not_wait_while_sluice_is_stopped(stopped):
     with pytest.warns(sluice.SluiceWarning, match="not running"):
         run = stopped.retrain("churn")
-    with pytest.raises(sluice.UnavailableError, match="sluice up"):
+    with pytest.raises(sluice.UnavailableError, match=r"client\.up\(\)"):
         run.wait()
 
 

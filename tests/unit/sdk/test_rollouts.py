@@ -6,6 +6,7 @@ import shutil
 import signal
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from functools import partial
 
 import pytest
 import sluice
@@ -16,9 +17,11 @@ from sluice.services.model_version import ModelVersion
 from sluice_components.registry import DIGEST_TAG, connect
 from sluice_core.api.load import load
 from sluice_core.phase import Phase
+from sluice_core.types import Difference, ModelComparison
 from sluice_kube.resources import ROLLOUT_RUN
 from sluice_operator.controller.journal import compress, decompress
 from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.simulation import world
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from support.eventually import eventually
 from support.kube.forwarding_api import ForwardingApi
@@ -185,7 +188,7 @@ def test_a_rollout_is_paused_resumed_approved_and_undone(client, laptop, first):
     fail(sluice.RolloutError, "RolledBack", finish, laptop, rollout)
     assert rollout.status().stable == FIRST
     message = fail(sluice.InvalidInputError, "RepeatedUndo", client.rollout(NAME).undo)
-    assert message.endswith("pass `force=True`")
+    assert message.endswith(".undo(force=True)`")
 
 
 def test_a_paused_rollout_warns_and_can_be_resumed_and_aborted(client, laptop, first):
@@ -204,6 +207,21 @@ def test_a_paused_rollout_warns_and_can_be_resumed_and_aborted(client, laptop, f
     assert "nothing to pause" in fail(
         sluice.RolloutError, "ActionIgnored", act, laptop, rollout.pause
     )
+
+
+def test_an_incompatible_model_continues_once_the_policy_accepts_it(
+    client, laptop, first, monkeypatch
+):
+    differences = (Difference(name="input/age", detail="it requires the new input 'age'"),)
+    monkeypatch.setattr(world, "ModelComparison", partial(ModelComparison, differences=differences))
+    laptop.world.task = "classification"
+    rollout = client.deploy(GOOD, name=NAME)
+    laptop.run(6)
+    with pytest.warns(sluice.SluiceWarning, match=r"deploy\(model, policy=\{'compatibility'"):
+        fail(sluice.WaitTimeoutError, "RolloutTimeout", rollout.wait, timeout=0)
+
+    rollout = client.deploy(GOOD, name=NAME, policy={"compatibility": {"accept": ["input/age"]}})
+    assert finish(laptop, rollout).stable == GOOD
 
 
 @pytest.mark.parametrize(("method", "options"), [("skip", {}), ("promote", {"full": True})])

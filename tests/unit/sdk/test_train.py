@@ -43,6 +43,7 @@ def test_a_dataframe_becomes_a_registered_model(first, client):
     assert "models:/benign/1: accepted" in first._repr_html_()
     again = client.run(first.model)
     assert (again.id, again.model, again.checks) == (first.id, first.model, first.checks)
+    assert again.estimator == first.estimator == "sklearn.linear_model.LogisticRegression"
 
 
 def test_training_in_a_thread_is_silent_and_reuses_the_version(first, client, capfd):

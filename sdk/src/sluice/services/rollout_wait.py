@@ -303,6 +303,9 @@ class _Reporter:
         code = body["status"].get("code")
         if code == "WaitingForApproval":
             return "In Python, call `promote()` or `abort()`", True
+        if (body["status"].get("pause") or {}).get("reason") == "Incompatible":
+            policy = "policy={'compatibility': {'accept': [...]}}"
+            return f"Call `client.deploy(model, {policy})`, or `abort()`", True
         if view["phase"] == "Paused" or code == "Suspended":
             return "" if code == "Suspended" else "Call `resume()`, `skip()` or `abort()`", True
         if code != "WaitingForGates":
