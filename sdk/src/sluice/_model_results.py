@@ -5,6 +5,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
+from typing_extensions import override
+
 from sluice._boundary import public
 from sluice._display import format_card, format_table
 from sluice._options import use_arguments, warn_all
@@ -130,6 +132,11 @@ class ModelImport:
                 code="NotRegistered",
             )
         return self._version
+
+    @override
+    def __repr__(self) -> str:
+        model = f"model={self._version.uri!r}, " if self._version else ""
+        return f"ModelImport({model}folder={str(self.folder)!r})"
 
     def _repr_html_(self) -> str:
         fields = {

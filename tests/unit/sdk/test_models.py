@@ -212,6 +212,7 @@ def test_an_imported_estimator_is_listed_loaded_exported_and_repaired(client, tm
     version = imported.model
     assert imported.metrics["accuracy"] == pytest.approx(ESTIMATOR.score(ROWS, ROWS["late"]))
     assert "models:/loans/1" in imported._repr_html_()
+    assert "models:/loans/1" in repr(imported)
     assert client.model_versions("loans")["aliases"].to_dict() == {version.uri: ("challenger",)}
     assert client.model_version("models:/loans@challenger") == version
     with pytest.raises(sluice.NotFoundError, match="did you mean loans"):
