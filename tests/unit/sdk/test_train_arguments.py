@@ -94,6 +94,7 @@ def test_the_classes_keep_their_type(cells, kind, tmp_path):
         (ROWS[:0], {}, "EmptyTable", "rows"),
         (ROWS.set_axis(["age", "age", "left"], axis=1), {}, "DuplicateColumn", "'age'"),
         (ROWS.assign(age=[1, "old"] * 30), {}, "UnsupportedColumn", "'age'"),
+        (ROWS.assign(wait=pd.Timedelta(hours=1)), {}, "UnsupportedColumn", "total_seconds"),
         (ROWS.to_numpy(), {}, "NotATable", "ndarray"),
         (ROWS, {"target": None}, "MissingTarget", "`target`"),
         (ROWS, {"target": ROWS["left"]}, "MissingTarget", "assign"),

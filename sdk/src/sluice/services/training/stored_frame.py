@@ -25,7 +25,7 @@ def store_frame(table: Any, workspace: Path) -> str:
     changed one never replaces the data of an earlier model.
 
     Raises:
-        InvalidInputError: The table is empty, or has ambiguous columns.
+        InvalidInputError: The table is empty, or has ambiguous or unsupported columns.
     """
     frame, codes = to_frame(table), set(_list_categories(table))
     columns = {str(name): _to_arrow(str(name), cells) for name, cells in frame.items()}
@@ -65,6 +65,12 @@ def _to_arrow(name: str, cells: "pd.Series[Any]") -> pa.Array:
             " common column type; convert it, for example with `astype('string')`, or drop it",
             code="UnsupportedColumn",
         ) from error
+    if pa.types.is_duration(found.type):  # it would become text that depends on its resolution
+        raise InvalidInputError(
+            f"`data`: the column {name!r} contains durations, which a model cannot use; convert it"
+            " to numbers, for example with `.dt.total_seconds()`, or drop it",
+            code="UnsupportedColumn",
+        )
     if isinstance(found.type, pa.BaseExtensionType) and found.type != pa.uuid():
         found = pa.array(cells.astype("string"))
     return found.cast(pa.string()) if pa.types.is_large_string(found.type) else found
