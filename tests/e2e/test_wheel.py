@@ -8,7 +8,15 @@ from pathlib import Path
 from zipfile import ZipFile
 
 import pytest
+import yaml
+from sluice.services.registry_access import open_registry
+from sluice.services.target import DEFAULT_WORKSPACE, Target
+from sluice_components.register.same_model import digest_model
+from sluice_components.registry import folder_of
+from sluice_package.package import ModelPackage
 from support.house import ROOT, version
+from support.notebook import run_notebook
+from support.portable import remove_linux_calls_from
 from support.serving.process import free_ports
 
 UV = ROOT / ".uv" / "bin" / "uv"
@@ -108,3 +116,43 @@ def test_the_python_api_and_the_command_work_outside_of_the_checkout(environment
         assert "prediction" in run("curl", "--silent", "--fail-with-body", url, "--json", record)
     finally:
         run("sluice", "down", **inside)
+
+
+@pytest.fixture
+def python_from_url(environment, monkeypatch):
+    """The Python of an installation from a Git URL, without the calls that macOS lacks."""
+    # replacing Sluice in the same environment keeps the bytecode of its libraries
+    options = ("--quiet", "--python", sys.executable, "--with", "ipykernel")
+    run(UV, "tool", "install", *options, "--reinstall-package", "sluice", URL, env=environment)
+    python = find_python(environment)
+    (libraries,) = python.parents[1].glob("lib/*/site-packages")
+    (origin,) = libraries.glob("sluice-*.dist-info/direct_url.json")
+    assert "vcs_info" in origin.read_text()
+    for name, value in environment.items():
+        monkeypatch.setenv(name, value)
+    with remove_linux_calls_from(libraries):
+        assert run(python, "-c", "import os; print(hasattr(os, 'pidfd_open'))") == "False\n"
+        yield python
+
+
+def test_the_notebook_promotes_a_model_and_saves_the_project_that_trains_it(
+    python_from_url, tmp_path
+) -> None:
+    cells = run_notebook(python_from_url, tmp_path)
+
+    outputs = {name: cell.outputs for name, cell in cells.items() if cell.get("outputs")}
+    printed = {name: one.text for name, found in outputs.items() for one in found if "text" in one}
+    assert printed == {}
+    assert all("text/html" in outputs[name][0].data for name in ("train", "deploy", "explain"))
+
+    project = tmp_path / "churn"
+    trained = json.loads(run("sluice", "train", "-o", "json", cwd=project))
+    again = ModelPackage.open(Path(trained["package"]))
+    with open_registry(Target(), tmp_path / DEFAULT_WORKSPACE) as registry:
+        promoted = ModelPackage.open(folder_of(registry.find_version("models:/churn/2")))
+    assert digest_model(again) == digest_model(promoted)
+
+    steps = next(yaml.safe_load_all(run("sluice", "pipeline", "compile", cwd=project)))[
+        "components"
+    ]
+    assert {"comp-ingest", "comp-train", "comp-evaluate", "comp-register"} <= steps.keys()

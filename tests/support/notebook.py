@@ -10,6 +10,7 @@ from jupyter_client.manager import AsyncKernelManager
 from nbclient import NotebookClient
 
 from support.house import ROOT
+from support.serving.process import free_ports
 
 NOTEBOOK = ROOT / "examples" / "notebook" / "churn.ipynb"
 _CHECKS = """\
@@ -41,6 +42,8 @@ def run_notebook(python: Path | str, folder: Path) -> dict[str, nbformat.Noteboo
     notebook = nbformat.read(NOTEBOOK, as_version=4)
     read = "attempts, status = rollout.history(), rollout.status()\n"
     notebook.cells.insert(-1, nbformat.v4.new_code_cell(read + _CHECKS, id="checks"))
+    port = f"import sluice.services.local; sluice.services.local.DEFAULT_PORT = {free_ports(1)[0]}"
+    notebook.cells.insert(0, nbformat.v4.new_code_cell(port, id="port"))
     specs = _OneKernel()
     specs.python = str(python)
     kernel = AsyncKernelManager(kernel_spec_manager=specs)

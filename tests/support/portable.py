@@ -2,6 +2,8 @@
 
 import os
 import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -21,6 +23,28 @@ def remove_linux_calls(patch: pytest.MonkeyPatch) -> None:
             patch.delattr(module, name, raising=False)
     patch.setattr(process, "HAS_DEATH_SIGNAL", False)
     patch.setattr(cpu_usage, "PROC", NO_PROC)
+
+
+@contextmanager
+def remove_linux_calls_from(site_packages: Path) -> Iterator[None]:
+    """Hide the same calls and files from every process that starts in a Python environment."""
+    statements = [
+        "import os, pathlib, signal",
+        *(
+            f"vars({module.__name__}).pop({name!r}, None)"
+            for module, names in LINUX_ONLY.items()
+            for name in names
+        ),
+        "from sluice_core.local import cpu_usage, process",
+        "process.HAS_DEATH_SIGNAL = False",
+        f"cpu_usage.PROC = pathlib.Path({str(NO_PROC)!r})",
+    ]
+    hook = site_packages / "without_linux_calls.pth"
+    hook.write_text("; ".join(statements))
+    try:
+        yield
+    finally:
+        hook.unlink()
 
 
 @pytest.fixture(params=["linux", "portable"])
