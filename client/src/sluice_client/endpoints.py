@@ -105,9 +105,13 @@ class ModelEndpoint:
             revision = str((document.get("parameters") or {}).get("revision", ""))
         except (KeyError, TypeError, AttributeError) as error:
             raise build_unexpected(request, _V2) from error
+        self.declare(inputs)
+        return ModelMetadata(inputs=inputs, revision=revision)
+
+    def declare(self, inputs: Mapping[str, str]) -> None:
+        """Use these datatypes until the metadata is next fetched."""
         self._declared = {**self._declared, **inputs}
         self._expires = time.monotonic() + METADATA_SECONDS
-        return ModelMetadata(inputs=inputs, revision=revision)
 
     def predict(
         self,

@@ -38,6 +38,7 @@ class _Base(Generic[Http]):
         timeout: float = TIMEOUT_SECONDS,
         retries: int = 2,
         allow_extra: bool = False,
+        inputs: Mapping[str, str] | None = None,
         ledger_url: str | None = None,
         ledger_token: Token | None = None,
         http_client: Http | None = None,
@@ -61,6 +62,8 @@ class _Base(Generic[Http]):
             retries=retries,
         )
         self._model = ModelEndpoint(self._server, name, allow_extra=allow_extra)
+        if inputs:
+            self._model.declare(inputs)
         self._ledger_url, self._ledger_token = ledger_url, ledger_token
         self._pools: Connections[Http] = Connections(self._kind, self._server.url, http_client)
 
@@ -123,6 +126,8 @@ class Predictor(_Base[httpx.Client]):
             it: after a connection failure, HTTP 429, or HTTP 503 with `Retry-After`.
         allow_extra: Whether to send fields that the model does not have, instead of raising an
             exception. Set it if a later revision may add or drop inputs.
+        inputs: The `inputs` of an earlier `metadata()` call. With them, a short-lived predictor
+            sends no metadata request, which an error gate in a cluster would count as a success.
         ledger_url: The base URL for labels and events. Defaults to `SLUICE_LEDGER_URL`, or `url`.
         ledger_token: The ledger's token, or a function that returns it. Defaults to the file in
             `SLUICE_LEDGER_TOKEN_FILE`, or `SLUICE_LEDGER_TOKEN`.

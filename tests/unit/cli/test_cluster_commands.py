@@ -14,7 +14,7 @@ import joblib
 import pandas as pd
 import pytest
 import yaml
-from sluice import Client, ModelVersion, WaitTimeoutError, load_model
+from sluice import Client, InvalidInputError, ModelVersion, WaitTimeoutError, load_model
 from sluice.services.cluster.installation import connect
 from sluice.services.cluster.objects import LAST_APPLIED
 from sluice.services.component import PORTS, Component
@@ -542,8 +542,11 @@ def test_impact_reads_the_models_of_the_cluster(trained):
 
 
 def test_ask_sends_a_valid_example_and_prints_a_lasting_command(trained):
+    methods = []
+
     @Request.application
     def gateway(request):
+        methods.append(request.method)
         inputs, outputs = [{"name": "a", "datatype": "FP64"}], [{"name": "prediction", "data": [1]}]
         return Response(json.dumps({"outputs": outputs} if request.data else {"inputs": inputs}))
 
@@ -553,7 +556,14 @@ def test_ask_sends_a_valid_example_and_prints_a_lasting_command(trained):
         trained.connect("sluice-gateway", url)
         done = succeed(trained, f"ask {MODEL} -n shop")
         client = Client(namespace=NAMESPACE, kubeconfig=trained.api.write_kubeconfig())
+        methods.clear()
         assert client.predict(MODEL, pd.DataFrame({"a": [1, 2]})).prediction.tolist() == [1, 1]
+        client.predict(MODEL, pd.DataFrame({"a": [3]}))
+        assert methods == ["GET", "POST", "POST", "POST"]  # an error gate would count each GET
+        with pytest.raises(InvalidInputError, match="not of type"):
+            client.predict(MODEL, pd.DataFrame({"a": ["far"]}))
+        client.predict(MODEL, pd.DataFrame({"a": [4]}))
+        assert methods[4:] == ["GET", "POST"]
         trained.api.denied["ann"].add("secrets")
         invented = succeed(trained, f"ask {MODEL} -n shop", "ann")
     assert_line(done.stdout, "`sluice open gateway -n shop`")

@@ -15,6 +15,7 @@ from typing import Any, Final
 import pandas as pd
 import pyarrow as pa
 from sluice_client import Prediction, Predictor
+from sluice_client.endpoints import METADATA_SECONDS
 from sluice_client.v2 import PROBABILITIES, to_json_value
 from sluice_components.errors import ContractError
 from sluice_components.table.arrow_types import to_text
@@ -52,6 +53,13 @@ class RequestOptions:
     timeout: float
 
 
+_recent_inputs: Final[dict[tuple[Target, str], tuple[float, Mapping[str, str]]]] = {}
+"""The inputs of deployments in clusters, with the time at which they expire.
+
+Seldon's agent counts a metadata request as a success, so one for each call would hide errors.
+"""
+
+
 def predict_rows(
     target: Target, name: str, frame: pd.DataFrame, options: RequestOptions
 ) -> pd.DataFrame:
@@ -68,12 +76,18 @@ def predict_rows(
             code="InvalidId",
         )
     users = _read_keys(frame, options.user_column, "user_column")
+    known = _recall_inputs(target, name, frame)
     with (
+        _forget_inputs_on_error(target, name),
         _open_router(target, name) as url,
-        open_predictor(url, name, token=options.token, timeout=options.timeout) as model,
+        open_predictor(
+            url, name, token=options.token, timeout=options.timeout, inputs=known
+        ) as model,
     ):
         try:
-            inputs = _read_inputs(model, 0 if target.is_cluster else options.timeout)
+            inputs = known or _read_inputs(model, 0 if target.is_cluster else options.timeout)
+            if target.is_cluster and not known:
+                _recent_inputs[target, name] = (time.monotonic() + METADATA_SECONDS, inputs)
             records = _build_records(frame, inputs, options.missing)
         except AccessError as error:
             advice = "pass `token`, or set SLUICE_TOKEN"
@@ -119,6 +133,21 @@ def _open_router(target: Target, name: str) -> Iterator[str]:
             code=error.code,
         ) from None
     yield url
+
+
+def _recall_inputs(target: Target, name: str, frame: pd.DataFrame) -> Mapping[str, str]:
+    """Return the inputs that a recent call read, if the frame has all of them."""
+    expires, inputs = _recent_inputs.get((target, name), (0.0, {}))
+    return inputs if time.monotonic() < expires and set(inputs) <= set(frame.columns) else {}
+
+
+@contextmanager
+def _forget_inputs_on_error(target: Target, name: str) -> Iterator[None]:
+    try:
+        yield
+    except InvalidInputError:  # the model's inputs may have changed
+        _recent_inputs.pop((target, name), None)
+        raise
 
 
 def _read_inputs(model: Predictor, patience: float) -> Mapping[str, str]:
