@@ -6,6 +6,7 @@ for a logged model, and `runs:/ID/PATH` for the artifacts of a run.
 
 import os
 import re
+import threading
 import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -34,6 +35,8 @@ _GLOBALS: Final = {
     "_registry_uri": "mlflow.tracking._model_registry.utils",
     "_tracking_uri": "mlflow.tracking._tracking_service.utils",
 }
+_registry_lock: Final = threading.RLock()
+"""Overlapping downloads would use, and then restore, each other's registry."""
 
 
 def prepare_mlflow() -> None:
@@ -121,7 +124,7 @@ def download(source: str, registry: str, to: Path | str) -> Path:
     if not source.startswith(REFERENCES):
         tracking = _find_tracking_uri(registry)
         return Path(download_artifacts(source, dst_path=str(to), tracking_uri=tracking))
-    with _use_registry(registry or find_default_uri()):
+    with _registry_lock, _use_registry(registry or find_default_uri()):
         return Path(download_artifacts(source, dst_path=str(to)))
 
 

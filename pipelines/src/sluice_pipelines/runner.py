@@ -16,7 +16,7 @@ from typing import Any
 
 from kfp import local
 from sluice_components.evaluation_report import Comparison, unpack_report
-from sluice_components.ingest.snapshot import keep_snapshots
+from sluice_components.ingest.snapshot import share_snapshots
 from sluice_components.project.config import Project
 from sluice_components.quarantine import format_reasons, write_spreadsheet_of
 from sluice_components.registry_address import sqlite_uri
@@ -167,7 +167,7 @@ def run_local(  # noqa: PLR0913 - all but the project are keyword-only, and half
     place = Workspace(root=workspace.absolute())
     make_workspace(place.root)
     remote = settings or ClusterSettings()
-    with lock_workspace(place.root), keep_snapshots(place.root):
+    with lock_workspace(place.root), share_snapshots(place.root):
         pipeline = training_pipeline(project, content_key=content_key(project, remote.base or base))
         with _use_or_start(runner) as used:
             with (

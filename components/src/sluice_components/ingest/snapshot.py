@@ -1,13 +1,14 @@
 """Cache database and HTTP responses in local files while they are needed.
 
 A response may take minutes and differ the next time. It is therefore fetched once, by the first
-caller, and shared with the processes that are started in the meantime.
+caller. Each thread has its own snapshots, and a local pipeline shares them with its steps.
 """
 
 import os
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from contextvars import ContextVar
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
@@ -16,8 +17,9 @@ from sluice_components.environment import digest_json
 from sluice_components.table.file import TableFile
 
 _FOLDER: Final = "SLUICE_SNAPSHOTS"
-"""The environment variable that holds the snapshot folder."""
+"""The environment variable that holds the snapshot folder for child processes."""
 _PREFIX: Final = "snapshots-"
+_folder: Final[ContextVar[str]] = ContextVar("snapshots", default="")
 
 
 @contextmanager
@@ -28,17 +30,33 @@ def keep_snapshots(parent: Path | None = None) -> Iterator[None]:
         parent: The folder for snapshots, which no other run may be using. Leftovers of a killed run
             are deleted. Defaults to the temporary directory.
     """
-    if _FOLDER in os.environ:
+    if _find_folder():
         yield
         return
     for left in parent.glob(f"{_PREFIX}*") if parent else ():
         shutil.rmtree(left, ignore_errors=True)
     with TemporaryDirectory(prefix=_PREFIX, dir=parent) as folder:
-        os.environ[_FOLDER] = folder
+        token = _folder.set(folder)
         try:
             yield
         finally:
-            del os.environ[_FOLDER]
+            _folder.reset(token)
+
+
+@contextmanager
+def share_snapshots(parent: Path) -> Iterator[None]:
+    """Keep snapshots, also for the processes that are started inside the block.
+
+    This changes the environment, so only one thread at a time may use it.
+    """
+    with keep_snapshots(parent):
+        is_inherited = _FOLDER in os.environ
+        os.environ[_FOLDER] = _find_folder()
+        try:
+            yield
+        finally:
+            if not is_inherited:
+                del os.environ[_FOLDER]
 
 
 def open_snapshot(name: str, asked: Any, write: Callable[[Path], None]) -> TableFile:
@@ -68,5 +86,11 @@ def read_note(about: str) -> str:
     return path.read_text(encoding="utf-8") if path.exists() else ""
 
 
+def _find_folder() -> str:
+    return _folder.get() or os.environ.get(_FOLDER, "")
+
+
 def _find_path(key: Any) -> Path:
-    return Path(os.environ[_FOLDER]) / digest_json(key).removeprefix("sha256:")
+    if not (folder := _find_folder()):
+        raise RuntimeError("snapshots exist only inside `keep_snapshots`")
+    return Path(folder) / digest_json(key).removeprefix("sha256:")

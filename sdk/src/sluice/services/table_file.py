@@ -8,7 +8,6 @@ import io
 import os
 import re
 import stat
-import threading
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -47,8 +46,6 @@ _JOINTS: Final = re.compile("^[\ufeff\x1a]+", re.MULTILINE)
 _GROUPED: Final = re.compile(r"[-+]?[1-9][0-9]{0,2}(?:[.,][0-9]{3})+(?:[.,][0-9]*)?")
 _OPEN_POINT: Final = re.compile(r"[-+]?[1-9][0-9]{0,2}\.[0-9]{3}")
 """Matches a number whose point could be a decimal point or a thousands separator."""
-_snapshot_lock: Final = threading.Lock()
-"""The folder for downloads is a setting of the whole process."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -146,7 +143,7 @@ def _open_files(path: str) -> Iterator[list[TableFile]]:
     is_pattern = re.search(r"[*?\[]", path) and not Path(path).exists()
     if "://" in path or is_pattern or Path(path).is_dir():
         source = parse_source({"path": path}, Path())
-        with _snapshot_lock, keep_snapshots(), watch_files(Path(), source) as files:
+        with keep_snapshots(), watch_files(Path(), source) as files:
             yield [replace(file, limit=MAX_BYTES) for file in files]
         return
     with Path(path).open("rb") as opened:  # a pipe can be read only once

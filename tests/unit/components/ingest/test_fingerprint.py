@@ -1,10 +1,12 @@
 """Data that is cached under a digest is the data that was hashed."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 from sluice_components.errors import SourceError
 from sluice_components.ingest.fingerprint import content_digests, fingerprint_plain
 from sluice_components.ingest.open_source import watch_files
-from sluice_components.ingest.snapshot import keep_snapshots
+from sluice_components.ingest.snapshot import keep_note, keep_snapshots, read_note
 from sluice_components.ingest.stage import ingest_plain
 from sluice_components.project.config import Source
 from support.data.tables import csv_file
@@ -60,3 +62,10 @@ def test_a_file_added_while_its_folder_is_read_is_reported(folder):
         watch_files(folder, Source(path="*.csv")),
     ):
         csv_file(folder, "woods.csv", "kind,girth", "elm,2")
+
+
+def test_threads_do_not_share_snapshots():
+    with keep_snapshots(), ThreadPoolExecutor(1) as pool:
+        keep_note("source", "ours")
+        assert pool.submit(keep_snapshots()(read_note), "source").result() == ""
+        assert read_note("source") == "ours"
