@@ -518,7 +518,7 @@ def test_threads_deploy_a_local_model_by_copying_it_once(trained, registry, tmp_
         spec = trained.api.objects.get(MODEL_DEPLOYMENT, NAMESPACE, rollout.name)["spec"]
         assert spec["model"] == {"uri": "models:/copied/1", "digest": registry.digest}
         assert (spec["access"], spec["gates"][0]["name"]) == ({"tokens": {}}, "quality")
-    with pytest.raises(WaitTimeoutError, match="sluice doctor"):  # no operator is running
+    with pytest.raises(WaitTimeoutError, match=r"client\.doctor\(\)"):  # no operator is running
         rollouts[0].wait(timeout=0)
 
 
