@@ -3,7 +3,8 @@
 `python bench/stack/upgrade.py`
 
 Needs the test node with the images of `make parts`. The earlier charts, images and model packages
-are built from Git. With `SLUICE_STACK_SELDON=2.6.0`, the requirements are those of `seldon.py`.
+are built from Git. Set `SLUICE_STACK_SELDON=2.6.0`, with the requirements of `seldon.py`, because
+the double of Seldon does not replace the Pods of a changed Server.
 Writes build/bench/upgrade-RELEASE.json, and exits with 1 if a claim does not hold.
 """
 
