@@ -81,6 +81,23 @@ class _Base(Generic[Http]):
             retries=self._server.retries,
         )
 
+    def _label(
+        self, request: Prediction | str | int, label: Any, row: int, correct: bool
+    ) -> Exchange[Submission]:
+        fields = {"label": label, "correction": correct}
+        return self._submit("label", request, row, fields)
+
+    def _event(
+        self,
+        request: Prediction | str | int,
+        name: str,
+        value: float,
+        event_id: str | int,
+        row: int,
+    ) -> Exchange[Submission]:
+        fields = {"event_id": format_id(event_id, "event_id"), "name": name, "value": value}
+        return self._submit("event", request, row, fields)
+
     def _submit(
         self, kind: str, request: Prediction | str | int, row: int, fields: Mapping[str, Any]
     ) -> Exchange[Submission]:
@@ -191,8 +208,7 @@ class Predictor(_Base[httpx.Client]):
             InvalidInputError: The label is not a class of the model, or conflicts with an earlier
                 label.
         """
-        fields = {"label": label, "correction": correct}
-        return self._run(self._submit("label", request, row, fields))
+        return self._run(self._label(request, label, row, correct))
 
     def event(
         self,
@@ -215,8 +231,7 @@ class Predictor(_Base[httpx.Client]):
         Raises:
             InvalidInputError: The event is invalid, or its ID belongs to a different event.
         """
-        fields = {"event_id": format_id(event_id, "event_id"), "name": name, "value": value}
-        return self._run(self._submit("event", request, row, fields))
+        return self._run(self._event(request, name, value, event_id, row))
 
     def close(self) -> None:
         """Close the connections."""
@@ -285,8 +300,7 @@ class AsyncPredictor(_Base[httpx.AsyncClient]):
         self, request: Prediction | str | int, label: Any, *, row: int = 0, correct: bool = False
     ) -> Submission:
         """Send the true outcome for a prediction. See `Predictor.label`."""
-        fields = {"label": label, "correction": correct}
-        return await self._run(self._submit("label", request, row, fields))
+        return await self._run(self._label(request, label, row, correct))
 
     async def event(
         self,
@@ -298,8 +312,7 @@ class AsyncPredictor(_Base[httpx.AsyncClient]):
         row: int = 0,
     ) -> Submission:
         """Send a business event that followed a prediction. See `Predictor.event`."""
-        fields = {"event_id": format_id(event_id, "event_id"), "name": name, "value": value}
-        return await self._run(self._submit("event", request, row, fields))
+        return await self._run(self._event(request, name, value, event_id, row))
 
     async def aclose(self) -> None:
         """Close the connections."""

@@ -29,6 +29,11 @@ from sluice_components.registry_address import (
 
 REFERENCES: Final = ("models:", "runs:")
 """The schemes of sources that only a registry or a tracking server can resolve."""
+MLFLOW_DEFAULTS: Final = {
+    "MLFLOW_DISABLE_TELEMETRY": "true",
+    "MLFLOW_ENABLE_ARTIFACTS_PROGRESS_BAR": "false",
+    "MLFLOW_SUPPRESS_PRINTING_URL_TO_STDOUT": "true",
+}
 _LOGGED_NAME: Final = re.compile(r"[^:.%\"']+")
 """Matches the names that MLflow allows for a logged model."""
 _GLOBALS: Final = {
@@ -41,9 +46,8 @@ _registry_lock: Final = threading.RLock()
 
 def prepare_mlflow() -> None:
     """Configure MLflow and its store clients. Call this before importing MLflow."""
-    os.environ.setdefault("MLFLOW_DISABLE_TELEMETRY", "true")
-    os.environ.setdefault("MLFLOW_ENABLE_ARTIFACTS_PROGRESS_BAR", "false")
-    os.environ.setdefault("MLFLOW_SUPPRESS_PRINTING_URL_TO_STDOUT", "true")
+    for name, value in MLFLOW_DEFAULTS.items():
+        os.environ.setdefault(name, value)
     # A notebook would show these warnings, which concern MLflow's own code and its progress bars.
     warnings.filterwarnings("ignore", "The ``noload`` loader", module="mlflow")
     warnings.filterwarnings("ignore", "IProgress not found", module="tqdm")

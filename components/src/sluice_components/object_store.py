@@ -12,6 +12,7 @@ from sluice_components.errors import SourceError
 ENDPOINTS: Final = ("AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "MLFLOW_S3_ENDPOINT_URL")
 """Environment variables that specify a custom S3 endpoint."""
 CHECKSUMS: Final = ("AWS_REQUEST_CHECKSUM_CALCULATION", "AWS_RESPONSE_CHECKSUM_VALIDATION")
+CHECKSUM_DEFAULTS: Final = dict.fromkeys(CHECKSUMS, "when_required")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -92,8 +93,8 @@ def disable_extra_checksums() -> None:
     Source: `request_checksum_calculation` in botocore's `configprovider`
     """
     if any(os.environ.get(name) for name in ENDPOINTS) or _has_profile_endpoint():
-        for name in CHECKSUMS:
-            os.environ.setdefault(name, "when_required")
+        for name, value in CHECKSUM_DEFAULTS.items():
+            os.environ.setdefault(name, value)
 
 
 def _open_session() -> Any:

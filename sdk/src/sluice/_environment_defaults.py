@@ -9,16 +9,12 @@ from contextlib import contextmanager
 from typing import Final
 
 from sluice_components.credentials import IN_FILES
+from sluice_components.model_source import MLFLOW_DEFAULTS
+from sluice_components.object_store import CHECKSUM_DEFAULTS
 
 from sluice.services.environment import SharedContext
 
-DEFAULTS: Final = {
-    "MLFLOW_DISABLE_TELEMETRY": "true",
-    "MLFLOW_ENABLE_ARTIFACTS_PROGRESS_BAR": "false",
-    "MLFLOW_SUPPRESS_PRINTING_URL_TO_STDOUT": "true",
-    "AWS_REQUEST_CHECKSUM_CALCULATION": "when_required",
-    "AWS_RESPONSE_CHECKSUM_VALIDATION": "when_required",
-}
+DEFAULTS: Final = MLFLOW_DEFAULTS | CHECKSUM_DEFAULTS
 """The values that Sluice sets on first use of a library."""
 
 
