@@ -13,6 +13,7 @@ COPY pyproject.toml uv.lock ./
 COPY package/ package/
 COPY ledger/ ledger/
 COPY kube/ kube/
+COPY features/ features/
 COPY core/ core/
 COPY operator/ operator/
 COPY components/ components/

@@ -12,6 +12,7 @@ FROM uv AS build
 WORKDIR /src
 COPY package/ package/
 COPY ledger/ ledger/
+COPY features/ features/
 COPY serving/ serving/
 RUN --mount=type=cache,target=/var/cache/uv \
     /uv/sync --only-install-local --project serving

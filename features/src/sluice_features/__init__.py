@@ -1,0 +1,1 @@
+"""Feature views: their definition, their SQL, and the online store."""

@@ -1,0 +1,112 @@
+"""The resolved definition of a feature view, which packages store and every engine follows.
+
+Times and durations are integers in microseconds, and times are in UTC. For a row at time T:
+
+- An event is known at the later of its `time` and `known_at`, and is visible if that is before T.
+- Events that share a key and an `id` count once. The one that was known first is kept.
+- A window contains the visible events at or after `T - over`, rounded down to a whole `tile`.
+- The latest value comes from the visible event with the greatest time. Ties go to the event that
+  was known last, and then to the greatest values in column order, with missing values lowest. The
+  value is missing if the event is before `T - max_age`.
+- An `inclusive` view applies these rules one microsecond after T.
+- A missing key matches nothing. Counts and sums of no events are 0, and other results are missing.
+"""
+
+import hashlib
+import json
+from enum import StrEnum
+from functools import cached_property
+from typing import Literal, TypeAlias
+
+from pydantic import BaseModel, ConfigDict
+
+ValueType: TypeAlias = Literal["integer", "float", "string", "boolean", "timestamp"]
+Value: TypeAlias = bool | int | float | str
+
+
+class _Definition(BaseModel):
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+
+class Function(StrEnum):
+    """An aggregate function. Each ignores missing values."""
+
+    COUNT = "count"
+    SUM = "sum"
+    MEAN = "mean"
+    MIN = "min"
+    MAX = "max"
+
+
+class Condition(_Definition):
+    """A filter on one column. A missing cell meets only `missing`."""
+
+    column: str
+    operator: Literal["in", "not_in", "above", "below", "at_least", "at_most", "missing", "present"]
+    values: tuple[Value, ...] = ()
+
+
+class Key(_Definition):
+    """One column of the entity key."""
+
+    name: str
+    """The column of the main table, and the field of a request."""
+    column: str
+    """The column of the view's source."""
+
+
+class Latest(_Definition):
+    """A feature that is the latest value of a column."""
+
+    name: str
+    column: str
+
+
+class Aggregate(_Definition):
+    """A feature that summarizes a key's events. Counts are integers, and the others are floats."""
+
+    name: str
+    function: Function
+    column: str | None = None
+    """None counts the events."""
+    over: int | None = None
+    """The length of the window. None uses all visible events."""
+    where: tuple[Condition, ...] = ()
+
+
+class ViewSpec(_Definition):
+    """What a view computes from the rows of its source."""
+
+    name: str
+    source: str
+    """The location and read options of the source, as canonical JSON without credentials."""
+    types: dict[str, ValueType]
+    """The type of every source column that the view reads."""
+    keys: tuple[Key, ...]
+    time: str | None = None
+    """None makes the view a lookup table whose rows are always visible."""
+    known_at: str | None = None
+    id: str | None = None
+    inclusive: bool = False
+    where: tuple[Condition, ...] = ()
+    """Events that fail a condition are ignored by all features."""
+    latest: tuple[Latest, ...] = ()
+    max_age: int | None = None
+    aggregates: tuple[Aggregate, ...] = ()
+    tile: int = 1
+
+    @cached_property
+    def digest(self) -> str:
+        """The SHA-256 of everything that affects a value. Online keys begin with it."""
+        stated = self.model_dump(mode="json", exclude_defaults=True)
+        stated["keys"] = [key.column for key in self.keys]  # projects may name a key differently
+        text = json.dumps(stated, sort_keys=True, separators=(",", ":"))
+        return f"sha256:{hashlib.sha256(text.encode()).hexdigest()}"
+
+    @property
+    def features(self) -> dict[str, ValueType]:
+        """The name and type of each feature, latest values first."""
+        found = {latest.name: self.types[latest.column] for latest in self.latest}
+        for aggregate in self.aggregates:
+            found[aggregate.name] = "integer" if aggregate.function is Function.COUNT else "float"
+        return found

@@ -1,0 +1,12 @@
+"""The errors of feature views."""
+
+
+class FeatureError(Exception):
+    """Base class. The message names the view or table, the cause and the remedy."""
+
+    def __init__(self, message: str, *, code: str = "", without_data: str = "") -> None:
+        super().__init__(message)
+        self.code = code or type(self).__name__.removesuffix("Error")
+        """Stable identifier of the cause. The message may change between releases."""
+        self.without_data = without_data or message
+        """The message without cell values, for tables with personal data."""

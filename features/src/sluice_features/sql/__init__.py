@@ -1,0 +1,1 @@
+"""Computes feature views with SQL, on DuckDB or on Spark."""
