@@ -12,6 +12,7 @@ FROM uv AS build
 WORKDIR /src
 COPY package/ package/
 COPY ledger/ ledger/
+COPY features/ features/
 COPY serving/ serving/
 COPY serving-v1/ serving-v1/
 RUN --mount=type=cache,target=/var/cache/uv \
