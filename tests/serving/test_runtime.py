@@ -102,7 +102,7 @@ def test_an_intact_package_with_another_digest_is_not_unpickled(tmp_path):
 def test_a_package_of_another_format_is_rejected_with_a_remedy(tmp_path):
     digest = loan_package(tmp_path / "package", Bomb(tmp_path / "exploded"))
     path = tmp_path / "package" / "manifest.json"
-    path.write_text(json.dumps(json.loads(path.read_text()) | {"format": 2}))
+    path.write_text(json.dumps(json.loads(path.read_text()) | {"format": 3}))
     reason = refusal(model_of(tmp_path / "package", digest), "UnsupportedFormat")
     assert_message(reason, " 2")
     assert not (tmp_path / "exploded").exists()

@@ -9,9 +9,12 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_valida
 
 from sluice_package.digest import MANIFEST, digest_of_files
 from sluice_package.errors import DamagedManifestError, NotAPackageError, UnsupportedFormatError
+from sluice_package.layout import VIEWS
 
 FORMAT_VERSION = 1
-"""The format that this version writes, and the only one that it reads."""
+"""The format of a package without feature views."""
+VIEWS_FORMAT_VERSION = 2
+"""The format of a package with views. Older servers refuse it, as they cannot look up features."""
 
 SHA256 = re.compile(r"[0-9a-f]{64}")
 
@@ -38,7 +41,8 @@ class Manifest(BaseModel):
 
 def manifest_of(files: dict[str, str]) -> Manifest:
     """Build the manifest from the hexadecimal SHA-256 of each file."""
-    return Manifest(format=FORMAT_VERSION, digest=digest_of_files(files), files=files)
+    version = VIEWS_FORMAT_VERSION if VIEWS in files else FORMAT_VERSION
+    return Manifest(format=version, digest=digest_of_files(files), files=files)
 
 
 def read_manifest(folder: Path) -> Manifest:
@@ -78,11 +82,11 @@ def _load_json_object(path: Path) -> dict[str, object]:
 
 def _check_format(path: Path, document: dict[str, object]) -> None:
     found = document.get("format")
-    if isinstance(found, int) and found != FORMAT_VERSION:
+    if isinstance(found, int) and found not in {FORMAT_VERSION, VIEWS_FORMAT_VERSION}:
         raise UnsupportedFormatError(
             f"{path}: the package has format {found}, but this version of Sluice reads "
-            f"{FORMAT_VERSION}; package the model again with this version, or use the version that "
-            "wrote it"
+            f"{FORMAT_VERSION} and {VIEWS_FORMAT_VERSION}; package the model again with this "
+            "version, or use the version that wrote it"
         )
 
 

@@ -11,11 +11,12 @@ from pydantic import BaseModel, ValidationError
 
 from sluice_package.contract import Contract
 from sluice_package.errors import DifferentContentError
-from sluice_package.layout import CARD, CODE, CONTRACT, LINEAGE, METRICS, PROFILE
+from sluice_package.layout import CARD, CODE, CONTRACT, LINEAGE, METRICS, PROFILE, VIEWS
 from sluice_package.manifest import Manifest, read_manifest
 from sluice_package.model_code import import_text, is_named_by_digest
 from sluice_package.profile import Profile
 from sluice_package.verify import find_first_difference
+from sluice_package.views import PackagedViews, build_request_contract
 
 Document = TypeVar("Document", bound=BaseModel)
 IMPORT = "sluice/import.json"
@@ -110,6 +111,16 @@ class ModelPackage:
     def contract(self) -> Contract:
         """The model's inputs and output."""
         return self.parse(CONTRACT, Contract)
+
+    @cached_property
+    def views(self) -> PackagedViews | None:
+        """The feature views that supply inputs, or None if clients send all inputs."""
+        return self.parse(VIEWS, PackagedViews) if VIEWS in self.manifest.files else None
+
+    @cached_property
+    def request_contract(self) -> Contract:
+        """The contract with the fields that clients must send as its inputs."""
+        return build_request_contract(self.contract, self.views)
 
     @cached_property
     def profile(self) -> Profile:

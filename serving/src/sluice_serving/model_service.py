@@ -43,6 +43,7 @@ from sluice_serving.request_id import (
 from sluice_serving.request_parser import RequestParser
 from sluice_serving.response import build_output, build_parameters, build_response
 from sluice_serving.segment_tagger import SegmentTagger
+from sluice_serving.served_features import ServedFeatures
 from sluice_serving.settings import RuntimeSettings
 from sluice_serving.text import format_value
 from sluice_serving.traffic_recorder import TrafficRecorder
@@ -59,6 +60,8 @@ class PredictedRows(NamedTuple):
     columns: Columns
     answer: Predictions
     segments: dict[str, list[str]] | None = None
+    features: ServedFeatures | None = None
+    """The inputs that were looked up, or None if the model has no views."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

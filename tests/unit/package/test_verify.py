@@ -165,8 +165,8 @@ def test_an_invalid_sha256_is_corruption(package):
 
 
 def test_another_format_is_rejected_with_a_remedy(package):
-    rewrite(package, format=2)
-    with raises(UnsupportedFormatError, "UnsupportedFormat", " 2"):
+    rewrite(package, format=3)
+    with raises(UnsupportedFormatError, "UnsupportedFormat", " 3"):
         verify(package)
 
 

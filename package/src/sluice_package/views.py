@@ -1,0 +1,59 @@
+"""The feature views that supply some of a model's inputs: `sluice/views.json`."""
+
+from functools import cached_property
+from typing import Any
+
+from pydantic import BaseModel, ConfigDict, Field
+
+from sluice_package.contract import Contract
+from sluice_package.schema import Column, Schema
+
+
+class PackagedView(BaseModel):
+    """One view, exactly as the model was trained with it."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    name: str
+    digest: str
+    """The digest of `spec`, which identifies the view's values in the online store."""
+    spec: dict[str, Any]
+    """The fields of `sluice_features.definition.ViewSpec`."""
+    source: dict[str, Any]
+    """The view's `source` section. A relative path starts in the project directory."""
+    features: tuple[str, ...] = Field(min_length=1)
+    """The view's features that are inputs of the model."""
+    max_lag: int | None = None
+    """Microseconds after which the online copy counts as unavailable."""
+
+
+class PackagedViews(BaseModel):
+    """The views of a model, and the request fields that select their values."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    views: tuple[PackagedView, ...] = Field(min_length=1)
+    keys: tuple[Column, ...] = Field(min_length=1)
+    """The columns of the main table that are keys of a view."""
+    time: Column | None = None
+    """The project's time column."""
+
+    @cached_property
+    def features(self) -> frozenset[str]:
+        """The inputs of the model that are looked up."""
+        return frozenset(name for view in self.views for name in view.features)
+
+
+def build_request_contract(contract: Contract, views: PackagedViews | None) -> Contract:
+    """Return the contract for clients: the keys, then the inputs that no view supplies.
+
+    A key that is not an input of the model accepts any value of its type, because an entity that
+    did not exist in training is valid.
+    """
+    if views is None:
+        return contract
+    sent = [column for column in contract.input.columns if column.name not in views.features]
+    names = {column.name for column in sent}
+    unlimited = dict.fromkeys(("minimum", "maximum", "categories"))
+    keys = [key.model_copy(update=unlimited) for key in views.keys if key.name not in names]
+    return contract.model_copy(update={"input": Schema(columns=(*keys, *sent))})
