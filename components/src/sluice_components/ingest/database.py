@@ -17,7 +17,7 @@ from sluice_components.errors import SourceError, StoreUnavailableError
 from sluice_components.ingest.pieces import write_pieces
 from sluice_components.ingest.query_columns import build_chunk, keep_server_texts
 from sluice_components.ingest.source_file import find_files
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
 
 ROWS: Final = 50_000
 """The number of rows held in memory at once."""

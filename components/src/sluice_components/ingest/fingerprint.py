@@ -12,12 +12,10 @@ from uuid import uuid4
 
 from sluice_components.environment import digest_json, environment, source_digest
 from sluice_components.errors import ComponentError, SourceError
-from sluice_components.ingest.open_source import is_stored, open_files, watch_files
+from sluice_components.ingest.open_source import digest_files, is_stored, open_files, watch_files
 from sluice_components.ingest.snapshot import keep_note, keep_snapshots, read_note
 from sluice_components.parameter import unpack
-from sluice_components.project.config import Source
-from sluice_components.table.file import TableFile
-from sluice_components.table.partition import FolderFile
+from sluice_components.project.source import Source
 
 _UNREADABLE: Final = "unreadable:"
 
@@ -74,7 +72,7 @@ def require_unchanged(base: Path | str, sources: Sequence[Source], content: str)
         for source, digest in zip(sources, digests, strict=True):
             if not digest or digest.startswith(_UNREADABLE) or not is_stored(base, source):
                 continue
-            if _digest_files(watched.enter_context(watch_files(base, source))) != digest:
+            if digest_files(watched.enter_context(watch_files(base, source))) != digest:
                 raise SourceError(
                     f"{source.title}: the data changed after this run started; wait until it is "
                     "completely written, and train again",
@@ -89,14 +87,7 @@ def _name_source(source: Source) -> str:
 
 def _digest_source(base: Path | str, source: Source) -> str:
     try:
-        return _digest_files(open_files(base, source))
+        return digest_files(open_files(base, source))
     except (OSError, ComponentError):
         # `ingest` reports the error in terms of the project file.
         return f"{_UNREADABLE}{uuid4()}"
-
-
-def _digest_files(files: Sequence[TableFile]) -> str:
-    if len(files) == 1:
-        return files[0].digest()
-    names = (file.relative if isinstance(file, FolderFile) else file.name for file in files)
-    return digest_json({name: file.digest() for name, file in zip(names, files, strict=True)})

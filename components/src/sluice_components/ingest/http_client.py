@@ -24,7 +24,7 @@ from urllib3.util import Retry, Timeout, make_headers, parse_url
 
 from sluice_components.credentials import fill_variables, strip_login
 from sluice_components.errors import SourceError, StoreUnavailableError
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
 from sluice_components.table.file import TableFile
 
 PAUSES: Final = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0)

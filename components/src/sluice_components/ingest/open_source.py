@@ -1,7 +1,7 @@
-"""Open any kind of source as table files. The readers are imported only if needed."""
+"""Open any kind of source. The readers are imported only if needed."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
@@ -10,19 +10,78 @@ from pathlib import Path
 from typing import Final
 
 from sluice_components.credentials import strip_login
+from sluice_components.environment import digest_json
 from sluice_components.errors import DataError, SourceError, StoreUnavailableError
 from sluice_components.ingest.folder_tree import require_utf8_path
 from sluice_components.ingest.samples import SAMPLE
 from sluice_components.ingest.sidecars import drop_sidecars
-from sluice_components.ingest.snapshot import open_snapshot
+from sluice_components.ingest.snapshot import SnapshotFolder, open_snapshot
 from sluice_components.ingest.source_file import find_files, join_address
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
+from sluice_components.table.batches import iter_batches
 from sluice_components.table.file import LEAST_LIMIT, TableFile, read_head
 from sluice_components.table.partition import FolderFile
+from sluice_components.table.read import LoadedTable, find_columns
 
 _PART: Final = re.compile(r"(^|[-_/])part[-.]([mr]-)?\d[^/]*$|(^|/)\d{6}_\d+[^/]*$")
 """Matches the files of Spark, Hive and Dask, which write one per task even if it has no rows."""
 _LARGEST_EMPTY_PART: Final = 2**20
+
+
+class OpenSource:
+    """A source of any kind, fixed at the state that it had when it was opened."""
+
+    def __init__(self, base: Path | str, source: Source) -> None:
+        self.source = source
+        self._base = base
+        self._snapshots = SnapshotFolder()
+        self.files = self._list_files()
+        """The parts of the table, in the order of their rows."""
+
+    def snapshot(self) -> str:
+        """Return a digest that changes whenever the rows may have changed."""
+        return digest_files(self.files)
+
+    def columns(self) -> tuple[str, ...]:
+        """Return the names of all columns.
+
+        Raises:
+            SourceError: The source holds no table.
+        """
+        return find_columns(self.files[0], self.source)
+
+    def batches(self, columns: Sequence[str]) -> Iterator[LoadedTable]:
+        """Yield the given columns in row order, with the file and line of each row.
+
+        All batches have the same schema, and together they equal the result of `read_source`.
+
+        Raises:
+            SourceError: A file is corrupt, has no rows, lacks a column, or has changed.
+        """
+        with _watch(self.files, self._list_files):
+            yield from iter_batches(self.files, self.source, columns)
+
+    def _list_files(self) -> list[TableFile]:
+        with self._snapshots.use():
+            return open_files(self._base, self.source)
+
+
+def open_source(base: Path | str, source: Source) -> OpenSource:
+    """Open a source, whose relative path starts at `base`.
+
+    Raises:
+        SourceError: The source does not exist or is empty.
+        StoreUnavailableError: Its server is unavailable.
+    """
+    return OpenSource(base, source)
+
+
+def digest_files(files: Sequence[TableFile]) -> str:
+    """Return the digest of a table's files, which does not depend on their folder."""
+    if len(files) == 1:
+        return files[0].digest()
+    names = (file.relative if isinstance(file, FolderFile) else file.name for file in files)
+    return digest_json({name: file.digest() for name, file in zip(names, files, strict=True)})
 
 
 def open_files(base: Path | str, source: Source) -> list[TableFile]:
@@ -67,14 +126,20 @@ def watch_files(base: Path | str, source: Source) -> Iterator[list[TableFile]]:
         SourceError: A file was changed, added or removed. This overrides other data errors.
     """
     files = open_files(base, source)
-    try:
+    with _watch(files, partial(open_files, base, source)):
         yield files
+
+
+@contextmanager
+def _watch(files: list[TableFile], list_again: Callable[[], list[TableFile]]) -> Iterator[None]:
+    try:
+        yield
     except StoreUnavailableError:
         raise
     except DataError:
-        _require_same_files(files, open_files(base, source))
+        _require_same_files(files, list_again())
         raise
-    _require_same_files(files, open_files(base, source))
+    _require_same_files(files, list_again())
 
 
 def _drop_empty_parts(files: list[TableFile], source: Source) -> list[TableFile]:

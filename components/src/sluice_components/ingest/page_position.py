@@ -7,7 +7,7 @@ from urllib.parse import parse_qsl, urlsplit
 
 from sluice_components.errors import SourceError
 from sluice_components.plural import format_count
-from sluice_components.project.config import Pages
+from sluice_components.project.source import Pages
 
 _IDS: Final = ("id", "Id", "ID", "_id")
 _OFFSET: Final = re.compile(r"(page|result)?offset|skip|start(at|index|row)?|from")

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from sluice_components.ingest.open_source import open_files, watch_files
 from sluice_components.ingest.snapshot import keep_snapshots
-from sluice_components.project.config import Source
+from sluice_components.project.source import Source
 from sluice_components.table.read import LoadedTable, find_columns, read_table
 
 

@@ -6,11 +6,12 @@ caller. Each thread has its own snapshots, and a local pipeline shares them with
 
 import os
 import shutil
+import weakref
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from tempfile import TemporaryDirectory, mkdtemp
 from typing import Any, Final
 
 from sluice_components.environment import digest_json
@@ -35,12 +36,31 @@ def keep_snapshots(parent: Path | None = None) -> Iterator[None]:
         return
     for left in parent.glob(f"{_PREFIX}*") if parent else ():
         shutil.rmtree(left, ignore_errors=True)
-    with TemporaryDirectory(prefix=_PREFIX, dir=parent) as folder:
-        token = _folder.set(folder)
-        try:
-            yield
-        finally:
-            _folder.reset(token)
+    with TemporaryDirectory(prefix=_PREFIX, dir=parent) as folder, _use_folder(folder):
+        yield
+
+
+class SnapshotFolder:
+    """The folder of the enclosing `keep_snapshots` block, or one that lasts as long as this."""
+
+    def __init__(self) -> None:
+        self._path = _find_folder()
+        if not self._path:
+            self._path = mkdtemp(prefix=_PREFIX)
+            weakref.finalize(self, shutil.rmtree, self._path, ignore_errors=True)
+
+    def use(self) -> AbstractContextManager[None]:
+        """Keep the snapshots of a block in this folder."""
+        return _use_folder(self._path)
+
+
+@contextmanager
+def _use_folder(folder: str) -> Iterator[None]:
+    token = _folder.set(folder)
+    try:
+        yield
+    finally:
+        _folder.reset(token)
 
 
 @contextmanager

@@ -16,7 +16,7 @@ from sluice_components.ingest.http_client import AbsentPageError, Answer, HttpCl
 from sluice_components.ingest.page_hints import PageHints, is_address, is_link_list
 from sluice_components.ingest.page_position import Records, drop_overlap, is_short, require_step
 from sluice_components.ingest.pieces import write_pieces
-from sluice_components.project.config import Pages, Source
+from sluice_components.project.source import Pages, Source
 from sluice_components.table.file import TableFile, find_type, read_head
 from sluice_components.table.format import FileType
 from sluice_components.table.json_numbers import parse_float

@@ -16,7 +16,7 @@ from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.predict.job import BatchJob
 from sluice_components.predict.training_source import TrainingSource
 from sluice_components.table.arrow_types import has_text, join_types, to_text
-from sluice_components.table.cells import EXACT_FLOAT
+from sluice_components.table.batches import exceeds_floats
 from sluice_components.table.declared import INVALID_TEXT, JSON_NUMBER, declare_field, find_declared
 from sluice_components.table.file import TableFile
 from sluice_components.table.format import FileType, TableFormat
@@ -205,7 +205,7 @@ class _ColumnTypes:
                 continue
             self._filled.setdefault(name, set()).add(column.type)
             self._declared.setdefault(name, set()).add(find_declared(field))
-            if pa.types.is_integer(column.type) and _exceeds_floats(column):
+            if pa.types.is_integer(column.type) and exceeds_floats(column):
                 self._beyond_floats.add(name)
 
     @property
@@ -235,7 +235,3 @@ def _is_number(kind: pa.DataType) -> bool:
     return bool(
         pa.types.is_integer(kind) or pa.types.is_floating(kind) or pa.types.is_decimal(kind)
     )
-
-
-def _exceeds_floats(integers: pa.ChunkedArray) -> bool:
-    return any(abs(bound) > EXACT_FLOAT for bound in pc.min_max(integers).as_py().values())

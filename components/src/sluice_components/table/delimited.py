@@ -2,7 +2,7 @@
 
 import csv
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import chain, islice
 from typing import Any, Final
@@ -77,6 +77,29 @@ def iter_delimited(
         yield from (pa.table(batch) for batch in reader)
 
 
+def iter_line_numbers(file: TableFile, layout: Layout) -> Generator[NDArray[np.int64]]:
+    """Yield the line numbers that `read_delimited` returns, in chunks of any size.
+
+    Only the number of rows shows whether they are right, so this reads the file first.
+    """
+    lines = None
+    if layout.separator == BLANKS:
+        rows = sum(1 for _ in iter_rows(file, layout))
+    else:
+        with _arrow_errors(file, layout) as on_row, open_text(file, layout) as stream:
+            options = _options(layout, [0], on_row, threads=False)
+            options["read_options"].block_size = _SCAN_BYTES
+            rows = sum(map(len, pacsv.open_csv(_mark_end(stream, file, layout), **options)))
+            lines = getattr(stream, "lines", None)
+    is_regular = lines == layout.first_line + rows
+    if not is_regular and sum(map(len, _iter_found_lines(file, layout))) == rows:
+        yield from _iter_found_lines(file, layout)
+        return
+    for start in range(0, rows, _BLOCK_ROWS):
+        numbers = layout.first_line + 1 + np.arange(start, min(rows, start + _BLOCK_ROWS))
+        yield numbers if is_regular else np.zeros_like(numbers)
+
+
 @contextmanager
 def open_text(file: TableFile, layout: Layout) -> Iterator[Any]:
     """Open a file as UTF-8 text, without the spaces that precede opening quotes."""
@@ -138,10 +161,14 @@ def _find_lines(file: TableFile, layout: Layout, rows: int) -> NDArray[np.int64]
 
     A quoted row may span several lines, and blank lines are not rows.
     """
-    with open_text(file, layout) as stream:
-        starts = np.concatenate([*_iter_row_starts(stream, layout), np.empty(0, np.int64)])
-    starts = starts[starts > layout.first_line]
+    starts = np.concatenate([*_iter_found_lines(file, layout), np.empty(0, np.int64)])
     return starts if len(starts) == rows else np.zeros(rows, np.int64)
+
+
+def _iter_found_lines(file: TableFile, layout: Layout) -> Iterator[NDArray[np.int64]]:
+    with open_text(file, layout) as stream:
+        for starts in _iter_row_starts(stream, layout):
+            yield starts[starts > layout.first_line]
 
 
 def _iter_row_starts(stream: LimitedStream, layout: Layout) -> Iterator[NDArray[np.int64]]:

@@ -118,8 +118,8 @@ def iter_table(
         stored = find_stored(file, columns, opened.names)
         places = find_places(opened, stored)
         for piece in iter_delimited(file, opened.layout, places):
-            cleaned = _clean(piece.rename_columns(stored), stated)
-            filled = cleaned.filter(pa.array(_find_filled_rows(cleaned)))
+            cleaned = clean_table(piece.rename_columns(stored), stated)
+            filled = cleaned.filter(pa.array(find_filled_rows(cleaned)))
             yield file, add_partition(file, filled, stated).select(columns)
 
 
@@ -173,15 +173,20 @@ def _read(
     stored = find_stored(opened.file, columns, opened.names)
     table, lines = read_places(opened, stated, find_places(opened, stored))
     if table.num_rows == 0:
-        raise SourceError(
-            f"{opened.file.name}: the file has columns but no rows; export the data again, or set "
-            "`path` to another file",
-            code="NoRows",
-        )
+        raise refuse_no_rows(opened.file)
     table = table.rename_columns(stored)
     if stored != list(columns):
         table = add_partition(opened.file, table, stated).select(list(columns))
     return table, lines
+
+
+def refuse_no_rows(file: TableFile) -> SourceError:
+    """Return the error for a file that has only a header."""
+    return SourceError(
+        f"{file.name}: the file has columns but no rows; export the data again, or set `path` to "
+        "another file",
+        code="NoRows",
+    )
 
 
 def read_places(
@@ -195,8 +200,8 @@ def read_places(
     if opened.layout is not None:
         return _read_text(opened, stated, places)
     if opened.table is not None:
-        return _clean(opened.table.select(places), stated), np.asarray(opened.lines, np.int64)
-    table = _clean(read_parquet(opened.file, opened.names, places), stated)
+        return clean_table(opened.table.select(places), stated), np.asarray(opened.lines, np.int64)
+    table = clean_table(read_parquet(opened.file, opened.names, places), stated)
     return table, np.arange(1, table.num_rows + 1)
 
 
@@ -211,11 +216,11 @@ def _read_text(
     del read  # free each column once it is cleaned, because text takes the most memory
     cleaned = [clean_text(columns.pop(0), stated.missing) for _ in names]
     table = pa.Table.from_arrays(cleaned, names=names)
-    filled = _find_filled_rows(table)
+    filled = find_filled_rows(table)
     others = [place for place in range(len(opened.names)) if place not in places]
     if others and not filled.all():
         rest, _ = read_delimited(opened.file, opened.layout, others)
-        filled |= _find_filled_rows(_clean(rest, stated))
+        filled |= find_filled_rows(clean_table(rest, stated))
     return (table, lines) if filled.all() else (table.filter(pa.array(filled)), lines[filled])
 
 
@@ -262,7 +267,7 @@ def _find_cause(opened: OpenedFile, column: str) -> str:
     return f"did you mean {near[0]!r}?" if near else ""
 
 
-def _clean(table: pa.Table, stated: TableFormat) -> pa.Table:
+def clean_table(table: pa.Table, stated: TableFormat) -> pa.Table:
     """Trim whitespace and replace missing-value markers with null in every column.
 
     A text column without markers is declared as text. With them, it may be a column of numbers.
@@ -277,7 +282,8 @@ def _clean(table: pa.Table, stated: TableFormat) -> pa.Table:
     return pa.Table.from_arrays(columns, schema=pa.schema(fields))
 
 
-def _find_filled_rows(table: pa.Table) -> NDArray[np.bool_]:
+def find_filled_rows(table: pa.Table) -> NDArray[np.bool_]:
+    """Return whether each row has at least one value."""
     filled = np.zeros(table.num_rows, dtype=bool)
     for column in table.columns:
         if column.null_count == 0:

@@ -114,6 +114,13 @@ def _parse_json(text: str) -> Any:
 
 def iter_json(file: TableFile, encoding: str | None = None) -> Iterator[dict[str, Any]]:
     """Yield the records of a JSON or JSON Lines file. A non-array document is loaded whole."""
+    return (record for _, record in iter_numbered_json(file, encoding))
+
+
+def iter_numbered_json(
+    file: TableFile, encoding: str | None = None
+) -> Iterator[tuple[int, dict[str, Any]]]:
+    """Yield each record with its line, or with its number if the file is one document."""
     head = read_head(file)
     encoding = encoding or find_encoding(file, head)
     start = head.decode(encoding, errors="replace").removeprefix("\ufeff").strip()
@@ -121,12 +128,13 @@ def iter_json(file: TableFile, encoding: str | None = None) -> Iterator[dict[str
     with _explain_text_errors(file, encoding):
         if start.startswith("["):
             with open_content(file) as stream:
-                yield from _iter_list(file, decode_stream(stream, encoding))
+                yield from enumerate(_iter_list(file, decode_stream(stream, encoding)), 1)
         elif _is_json(first) and (others or not find_records(_parse_json(first))):
             lines = enumerate(iter_lines(file, encoding), 1)
-            yield from (_parse_line(file, number, line) for number, line in lines if line.strip())
+            yield from ((at, _parse_line(file, at, line)) for at, line in lines if line.strip())
         else:
-            yield from _load_json(file, encoding)[0]
+            records, numbers = _load_json(file, encoding)
+            yield from zip(numbers, records, strict=True)
 
 
 def _iter_list(file: TableFile, stream: TextIO) -> Iterator[dict[str, Any]]:

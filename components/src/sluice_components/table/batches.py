@@ -1,0 +1,201 @@
+"""Read the columns of a table of any size in batches, with the result of `read_table`."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing
+from itertools import islice
+from typing import Any, Final
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from numpy.typing import NDArray
+
+from sluice_components.errors import SourceError
+from sluice_components.table.arrow_types import to_text
+from sluice_components.table.cells import EXACT_FLOAT
+from sluice_components.table.declared import INVALID_TEXT, find_declared
+from sluice_components.table.delimited import iter_delimited, iter_line_numbers
+from sluice_components.table.duplicates import remove_marks
+from sluice_components.table.fields import FieldCollector
+from sluice_components.table.file import TableFile
+from sluice_components.table.format import FileType, TableFormat
+from sluice_components.table.parquet import iter_parquet
+from sluice_components.table.partition import add_partition, find_stored
+from sluice_components.table.read import (
+    LoadedTable,
+    OpenedFile,
+    choose_type,
+    clean_table,
+    find_filled_rows,
+    find_places,
+    open_table,
+    read_places,
+    refuse_no_rows,
+)
+from sluice_components.table.records import build_table, iter_avro, iter_numbered_json
+
+BATCH_ROWS: Final = 2**16
+_RECORD_ROWS: Final = 2**14
+_TEXT_BYTES: Final = 2**22
+"""The block size for text files, which limits row length. Arrow reads up to 32 blocks ahead."""
+
+_Chunk = tuple[pa.Table, NDArray[np.int64]]
+"""Rows, and the line or number of each."""
+
+
+def iter_batches(
+    files: Sequence[TableFile], stated: TableFormat, columns: Sequence[str]
+) -> Iterator[LoadedTable]:
+    """Yield the given columns in batches that have the same schema and at least one row.
+
+    Raises:
+        SourceError: A file is empty or corrupt, or a column is missing or duplicated.
+    """
+    names = tuple(file.name for file in files)
+    mixed = _find_mixed(files, stated, columns) if len(files) > 1 else set()
+    for place, file in enumerate(files):
+        for table, lines in _iter_file(file, stated, columns):
+            _require_valid_text(file, table)
+            cells = [to_text(table[name]) if name in mixed else table[name] for name in columns]
+            yield LoadedTable(
+                table=pa.Table.from_arrays(cells, names=list(columns)),
+                names=names,
+                file=np.full(len(lines), place),
+                line=lines,
+            )
+
+
+def _find_mixed(
+    files: Sequence[TableFile], stated: TableFormat, columns: Sequence[str]
+) -> set[str]:
+    """Return the columns whose type differs between files. They are read as text."""
+    types = {name: set[pa.DataType]() for name in columns}
+    for file in files:
+        if choose_type(file, stated) is FileType.CSV:
+            schema = pa.schema([(name, pa.string()) for name in columns])
+        else:
+            schema = next(_iter_file(file, stated, columns, rows=1))[0].schema
+        for field in schema:
+            types[field.name].add(field.type)
+    return {name for name, found in types.items() if len(found) > 1}
+
+
+def _iter_file(
+    file: TableFile, stated: TableFormat, columns: Sequence[str], rows: int = BATCH_ROWS
+) -> Iterator[_Chunk]:
+    if choose_type(file, stated) in {FileType.JSON, FileType.AVRO}:
+        opened, types = _scan_records(file, stated)
+    else:
+        opened, types = open_table(file, stated, columns), None
+    stored = find_stored(file, columns, opened.names)
+    places = find_places(opened, stored)
+    if types is not None:
+        chunks = _iter_records(file, stated, [types[place] for place in places])
+    elif opened.layout is not None:
+        chunks = _iter_text(opened, stated, places)
+    elif opened.table is not None:
+        chunks = iter([read_places(opened, stated, places)])
+    else:
+        chunks = _number_rows(iter_parquet(file, opened.names, places, rows), stated)
+    is_empty = True
+    for table, lines in chunks:
+        if len(lines):
+            is_empty = False
+            whole = add_partition(file, table.rename_columns(stored), stated)
+            yield whole.select(list(columns)), lines
+    if is_empty:
+        raise refuse_no_rows(file)
+
+
+def _number_rows(tables: Iterable[pa.Table], stated: TableFormat) -> Iterator[_Chunk]:
+    first = 1
+    for table in tables:
+        yield clean_table(table, stated), np.arange(first, first + len(table))
+        first += len(table)
+
+
+def _iter_text(opened: OpenedFile, stated: TableFormat, places: list[int]) -> Iterator[_Chunk]:
+    """Omit entirely empty rows. The other columns are read only if a row may be one."""
+    file, layout = opened.file, opened.layout
+    assert layout is not None
+    others = [place for place in range(len(opened.names)) if place not in places]
+    rest = enumerate(iter_delimited(file, layout, others, _TEXT_BYTES))
+    held = np.empty(0, np.int64)
+    with closing(iter_line_numbers(file, layout)) as numbers:
+        for count, piece in enumerate(iter_delimited(file, layout, places, _TEXT_BYTES)):
+            while len(held) < len(piece):
+                held = np.concatenate([held, next(numbers)])
+            table = clean_table(piece, stated)
+            lines, held = held[: len(table)], held[len(table) :]
+            filled = find_filled_rows(table)
+            if others and not filled.all():
+                same = next(other for place, other in rest if place == count)
+                filled |= find_filled_rows(clean_table(same, stated))
+            yield (table, lines) if filled.all() else (table.filter(filled), lines[filled])
+
+
+def _iter_raw_records(file: TableFile, stated: TableFormat) -> Iterator[_Chunk]:
+    numbered: Iterator[tuple[int, Any]] = (
+        enumerate(iter_avro(file), 1)
+        if choose_type(file, stated) is FileType.AVRO
+        else iter_numbered_json(file, stated.encoding)
+    )
+    collector = FieldCollector()
+    while some := list(islice(numbered, _RECORD_ROWS)):
+        table = build_table([record for _, record in some], file.name, collector)
+        yield clean_table(table, stated), np.array([line for line, _ in some], np.int64)
+
+
+def _scan_records(file: TableFile, stated: TableFormat) -> tuple[OpenedFile, list[pa.Field]]:
+    """Find the fields of all records, and a type for each that holds all of its values."""
+    types, inexact = dict[str, set[pa.DataType]](), set[str]()
+    for table, _ in _iter_raw_records(file, stated):
+        for name, column in zip(table.column_names, table.columns, strict=True):
+            found = types.setdefault(name, set())
+            if column.null_count < len(column):
+                found.add(column.type)
+            if column.type == pa.int64() and exceeds_floats(column):
+                inexact.add(name)
+    if not types:
+        raise refuse_no_rows(file)
+    fields = [
+        pa.field(name, _join_types(found, is_exact=name not in inexact))
+        for name, found in types.items()
+    ]
+    return OpenedFile(file=file, names=tuple(map(remove_marks, types))), fields
+
+
+def exceeds_floats(integers: pa.ChunkedArray) -> bool:
+    """Return whether a float cannot hold one of the integers exactly."""
+    return any(abs(bound or 0) > EXACT_FLOAT for bound in pc.min_max(integers).as_py().values())
+
+
+def _join_types(found: set[pa.DataType], *, is_exact: bool) -> pa.DataType:
+    if len(found) == 1:
+        return next(iter(found))
+    return pa.float64() if is_exact and found == {pa.int64(), pa.float64()} else pa.string()
+
+
+def _iter_records(
+    file: TableFile, stated: TableFormat, fields: Sequence[pa.Field]
+) -> Iterator[_Chunk]:
+    for table, lines in _iter_raw_records(file, stated):
+        cells = [_fit_field(table, field, len(lines)) for field in fields]
+        yield pa.Table.from_arrays(cells, names=[field.name for field in fields]), lines
+
+
+def _fit_field(table: pa.Table, field: pa.Field, rows: int) -> pa.ChunkedArray:
+    if field.name not in table.column_names or table[field.name].null_count == rows:
+        return pa.chunked_array([pa.nulls(rows, field.type)])
+    column = table[field.name]
+    return to_text(column) if field.type == pa.string() else column.cast(field.type)
+
+
+def _require_valid_text(file: TableFile, table: pa.Table) -> None:
+    for field in table.schema:
+        if find_declared(field) == INVALID_TEXT:
+            raise SourceError(
+                f"{file.name}: the column {field.name!r} has text that is not valid UTF-8; export "
+                "the file again as UTF-8",
+                code="MixedEncoding",
+            )
