@@ -3,7 +3,10 @@
 Times and durations are integers in microseconds, and times are in UTC. For a row at time T:
 
 - An event is known at the later of its `time` and `known_at`, and is visible if that is before T.
-- Events that share a key and an `id` count once. The one that was known first is kept.
+- An event is ignored if it fails the view's `where`, or lacks its key, `time` or `known_at`.
+- Of the other events, those that share a key and an `id` count once. The one that was known first
+  is kept. Ties go to the lowest values in the order of the column names, with missing values
+  lowest. Events whose `id` is missing all count.
 - A window contains the visible events at or after `T - over`, rounded down to a whole `tile`.
 - The latest value comes from the visible event with the greatest time. Ties go to the event that
   was known last, and then to the greatest values in column order, with missing values lowest. The

@@ -13,6 +13,9 @@ class SqlSession(Protocol):
     def add_table(self, name: str, table: pa.Table) -> None:
         """Make an in-memory table available to queries."""
 
+    def add_batches(self, name: str, batches: pa.RecordBatchReader) -> None:
+        """Store rows of any size as a table, which lasts until the session is closed."""
+
     def add_files(self, name: str, files: Sequence[str]) -> None:
         """Make Parquet files with one schema available to queries, as one table."""
 
