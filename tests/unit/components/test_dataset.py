@@ -1,9 +1,20 @@
+from itertools import pairwise
+
 import numpy as np
 import pandas as pd
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
-from sluice_components.dataset import content_digest, read_frame, summarize_table, write_frame
+from sluice_components.dataset import (
+    DIGEST_VERSION,
+    ROW_ID,
+    Dataset,
+    content_digest,
+    read_frame,
+    summarize_table,
+    write_frame,
+)
+from sluice_components.errors import SourceError
 
 FRAME = pd.DataFrame(
     {
@@ -97,3 +108,40 @@ def test_a_slice_has_the_digest_of_its_own_rows():
     alone = FRAME.iloc[1:].reset_index(drop=True)
 
     assert content_digest(table.slice(1)) == digest(alone)
+
+
+def test_version_one_of_the_digest_does_not_change():
+    stored = "sha256:bc4c50e9dba1dd5c02fb080e0f1bc497876bc86833a754ca86be7933dfa86a4e"
+
+    assert (DIGEST_VERSION, digest(FRAME)) == (1, stored)
+
+
+def write_parts(frame, ends, folder):
+    files = []
+    for start, end in pairwise([0, *ends, len(frame)]):
+        files.append(str(folder / f"{len(files)}.parquet"))
+        write_frame(frame.assign(**{ROW_ID: range(len(frame))})[start:end], files[-1])
+    return Dataset.create(folder / "table", files, engine={})
+
+
+@pytest.mark.parametrize("ends", [[], [0, 1, 1, 10], [8, 16], [20, 21]])
+def test_the_division_into_parts_affects_neither_the_rows_nor_the_digest(tmp_path, ends):
+    frame = pd.concat([FRAME] * 7, ignore_index=True)
+    frame.attrs = {"personal": {"plan": []}}
+
+    dataset = write_parts(frame, ends, tmp_path)
+
+    assert dataset.summarize() == write_frame(frame, tmp_path / "whole")
+    pd.testing.assert_frame_equal(read_frame(tmp_path / "table"), frame)
+    some = dataset.read(["plan", "count"], np.array([0, 8, 20]))
+    pd.testing.assert_frame_equal(
+        some, frame.loc[[0, 8, 20], ["plan", "count"]].reset_index(drop=True)
+    )
+    assert some.attrs == frame.attrs
+
+
+def test_a_table_that_has_lost_a_part_is_rejected(tmp_path):
+    write_parts(FRAME, [1], tmp_path).parts[1].unlink()
+
+    with pytest.raises(SourceError, match="the table is incomplete"):
+        Dataset.open(tmp_path / "table")

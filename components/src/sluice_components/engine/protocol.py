@@ -1,0 +1,25 @@
+"""The interface against which the stages process a table in parts."""
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Protocol, TypeVar
+
+from sluice_features.sql.session import SqlSession
+
+Item = TypeVar("Item")
+Result = TypeVar("Result")
+
+
+class Engine(SqlSession, Protocol):
+    """Runs Python on each part of a table, and SQL on whatever spans several parts."""
+
+    def map(self, function: Callable[[Item], Result], items: Sequence[Item]) -> Iterator[Result]:
+        """Yield the result for each item in order, or raise the error of a call.
+
+        The function, items and results must be small and picklable. A call may run more than once.
+        """
+
+    def scratch(self) -> str:
+        """Return a new, empty folder that every call of `map` can use. `close` deletes it."""
+
+    def share(self, paths: Sequence[str]) -> list[str]:
+        """Return the paths under which every call of `map` can read these local files."""
