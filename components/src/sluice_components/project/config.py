@@ -28,6 +28,7 @@ from sluice_package.schema import Column, ColumnType, Schema
 from sluice_components.credentials import shows_secret
 from sluice_components.errors import InvalidValueError
 from sluice_components.plural import format_count
+from sluice_components.project.engine import EngineSettings
 from sluice_components.project.field_types import (
     ColumnName,
     DnsLabel,
@@ -910,6 +911,8 @@ class Project(Section):
     """Settings for the model registry."""
     seed: int = Field(default=0, ge=0, lt=2**32)
     """Random seed for all steps."""
+    engine: EngineSettings | None = None
+    """The engine for large tables. By default, DuckDB is used if the table exceeds the memory."""
 
     @property
     def contract(self) -> Schema:
@@ -965,8 +968,9 @@ class Project(Section):
 
     @property
     def variables(self) -> tuple[str, ...]:
-        """The environment variables that hold the credentials for all sources."""
-        return tuple(dict.fromkeys(name for source in self.sources for name in source.variables))
+        """The environment variables that hold the credentials for all sources and the engine."""
+        users = (*self.sources, *([self.engine] if self.engine else []))
+        return tuple(dict.fromkeys(name for user in users for name in user.variables))
 
     @property
     def review_source(self) -> Reviewed | None:

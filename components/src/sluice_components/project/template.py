@@ -69,6 +69,7 @@ checks:
     "protected": "#protected: [age]",
     "register": "register: {{alias: challenger}}",
     "seed": "seed: 7",
+    "engine": "#engine: {{duckdb: {{memory: 2GiB}}, sample: 1000000}}",
 }
 """An example for each top-level key.
 
