@@ -246,6 +246,14 @@ ledgerToken:
   existingSecret: ''
   # Key to read from the Secret.
   key: serving-token
+# The online store, which models with feature views require.
+featureStore:
+  # URL of a store without a password, such as `valkey://valkey:6379`.
+  url: ''
+  # Secret with the URL, for a store with a password. It overrides `url`.
+  existingSecret: ''
+  # Key to read from the Secret.
+  key: url
 # Log level of Seldon's agent.
 logLevel: info
 # PodDisruptionBudgets for the gateway and the model servers of the Server `sluice`.

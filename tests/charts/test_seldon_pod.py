@@ -65,6 +65,20 @@ def test_a_model_server_is_configured_with_the_ledger_and_the_object_store() -> 
     assert "RCLONE_CONFIG_S3_ENDPOINT" in {one["name"] for one in containers["rclone"]["env"]}
 
 
+@pytest.mark.parametrize("own_config", ["false", "true"])
+def test_a_model_server_gets_the_feature_store_from_a_secret_or_a_url(own_config: str) -> None:
+    def find_store(*sets: str) -> list[dict[str, Any]]:
+        pod = pod_of(alone("seldon", f"serverConfig.install={own_config}", *sets), "2.6.0")
+        (server,) = (one for one in pod["containers"] if one["name"] == "mlserver")
+        return [one for one in server["env"] if one["name"] == "SLUICE_FEATURE_STORE"]
+
+    url = 'featureStore.url="valkey://valkey:6379"'
+    assert find_store() == []
+    assert [one["value"] for one in find_store(url)] == ["valkey://valkey:6379"]
+    (variable,) = find_store(url, 'featureStore.existingSecret="store"')
+    assert variable["valueFrom"] == {"secretKeyRef": {"name": "store", "key": "url"}}
+
+
 @pytest.mark.parametrize("release", RELEASES)
 def test_rclone_can_write_its_remotes_and_survives_a_busy_node(release: str) -> None:
     pod = pod_of(profile("kind"), release)

@@ -19,6 +19,7 @@ from tools.chart.part import (
     Chart,
     Count,
     Disruption,
+    Filled,
     Image,
     Part,
     PodMonitor,
@@ -137,6 +138,17 @@ class Packages(Part):
     """Secret with the object store's credentials. Leave unnamed to use the ServiceAccount's."""
 
 
+class FeatureStore(Part):
+    """The online store from which model servers read feature views."""
+
+    url: Filled = ""
+    """URL of a store without a password, such as `valkey://valkey:6379`."""
+    existing_secret: Filled = ""
+    """Secret with the URL, for a store with a password. It overrides `url`."""
+    key: str = "url"
+    """Key to read from the Secret."""
+
+
 class SeldonValues(Chart):
     """A runtime, a gateway and Sluice model servers for an existing Seldon Core 2 installation."""
 
@@ -155,6 +167,8 @@ class SeldonValues(Chart):
     If set, they run as `RELEASE-model-server` instead of Seldon's `seldon-server`."""
     ledger_token: LedgerToken = LedgerToken(key="serving-token")
     """The model servers' ledger token."""
+    feature_store: FeatureStore = FeatureStore()
+    """The online store, which models with feature views require."""
     log_level: Literal["debug", "info", "warn", "error"] = "info"
     """Log level of Seldon's agent."""
     disruption_budget: Disruption = Disruption()

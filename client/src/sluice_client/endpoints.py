@@ -1,5 +1,6 @@
 """The exchanges with a model and with the ledger, which both predictors share."""
 
+import json
 import re
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -102,11 +103,18 @@ class ModelEndpoint:
         document = read_document(response)
         try:
             inputs = {one["name"]: one["datatype"] for one in document["inputs"]}
-            revision = str((document.get("parameters") or {}).get("revision", ""))
-        except (KeyError, TypeError, AttributeError) as error:
+            parameters = document.get("parameters") or {}
+            found = ModelMetadata(
+                inputs=inputs,
+                revision=str(parameters.get("revision", "")),
+                looked_up=dict(json.loads(parameters.get("looked_up", "{}"))),
+                time_input=str(parameters.get("time_input", "")),
+            )
+        except (KeyError, TypeError, ValueError, AttributeError) as error:
             raise build_unexpected(request, _V2) from error
-        self.declare(inputs)
-        return ModelMetadata(inputs=inputs, revision=revision)
+        optional = {found.time_input: "BYTES"} if found.time_input else {}
+        self.declare({**found.looked_up, **optional, **inputs})
+        return found
 
     def declare(self, inputs: Mapping[str, str]) -> None:
         """Use these datatypes until the metadata is next fetched."""

@@ -35,6 +35,10 @@ class ModelMetadata:
     inputs: Mapping[str, str]
     """The V2 protocol datatype of each input, by name."""
     revision: str = ""
+    looked_up: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """The datatype of each input that a feature view supplies. The model ignores sent values."""
+    time_input: str = field(default="", repr=False)
+    """The field that can specify the time for which features are looked up."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

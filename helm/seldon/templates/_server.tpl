@@ -62,6 +62,7 @@ env:
 {{- if .Values.ledgerToken.existingSecret }}
   - {name: SLUICE_LEDGER_TOKEN_FILE, value: /etc/sluice/ledger/token}
 {{- end }}
+{{- include "seldon.featureStore" . }}
 # Relax the ServerConfig's probes for busy nodes.
 startupProbe: {failureThreshold: 60}
 livenessProbe: {timeoutSeconds: 5, failureThreshold: 6}
@@ -69,6 +70,18 @@ readinessProbe: {timeoutSeconds: 5}
 resources: {{- include "seldon.resources" .Values.server.resources | indent 2 }}
 securityContext: {{- include "sluice.containerSecurity" . | nindent 2 }}
 volumeMounts: {{- include "seldon.mounts" . | nindent 2 }}
+{{- end }}
+
+{{- /* seldon.featureStore: an item of `env`, if a store is configured. */ -}}
+{{- define "seldon.featureStore" -}}
+{{- with .Values.featureStore }}
+{{- if tpl .existingSecret $ }}
+  - name: SLUICE_FEATURE_STORE
+    valueFrom: {secretKeyRef: {name: {{ tpl .existingSecret $ | quote }}, key: {{ quote .key }}}}
+{{- else if tpl .url $ }}
+  - {name: SLUICE_FEATURE_STORE, value: {{ tpl .url $ | quote }}}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- define "seldon.mounts" -}}
@@ -97,6 +110,7 @@ env:
   {{- if .Values.ledgerToken.existingSecret }}
   - {name: SLUICE_LEDGER_TOKEN_FILE, value: /etc/sluice/ledger/token}
   {{- end }}
+  {{- include "seldon.featureStore" . }}
 ports:
   - {name: server-http, containerPort: 9000}
   - {name: server-grpc, containerPort: 9500}

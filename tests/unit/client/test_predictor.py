@@ -34,10 +34,12 @@ class Gateway:
 
     def __init__(self):
         self.script, self.posts, self.inputs = [], [], INPUTS
+        self.parameters = {}
 
     def __call__(self, request):
         if request.method == "GET":
-            return httpx.Response(200 if self.inputs else 503, json={"inputs": self.inputs})
+            metadata = {"inputs": self.inputs, "parameters": self.parameters}
+            return httpx.Response(200 if self.inputs else 503, json=metadata)
         self.posts.append(request)
         success = OUTPUTS if request.url.path.endswith("/infer") else {"new": 1}
         outcome = self.script.pop(0) if self.script else httpx.Response(200, json=success)
@@ -255,6 +257,13 @@ def test_invalid_input_is_rejected_before_it_is_sent(model, gateway, records, op
     with raises(InvalidInputError, *error):
         model.predict_many(records, **options)
     assert not gateway.posts
+
+
+def test_the_lookup_time_and_looked_up_features_are_optional_fields(model, gateway):
+    gateway.parameters = {"time_input": "at", "looked_up": '{"spent": "FP64"}'}
+    model.predict(RECORD | {"at": date(2026, 1, 2), "spent": 3})
+    assert [one["datatype"] for one in gateway.bodies[0]["inputs"][2:]] == ["BYTES", "FP64"]
+    assert list(model.metadata().inputs) == list(RECORD)
 
 
 def test_a_field_of_a_new_revision_is_accepted_and_so_is_one_that_it_dropped(model, gateway):

@@ -7,7 +7,7 @@ import typer
 from sluice.services.target import Target
 
 from sluice_cli.commands.rollout import NameArgument
-from sluice_cli.options import Output, OutputOption, with_target_excluding
+from sluice_cli.options import Output, OutputOption, parse_pairs, with_target_excluding
 
 
 @with_target_excluding("url")
@@ -61,6 +61,16 @@ def ask(  # noqa: PLR0913, PLR0917 - each is an option of the command
             show_default=False,
         ),
     ] = "",
+    inputs: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--input",
+            metavar="FIELD=VALUE",
+            help="send this value instead of the example's or the table's, such as a key; may be"
+            " repeated",
+            show_default=False,
+        ),
+    ] = None,
 ) -> None:
     """Request predictions for the rows of a table, one request per row.
 
@@ -81,6 +91,7 @@ def ask(  # noqa: PLR0913, PLR0917 - each is an option of the command
         token_file=token_file,
         probabilities=probabilities,
         user=user,
+        inputs=dict(parse_pairs(inputs, "--input", "FIELD")),
     )
     results = ask_model(question, print_text if output is Output.TEXT else None)
     if output is Output.JSON:

@@ -44,8 +44,10 @@ def export_edge(package: ModelPackage, to: Path) -> EdgeBundle:
     """Write the bundle atomically, after verifying its model on the check rows.
 
     Raises:
-        ExportError: The package has no compiled model that runs here, or the folder cannot be used.
+        ExportError: The package has feature views or no compiled model that runs here, or the
+            folder cannot be used.
     """
+    _require_no_views(package)
     files = _build_files(package, _require_compiled(package), to.name)
     try:
         _require_free_folder(to)
@@ -73,6 +75,16 @@ def name_bundle(model: str) -> str:
     """Return an importable bundle name, such as `late_trips_edge` for `late-trips`."""
     name = re.sub(r"[^A-Za-z0-9]+", "_", model).strip("_").removesuffix("_edge") or "model"
     return f"model_{name}_edge" if name[0].isdigit() else f"{name}_edge"
+
+
+def _require_no_views(package: ModelPackage) -> None:
+    if package.views is not None:
+        names = ", ".join(view.name for view in package.views.views)
+        raise ExportError(
+            f"cannot export an edge bundle: the model reads feature views ({names}), and a bundle "
+            "has no online store; use a model server or `sluice predict`, or train without views",
+            code="ViewsUnsupported",
+        )
 
 
 def _require_compiled(package: ModelPackage) -> Compilation:

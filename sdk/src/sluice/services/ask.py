@@ -5,19 +5,19 @@ import os
 import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from pathlib import Path
 from typing import Any, Final
 
 import pandas as pd
-from sluice_client import Prediction, Predictor
+from sluice_client import ModelMetadata, Prediction, Predictor
 from sluice_client.endpoints import USER_HEADER
 from sluice_client.v2 import PROBABILITIES, build_inputs, build_request
 from sluice_components.errors import DataError
 from sluice_components.ingest.reader import column_names
 from sluice_components.ingest.stage import build_table
-from sluice_components.project.config import UNREADABLE, Project
+from sluice_components.project.config import UNREADABLE, Project, Source
 from sluice_components.project.load import load_project
 from sluice_components.table.convert import find_deciding_key
 from sluice_components.table.format import TableFormat
@@ -53,6 +53,7 @@ _TYPES: Final = {
     "BOOL": ColumnType.BOOLEAN,
     "BYTES": ColumnType.STRING,
 }
+_MARKS: Final = ("replaced", "flagged", "unknown_entity")
 _NO_RESPONSE: Final = frozenset({"EndpointUnavailable", "RequestTimeout", "InvalidUrl"})
 
 
@@ -79,6 +80,8 @@ class Question:
     """Whether to request the probability of each class."""
     user: str = ""
     """The user ID to send with the requests, or empty for none."""
+    inputs: Mapping[str, str] = field(default_factory=dict)
+    """Values, as typed, that replace those of the example or of every row."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -117,19 +120,25 @@ def ask_model(question: Question, show_curl: Callable[[str], None] | None = None
         open_predictor(router.url, name, limited, token=token) as model,
     ):
         known = model.metadata()
-        columns = describe_columns(known.inputs, project)
+        typed = _parse_typed_inputs(question.inputs, known)
         if question.table is None:
+            columns = describe_columns(known.inputs, project)
             example = router.find_example(known.revision) or _invent_example(columns)
-            rows = [Row(line="example", inputs=example)]
+            rows = [_replace_inputs(Row(line="example", inputs=example), typed)]
             if show_curl:
                 show_curl(_format_curl(router, rows[0], question, has_token=bool(token)))
         else:
-            frame = _read_table(question, question.table, columns, project)
-            rows = list(_build_rows(frame, question.rows, columns, known.inputs))
+            read = _read_rows(question, question.table, known, project)
+            rows = [_replace_inputs(row, typed) for row in read]
         results = [_ask(model, router.url, row, question) for row in rows]
     for answer in (one.answer for one in results if one.answer):
         for problem in find_problems(name, answer, probabilities=question.probabilities):
             warn_once(problem)
+        if views := answer.parameters.get("features_ahead"):
+            warn_once(
+                f"{views}: the online store has only current values, which are newer than the time"
+                " of some rows; to use the values of each row's time, run `sluice predict`"
+            )
     return results
 
 
@@ -210,7 +219,7 @@ def _read_example(home: Path, revision: str) -> list[dict[str, Any]] | None:
     if folder is None:
         return None
     package = ModelPackage.open(folder)
-    return build_example_inputs(package.contract, package.profile)
+    return build_example_inputs(package.request_contract, package.profile)
 
 
 def _invent_example(columns: Sequence[Column]) -> list[dict[str, Any]]:
@@ -219,21 +228,66 @@ def _invent_example(columns: Sequence[Column]) -> list[dict[str, Any]]:
     return build_example_inputs(contract, turn=1)
 
 
-def _read_table(
-    question: Question, table: str, columns: Sequence[Column], project: Project | None
-) -> pd.DataFrame:
-    """Return the columns that the model needs, read and joined as in training."""
+def _parse_typed_inputs(texts: Mapping[str, str], known: ModelMetadata) -> list[dict[str, Any]]:
+    """Return the values of `--input` as tensors. An empty value is missing."""
+    datatypes = {**({known.time_input: "BYTES"} if known.time_input else {}), **known.inputs}
+    if unknown := next((name for name in texts if name not in datatypes), None):
+        why = "a feature view supplies it" if unknown in known.looked_up else "no such field"
+        raise DataError(
+            f"--input {unknown}: {why}; use one of {', '.join(datatypes)}", code="UnknownField"
+        )
+    values = {name: _parse_value(name, text, datatypes[name]) for name, text in texts.items()}
+    return build_inputs(values, {name: datatypes[name] for name in values})
+
+
+def _parse_value(name: str, text: str, datatype: str) -> Any:
+    if not text or datatype == "BYTES":
+        return text or None
+    try:
+        return json.loads(text.lower())
+    except ValueError:
+        kind = _TYPES.get(datatype, ColumnType.FLOAT)
+        raise DataError(
+            f"--input {name}: {text!r} is not of type {kind}; correct the value",
+            code="TypeMismatch",
+        ) from None
+
+
+def _replace_inputs(row: Row, typed: Sequence[dict[str, Any]]) -> Row:
+    return replace(row, inputs=list({one["name"]: one for one in (*row.inputs, *typed)}.values()))
+
+
+def _read_rows(
+    question: Question, table: str, known: ModelMetadata, project: Project | None
+) -> Iterator[Row]:
+    """Read the model's inputs, and the time for its feature lookup if the table has it."""
+    datatypes = {name: kind for name, kind in known.inputs.items() if name not in question.inputs}
+    columns, time = describe_columns(datatypes, project), known.time_input
+    folder, source = _locate_table(question, table, project)
+    if time and time not in datatypes and time in column_names(folder, source):
+        datatypes[time] = DATATYPES[ColumnType.TIMESTAMP]
+        columns.append(Column(name=time, type=ColumnType.TIMESTAMP, nullable=True))
+    if not columns:
+        raise DataError(
+            f"--input specifies every field, so {table} would not be used; omit one of them",
+            code="ConflictingArguments",
+        )
+    joins = project.joins if project else ()
+    if joins and {column.name for column in columns} <= set(column_names(folder, source)):
+        joins = ()
+    frame = build_table(source, joins, columns, base=folder)
+    return _build_rows(frame, question.rows, columns, datatypes)
+
+
+def _locate_table(question: Question, table: str, project: Project | None) -> tuple[Path, Source]:
+    """Return the project's folder, and the table with the project's format options."""
     folder = (question.project or PROJECT).parent
     source = parse_source({"path": table}, folder)
     if project is None:
-        return build_table(source, (), columns, base=folder)
-    # Use the project's format options, but detect the file type from the file.
+        return folder, source
+    # The file type is detected from the file.
     written = {key: getattr(project.source, key) for key in TableFormat.model_fields}
-    source = source.model_copy(update=written | {"format": None})
-    joins = project.joins
-    if joins and {column.name for column in columns} <= set(column_names(folder, source)):
-        joins = ()
-    return build_table(source, joins, columns, base=folder)
+    return folder, source.model_copy(update=written | {"format": None})
 
 
 def _build_rows(
@@ -331,8 +385,8 @@ def format_cells(results: Sequence[Result]) -> list[tuple[str, ...]]:
 
 
 def _format_prediction(answer: Prediction) -> str:
-    """Format a prediction, and note whether `spec.outputs` replaced or flagged it."""
-    marks = (f" ({mark})" for mark in ("replaced", "flagged") if answer.outputs.get(mark))
+    """Format a prediction, and note whether it was replaced or flagged, or its key is unknown."""
+    marks = (f" ({mark.replace('_', ' ')})" for mark in _MARKS if answer.outputs.get(mark))
     return _format_value(answer.outputs.get("prediction")) + next(marks, "")
 
 

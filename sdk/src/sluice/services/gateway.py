@@ -72,7 +72,7 @@ def _find_example(
             is_registered = choice.uri.startswith(REGISTRY_PREFIX)
             registry = installation.open_registry() if is_registered else ""
         with open_model(choice, registry) as (_, package):
-            return build_example_inputs(package.contract, package.profile)
+            return build_example_inputs(package.request_contract, package.profile)
     except KNOWN_ERRORS as error:
         warn(f"the example has invented values, because the package is not readable: {error}")
         return None
