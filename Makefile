@@ -101,6 +101,7 @@ debian-programs:
 	sh tools/postgres.sh
 	sh tools/prometheus.sh
 	sh tools/prometheus.sh alertmanager
+	sh tools/valkey.sh
 
 snapshots: init integration-programs ## Rewrite the snapshots of messages and the traces of scenarios; review the diff
 	$(PYTEST) --rewrite --prune -n $$((2 * $(CORES))) --maxprocesses 6 --ignore tests/e2e --ignore tests/images

@@ -1,0 +1,153 @@
+"""Reads and maintains the online store. The rules are the same for every database."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from numbers import Integral
+from typing import Any, Self
+
+from sluice_features.definition import ViewSpec
+from sluice_features.online.backend import FILL_PREFIX, STATUS, VIEW_PREFIX, Backend
+from sluice_features.online.erasures import Erasures
+from sluice_features.online.errors import ViewNotFilledError
+from sluice_features.online.keys import encode_keys, encode_part, parse_part
+from sluice_features.online.layout import Layout
+from sluice_features.online.status import ViewStatus, unpack_status
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Reading:
+    """The features of one view for some rows. Times are in microseconds since 1970, in UTC."""
+
+    columns: dict[str, list[Any]]
+    """The values of each feature, with None for a missing value."""
+    found: list[bool]
+    """Whether the view has any event of each row's key. Other rows get the values of no events."""
+    as_of: int
+    """The values reflect exactly the events that were visible at this time."""
+    status: ViewStatus
+    """The status of the fill that wrote the values."""
+    times: list[int]
+    """The time that was used for each row. The store has no history, so it is at least `as_of`."""
+
+
+class OnlineStore:
+    """A store that holds one copy per view digest. Threads can share it."""
+
+    def __init__(self, backend: Backend) -> None:
+        self.backend = backend
+        self.address = backend.address
+        """The URL without credentials."""
+        self._layouts: dict[str, Layout] = {}
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close the connections."""
+        self.backend.close()
+
+    def read(
+        self, spec: ViewSpec, keys: Mapping[str, Sequence[Any]], at: int | Sequence[int]
+    ) -> Reading:
+        """Return the features of one view. The arguments are those of `read_many`."""
+        return self.read_many([spec], keys, at)[0]
+
+    def read_many(
+        self, specs: Sequence[ViewSpec], keys: Mapping[str, Sequence[Any]], at: int | Sequence[int]
+    ) -> list[Reading]:
+        """Return the features of several views, in one round trip.
+
+        Args:
+            specs: The views.
+            keys: A column of values for the `name` of each key. Other columns are ignored.
+            at: The time of all rows, or of each row, in microseconds since 1970.
+
+        Raises:
+            StoreUnavailableError: The store cannot be reached.
+            ViewNotFilledError: The store has no copy of one of the views.
+            FeatureError: A key has the wrong type.
+        """
+        requests = [
+            (
+                VIEW_PREFIX + spec.digest,
+                [STATUS, *encode_keys(spec, [keys[key.name] for key in spec.keys])],
+            )
+            for spec in specs
+        ]
+        replies = zip(specs, self.backend.get(requests), strict=True)
+        return [self._build_reading(spec, reply, at) for spec, reply in replies]
+
+    def status(self, spec: ViewSpec) -> ViewStatus | None:
+        """Return the status of a view's copy, or None if the store has none."""
+        return self._read_status(VIEW_PREFIX + spec.digest)
+
+    def list_views(self) -> list[ViewStatus]:
+        """Return the status of every copy, by name and with the most recent fill first."""
+        found = filter(None, map(self._read_status, self.backend.list_tables(VIEW_PREFIX)))
+        return sorted(found, key=lambda status: (status.spec.name, -status.as_of))
+
+    def drop(self, digest: str) -> None:
+        """Delete a view's copy, and what its unfinished fills have written."""
+        for table in (VIEW_PREFIX + digest, *self.backend.list_tables(FILL_PREFIX + digest)):
+            self.backend.drop(table)
+
+    def forget(self, name: str, text: str) -> dict[str, int]:
+        """Erase an entity from all views with the key `name`, and exclude it from later fills.
+
+        Returns:
+            The number of deleted keys for each digest that has such a key.
+        """
+        erasure = Erasures.parse(name, text)
+        erasure.save(self.backend)  # from now on, no fill can commit the entity
+        deleted = {}
+        for status in self.list_views():
+            spec = status.spec
+            if any(name in {key.name, key.column} for key in spec.keys):
+                deleted[spec.digest] = self._erase(VIEW_PREFIX + spec.digest, spec, erasure, text)
+        return deleted
+
+    def allow(self, name: str, text: str) -> bool:
+        """Let later fills store an erased entity again, and return whether it was erased."""
+        return Erasures.parse(name, text).remove(self.backend)
+
+    def _erase(self, table: str, spec: ViewSpec, erasure: Erasures, text: str) -> int:
+        if len(spec.keys) > 1:
+            return erasure.apply(self.backend, spec, table)
+        kind = spec.types[spec.keys[0].column]
+        return self.backend.delete(table, [encode_part(kind, parse_part(kind, text))])
+
+    def _read_status(self, table: str) -> ViewStatus | None:
+        ((stored,),) = self.backend.get([(table, [STATUS])])
+        if stored is None:
+            return None
+        keys = max(self.backend.count(table) - 1, 0)  # an erasure lowers the fill's count
+        return unpack_status(stored).model_copy(update={"keys": keys})
+
+    def _build_reading(
+        self, spec: ViewSpec, reply: list[bytes | None], at: int | Sequence[int]
+    ) -> Reading:
+        stored, *values = reply
+        if stored is None:
+            raise ViewNotFilledError(
+                f"view {spec.name}: the online store {self.address} has no copy of this "
+                f"definition ({spec.digest[:19]}). It was never filled, or the store lost its "
+                "data. Run `sluice features fill`."
+            )
+        status = unpack_status(stored)
+        as_of = status.as_of
+        if isinstance(at, int | Integral):
+            times = [max(int(at), as_of)] * len(values)
+        else:
+            times = [max(int(time), as_of) for time in at]
+        if spec.digest not in self._layouts:
+            self._layouts[spec.digest] = Layout(spec)
+        return Reading(
+            columns=self._layouts[spec.digest].unpack(values, times),
+            found=[value is not None for value in values],
+            as_of=as_of,
+            status=status,
+            times=times,
+        )

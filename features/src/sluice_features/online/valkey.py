@@ -1,0 +1,181 @@
+"""The online store in Valkey or Redis. Each table is one hash."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain
+from typing import Any
+from urllib.parse import parse_qs, urlsplit
+
+import redis
+from redis import exceptions
+
+from sluice_features.online.errors import StoreError, StoreUnavailableError
+
+PREFIX = b"sluice:1:"
+"""Begins every key. The number is the version of the format."""
+SCAN_COUNT = b"5000"
+URL_OPTIONS = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
+# RENAME alone would free the previous hash synchronously, and block all reads meanwhile
+_REPLACE = rb"""
+if redis.call('HLEN', KEYS[2]) ~= tonumber(ARGV[1]) then return 0 end
+for i = 3, #KEYS do
+  if (redis.call('HGET', KEYS[i], '\255') or '') ~= ARGV[i - 1] then return 0 end
+end
+redis.call('UNLINK', KEYS[1])
+redis.call('RENAME', KEYS[2], KEYS[1])
+return 1
+"""
+
+
+class ValkeyBackend:
+    """Implements `Backend` on a pool of connections, which never retries a command."""
+
+    def __init__(self, scheme: str, url: str, timeout: float) -> None:
+        self.address = _describe(scheme, url)
+        self._pool = redis.ConnectionPool.from_url(
+            url,
+            socket_timeout=timeout,
+            socket_connect_timeout=timeout,
+            socket_keepalive=True,
+            protocol=2,
+            driver_info=None,
+            max_connections=10_000,
+        )
+
+    def get(self, requests: Sequence[tuple[str, Sequence[bytes]]]) -> list[list[bytes | None]]:
+        """Read fields of several hashes in one round trip."""
+        return self._run(*([b"HMGET", _name(table), *fields] for table, fields in requests))
+
+    def put(self, table: str, fields: Sequence[bytes], values: Sequence[bytes]) -> None:
+        """Write fields with one command."""
+        self._run([b"HSET", _name(table), *chain.from_iterable(zip(fields, values, strict=True))])
+
+    def delete(self, table: str, fields: Sequence[bytes]) -> int:
+        """Delete fields, and return how many of them existed."""
+        return int(self._run([b"HDEL", _name(table), *fields])[0])
+
+    def scan(self, table: str) -> Iterator[list[bytes]]:
+        """Yield a hash's fields in batches."""
+        return (batch[::2] for batch in self._scan([b"HSCAN", _name(table)], []))
+
+    def count(self, table: str) -> int:
+        """Return the number of fields."""
+        return int(self._run([b"HLEN", _name(table)])[0])
+
+    def list_tables(self, prefix: str) -> list[str]:
+        """Return the sorted names that begin with a prefix."""
+        keys = chain.from_iterable(self._scan([b"SCAN"], [b"MATCH", _name(prefix) + b"*"]))
+        return sorted({key.removeprefix(PREFIX).decode() for key in keys})
+
+    def drop(self, table: str) -> None:
+        """Delete a hash. The server frees its memory in the background."""
+        self._run([b"UNLINK", _name(table)])
+
+    def replace(
+        self, table: str, staged: str, size: int, expected: Mapping[str, bytes | None]
+    ) -> bool:
+        """Rename a hash if the conditions hold."""
+        keys = [_name(name) for name in (table, staged, *expected)]
+        arguments = [b"%d" % size, *(status or b"" for status in expected.values())]
+        return bool(self._run([b"EVAL", _REPLACE, b"%d" % len(keys), *keys, *arguments])[0])
+
+    def find_risks(self) -> list[str]:
+        """Report an eviction policy that can delete views."""
+        try:
+            (info,) = self._run([b"INFO", b"memory"])
+        except StoreError:  # some access control lists deny INFO
+            return []
+        if b"maxmemory_policy:allkeys" not in info or b"\nmaxmemory:0\r" in info:
+            return []
+        risk = (
+            f"The online store {self.address} evicts keys when its memory is full, which deletes "
+            "whole views and the list of erased keys. Set maxmemory-policy to noeviction."
+        )
+        return [risk]
+
+    def close(self) -> None:
+        """Close the connections."""
+        self._pool.disconnect()
+
+    def _scan(self, command: list[bytes], options: list[bytes]) -> Iterator[list[bytes]]:
+        cursor = None
+        while cursor != b"0":
+            ((cursor, batch),) = self._run(
+                [*command, cursor or b"0", *options, b"COUNT", SCAN_COUNT]
+            )
+            yield batch
+
+    def _run(self, *commands: list[bytes]) -> list[Any]:
+        """Send commands in one round trip, and return their replies."""
+        if not commands:
+            return []
+        packed = b"".join(map(_pack, commands))
+        try:
+            connection: Any = self._pool.get_connection()
+            try:
+                connection.send_packed_command([packed], check_health=False)
+                return [connection.read_response() for _ in commands]
+            except BaseException:
+                connection.disconnect()  # the next caller must not receive the unread replies
+                raise
+            finally:
+                self._pool.release(connection)
+        except (exceptions.RedisError, OSError) as error:
+            raise self._explain(error) from error
+
+    def _explain(self, error: Exception) -> StoreError:
+        store, cause = f"The online store {self.address}", str(error).rstrip(". ")
+        if isinstance(error, exceptions.AuthenticationError | exceptions.NoPermissionError):
+            return StoreError(
+                f"{store} denied access: {cause}. Check the user and password in its URL.",
+                code="StoreAccessDenied",
+            )
+        if isinstance(error, exceptions.OutOfMemoryError):
+            return StoreError(
+                f"{store} is out of memory. A fill needs room for a second copy of its view. "
+                "Raise maxmemory, or delete unused views with `sluice features prune`.",
+                code="StoreFull",
+            )
+        if isinstance(error, exceptions.ResponseError):
+            return StoreError(
+                f"{store} rejected a command: {cause}. Its URL must name a writable primary that "
+                "is not in cluster mode.",
+                code="StoreCommandRejected",
+            )
+        return StoreUnavailableError(
+            f"{store} is unavailable: {cause}. Check that the server is running, and that the "
+            "address and TLS settings in the URL are correct."
+        )
+
+
+def _name(table: str) -> bytes:
+    return PREFIX + table.encode()
+
+
+def _pack(command: list[bytes]) -> bytes:
+    parts = [b"$%d\r\n%b\r\n" % (len(part), part) for part in command]
+    return b"*%d\r\n%b" % (len(parts), b"".join(parts))
+
+
+def _describe(scheme: str, url: str) -> str:
+    """Check a URL, because the client ignores some mistakes, and return it without secrets."""
+    try:
+        parts = urlsplit(url)
+        database = parts.path.strip("/")
+        allowed = URL_OPTIONS if parts.scheme == "rediss" else ()
+        valid = (
+            parts.hostname
+            and parts.port != 0
+            and int(database or 0) >= 0
+            and not parts.fragment
+            and set(parse_qs(parts.query, keep_blank_values=True)) <= set(allowed)
+        )
+    except ValueError:
+        valid = False
+    if not valid:
+        raise StoreError(
+            f"The URL of the online store is invalid. Use {scheme}://:PASSWORD@HOST:PORT/NUMBER, "
+            "and percent-encode special characters in the password. The options "
+            f"{', '.join(URL_OPTIONS)} are allowed with valkeys:// and rediss://.",
+            code="InvalidStoreUrl",
+        )
+    return f"{scheme}://{parts.netloc.rpartition('@')[2]}{parts.path}"
