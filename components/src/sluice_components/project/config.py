@@ -22,6 +22,7 @@ from pydantic import (
 )
 from pydantic.json_schema import WithJsonSchema
 from pydantic_core import PydanticCustomError
+from sluice_features.definition import ViewSpec
 from sluice_package.portable.output_rule import OutputRule
 from sluice_package.schema import Column, ColumnType, Schema
 
@@ -39,6 +40,7 @@ from sluice_components.project.field_types import (
     describe_duration,
 )
 from sluice_components.project.source import Source as Source  # noqa: PLC0414 - re-exported
+from sluice_components.project.views import KeyColumns, View, pair_keys
 
 REASONS: Final = "reasons"
 """Name of the quarantine column that records why each row was quarantined."""
@@ -51,12 +53,20 @@ class Join(Section):
 
     source: Source
     """The right table of the join."""
-    on: tuple[ColumnName, ...] = Field(min_length=1)
-    """Key columns, present in both tables. The key must be unique in the right table."""
+    on: KeyColumns
+    """Key columns: `[plan]`, or `{plan: plan_id}` if the right table has other names.
+
+    The key must be unique in the right table.
+    """
     columns: tuple[ColumnName, ...] = Field(min_length=1)
     """Columns to add from the right table."""
     rename: dict[ColumnName, ColumnName] = Field(default_factory=dict)
     """New names for the added columns, as `old: new`."""
+
+    @property
+    def keys(self) -> dict[str, str]:
+        """The right table's column for each key column of the left table."""
+        return pair_keys(self.on)
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -862,6 +872,8 @@ class Project(Section):
     """The main table. Each row is one example."""
     joins: tuple[Join, ...] = ()
     """Tables that add columns to the main table, joined in this order."""
+    views: tuple[View, ...] = Field(default=(), exclude_if=_is_unset)
+    """Feature views: latest values and window aggregates from other tables, point in time."""
     columns: tuple[Column, ...] = Field(alias="schema", min_length=1)
     """The data contract: the columns to keep and the constraints on their values."""
     max_quarantined: float = Field(default=0.5, ge=0, le=1)
@@ -963,8 +975,15 @@ class Project(Section):
 
     @property
     def sources(self) -> tuple[Source, ...]:
-        """The main source and all joined sources."""
-        return (self.source, *(join.source for join in self.joins))
+        """The main source, then the sources of the joins, then those of the views."""
+        others: tuple[Join | View, ...] = (*self.joins, *self.views)
+        return (self.source, *(other.source for other in others))
+
+    @property
+    def view_specs(self) -> tuple[ViewSpec, ...]:
+        """The resolved definition of each view."""
+        types = {column.name: column.type for column in self.columns}
+        return tuple(view.build_spec(types) for view in self.views)
 
     @property
     def variables(self) -> tuple[str, ...]:

@@ -10,6 +10,7 @@ from sluice_components.problem import Problem
 from sluice_components.project.config import Project, as_parameter
 from sluice_components.project.own_function import read_function
 from sluice_components.project.parse import parse_sections
+from sluice_components.project.shared_views import inline_views
 from sluice_components.project.validation import find_conflicts
 from sluice_components.project.yaml_document import Document, find_repeated_keys, read_document
 
@@ -33,15 +34,14 @@ def build_project(document: Document, folder: Path) -> Project:
     Raises:
         ProjectError: As for `load_project`.
     """
-    shape = parse_sections(document.values)
+    shared = inline_views(document.values, folder)
+    shape = parse_sections(shared.values)
     sections, unfit = dict(shape.sections), list[Problem]()
     if "features" in sections:
         sections["features"], unfit = read_function(sections["features"], folder)
     problems = [
         *find_repeated_keys(document.root),
-        *shape.problems,
-        *unfit,
-        *find_conflicts(sections),
+        *shared.locate([*shape.problems, *unfit, *find_conflicts(sections)]),
     ]
     if problems:
         problems = _sort_problems(document, problems)

@@ -226,7 +226,7 @@ def _child(schema: dict[str, Any], node: dict[str, Any], step: str | int) -> dic
         reference = node["discriminator"]["mapping"].get(step)
         return {"$ref": reference} if reference else {}
     child = node.get("items") if isinstance(step, int) else node.get("properties", {}).get(step)
-    return child or {}
+    return child or node.get("additionalProperties") or {}
 
 
 def _resolve(schema: dict[str, Any], node: dict[str, Any]) -> dict[str, Any]:

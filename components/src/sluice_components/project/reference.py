@@ -40,9 +40,8 @@ def _references(node: Any) -> list[str]:
     if not isinstance(node, dict):
         return []
     own = [node["$ref"].rpartition("/")[2]] if "$ref" in node else []
-    return own + [
-        name for key in ("anyOf", "oneOf", "items") for name in _references(node.get(key))
-    ]
+    nested = ("anyOf", "oneOf", "items", "additionalProperties")
+    return own + [name for key in nested for name in _references(node.get(key))]
 
 
 def _table(schema: Node, node: Node) -> list[str]:

@@ -17,6 +17,10 @@ SNIPPETS: Final = {
         "#joins: [{{source: {{path: raw/plans.csv}}, on: [plan], columns: [price],"
         " rename: {{price: plan_price}}}}]"
     ),
+    "views": (
+        "#views: [{{name: support, source: {{path: raw/tickets.csv}}, key: [plan], time: opened_at,"
+        ' aggregates: [{{name: tickets_7d, count: "*", over: 7d}}]}}]'
+    ),
     "schema": """\
 schema:
 - {{name: signed_up, type: timestamp}}
@@ -25,6 +29,7 @@ schema:
 - {{name: monthly_minutes, type: float, nullable: true, max_missing: 0.2, minimum: 0}}
 - {{name: months_stayed, type: integer, nullable: true, minimum: 0}}
 #- {{name: plan_price, type: float, nullable: true}}
+#- {{name: tickets_7d, type: integer}}
 """,
     "max_quarantined": "#max_quarantined: 0.1",
     "quality": (

@@ -46,6 +46,7 @@ from sluice_components.project.estimator_class import (
     list_parameters,
     takes_any,
 )
+from sluice_components.project.view_checks import check_view_leaks, check_view_names, check_views
 
 Sections = Mapping[str, Any]
 Columns = tuple[Column, ...]
@@ -514,6 +515,9 @@ def _check_use(position: int, join: Join, wanted: set[str]) -> Iterator[Problem]
 CHECKS: tuple[tuple[Names, Callable[..., Found]], ...] = (
     (("columns",), check_schema),
     (("columns", "joins"), check_joins),
+    (("columns", "views", "time"), check_views),
+    (("views", "joins", "time", "target"), check_view_names),
+    (("columns", "views", "source", "target"), check_view_leaks),
     (("columns", "target"), check_target),
     (("columns", "target"), check_positive_class),
     (("columns", "features"), check_features),

@@ -1,0 +1,1 @@
+"""Computes the feature views of a project from its sources."""

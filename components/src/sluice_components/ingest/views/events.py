@@ -1,0 +1,148 @@
+"""Streams the source of a view into an SQL session, converting and checking its cells."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Final
+from uuid import uuid4
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from sluice_features.definition import ValueType, ViewSpec
+from sluice_features.sql.events import select_duplicate_key
+from sluice_features.sql.session import SqlSession
+from sluice_package.schema import ColumnType
+
+from sluice_components.errors import ContractError, JoinError
+from sluice_components.ingest.open_source import open_source
+from sluice_components.ingest.views.errors import convert_feature_errors
+from sluice_components.project.source import Source
+from sluice_components.table.convert import SettledFormat, convert_without_doubt, find_deciding_key
+from sluice_components.table.settle import count_evidence
+from sluice_components.table.spool import open_spool
+
+ARROW_TYPES: Final[dict[ValueType, pa.DataType]] = {
+    "integer": pa.int64(),
+    "float": pa.float64(),
+    "string": pa.string(),
+    "boolean": pa.bool_(),
+    "timestamp": pa.timestamp("us"),
+}
+_ZONE: Final = r"[ T][0-9:.,]+ ?(?:Z|UTC|GMT|[-+][0-9]{2}(?::?[0-9]{2})?)$"
+
+
+def name_view(source: Source, spec: ViewSpec) -> str:
+    """Return the view and its table, for messages."""
+    return f"view {spec.name!r} ({source.title})"
+
+
+def load_events(session: SqlSession, source: Source, spec: ViewSpec, base: Path | str) -> str:
+    """Store every row of a view's source in the session, and return the name of that table.
+
+    The table has the columns of `spec.types`, and its rows are in no particular order.
+
+    Raises:
+        SourceError: The source cannot be read, or lacks a column.
+        ContractError: A cell does not have its column's type, or time zones are mixed.
+        JoinError: A lookup table has a duplicate key.
+        DataError: The disk is full, or the memory limit is too low.
+    """
+    table, where = f"events_{uuid4().hex}", name_view(source, spec)
+    converter = _Converter(source, spec)
+    pieces = (batch.table for batch in open_source(base, source).batches(list(spec.types)))
+    batches = pa.RecordBatchReader.from_batches(converter.schema, converter.convert(pieces))
+    with convert_feature_errors(where):
+        session.add_batches(table, batches)
+        if spec.time is None and spec.latest:
+            _require_unique_keys(session, spec, table, where)
+    return table
+
+
+class _Converter:
+    """Converts the batches of one source to the types of a view."""
+
+    def __init__(self, source: Source, spec: ViewSpec) -> None:
+        self._source, self._spec, self._where = source, spec, name_view(source, spec)
+        self._types = {name: ColumnType(kind) for name, kind in spec.types.items()}
+        self._zones = defaultdict[str, set[bool]](set)
+        self.schema = pa.schema({name: ARROW_TYPES[kind] for name, kind in spec.types.items()})
+
+    def convert(self, pieces: Iterable[pa.Table]) -> Iterator[pa.RecordBatch]:
+        """Yield typed batches. Text waits on disk until the format of its whole column is known."""
+        formats = self._settle_formats(())
+        with open_spool() as spool:
+            for piece in pieces:
+                if self._needs_parsing(piece):
+                    spool.add(piece)
+                else:
+                    yield from self._convert_piece(piece, formats)
+            formats = self._settle_formats(spool)
+            for piece in spool:
+                yield from self._convert_piece(piece, formats)
+
+    def _needs_parsing(self, piece: pa.Table) -> bool:
+        return any(
+            pa.types.is_string(field.type) and self._types[field.name] is not ColumnType.STRING
+            for field in piece.schema
+        )
+
+    def _settle_formats(self, pieces: Iterable[pa.Table]) -> dict[str, SettledFormat]:
+        evidence = count_evidence(pieces, self._types, self._source)
+        return {name: one.settle(self._source) for name, one in evidence.items()}
+
+    def _convert_piece(
+        self, piece: pa.Table, formats: dict[str, SettledFormat]
+    ) -> list[pa.RecordBatch]:
+        columns = []
+        for name, kind in self._types.items():
+            where = f"{self._where}: the column {name!r}"
+            found = convert_without_doubt(piece[name], kind, where, formats[name])
+            if found.unreadable.null_count < len(found.unreadable):
+                raise self._refuse_cell(name, found.unreadable.drop_null()[0].as_py(), where)
+            if kind is ColumnType.TIMESTAMP and pa.types.is_string(piece[name].type):
+                self._require_one_clock(name, piece[name], where)
+            columns.append(found.values)
+        return list(pa.table(columns, schema=self.schema).to_batches())
+
+    def _refuse_cell(self, name: str, cell: str, where: str) -> ContractError:
+        kind = self._types[name]
+        fault = f"{where} has a cell that is not of type {kind}"
+        remedy = "correct it, or list it under `missing` in the view's source"
+        for key in self._spec.keys:
+            if key.column == name:
+                fault += f", which is the type of the key {key.name!r} in the schema"
+                remedy = f"make that key a string, {remedy}"
+        if kind is ColumnType.FLOAT and cell.lower() in {"true", "false", "yes", "no"}:
+            remedy = f"add `types: {{{name}: boolean}}` to the view"
+        return ContractError(
+            f"{fault}: {cell!r}; {find_deciding_key(cell, kind) or remedy}",
+            without_data=f"{fault}; {remedy}",
+            code="UnreadableEvent",
+        )
+
+    def _require_one_clock(self, name: str, text: pa.ChunkedArray, where: str) -> None:
+        """Reject times without a zone among times with one, because they may be local."""
+        found = pc.unique(pc.match_substring_regex(text, _ZONE)).drop_null()
+        self._zones[name].update(found.to_pylist())
+        if len(self._zones[name]) > 1:
+            raise ContractError(
+                f"{where} has times with and without a time zone, so their order is unknown; "
+                "write all of them with an offset, or all of them in UTC",
+                code="MixedTimeZones",
+            )
+
+
+def _require_unique_keys(session: SqlSession, spec: ViewSpec, table: str, where: str) -> None:
+    for row in session.read(select_duplicate_key(spec, table)).read_all().to_pylist():
+        *values, copies = row.values()
+        names = [key.column for key in spec.keys]
+        key = ", ".join(f"{name}={value}" for name, value in zip(names, values, strict=True))
+        fault = (
+            f"occurs in {copies:,} rows, so the join would multiply rows; set the view's `time` "
+            "to use the latest row, use `aggregates`, or add more columns to `key`"
+        )
+        raise JoinError(
+            f"{where}: the key {key} {fault}",
+            without_data=f"{where}: a key of {', '.join(names)} {fault}",
+            code="DuplicateJoinKey",
+        )

@@ -1,0 +1,112 @@
+"""Inlines the files that views refer to with `use`, so that no later step needs them."""
+
+import posixpath
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from sluice_components.errors import ProjectError
+from sluice_components.problem import Problem
+from sluice_components.project.yaml_document import (
+    Document,
+    find_repeated_keys,
+    parse_document,
+    read_text,
+)
+
+
+@dataclass(slots=True, kw_only=True)
+class InlinedViews:
+    """The values of a project file, with the content of each shared view."""
+
+    values: dict[str, Any]
+    problems: list[Problem] = field(default_factory=list)
+    files: dict[int, tuple[Document, set[str]]] = field(default_factory=dict)
+    """The file of each shared view and the keys that it provides, by the view's position."""
+
+    def locate(self, problems: Iterable[Problem]) -> Iterator[Problem]:
+        """Move the problems of shared files to `use`, and add their position in that file."""
+        unread = {problem.path[:2] for problem in self.problems}
+        yield from self.problems
+        for problem in problems:
+            match problem.path:
+                case path if path[:2] in unread:
+                    pass  # its required keys are in the file that could not be read
+                case ("views", int(place), key, *_) if key in self._list_keys(place):
+                    yield _locate(self.files[place][0], place, problem)
+                case _:
+                    yield problem
+
+    def _list_keys(self, place: int) -> set[str]:
+        return self.files[place][1] if place in self.files else set()
+
+
+def _locate(document: Document, place: int, problem: Problem) -> Problem:
+    at = document.find_position(problem.path[2:])
+    message = f"{document.file}:{at.line}:{at.column}: {at.path}: {problem.message}"
+    return replace(problem, path=("views", place, "use"), message=message)
+
+
+def list_view_files(values: dict[str, Any]) -> dict[int, str]:
+    """Return the path of each shared view in a project file's values, by the view's position."""
+    views = values.get("views")
+    return {
+        place: view["use"]
+        for place, view in enumerate(views if isinstance(views, list) else ())
+        if isinstance(view, dict) and view.get("use") and isinstance(view["use"], str)
+    }
+
+
+def inline_views(values: dict[str, Any], folder: Path) -> InlinedViews:
+    """Read the shared views of a project file that belongs in `folder`."""
+    paths = list_view_files(values)
+    if not paths:
+        return InlinedViews(values=values)
+    views = list(values["views"])
+    inlined = InlinedViews(values=values | {"views": views})
+    for place, path in paths.items():
+        try:
+            document = _read_view(folder, path)
+        except ProjectError as error:
+            at = ("views", place, "use")
+            inlined.problems.append(Problem(path=at, code=error.code, message=str(error)))
+            continue
+        own = {key: value for key, value in views[place].items() if key != "use"}
+        views[place] = _rebase(document.values, path) | own
+        inlined.files[place] = document, document.values.keys() - own.keys()
+        repeated = find_repeated_keys(document.root, ("views", place))
+        inlined.problems += [_locate(document, place, problem) for problem in repeated]
+    return inlined
+
+
+def _read_view(folder: Path, path: str) -> Document:
+    try:
+        document = parse_document(read_text(folder / path), path)
+    except ProjectError as error:
+        messages = {
+            "FileNotFound": "no such file; the path is relative to the project file",
+            "NotAMapping": "not a view; it must be a mapping with `name`, `source` and `key`",
+        }
+        if error.code not in messages:
+            raise
+        raise ProjectError(f"{path}: {messages[error.code]}", code=error.code) from error
+    if "use" in document.values:
+        raise ProjectError(
+            f"{path}: a shared view cannot `use` another file; refer to that file directly",
+            code="UnknownField",
+        )
+    return document
+
+
+def _rebase(view: dict[str, Any], file: str) -> dict[str, Any]:
+    """Make a local source relative to the project instead of the view's file."""
+    source = view.get("source")
+    path = source.get("path") if isinstance(source, dict) else None
+    if not isinstance(source, dict) or not isinstance(path, str):
+        return view
+    local = path.removeprefix("sqlite:///")
+    if not local or "://" in local:
+        return view
+    moved = posixpath.normpath(posixpath.join(posixpath.dirname(file), local))
+    return view | {"source": source | {"path": moved}}
