@@ -988,8 +988,9 @@ class Project(Section):
     @property
     def variables(self) -> tuple[str, ...]:
         """The environment variables that hold the credentials for all sources and the engine."""
-        users = (*self.sources, *([self.engine] if self.engine else []))
-        return tuple(dict.fromkeys(name for user in users for name in user.variables))
+        engine = self.engine.variables if self.engine else ()
+        sources = (name for source in self.sources for name in source.variables)
+        return tuple(dict.fromkeys([*sources, *engine]))
 
     @property
     def review_source(self) -> Reviewed | None:
