@@ -21,6 +21,7 @@ _PHASE_STYLES = {
 _NOTES = {
     "QualityJudged": "quality",
     "Compatible": "compatibility",
+    "FeaturesVerified": "features",
     "UsersCounted": "users",
     "FollowingAlias": "registry",
     "RegistryUpdated": "registry",

@@ -144,6 +144,8 @@ class ModelComparison:
     """False if the candidate is known to accept what stable accepts, apart from rare values."""
     segments: Annotated[tuple[str, ...], Field(exclude_if=operator.not_)] = ()
     """The candidate's `slices` and `protected` columns."""
+    has_views: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    """Whether the candidate looks up features in the online store."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -368,6 +370,10 @@ class Window:
     """
     segments: Annotated[tuple[ColumnCounts, ...], Field(exclude_if=operator.not_)] = ()
     """The same labels by segment, for each column of `GateQuery.by`."""
+    repeats: Annotated[int, Field(exclude_if=operator.not_)] = 0
+    """FeatureSkew: the candidate's wrong rows whose key had been wrong before in this attempt."""
+    undecided: Annotated[int, Field(exclude_if=operator.not_)] = 0
+    """FeatureSkew: rows that are neither proven correct nor wrong. They are not in the arm."""
     share: int | None = None
     """SampleRatio: the candidate's desired percentage throughout the window, set by the core. None
     if it changed during the window or was not yet applied.

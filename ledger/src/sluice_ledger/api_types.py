@@ -1,11 +1,13 @@
 """The HTTP API of the ledger service: paths, request bodies and responses."""
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, RootModel
 
 from sluice_ledger.monitoring import Document, LabelledPage, ReviewPage, SummaryPage
+from sluice_ledger.served_rows import SkewVerdict, WaitingPage
 from sluice_ledger.validation import (
+    EntityDigest,
     KpiEventRecord,
     LabelRecord,
     Name,
@@ -27,6 +29,8 @@ LABELLED = "/v1/labelled-answers"
 DOCUMENTS = "/v1/documents"
 REVIEWS = "/v1/reviews"
 MONITORING_PATHS = (SUMMARIES, ACTIVITY, LABELLED, DOCUMENTS, REVIEWS)
+SERVED = "/v1/served-features"
+CHECKS = "/v1/feature-checks"
 ANSWERED_ONLY = "answered_only"
 """Query parameter of `LABELS`. If `true`, labels without a matching prediction are rejected."""
 NAMESPACE = "namespace"
@@ -157,6 +161,8 @@ class ErasureOut(_Said):
     events: int
     reviews: int = 0
     """Rows deleted from the review queue. Omitted if 0."""
+    served_rows: int = 0
+    """Rows deleted from the log of served features. Omitted if 0."""
 
 
 class ActivityIn(BaseModel):
@@ -183,6 +189,36 @@ class LabelledOut(RootModel[LabelledPage]):
 
 class ReviewsOut(RootModel[ReviewPage]):
     """Rows of the review queue after the cursor."""
+
+
+class ServedOut(RootModel[WaitingPage]):
+    """Served features that the monitor has not checked yet."""
+
+
+class CheckIn(BaseModel):
+    """The verdict on one row."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    sequence: Annotated[int, Field(ge=0, lt=2**63)]
+    verdict: SkewVerdict
+    culprit: EntityDigest | Literal[""] = ""
+
+
+class ChecksIn(BaseModel):
+    """The verdicts on the served features of one revision."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    deployment: Name
+    revision: Name
+    checks: Annotated[list[CheckIn], Field(max_length=MAX_RECORDS, fail_fast=True)]
+
+
+class ChecksOut(_Said):
+    """The number of rows that had no verdict before."""
+
+    new: int
 
 
 class DocumentOut(_Said):

@@ -107,6 +107,7 @@ class ErasureResult:
     labels: int
     events: int
     reviews: int = 0
+    served_rows: int = 0
 
 
 def sha256_digest(text: str) -> bytes:

@@ -34,8 +34,8 @@ from sluice_ledger.errors import (
     RefusedError,
     StoreError,
 )
-from sluice_ledger.http_monitoring import HttpMonitoring
-from sluice_ledger.monitoring import MAX_BODY_BYTES, ReviewRow, SummaryRecord
+from sluice_ledger.http_monitoring import HttpMonitoring, LargeRecord
+from sluice_ledger.monitoring import MAX_BODY_BYTES
 from sluice_ledger.network import CA_FILE, find_proxy, format_proxy, load_authorities
 from sluice_ledger.queries import QUERIES, CohortSegmentsQuery, PairedSegmentsQuery, Query, Result
 from sluice_ledger.records import (
@@ -70,6 +70,7 @@ RETRY_SEGMENTS_SECONDS = 60.0
 """How long segments are omitted after an older service has rejected them."""
 _LACKS = {
     **dict.fromkeys(api_types.MONITORING_PATHS, "does not support monitoring or review"),
+    **dict.fromkeys((api_types.SERVED, api_types.CHECKS), "does not support feature skew"),
     **{one.path: f"does not support the query {one.path}" for one in QUERIES},
     PairedSegmentsQuery.path: "does not support segments",
     CohortSegmentsQuery.path: "does not support segments",
@@ -78,7 +79,7 @@ _UNKNOWN_PATHS = {f"{path}: Not Found; see /v1/openapi.json": lack for path, lac
 """The 404 messages of an older service. A proxy or a wrong URL returns a different text."""
 _COUNTS = ("new", "known", "contradicting", "erased", "corrected", "unanswered")
 ResponseModel = TypeVar("ResponseModel")
-Record = Prediction | Label | KpiEvent | SummaryRecord | ReviewRow
+Record = Prediction | Label | KpiEvent | LargeRecord
 logger = logging.getLogger(__name__)
 
 
@@ -250,7 +251,7 @@ class HttpLedger(HttpMonitoring, ClosableLedger):
         self._client.close()
 
     @override
-    def _append_large(self, path: str, records: Iterable[SummaryRecord | ReviewRow]) -> int:
+    def _append_large(self, path: str, records: Iterable[LargeRecord]) -> int:
         return self._require_all_kept(path, self._submit(path, records, MAX_BODY_BYTES))
 
     def _submit(

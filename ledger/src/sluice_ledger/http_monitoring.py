@@ -1,14 +1,16 @@
-"""HTTP client implementation of `MonitoringStore`."""
+"""HTTP client implementation of `MonitoringStore` and `ServedRowStore`."""
 
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import asdict
 from typing import Any, TypeVar
 
 from pydantic import BaseModel
 
 from sluice_ledger import api_types
 from sluice_ledger.monitoring import (
+    PAGE_ROWS,
     Document,
     DocumentKey,
     LabelledPage,
@@ -17,9 +19,11 @@ from sluice_ledger.monitoring import (
     SummaryPage,
     SummaryRecord,
 )
+from sluice_ledger.served_rows import RowCheck, ServedRow, WaitingPage
 from sluice_ledger.validation import check_document
 
 ResponseModel = TypeVar("ResponseModel", bound=BaseModel)
+LargeRecord = SummaryRecord | ReviewRow | ServedRow
 
 
 class HttpMonitoring(ABC):
@@ -84,8 +88,26 @@ class HttpMonitoring(ABC):
         params = {"deployment": deployment, "cursor": cursor, "labelled": labelled}
         return self._call("GET", api_types.REVIEWS, api_types.ReviewsOut, params=params).root
 
+    def append_served(self, rows: Iterable[ServedRow]) -> int:
+        """See `ServedRowStore.append_served`."""
+        return self._append_large(api_types.SERVED, rows)
+
+    def read_served(self, deployment: str, revision: str, cursor: int) -> WaitingPage:
+        """See `ServedRowStore.read_served`."""
+        params = {"deployment": deployment, "revision": revision, "cursor": cursor}
+        return self._call("GET", api_types.SERVED, api_types.ServedOut, params=params).root
+
+    def record_checks(self, deployment: str, revision: str, checks: Sequence[RowCheck]) -> int:
+        """See `ServedRowStore.record_checks`."""
+        new = 0
+        for start in range(0, len(checks), PAGE_ROWS):
+            listed = [asdict(one) for one in checks[start : start + PAGE_ROWS]]
+            body = {"deployment": deployment, "revision": revision, "checks": listed}
+            new += self._call("POST", api_types.CHECKS, api_types.ChecksOut, json=body).new
+        return new
+
     @abstractmethod
-    def _append_large(self, path: str, records: Iterable[SummaryRecord | ReviewRow]) -> int:
+    def _append_large(self, path: str, records: Iterable[LargeRecord]) -> int:
         """Submit records that may each fill a request, and return how many were new."""
 
     @abstractmethod

@@ -12,9 +12,10 @@ from sluice_ledger.records import (
     Prediction,
     Target,
 )
+from sluice_ledger.served_rows import ServedRowStore
 
 
-class Ledger(QueryMethods, MonitoringStore, Protocol):
+class Ledger(QueryMethods, MonitoringStore, ServedRowStore, Protocol):
     """Predictions joined with labels and events. Every write is idempotent."""
 
     def in_namespace(self, namespace: str) -> Self:

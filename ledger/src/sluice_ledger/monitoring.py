@@ -51,6 +51,12 @@ class DocumentKind(StrEnum):
     """A package's segment definitions. Named by revision and written by its model server."""
     SEGMENT_POLICY = "segment-policy"
     """The columns that a server tags for gates. Named by revision and written by the operator."""
+    VIEWS = "views"
+    """A package's feature views. Named by revision and written by its model server."""
+    SKEW = "skew"
+    """The latest verdicts on served features. Named by revision and written by the monitor."""
+    SKEW_PROBLEM = "skew-problem"
+    """Why served features cannot be checked, as plain text. Named and written like `SKEW`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,7 +9,7 @@ therefore keep working, and no stored row or cursor changes.
 
 `deployment_owner` assigns each deployment key to a namespace, permanently. A request ID belongs to
 the owner of the deployment that predicted it, so a prediction needs no further row. `claim` records
-every other use of an ID: by a label, an event or a review row, or with a qualified key.
+every other use of an ID: by a label, an event, a review or served row, or with a qualified key.
 """
 
 import copy
@@ -26,6 +26,7 @@ from sluice_ledger.batch import BatchResult, RecordBatch, add_refusals, sha256_d
 from sluice_ledger.errors import Refusal
 from sluice_ledger.monitoring import ReviewRow, SummaryRecord
 from sluice_ledger.records import KpiEvent, Label, Target
+from sluice_ledger.served_rows import ServedRow
 from sluice_ledger.snapshot import Execute, Rows
 from sluice_ledger.validation import check_namespace
 
@@ -137,6 +138,13 @@ class KeyResolver:
         requests = self._resolve_ids(namespace, _REQUEST, ids, claimed=ids)
         # A labelled review row never expires, and must remain reachable for corrections.
         self._claim(namespace, _REQUEST, requests, qualified=True, day=date.max)
+        return list(_rename(rows, deployment=deployments, request_id=requests))
+
+    def resolve_served(self, namespace: str, rows: Sequence[ServedRow]) -> list[ServedRow]:
+        """Return the rows of served features with their keys."""
+        deployments = self.resolve_deployments(namespace, {one.deployment for one in rows})
+        ids = {one.request_id for one in rows}
+        requests = self._resolve_ids(namespace, _REQUEST, ids, claimed=ids)
         return list(_rename(rows, deployment=deployments, request_id=requests))
 
     def keep_holders(self, requests: Collection[str]) -> None:

@@ -16,6 +16,7 @@ from pydantic import AfterValidator, Field
 from typing_extensions import override
 
 from sluice_ledger import sums
+from sluice_ledger.monitoring import DocumentKind
 from sluice_ledger.records import (
     ArmOutcomes,
     BinnedScores,
@@ -34,8 +35,9 @@ from sluice_ledger.records import (
 )
 from sluice_ledger.score import MAX_EDGES, compute_deciles
 from sluice_ledger.segments import MAX_COLUMNS, CohortSegments, PairedSegments
+from sluice_ledger.served_rows import SkewOutcomes, SkewVerdict
 from sluice_ledger.snapshot import Snapshot
-from sluice_ledger.ticks import SHOWN_CLASSES, age_in_ticks, last_matured_tick
+from sluice_ledger.ticks import SHOWN_CLASSES, TICK_SECONDS, age_in_ticks, last_matured_tick
 from sluice_ledger.validation import Name
 
 MAX_MATURITY_SECONDS = 366 * 86_400.0
@@ -368,4 +370,37 @@ class WorthOutcomesQuery(OfCohort[WorthOutcomes], name="worth"):
             total=total + int(count) * initial,
             squares=squares + int(count) * initial * initial,
             cursor=self._find_cursor(snapshot),
+        )
+
+
+@dataclass(frozen=True, kw_only=True)
+class SkewOutcomesQuery(OfRevision[SkewOutcomes], name="skew"):
+    """Count the monitor's verdicts on one revision's served features after the cursor."""
+
+    needs_current_tick: ClassVar[bool] = True
+
+    logged_after: Annotated[int, Field(ge=0, le=_NEVER)] = 0
+    """Rows up to this sequence number are ignored, also as earlier rows of a wrong key."""
+
+    @override
+    def evaluate(self, snapshot: Snapshot) -> SkewOutcomes:
+        values, now = self.to_dict(), snapshot.tick * TICK_SECONDS
+        ((last, checked),) = snapshot.select(sums.SKEW_LOG, values) or ((0, 0),)
+        counts = {row[0]: row[1] for row in snapshot.select(sums.SKEW_VERDICTS, values)}
+        equal, lag, unknown, wrong = (int(counts.get(one, 0)) for one in SkewVerdict)
+        ((culprits,),) = snapshot.select(sums.SKEW_NEW_CULPRITS, values)
+        ((waiting, oldest),) = snapshot.select(sums.SKEW_WAITING, values)
+        documents = {row[0]: row[1] for row in snapshot.select(sums.SKEW_DOCUMENTS, values)}
+        return SkewOutcomes(
+            equal=equal,
+            lag=lag,
+            unknown=unknown,
+            wrong=wrong,
+            repeats=wrong - culprits,
+            cursor=checked,
+            last_logged=last,
+            waiting=waiting,
+            waited_seconds=max(now - oldest, 0.0) if waiting else 0.0,
+            is_logging=DocumentKind.VIEWS in documents,
+            problem=documents.get(DocumentKind.SKEW_PROBLEM, ""),
         )

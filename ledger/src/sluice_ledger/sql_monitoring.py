@@ -9,8 +9,7 @@ restores its inputs.
 """
 
 from abc import abstractmethod
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, fields, replace
 from typing import Any
 
@@ -19,7 +18,6 @@ from sluice_ledger.label_parser import LabelParser, spell_label
 from sluice_ledger.monitoring import (
     DOCUMENT_DAYS,
     MAX_WAITING_REVIEWS,
-    PAGE_BYTES,
     PAGE_ROWS,
     SUMMARY_DAYS,
     Document,
@@ -32,8 +30,11 @@ from sluice_ledger.monitoring import (
     SummaryPage,
     SummaryRecord,
 )
-from sluice_ledger.namespaces import NamespacedStore, unqualify
+from sluice_ledger.namespaces import unqualify
+from sluice_ledger.paging import read_page
+from sluice_ledger.served_rows import SERVED_DAYS
 from sluice_ledger.snapshot import Execute, Rows
+from sluice_ledger.sql_served_rows import EXPIRE_SERVED, SqlServedRows
 from sluice_ledger.tags import parse_tags
 from sluice_ledger.validation import check_document, validate_records
 
@@ -125,11 +126,8 @@ DELETE FROM document WHERE written < :before AND NOT EXISTS (
 """
 
 
-class SqlMonitoring(NamespacedStore):
+class SqlMonitoring(SqlServedRows):
     """A `MonitoringStore`, given transactions and the few statements that differ by database."""
-
-    _name: str
-    _clock: Callable[[], float]
 
     def append_summaries(self, summaries: Iterable[SummaryRecord]) -> int:
         """See `MonitoringStore.append_summaries`."""
@@ -147,7 +145,7 @@ class SqlMonitoring(NamespacedStore):
         """See `MonitoringStore.read_summaries`."""
         asked = {"deployment": self._find_key(deployment), "revision": revision, "cursor": cursor}
         with self._begin_read() as execute:
-            rows, last, has_more = _read_page(execute, SUMMARIES, "body", asked)
+            rows, last, has_more = read_page(execute, SUMMARIES, "body", asked)
         return SummaryPage(bodies=tuple(body for (body,) in rows), cursor=last, has_more=has_more)
 
     def read_activity(self, revisions: Sequence[tuple[str, str]]) -> Mapping[str, int]:
@@ -234,7 +232,7 @@ class SqlMonitoring(NamespacedStore):
         deployment = self._find_key(deployment, may_claim=False)
         asked = {"deployment": deployment, "cursor": cursor}
         with self._begin_read() as execute:
-            found, last, has_more = _read_page(execute, query, _REVIEW_COLUMNS, asked)
+            found, last, has_more = read_page(execute, query, _REVIEW_COLUMNS, asked)
             rows = [_to_review(one, self._namespace) for one in found]
             revisions = {one.revision for one in rows}
             parsers = {one: self._find_parser(execute, deployment, one) for one in revisions}
@@ -253,15 +251,13 @@ class SqlMonitoring(NamespacedStore):
         return new
 
     def _delete_expired(self, execute: Execute) -> bool:
-        """Delete expired documents and a batch of summaries. Return whether more may remain."""
+        """Delete expired documents and a batch of other data. Return whether more may remain."""
         now = self._clock()
         execute(_EXPIRE_DOCUMENTS, {"before": now - DOCUMENT_DAYS * DAY_SECONDS})
         old = {"before": now - SUMMARY_DAYS * DAY_SECONDS, "most": EXPIRED_AT_ONCE}
-        return len(execute(_EXPIRE_SUMMARIES, old)) == EXPIRED_AT_ONCE
-
-    @abstractmethod
-    def _begin_write(self) -> AbstractContextManager[Execute]:
-        """Open a write transaction."""
+        served = old | {"before": now - SERVED_DAYS * DAY_SECONDS}
+        deleted = execute(_EXPIRE_SUMMARIES, old), execute(EXPIRE_SERVED, served)
+        return EXPIRED_AT_ONCE in map(len, deleted)
 
     @abstractmethod
     def _select_activity(self, execute: Execute, revisions: Sequence[tuple[str, str]]) -> Rows:
@@ -274,21 +270,6 @@ class SqlMonitoring(NamespacedStore):
     @abstractmethod
     def _find_parser(self, execute: Execute, deployment: str, revision: str) -> LabelParser | None:
         """Return a revision's label parser, or None if it has not declared its classes."""
-
-
-def _read_page(
-    execute: Execute, query: str, columns: str, asked: Mapping[str, Any]
-) -> tuple[Rows, int, bool]:
-    """Load one page, and return its rows, the next cursor and whether more rows follow."""
-    sizes = execute(query.format(columns="sequence, size"), {**asked, "most": PAGE_ROWS + 1})
-    count, total, cursor = 0, 0, asked["cursor"]
-    for sequence, size in sizes[:PAGE_ROWS]:
-        total += size
-        if count and total > PAGE_BYTES:
-            break
-        count, cursor = count + 1, sequence
-    rows = execute(query.format(columns=columns), {**asked, "most": count}) if count else ()
-    return rows, cursor, len(sizes) > count
 
 
 def _to_review(row: Sequence[Any], namespace: str) -> ReviewRow:

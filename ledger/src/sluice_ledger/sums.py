@@ -178,3 +178,22 @@ def _to_cohort_counts(counts: Sequence[Any], sums: Sequence[Any]) -> CohortCount
 
 def _to_error_sums(row: Sequence[Any]) -> ErrorSums:
     return ErrorSums(total=float(row[0]), squares=float(row[1]), infinite=int(row[2]))
+
+
+SKEW_LOG = f"SELECT last, checked FROM served_log WHERE {OF_REVISION}"
+_NEW_CHECKS = f"{OF_REVISION} AND checked > :cursor AND sequence > :logged_after"
+SKEW_VERDICTS = f"SELECT verdict, COUNT(*) FROM served_row WHERE {_NEW_CHECKS} GROUP BY verdict"
+SKEW_NEW_CULPRITS = f"""
+SELECT COUNT(DISTINCT culprit) FROM served_row AS new WHERE {_NEW_CHECKS} AND NOT EXISTS (
+    SELECT 1 FROM served_row WHERE culprit = new.culprit AND checked <= :cursor
+      AND {OF_REVISION} AND sequence > :logged_after
+)
+"""
+SKEW_WAITING = f"""
+SELECT COUNT(*), MIN(arrived) FROM served_row
+WHERE {OF_REVISION} AND checked IS NULL AND sequence > :logged_after
+"""
+SKEW_DOCUMENTS = f"""
+SELECT kind, CASE WHEN kind = 'skew-problem' THEN body ELSE '' END FROM document
+WHERE kind IN ('views', 'skew-problem') AND {OWNED} AND name = :revision
+"""

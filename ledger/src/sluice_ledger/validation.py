@@ -32,6 +32,7 @@ from sluice_ledger.monitoring import (
 )
 from sluice_ledger.records import KpiEvent, Label, Prediction, Target, canonical_text
 from sluice_ledger.segments import MAX_COLUMNS, MAX_KEY_LENGTH, MAX_SEGMENT_LENGTH
+from sluice_ledger.served_rows import DIGEST_LENGTH, ServedRow
 
 MAX_NAME_LENGTH = 256
 MAX_NAME_BYTES = 512
@@ -42,6 +43,7 @@ MAX_CLASSES = 10_000
 """Maximum classes per revision. The classes of a model with more are not declared to the ledger."""
 MAX_TAGS = 2 * MAX_COLUMNS
 """A server tags with its own definitions and with those of a candidate."""
+MAX_ENTITIES = 256
 MAX_PROBLEMS = 3
 MAX_REASON_LENGTH = 300
 NAMESPACE_PATTERN = "^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)?$"
@@ -91,6 +93,7 @@ Inputs = Annotated[
     str, AfterValidator(partial(_reject_long, MAX_INPUTS_BYTES)), AfterValidator(_require_object)
 ]
 Subject = Annotated[str, Field(min_length=1, max_length=1024)]
+EntityDigest = Annotated[str, Field(pattern=f"^[0-9a-f]{{{DIGEST_LENGTH}}}$")]
 SegmentKey = Annotated[
     str, Field(min_length=1, max_length=MAX_KEY_LENGTH), AfterValidator(_reject_nul)
 ]
@@ -185,6 +188,17 @@ class ReviewFields(_Record):
     labelled_by: Literal[""] = ""
 
 
+class ServedFields(_Record):
+    """The served features of a row, with the rules for its fields."""
+
+    request_id: Name
+    row: Row = 0
+    deployment: Name
+    revision: Name
+    body: Annotated[Body, AfterValidator(partial(_reject_long, MAX_INPUTS_BYTES))]
+    entities: Annotated[tuple[EntityDigest, ...], Field(strict=False, max_length=MAX_ENTITIES)] = ()
+
+
 class _DocumentFields(_Record):
     kind: Annotated[DocumentKind, Field(strict=False)]
     deployment: Name
@@ -192,7 +206,7 @@ class _DocumentFields(_Record):
     body: Body
 
 
-Kept = TypeVar("Kept", Prediction, Label, KpiEvent, Target, SummaryRecord, ReviewRow)
+Kept = TypeVar("Kept", Prediction, Label, KpiEvent, Target, SummaryRecord, ReviewRow, ServedRow)
 _VALIDATORS: dict[type, TypeAdapter[BaseModel]] = {
     Prediction: TypeAdapter(PredictionRecord),
     Label: TypeAdapter(LabelRecord),
@@ -200,6 +214,7 @@ _VALIDATORS: dict[type, TypeAdapter[BaseModel]] = {
     Target: TypeAdapter(TargetRecord),
     SummaryRecord: TypeAdapter(SummaryFields),
     ReviewRow: TypeAdapter(ReviewFields),
+    ServedRow: TypeAdapter(ServedFields),
 }
 _BLOCK_VALUES = TypeAdapter(
     tuple[set[Name], list[Row], set[Text], list[Number]], config=ConfigDict(strict=True)

@@ -26,6 +26,8 @@ def describe_interface(
     profile: Profile | None,
     outputs: Mapping[str, str] | None = None,
     segments: Sequence[SegmentColumn] = (),
+    *,
+    has_views: bool = False,
 ) -> dict[str, Any]:
     """Return the interface of a model as JSON values.
 
@@ -34,6 +36,7 @@ def describe_interface(
         profile: Its training data, if the package has a readable profile.
         outputs: The V2 datatype of each output, once the model is loaded.
         segments: The package's segment columns. Only the name of each column is published.
+        has_views: Whether the model looks up features in the online store.
     """
     sketches = profile.columns if profile else {}
     shares = _compute_shares(sketches.get(contract.target), contract.classes)
@@ -43,6 +46,7 @@ def describe_interface(
         "classes": {name: shares.get(name) for name in contract.classes},
         "outputs": None if outputs is None else dict(outputs),
         **({"segments": [{"column": one.column} for one in segments]} if segments else {}),
+        **({"has_views": True} if has_views else {}),
     }
 
 

@@ -7,9 +7,11 @@ from pathlib import Path
 import pytest
 from sluice_ledger.batch import RecordBatch, RequestSubject, sha256_digest
 from sluice_ledger.postgres.store import PostgresLedger
+from sluice_ledger.queries import SkewOutcomesQuery
+from sluice_ledger.served_rows import RowCheck, SkewVerdict, digest_entity
 from sluice_ledger.sql_monitoring import DAY_SECONDS, EXPIRED_AT_ONCE
 from sluice_ledger.sqlite.store import SqliteLedger
-from support.ledger.rows import answered, document_key, queued, reviewed, summarized, truth
+from support.ledger.rows import answered, document_key, queued, reviewed, served, summarized, truth
 from support.ledger.world import Hands, new_database
 from support.tiers import integration
 
@@ -121,3 +123,35 @@ def test_a_review_row_that_arrives_after_the_erasure_is_not_kept(postgres):
     name_subject(postgres, "eve", "r")
     postgres.erase("eve")
     assert postgres.append_reviews([queued("r")]) == 0
+
+
+def list_served(store):
+    return [one.request_id for one in store.read_served("churn", STABLE, 0).rows]
+
+
+def test_served_features_are_kept_for_seven_days(store, clock):
+    store.append_served([served("old")])
+    pass_days(store, clock, 6)
+    store.append_served([served("new")])
+    assert list_served(store) == ["old", "new"]
+    pass_days(store, clock, 2)
+    assert list_served(store) == ["new"]
+
+
+@pytest.mark.integration
+def test_erasure_finds_served_features_by_request_and_by_entity_key(postgres):
+    postgres.append_predictions(
+        [answered("by-eve", subject="eve"), answered("late", subject="eve")]
+    )
+    rows = [served("wrong", keys=["eve"]), served("about-eve", keys=["7", "eve"]), served("by-eve")]
+    postgres.append_served([*rows, served("about-bob", keys=["7", "bob"])])
+    check = RowCheck(sequence=1, verdict=SkewVerdict.WRONG, culprit=digest_entity("view eve"))
+    postgres.record_checks("churn", STABLE, [check])
+
+    assert postgres.erase("eve").served_rows == 3
+
+    assert postgres.append_served([served("late")]) == 0
+    assert list_served(postgres) == ["about-bob"]
+    assert not postgres.query(
+        SkewOutcomesQuery(deployment="churn", revision=STABLE, cursor=0)
+    ).wrong

@@ -8,7 +8,8 @@ from threading import Thread
 import pytest
 from sluice_ledger.errors import LedgerError, OutdatedServiceError, RefusedError
 from sluice_ledger.http_client import HttpLedger
-from support.ledger.rows import document_key, queued, reviewed, summarized, truth
+from sluice_ledger.served_rows import RowCheck, SkewVerdict
+from support.ledger.rows import document_key, queued, reviewed, served, summarized, truth
 from support.ledger.service import TOKENS, Address, service
 from support.ledger.world import new_database
 from support.messages import raises
@@ -38,8 +39,16 @@ CALLS: dict[str, Callable[[HttpLedger], object]] = {
     "put segment policy": lambda one: one.put_document(SEGMENT_POLICY, "{}"),
     "get segment policy": lambda one: one.get_document(SEGMENT_POLICY),
     "delete segment policy": lambda one: one.delete_document(SEGMENT_POLICY),
+    "put views": lambda one: one.put_document(document_key("views"), "{}"),
+    "get views": lambda one: one.get_document(document_key("views")),
+    "append served": lambda one: one.append_served([served("r")]),
+    "read served": lambda one: one.read_served("churn", "churn-a", 0),
+    "record checks": lambda one: one.record_checks(
+        "churn", "churn-a", [RowCheck(sequence=1, verdict=SkewVerdict.EQUAL)]
+    ),
 }
 WRITES = {"append summaries", "append reviews", "put reference", "put segments"}
+WRITES |= {"put views", "append served"}
 ALLOWED = {
     "serving": {*WRITES, "get policy", "get segments", "get segment policy"},
     "operator": {"put segment policy", "delete segment policy"},
@@ -95,12 +104,14 @@ def test_only_the_oversized_summary_is_rejected(address):
         assert ledger.read_summaries("churn", "long", 0).bodies == ("a", "c")
 
 
-def test_an_erasure_reports_how_many_review_rows_it_deleted(address):
+def test_an_erasure_reports_how_many_review_and_served_rows_it_deleted(address):
     label = {"request_id": "of-eve", "label": 1, "at": 2, "by": "ann", "subject": "eve"}
     with address.ledger() as ledger, address.http() as http:
         ledger.append_reviews([queued("of-eve")])
+        ledger.append_served([served("other", keys=["eve"])])
         http.post("/v1/labels", json={"records": [label]})
-        assert http.post("/v1/erasures", json={"subject": "eve"}).json()["reviews"] == 1
+        erased = http.post("/v1/erasures", json={"subject": "eve"}).json()
+    assert (erased["reviews"], erased["served_rows"]) == (1, 1)
 
 
 class EarlierService(BaseHTTPRequestHandler):

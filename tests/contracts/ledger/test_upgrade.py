@@ -17,7 +17,7 @@ from sluice_ledger.records import (
     ScoreDeciles,
 )
 from sluice_ledger.ticks import to_tick
-from support.ledger.rows import answered, happened, queued, summarized, truth
+from support.ledger.rows import answered, happened, queued, served, summarized, truth
 from support.ledger.world import Hands, shared_postgres
 
 pytestmark = pytest.mark.integration
@@ -258,3 +258,13 @@ def test_existing_records_belong_to_the_namespace_that_the_monitor_last_recorded
         views = [ledger.in_namespace(one) for one in ("bank", "gone", "shop")]
         assert [one.take_labels([truth("r40")]).unanswered for one in views] == [1, 1, 0]
         assert [one.arm_outcomes("churn", STABLE, 210).total for one in views] == [0, 0, 1]
+
+
+def test_a_version_8_database_keeps_its_records_and_stores_served_features(old, clock):
+    with psycopg.connect(old.replace("+psycopg", "")) as raw:
+        for later in range(2, 9):
+            raw.execute((_V1.parent / f"000{later}.sql").read_text().encode())
+            raw.execute("INSERT INTO ledger_version VALUES (%s)", (later,))
+    with PostgresLedger(old, clock=clock) as ledger:
+        assert ledger.last_arrival() == 210
+        assert ledger.append_served([served("r1")]) == 1

@@ -1,5 +1,6 @@
 """Builders of ledger records."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -11,6 +12,7 @@ from sluice_ledger.monitoring import (
     SummaryRecord,
 )
 from sluice_ledger.records import KpiEvent, Label, Prediction
+from sluice_ledger.served_rows import ServedRow, digest_entity
 
 
 def answered(
@@ -73,3 +75,14 @@ def queued(request: str, **other: Any) -> ReviewRow:
 def document_key(kind: str, name: str = "churn-a", deployment: str = "churn") -> DocumentKey:
     """The name of a document."""
     return DocumentKey(kind=DocumentKind(kind), deployment=deployment, name=name)
+
+
+def served(request_id: str, revision: str = "churn-a", keys: Sequence[str] = ()) -> ServedRow:
+    return ServedRow(
+        request_id=request_id,
+        row=0,
+        deployment="churn",
+        revision=revision,
+        body=f'{{"é": "{request_id}"}}',
+        entities=tuple(map(digest_entity, keys)),
+    )

@@ -21,7 +21,7 @@ from sluice_ledger.records import (
 from sluice_ledger.sqlite.schema import TO_VERSION_3, TO_VERSION_4, TO_VERSION_5
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.ledger.queries import build_queries
-from support.ledger.rows import answered, happened, queued, summarized, truth
+from support.ledger.rows import answered, happened, queued, served, summarized, truth
 from support.ledger.version_1 import VERSION_1
 from support.ledger.version_2 import VERSION_2
 from support.messages import raises
@@ -260,4 +260,5 @@ def test_every_query_returns_the_same_result_after_the_upgrade(tmp_path, version
             view = ledger.in_namespace(namespace)
             found = {one.path: asdict(view.query(one)) for one in build_queries(**arguments)}
             assert results.items() <= json.loads(json.dumps(found)).items(), arguments
+        assert ledger.append_served([served("r")]) == 1
     assert len(saved["results"]) > 1

@@ -123,8 +123,8 @@ class Gate(ApiModel):
     metric: Metric
     """The metric to measure."""
     comparison: Comparison = Field(default_factory=default_comparison)
-    """What the candidate is compared with. Default: Relative. FeatureDrift and SampleRatio are
-    always Absolute.
+    """What the candidate is compared with. Default: Relative. FeatureDrift, FeatureSkew and
+    SampleRatio are always Absolute.
     """
     role: GateRole = Field(default_factory=default_role)
     """The effect of a verdict. Default: Guardrail, or Observe for FeatureDrift, because drift
@@ -160,8 +160,9 @@ class Gate(ApiModel):
     """The largest tolerated difference. Relative: a ratio above 1. Default: 1.5, or 1.2 for
     Accuracy, 1.1 for MeanAbsoluteError, 1.25 for LabelCoverage, 2 for PredictionShift (each class
     between half and twice as frequent) and 1.05 for BusinessKPI (a mean of at least 1/1.05 of
-    stable's). Absolute: a rate, with no default. For MeanAbsoluteError it is a mean in the unit of
-    the target column. For FeatureDrift (default 2) and SampleRatio (1.25) it is a ratio to the
+    stable's). Absolute: a rate, with no default except 0.001 for FeatureSkew. For
+    MeanAbsoluteError it is a mean in the unit of the target column.
+    For FeatureDrift (default 2) and SampleRatio (1.25) it is a ratio to the
     profile or the desired share. Paired: a loss of accuracy (default 0.02) or an increase in mean
     error (0.05 of stable's), where 0 requires proof that the candidate is better. For
     PredictionShift it is the share of differing predictions (0.05). RejectionRate: the share of
@@ -186,7 +187,8 @@ class Gate(ApiModel):
     the gate slower; 1 assumes that failures are independent."""
     detect_late_harm: bool | None = None
     """Whether half of `alpha` is reserved for harm that begins during the rollout. Default: true.
-    Available for the metrics of `maxBurst`, and for Accuracy, MeanAbsoluteError and BusinessKPI."""
+    Available for the metrics of `maxBurst`, and for Accuracy, MeanAbsoluteError, BusinessKPI and
+    FeatureSkew."""
     on_no_data: OnNoData = OnNoData.HOLD
     """Action when the gate has no data for `noDataLimit`. Missing data is never a verdict."""
 

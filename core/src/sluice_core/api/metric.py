@@ -53,6 +53,8 @@ class Metric(StrEnum):
     """The ratio of two custom Prometheus counters."""
     REJECTION_RATE = "RejectionRate"
     """Requests that the revision rejected as invalid (4xx), out of all that it received."""
+    FEATURE_SKEW = "FeatureSkew"
+    """Sampled rows whose features from the online store are wrong, according to the monitor."""
 
 
 class Comparison(StrEnum):
@@ -81,6 +83,8 @@ class Family(Enum):
     """Business events that follow predictions."""
     DISTRIBUTION = auto()
     """Frequencies of classes, bins or revisions."""
+    FEATURES = auto()
+    """Served features that the monitor has computed again. Rows that share a key fail together."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -161,9 +165,16 @@ METRICS: Mapping[Metric, MetricDefinition] = MappingProxyType(
             noun="rejected requests",
             axis="rejected",
         ),
+        Metric.FEATURE_SKEW: MetricDefinition(
+            family=Family.FEATURES,
+            margins={_ABSOLUTE: 0.001},
+            noun="rows with wrong features",
+            predicate="receives wrong features",
+            axis="wrong features",
+        ),
     }
 )
-"""Every metric. An Absolute rate has no default margin, because it depends on the service.
+"""Every metric. An Absolute rate that depends on the service has no default margin.
 
 Source: 1.5 for ratios of rates is the lowest of the margins (1.5 to 2) whose time to a verdict is
 known at 2 to 20 requests/s. Wrong predictions are more frequent than errors, so 1.2 can be proven.
@@ -171,7 +182,8 @@ About 1,000 labelled pairs prove two points of accuracy when 5% of predictions d
 5% of a mean error, and about 5,000 unpaired predictions prove 10%. A class predicted twice or half
 as often is a large effect according to Cohen (w of 0.5 at a share of 20%). 1.25 is the
 bioequivalence limit for ratios (EMA, CPMP/EWP/QWP/1401/98 Rev. 1). About 100,000 predictions per
-revision resolve 5% of a mean at a conversion rate of 10%.
+revision resolve 5% of a mean at a conversion rate of 10%. Correct features are never wrong, and
+about 5,000 rows prove less than 0.1%.
 """
 
 
@@ -197,7 +209,7 @@ DELAYED_METRICS = _select(Family.QUALITY, Family.COVERAGE, Family.EVENTS)
 BURST_METRICS = _select(Family.FAILURES)
 """Gates that accept `maxBurst`."""
 DEFAULT_MAX_BURST = 10
-LATE_HARM_METRICS = _select(Family.FAILURES, Family.QUALITY, Family.EVENTS)
+LATE_HARM_METRICS = _select(Family.FAILURES, Family.QUALITY, Family.EVENTS, Family.FEATURES)
 """Gates that accept `detectLateHarm`."""
 TOLERANT_METRICS: Mapping[Comparison, frozenset[Metric]] = MappingProxyType(
     {_RELATIVE: BURST_METRICS | LABEL_METRICS, _PAIRED: LABEL_METRICS}

@@ -86,9 +86,10 @@ spec:
                       - BusinessKPI
                       - Counters
                       - RejectionRate
+                      - FeatureSkew
                     comparison:
-                      description: 'What the candidate is compared with. Default: Relative. FeatureDrift
-                        and SampleRatio are always Absolute.'
+                      description: 'What the candidate is compared with. Default: Relative. FeatureDrift,
+                        FeatureSkew and SampleRatio are always Absolute.'
                       type: string
                       enum:
                       - Relative
@@ -248,12 +249,13 @@ spec:
                         1.5, or 1.2 for Accuracy, 1.1 for MeanAbsoluteError, 1.25 for LabelCoverage, 2
                         for PredictionShift (each class between half and twice as frequent) and 1.05 for
                         BusinessKPI (a mean of at least 1/1.05 of stable''s). Absolute: a rate, with no
-                        default. For MeanAbsoluteError it is a mean in the unit of the target column.
-                        For FeatureDrift (default 2) and SampleRatio (1.25) it is a ratio to the profile
-                        or the desired share. Paired: a loss of accuracy (default 0.02) or an increase
-                        in mean error (0.05 of stable''s), where 0 requires proof that the candidate is
-                        better. For PredictionShift it is the share of differing predictions (0.05). RejectionRate:
-                        the share of requests that the candidate rejects in addition to stable''s (0.04).'
+                        default except 0.001 for FeatureSkew. For MeanAbsoluteError it is a mean in the
+                        unit of the target column. For FeatureDrift (default 2) and SampleRatio (1.25)
+                        it is a ratio to the profile or the desired share. Paired: a loss of accuracy
+                        (default 0.02) or an increase in mean error (0.05 of stable''s), where 0 requires
+                        proof that the candidate is better. For PredictionShift it is the share of differing
+                        predictions (0.05). RejectionRate: the share of requests that the candidate rejects
+                        in addition to stable''s (0.04).'
                       type: string
                       maxLength: 17
                       pattern: ^[0-9]{1,9}(\.[0-9]{1,6})?$
@@ -297,7 +299,7 @@ spec:
                     detectLateHarm:
                       description: 'Whether half of `alpha` is reserved for harm that begins during the
                         rollout. Default: true. Available for the metrics of `maxBurst`, and for Accuracy,
-                        MeanAbsoluteError and BusinessKPI.'
+                        MeanAbsoluteError, BusinessKPI and FeatureSkew.'
                       type: boolean
                     onNoData:
                       description: Action when the gate has no data for `noDataLimit`. Missing data is
@@ -310,77 +312,81 @@ spec:
                       - Rollback
                   x-kubernetes-validations:
                   - rule: '(has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
-                      ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Relative'' ? self.metric in
-                      [''Accuracy'', ''BusinessKPI'', ''Counters'', ''ErrorRate'', ''LabelCoverage'',
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Relative''
+                      ? self.metric in [''Accuracy'', ''BusinessKPI'', ''Counters'', ''ErrorRate'', ''LabelCoverage'',
                       ''LatencyExceedance'', ''MeanAbsoluteError'', ''PredictionShift'', ''RejectionRate'']
-                      : (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''SampleRatio'']
-                      ? ''Absolute'' : ''Relative'') == ''Absolute'' ? self.metric in [''Accuracy'', ''Counters'',
-                      ''ErrorRate'', ''FeatureDrift'', ''LatencyExceedance'', ''MeanAbsoluteError'', ''SampleRatio'']
-                      : self.metric in [''Accuracy'', ''MeanAbsoluteError'', ''PredictionShift'']'
+                      : (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'',
+                      ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Absolute'' ? self.metric in
+                      [''Accuracy'', ''Counters'', ''ErrorRate'', ''FeatureDrift'', ''FeatureSkew'', ''LatencyExceedance'',
+                      ''MeanAbsoluteError'', ''SampleRatio''] : self.metric in [''Accuracy'', ''MeanAbsoluteError'',
+                      ''PredictionShift'']'
                     message: 'comparison: not supported for this metric; remove it to use the default,
                       or see the table of metrics in the ModelDeployment documentation'
                   - rule: '!(((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
-                      ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Absolute'' && !(self.metric
-                      in [''FeatureDrift'', ''MeanAbsoluteError'', ''SampleRatio''])) || ((has(self.comparison)
-                      ? self.comparison : self.metric in [''FeatureDrift'', ''SampleRatio''] ? ''Absolute''
-                      : ''Relative'') == ''Paired'' && self.metric == ''PredictionShift'') || self.metric
-                      == ''RejectionRate'') || (has(self.margin) ? double(self.margin) > 0.0 : self.metric
-                      in [''PredictionShift'', ''RejectionRate''])'
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Absolute''
+                      && !(self.metric in [''FeatureDrift'', ''MeanAbsoluteError'', ''SampleRatio'']))
+                      || ((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Paired'' &&
+                      self.metric == ''PredictionShift'') || self.metric == ''RejectionRate'') || (has(self.margin)
+                      ? double(self.margin) > 0.0 : self.metric in [''PredictionShift'', ''RejectionRate''])'
                     message: 'margin: missing or 0; set the highest acceptable rate, for example ''0.01'''
                   - rule: '!(((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
-                      ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Relative'' && self.metric !=
-                      ''RejectionRate'') || self.metric in [''FeatureDrift'', ''SampleRatio'']) || !has(self.margin)
-                      || double(self.margin) > 1.0'
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Relative''
+                      && self.metric != ''RejectionRate'') || self.metric in [''FeatureDrift'', ''SampleRatio''])
+                      || !has(self.margin) || double(self.margin) > 1.0'
                     message: 'margin: must be a ratio above 1 for this gate; use a value such as ''1.5'''
                   - rule: '!(((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
-                      ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Absolute'' && !(self.metric
-                      in [''FeatureDrift'', ''MeanAbsoluteError'', ''SampleRatio''])) || ((has(self.comparison)
-                      ? self.comparison : self.metric in [''FeatureDrift'', ''SampleRatio''] ? ''Absolute''
-                      : ''Relative'') == ''Paired'' && self.metric == ''PredictionShift'') || self.metric
-                      == ''RejectionRate'') || !has(self.margin) || double(self.margin) < 1.0'
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Absolute''
+                      && !(self.metric in [''FeatureDrift'', ''MeanAbsoluteError'', ''SampleRatio'']))
+                      || ((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Paired'' &&
+                      self.metric == ''PredictionShift'') || self.metric == ''RejectionRate'') || !has(self.margin)
+                      || double(self.margin) < 1.0'
                     message: 'margin: must be a rate between 0 and 1 for this gate; use a value such as
                       ''0.01'''
                   - rule: '(has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
-                      ''SampleRatio''] ? ''Absolute'' : ''Relative'') != ''Paired'' || self.metric !=
-                      ''Accuracy'' || !has(self.margin) || double(self.margin) < 1.0'
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : ''Relative'') != ''Paired'' ||
+                      self.metric != ''Accuracy'' || !has(self.margin) || double(self.margin) < 1.0'
                     message: 'margin: must be an accuracy loss below 1 for a Paired gate; use a value
                       such as ''0.02'''
                   - rule: '!(self.metric == ''MeanAbsoluteError'' && ((has(self.comparison) ? self.comparison
-                      : self.metric in [''FeatureDrift'', ''SampleRatio''] ? ''Absolute'' : ''Relative'')
-                      == ''Absolute'' || (has(self.error) && has(self.error.marginUnit) && self.error.marginUnit
-                      == ''Target''))) || (has(self.margin) && double(self.margin) > 0.0)'
+                      : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute''
+                      : ''Relative'') == ''Absolute'' || (has(self.error) && has(self.error.marginUnit)
+                      && self.error.marginUnit == ''Target''))) || (has(self.margin) && double(self.margin)
+                      > 0.0)'
                     message: 'margin: missing or 0; set the acceptable mean error in the unit of the target
                       column, for example ''2.5'''
                   - rule: '!has(self.tolerance) || ((has(self.comparison) ? self.comparison : self.metric
-                      in [''FeatureDrift'', ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Paired''
-                      ? self.metric in [''Accuracy'', ''MeanAbsoluteError''] : (has(self.comparison) ?
-                      self.comparison : self.metric in [''FeatureDrift'', ''SampleRatio''] ? ''Absolute''
-                      : ''Relative'') == ''Relative'' && self.metric in [''Accuracy'', ''Counters'', ''ErrorRate'',
-                      ''LatencyExceedance'', ''MeanAbsoluteError'', ''RejectionRate''] && (self.metric
-                      != ''LatencyExceedance'' || has(self.threshold)))'
+                      in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : ''Relative'')
+                      == ''Paired'' ? self.metric in [''Accuracy'', ''MeanAbsoluteError''] : (has(self.comparison)
+                      ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio'']
+                      ? ''Absolute'' : ''Relative'') == ''Relative'' && self.metric in [''Accuracy'',
+                      ''Counters'', ''ErrorRate'', ''LatencyExceedance'', ''MeanAbsoluteError'', ''RejectionRate'']
+                      && (self.metric != ''LatencyExceedance'' || has(self.threshold)))'
                     message: 'tolerance: not supported for this metric and comparison, or for LatencyExceedance
                       without a threshold; remove it'
                   - rule: '!has(self.tolerance) || (has(self.margin) && double(self.tolerance) <= double(self.margin)
                       && (!(((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
-                      ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Relative'' && self.metric !=
-                      ''RejectionRate'') || self.metric in [''FeatureDrift'', ''SampleRatio'']) || double(self.tolerance)
-                      >= 1.0))'
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : ''Relative'') == ''Relative''
+                      && self.metric != ''RejectionRate'') || self.metric in [''FeatureDrift'', ''SampleRatio''])
+                      || double(self.tolerance) >= 1.0))'
                     message: 'tolerance: requires an explicit margin, must not exceed it, and must be
                       at least 1 if it is a ratio; correct it, or remove it'
                   - rule: '!has(self.maxBurst) || self.metric in [''Counters'', ''ErrorRate'', ''LatencyExceedance'',
                       ''RejectionRate'']'
                     message: 'maxBurst: not supported for this metric; remove it'
                   - rule: '!has(self.detectLateHarm) || self.metric in [''Accuracy'', ''BusinessKPI'',
-                      ''Counters'', ''ErrorRate'', ''LatencyExceedance'', ''MeanAbsoluteError'', ''RejectionRate'']'
+                      ''Counters'', ''ErrorRate'', ''FeatureSkew'', ''LatencyExceedance'', ''MeanAbsoluteError'',
+                      ''RejectionRate'']'
                     message: 'detectLateHarm: not supported for this metric; remove it'
                   - rule: '!(self.metric == ''LabelCoverage'' || (self.metric in [''Accuracy'', ''MeanAbsoluteError'']
-                      && (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''SampleRatio'']
-                      ? ''Absolute'' : ''Relative'') != ''Paired'')) || has(self.labels)'
+                      && (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'',
+                      ''SampleRatio''] ? ''Absolute'' : ''Relative'') != ''Paired'')) || has(self.labels)'
                     message: 'labels: missing; set how long to wait for labels, for example {maturity:
                       24h}'
                   - rule: '(self.metric == ''LabelCoverage'' || (self.metric in [''Accuracy'', ''MeanAbsoluteError'']
-                      && (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''SampleRatio'']
-                      ? ''Absolute'' : ''Relative'') != ''Paired'')) || !has(self.labels)'
+                      && (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'',
+                      ''SampleRatio''] ? ''Absolute'' : ''Relative'') != ''Paired'')) || !has(self.labels)'
                     message: 'labels: only LabelCoverage, and Accuracy and MeanAbsoluteError gates that
                       are not Paired, use this field; remove it'
                   - rule: self.metric != 'BusinessKPI' || has(self.kpi)
@@ -392,19 +398,20 @@ spec:
                     message: 'error: only supported for MeanAbsoluteError; remove it, or change the metric'
                   - rule: '!has(self.error) || !has(self.error.highest) || double(self.error.highest)
                       > ((self.metric == ''MeanAbsoluteError'' && ((has(self.comparison) ? self.comparison
-                      : self.metric in [''FeatureDrift'', ''SampleRatio''] ? ''Absolute'' : ''Relative'')
-                      == ''Absolute'' || (has(self.error) && has(self.error.marginUnit) && self.error.marginUnit
-                      == ''Target''))) && has(self.margin) ? double(self.margin) : 0.0)'
+                      : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute''
+                      : ''Relative'') == ''Absolute'' || (has(self.error) && has(self.error.marginUnit)
+                      && self.error.marginUnit == ''Target''))) && has(self.margin) ? double(self.margin)
+                      : 0.0)'
                     message: 'error.highest: must be greater than 0, and than a margin in the same unit;
                       raise it, or remove it'
                   - rule: '!(has(self.error) && has(self.error.marginUnit) && self.error.marginUnit ==
                       ''Target'') || (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
-                      ''SampleRatio''] ? ''Absolute'' : ''Relative'') != ''Relative'''
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : ''Relative'') != ''Relative'''
                     message: 'error.marginUnit: the margin of a Relative gate is a ratio and has no unit;
                       remove it, or set comparison: Paired'
                   - rule: '!has(self.by) || (self.metric in [''Accuracy'', ''MeanAbsoluteError''] && (has(self.comparison)
-                      ? self.comparison : self.metric in [''FeatureDrift'', ''SampleRatio''] ? ''Absolute''
-                      : ''Relative'') != ''Absolute'')'
+                      ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio'']
+                      ? ''Absolute'' : ''Relative'') != ''Absolute'')'
                     message: 'by: segments are only supported for Paired and Relative Accuracy and MeanAbsoluteError;
                       remove it'
                   - rule: self.metric != 'Counters' || has(self.counters)
@@ -414,13 +421,13 @@ spec:
                     message: 'counters: only supported for the metric Counters; remove it, or change the
                       metric'
                   - rule: '!has(self.answer) || (self.metric == ''PredictionShift'' && (has(self.comparison)
-                      ? self.comparison : self.metric in [''FeatureDrift'', ''SampleRatio''] ? ''Absolute''
-                      : ''Relative'') == ''Relative'')'
+                      ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio'']
+                      ? ''Absolute'' : ''Relative'') == ''Relative'')'
                     message: 'answer: only supported for PredictionShift with comparison Relative; remove
                       it, or change the metric and comparison'
                   - rule: 'self.metric != ''LatencyExceedance'' || (has(self.comparison) ? self.comparison
-                      : self.metric in [''FeatureDrift'', ''SampleRatio''] ? ''Absolute'' : ''Relative'')
-                      != ''Absolute'' || has(self.threshold)'
+                      : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute''
+                      : ''Relative'') != ''Absolute'' || has(self.threshold)'
                     message: 'threshold: missing; set the latency above which an Absolute gate counts
                       a response as slow, for example 250ms'
                   - rule: self.metric == 'LatencyExceedance' || !has(self.threshold)

@@ -1,6 +1,7 @@
 """Erases all data about a subject, and writes tombstones so that its requests stay erased.
 
-Aggregates are kept, because counts do not identify anyone.
+Aggregates are kept, because counts do not identify anyone. Served features are also found by the
+value of an entity key.
 """
 
 from collections.abc import Sequence
@@ -15,6 +16,7 @@ from sluice_ledger.batch import ErasureResult, digest_user, sha256_digest
 from sluice_ledger.namespaces import KeyResolver
 from sluice_ledger.postgres.lookup import parse_answer
 from sluice_ledger.postgres.write import PostgresWriter
+from sluice_ledger.served_rows import digest_entity
 
 _REQUESTS = """
 SELECT request_id FROM subject WHERE subject = ANY(CAST(:subjects AS bytea[]))
@@ -36,6 +38,10 @@ _LABELLED_ANSWERS = "DELETE FROM labelled_answer WHERE request_id = ANY(CAST(:re
 _REVIEWS = """
 DELETE FROM review WHERE request_id = ANY(CAST(:requests AS text[])) RETURNING request_id
 """
+ERASE_SERVED = """
+DELETE FROM served_row WHERE request_id = ANY(CAST(:requests AS text[]))
+   OR (entities IS NOT NULL AND string_to_array(entities, ' ') @> ARRAY[CAST(:entity AS text)])
+"""
 _TOMBSTONES = """
 INSERT INTO erased SELECT request, :day FROM unnest(CAST(:digests AS bytea[])) AS asked (request)
 ON CONFLICT DO NOTHING
@@ -55,6 +61,7 @@ def erase(connection: Connection, subject: str, day: date, keys: KeyResolver) ->
     for statement in (_CONFLICTS, _SUBJECTS, _LABELLED_ANSWERS):
         connection.execute(text(statement), asked)
     reviewed = list(connection.execute(text(_REVIEWS), asked).scalars())
+    served = connection.execute(text(ERASE_SERVED), {**asked, "entity": digest_entity(subject)})
     # A resubmitted review row could be stored forever, so its tombstone never expires.
     for gone, since in ((reviewed, date.max), (requests, day)):
         digests = [sha256_digest(request) for request in gone]
@@ -66,6 +73,7 @@ def erase(connection: Connection, subject: str, day: date, keys: KeyResolver) ->
         labels=len(labelled),
         events=events,
         reviews=len(reviewed),
+        served_rows=served.rowcount,
     )
 
 

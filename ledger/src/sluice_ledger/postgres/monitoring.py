@@ -1,7 +1,7 @@
 """The PostgreSQL-specific parts of `MonitoringStore`.
 
-Summaries and documents are written concurrently with predictions. Review rows take the writer lock,
-so that they cannot miss a concurrent label or erasure.
+Summaries and documents are written concurrently with predictions. Review and served rows take the
+writer lock, so that they cannot miss a concurrent label or erasure.
 """
 
 import json
@@ -10,7 +10,7 @@ from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from datetime import date
 from functools import partial
-from typing import Any
+from typing import Any, ClassVar
 
 from sqlalchemy import Connection, text
 from typing_extensions import override
@@ -19,6 +19,7 @@ from sluice_ledger.label_parser import LabelParser, parser_for
 from sluice_ledger.postgres.lookup import LOCK_WRITER
 from sluice_ledger.postgres.write import COPY_REVIEW_SUBJECTS
 from sluice_ledger.records import Target
+from sluice_ledger.served_rows import ServedRow
 from sluice_ledger.snapshot import Execute, Rows
 from sluice_ledger.sql_monitoring import EXPIRED_AT_ONCE, SqlMonitoring
 
@@ -47,6 +48,10 @@ SET inputs = excluded.inputs, size = excluded.size
 WHERE review.inputs IS NULL AND review.label IS NOT NULL
 RETURNING request_id
 """
+_ERASED = """
+SELECT id FROM unnest(CAST(:requests AS text[])) AS asked (id)
+WHERE EXISTS (SELECT FROM erased WHERE request = sha256(convert_to(id, 'UTF8')))
+"""
 _EXPIRE_REVIEWS = """
 DELETE FROM review WHERE (request_id, row_index, deployment) IN (
     SELECT request_id, row_index, deployment FROM review
@@ -59,6 +64,8 @@ RETURNING sequence
 class PostgresMonitoring(SqlMonitoring):
     """The part of `PostgresLedger` that the monitor uses."""
 
+    _JSON_ROWS: ClassVar[str] = "json_array_elements(CAST(:rows AS json))"
+    _JSON_FIELD: ClassVar[str] = "value ->> {}"
     _today: Callable[[], date]
 
     @abstractmethod
@@ -105,6 +112,13 @@ class PostgresMonitoring(SqlMonitoring):
         new = execute(_INSERT_REVIEWS, {"day": max(day, self._today()), "rows": encoded})
         execute(COPY_REVIEW_SUBJECTS, {"requests": [request for (request,) in new]})
         return len(new)
+
+    @override
+    def _prepare_served(self, execute: Execute, rows: Sequence[ServedRow]) -> Sequence[ServedRow]:
+        execute(LOCK_WRITER, {})
+        requests = list({one.request_id for one in rows})
+        erased = {request for (request,) in execute(_ERASED, {"requests": requests})}
+        return [one for one in rows if one.request_id not in erased]
 
     @override
     def _find_parser(self, execute: Execute, deployment: str, revision: str) -> LabelParser | None:

@@ -24,7 +24,7 @@ class Scope(StrEnum):
     """What a token allows."""
 
     WRITE = "write"
-    """Submit predictions, summaries, references and review rows. Used by model servers."""
+    """Submit predictions, summaries, references, review and served rows. Used by model servers."""
     LABEL = "label"
     """Submit labels and KPI events. Used by sources of ground truth."""
     READ = "read"
@@ -32,7 +32,7 @@ class Scope(StrEnum):
     ERASE = "erase"
     """Erase a subject. Used by those responsible for personal data."""
     MONITOR = "monitor"
-    """Read summaries and labelled predictions, store state and review policies. For the monitor."""
+    """Read summaries, labels and served features, and store the results. Used by the monitor."""
     REVIEW = "review"
     """Read the review queue with its raw inputs. Used by reviewers and training."""
 

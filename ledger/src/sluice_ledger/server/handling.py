@@ -28,7 +28,13 @@ from sluice_ledger.server.request_body import (
     check_length,
     describe_result,
 )
-from sluice_ledger.validation import NAMESPACE_PATTERN, ReviewFields, SummaryFields, format_errors
+from sluice_ledger.validation import (
+    NAMESPACE_PATTERN,
+    ReviewFields,
+    ServedFields,
+    SummaryFields,
+    format_errors,
+)
 
 BODY_MODELS: Final[tuple[type[BaseModel], ...]] = (
     *(record_type.body_model for record_type in RECORD_TYPES),
@@ -37,6 +43,8 @@ BODY_MODELS: Final[tuple[type[BaseModel], ...]] = (
     api_types.ActivityIn,
     Batch[SummaryFields],
     Batch[ReviewFields],
+    Batch[ServedFields],
+    api_types.ChecksIn,
 )
 NamespaceField = Annotated[
     str, Field(pattern=NAMESPACE_PATTERN, description="The namespace that the records belong to.")

@@ -14,6 +14,7 @@ from sluice_ledger.batch import BatchResult
 from sluice_ledger.errors import RefusedError
 from sluice_ledger.monitoring import DocumentKey, DocumentKind, ReviewRow, SummaryRecord
 from sluice_ledger.postgres.store import PostgresLedger
+from sluice_ledger.served_rows import RowCheck, ServedRow
 from sluice_ledger.server import json_items
 from sluice_ledger.server.auth import Scope
 from sluice_ledger.server.errors import HttpError
@@ -27,7 +28,7 @@ from sluice_ledger.server.handling import (
     require_scope,
 )
 from sluice_ledger.server.request_body import Batch, validate_items
-from sluice_ledger.validation import Name, ReviewFields, SummaryFields
+from sluice_ledger.validation import Name, ReviewFields, ServedFields, SummaryFields
 
 MAX_NUMBER = 2**63 - 1
 Named = Annotated[Name, Query()]
@@ -43,6 +44,7 @@ DOCUMENT_SCOPES: Final[Mapping[tuple[str, str], tuple[Scope, ...]]] = {
     ("PUT", DocumentKind.SEGMENT_POLICY): (Scope.READ, Scope.MONITOR),
     ("DELETE", DocumentKind.SEGMENT_POLICY): (Scope.READ, Scope.MONITOR),
     ("GET", DocumentKind.SEGMENT_POLICY): (Scope.WRITE, Scope.MONITOR),
+    ("PUT", DocumentKind.VIEWS): (Scope.WRITE,),
 }
 """Accepted scopes by method and document kind. Everything else requires `Scope.MONITOR`."""
 _ANY_JSON: Final[dict[str, Any]] = {
@@ -80,6 +82,14 @@ _APPEND_ROUTES = (
         parse=lambda item: ReviewRow(**dict(ReviewFields.model_validate(item))),
         append=PostgresLedger.append_reviews,
     ),
+    _AppendRoute(
+        name="served",
+        path=api_types.SERVED,
+        scopes=(Scope.WRITE,),
+        body_model=Batch[ServedFields],
+        parse=lambda item: ServedRow(**dict(ServedFields.model_validate(item))),
+        append=PostgresLedger.append_served,
+    ),
 )
 
 
@@ -88,6 +98,7 @@ def add_monitoring_routes(app: FastAPI, service: Service) -> None:
     for route in _APPEND_ROUTES:
         _add_append(app, service, route)
     _add_reads(app, service)
+    _add_checks(app, service)
     _add_documents(app, service)
 
 
@@ -150,6 +161,31 @@ def _add_reads(app: FastAPI, service: Service) -> None:
                 lambda: connection.ledger(namespace).read_activity(asked.revisions)
             )
         return api_types.ActivityOut(activity=dict(found))
+
+
+def _add_checks(app: FastAPI, service: Service) -> None:
+    connection = service.connection
+    monitor = [Depends(require_scope(service, Scope.MONITOR))]
+
+    @app.get(api_types.SERVED, dependencies=monitor)
+    def served_features(
+        deployment: Named, revision: Named, cursor: Cursor, namespace: Namespace = ""
+    ) -> api_types.ServedOut:
+        return api_types.ServedOut(
+            connection.ledger(namespace).read_served(deployment, revision, cursor)
+        )
+
+    def keep(body: bytes, namespace: str) -> int:
+        asked = parse_model(api_types.ChecksIn, body)
+        checks = [RowCheck(**dict(one)) for one in asked.checks]
+        return connection.ledger(namespace).record_checks(asked.deployment, asked.revision, checks)
+
+    @app.post(
+        api_types.CHECKS, dependencies=monitor, openapi_extra=describe_body(api_types.ChecksIn)
+    )
+    async def feature_checks(request: Request, namespace: Namespace = "") -> api_types.ChecksOut:
+        async with read_body(request, service) as body:
+            return api_types.ChecksOut(new=await asyncio.to_thread(keep, body, namespace))
 
 
 def _parse_key(kind: DocumentKind, deployment: Named, name: Named) -> DocumentKey:

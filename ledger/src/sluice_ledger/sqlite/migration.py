@@ -18,6 +18,8 @@ Version 5 had no segments or users. Its rows have no tags.
 Version 6 joined records on read. `backfill.py` counts its rows once.
 
 Version 7 had no namespaces. Its rows keep their keys.
+
+Version 8 had no served features. Their tables start empty.
 """
 
 import sqlite3
@@ -32,6 +34,7 @@ from sluice_ledger.sqlite.schema import (
     TO_VERSION_6,
     TO_VERSION_7,
     TO_VERSION_8,
+    TO_VERSION_9,
     VERSION,
 )
 from sluice_ledger.ticks import TICK_SECONDS
@@ -44,6 +47,7 @@ _TO = {
     6: TO_VERSION_6,
     7: TO_VERSION_7,
     8: TO_VERSION_8,
+    9: TO_VERSION_9,
 }
 
 

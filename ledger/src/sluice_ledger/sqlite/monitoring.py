@@ -6,12 +6,13 @@ from abc import abstractmethod
 from collections.abc import Generator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from functools import partial
-from typing import Any
+from typing import Any, ClassVar
 
 from typing_extensions import override
 
 from sluice_ledger.label_parser import LabelParser
 from sluice_ledger.monitoring import SummaryRecord
+from sluice_ledger.served_rows import ServedRow
 from sluice_ledger.snapshot import Execute, Rows
 from sluice_ledger.sql_monitoring import SqlMonitoring
 
@@ -35,6 +36,8 @@ RETURNING sequence
 class SqliteMonitoring(SqlMonitoring):
     """The part of `SqliteLedger` that the monitor uses."""
 
+    _JSON_ROWS: ClassVar[str] = "json_each(:rows)"
+    _JSON_FIELD: ClassVar[str] = "json_extract(value, '$[{}]')"
     _parsers: dict[tuple[str, str], LabelParser]
 
     @abstractmethod
@@ -64,6 +67,12 @@ class SqliteMonitoring(SqlMonitoring):
         new = super()._insert_summaries(execute, summaries)
         self._delete_expired(execute)
         return new
+
+    @override
+    def _prepare_served(self, execute: Execute, rows: Sequence[ServedRow]) -> Sequence[ServedRow]:
+        """Delete expired data, because mirrored requests produce no summaries that would."""
+        self._delete_expired(execute)
+        return rows
 
     @override
     def _select_activity(self, execute: Execute, revisions: Sequence[tuple[str, str]]) -> Rows:

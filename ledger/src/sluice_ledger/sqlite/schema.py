@@ -17,9 +17,10 @@ from sluice_ledger.sqlite.block_schema import BLOCK_TABLES
 from sluice_ledger.sqlite.count_schema import COUNT_TABLES
 from sluice_ledger.sqlite.monitoring_schema import MONITORING_TABLES
 from sluice_ledger.sqlite.namespace_schema import NAMESPACE_TABLES
+from sluice_ledger.sqlite.served_schema import SERVED_TABLES
 from sluice_ledger.sqlite.tag_schema import TAG_TABLES
 
-VERSION = 8
+VERSION = 9
 COUNTS_VERSION = 7
 """The first version that counts on write."""
 
@@ -108,7 +109,7 @@ CREATE TABLE pair (
 
 TABLES = (
     f"{_COUNTED}{_NEW_IN_VERSION_3}{MONITORING_TABLES}{BLOCK_TABLES}{TAG_TABLES}{COUNT_TABLES}"
-    f"{NAMESPACE_TABLES}"
+    f"{NAMESPACE_TABLES}{SERVED_TABLES}"
 )
 
 TO_VERSION_2 = """
@@ -157,3 +158,4 @@ TO_VERSION_5 = BLOCK_TABLES
 TO_VERSION_6 = TAG_TABLES
 TO_VERSION_7 = COUNT_TABLES
 TO_VERSION_8 = NAMESPACE_TABLES
+TO_VERSION_9 = SERVED_TABLES

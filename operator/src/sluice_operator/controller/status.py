@@ -34,6 +34,7 @@ from sluice_operator.rollout.conditions import (
 from sluice_operator.rollout.gates import find_enforced_gates, format_findings
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.failover import format_outage
+from sluice_operator.rollout.skew import FEATURES_VERIFIED
 from sluice_operator.rollout.status import ALL_TRAFFIC, Attempt, GateState, Status
 from sluice_operator.rollout.users import USERS_COUNTED
 
@@ -154,7 +155,7 @@ class StatusView:
                 message=one.get("message", ""),
             )
             for one in (body.get("status") or {}).get("conditions", ())
-            if one["type"] in {QUALITY_JUDGED, COMPATIBLE, USERS_COUNTED}
+            if one["type"] in {QUALITY_JUDGED, COMPATIBLE, FEATURES_VERIFIED, USERS_COUNTED}
             and all(one["type"] != current.type for current in self.conditions)
         )
         own = len(self.conditions) - len(self.external.conditions)

@@ -45,6 +45,7 @@ def compare_models(
             is_pending=is_pending,
             task=_find_task(new),
             segments=_list_segment_columns(new),
+            has_views=isinstance(new, ModelInterface) and new.has_views,
         )
     if isinstance(new, UnknownInterface):
         return ModelComparison(unknown=new.reason, is_pending=new.is_pending)
@@ -60,6 +61,7 @@ def compare_models(
         is_comparable=shares_labels(old, new),
         may_reject_more=any(one.is_breaking for one in inputs),
         segments=_list_segment_columns(new),
+        has_views=new.has_views,
     )
 
 

@@ -25,6 +25,7 @@ from sluice_core.text import format_count
 from sluice_core.types import Arm, CategoryCounts, Cohort, GateQuery, KpiSums, Pairs, Window
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
+from sluice_ledger.queries import SkewOutcomesQuery
 from sluice_ledger.records import (
     BinnedScores,
     ErrorSums,
@@ -38,6 +39,7 @@ from sluice_ledger.records import (
     WorthOutcomes,
 )
 from sluice_ledger.segments import CohortCounts, CohortSegments, request_segments
+from sluice_ledger.served_rows import SkewOutcomes
 from sluice_ledger.ticks import TICK_SECONDS
 
 from sluice_operator.evidence.ledger_segments import (
@@ -61,6 +63,9 @@ ENOUGH_ANSWERS = 100
 """The number of stable predictions required before the classes or edges are chosen."""
 ENOUGH_LABELS, ENOUGH_COVERAGE = 100, 0.5
 """Labels of the candidate, or their share, at which a gate without a maturity counts a cohort."""
+MAX_CHECK_DELAY = timedelta(minutes=3)
+"""How long a logged row may wait before the monitor is reported as missing."""
+_UNKNOWN_POSITION = 2**62
 REST = "(rest)"
 SCORES = {"Number": Score.NUMBER, "Confidence": Score.CONFIDENCE}
 """Maps the part of a prediction that a gate counts to the ledger's score type."""
@@ -207,6 +212,48 @@ def count_when_labelled(ledger: Ledger, name: str, question: GateQuery) -> Windo
             left = max(waiting - cohort.labelled, 0)
             return replace(window, cursor=f"{until},{new.cursor},{left},{present},{users}")
     return replace(empty, cursor=f"{counted},{new.cursor},{waiting},{present},{users}")
+
+
+def count_skew(ledger: Ledger, name: str, question: GateQuery) -> Window:
+    """Count the monitor's verdicts on the features that were served since the first query.
+
+    The cursor holds the last counted batch of verdicts, and the last row before the first query.
+    """
+    checked, since = _parse_numbers(question.cursor, 2) or (_UNKNOWN_POSITION,) * 2
+    query = SkewOutcomesQuery(
+        deployment=name, revision=question.candidate, cursor=checked, logged_after=since
+    )
+    found = ledger.query(query)
+    if since == _UNKNOWN_POSITION:
+        since = found.last_logged
+    elif checked > found.cursor or since > found.last_logged:  # the ledger is new
+        since, found = 0, ledger.query(replace(query, cursor=0, logged_after=0))
+    decided = found.equal + found.lag + found.wrong
+    if question.cursor and not (decided or found.unknown) and (why := _explain_no_checks(found)):
+        return question.no_data(f"the features of {question.candidate} are not checked: {why}")
+    return Window(
+        gate=question.gate,
+        cursor=f"{found.cursor},{since}",
+        candidate=Arm(total=decided, bad=found.wrong),
+        repeats=found.repeats,
+        undecided=found.unknown,
+    )
+
+
+def _explain_no_checks(found: SkewOutcomes) -> str:
+    """Return why no verdicts arrive, or "" if they can be expected."""
+    if not found.is_logging:
+        return (
+            "its model servers log none; the model needs feature views, and"
+            " SLUICE_FEATURE_LOG_RATE must not be 0"
+        )
+    if found.problem or found.waited_seconds < MAX_CHECK_DELAY.total_seconds():
+        return found.problem
+    return (
+        f"the monitor has not checked {format_count(found.waiting, 'logged row')}, the oldest for"
+        f" over {MAX_CHECK_DELAY.seconds // 60} minutes; make sure that it is running and that"
+        " spec.monitor.enabled is not false"
+    )
 
 
 def _refuse_classifiers(classifiers: tuple[str, ...]) -> None:
@@ -520,6 +567,7 @@ class LedgerEvidence:
         Metric.LABEL_COVERAGE,
         Metric.PREDICTION_SHIFT,
         Metric.BUSINESS_KPI,
+        Metric.FEATURE_SKEW,
     )
     """The metrics that the ledger provides."""
 
@@ -539,6 +587,8 @@ class LedgerEvidence:
     def format_query(self, question: GateQuery) -> str:
         """Return the ledger call for a query, because the ledger has no query language."""
         stable, candidate = repr(question.stable), repr(question.candidate)
+        if question.metric == Metric.FEATURE_SKEW:
+            return f"ledger: SkewOutcomesQuery({candidate})"
         if question.adapts_maturity:
             question = replace(question, adapts_maturity=False, maturity=timedelta.max)
         call = _LEDGER_METHODS.get(_find_query(question), "")
@@ -607,6 +657,8 @@ def _find_query(question: GateQuery) -> LedgerQuery | None:
         return count_matured_accuracy if question.maturity else count_accuracy
     if question.metric == Metric.PREDICTION_SHIFT:
         return _PREDICTION_QUERIES[question.answer]
+    if question.metric == Metric.FEATURE_SKEW:
+        return count_skew
     return _MATURITY_QUERIES.get(question.metric)
 
 

@@ -109,6 +109,9 @@ class Evidence:
     """
     products: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
     """Paired MeanAbsoluteError: sum of the products of both errors."""
+    repeats: Annotated[int, Field(exclude_if=operator.not_)] = 0
+    undecided: Annotated[int, Field(exclude_if=operator.not_)] = 0
+    """FeatureSkew: the sums of the windows' fields of these names."""
     spread: Spread = _NO_SPREAD
     safe_spread: Spread = _NO_SPREAD
     """Sums of the unbounded tests (`judge.unbounded_mean`, `judge.unbounded_error`). `spread`

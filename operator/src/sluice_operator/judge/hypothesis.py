@@ -22,6 +22,7 @@ SPLIT = "SampleRatio"
 COVERAGE = "LabelCoverage"
 KEY_FIGURE = "BusinessKPI"
 REJECTIONS = "RejectionRate"
+SKEW = "FeatureSkew"
 
 COMPARISONS: dict[str, tuple[str, ...]] = {
     PREDICTIONS: (RELATIVE, PAIRED),
@@ -30,6 +31,7 @@ COMPARISONS: dict[str, tuple[str, ...]] = {
     COVERAGE: (RELATIVE,),
     KEY_FIGURE: (RELATIVE,),
     REJECTIONS: (RELATIVE,),
+    SKEW: (ABSOLUTE,),
 }
 """The comparisons supported by metrics with dedicated tests. Other metrics support all."""
 

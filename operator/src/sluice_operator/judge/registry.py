@@ -4,6 +4,7 @@ from sluice_operator.judge.bounded_error import BoundedErrorTest
 from sluice_operator.judge.bounded_mean import BoundedMeanTest
 from sluice_operator.judge.drift import FeatureDriftTest
 from sluice_operator.judge.error_ratio import BoundedErrorRatioTest
+from sluice_operator.judge.feature_skew import FeatureSkewTest
 from sluice_operator.judge.hypothesis import (
     ABSOLUTE,
     COVERAGE,
@@ -15,6 +16,7 @@ from sluice_operator.judge.hypothesis import (
     PREDICTIONS,
     REJECTIONS,
     RELATIVE,
+    SKEW,
     SPLIT,
     GateHypotheses,
 )
@@ -46,6 +48,7 @@ OWN_TESTS: dict[tuple[str, str], SequentialTest] = {
     (COVERAGE, RELATIVE): LabelCoverageTest(),
     (KEY_FIGURE, RELATIVE): UnboundedMeanTest(),
     (REJECTIONS, RELATIVE): RejectionTest(),
+    (SKEW, ABSOLUTE): FeatureSkewTest(),
     (ERROR, RELATIVE): UnboundedMeanTest(less_is_better=True),
     (ERROR, ABSOLUTE): UnboundedErrorTest(),
     (ERROR, PAIRED): UnboundedErrorTest(),

@@ -20,11 +20,14 @@ from sluice_operator.rollout.status import ALL_TRAFFIC, Status
 CLASSIFICATION, REGRESSION = "Classification", "Regression"
 ALPHA = 0.002
 RESERVED_ALPHA = 3 * ALPHA
-"""For up to three built-in gates, so that no other gate changes when one of them is added."""
+"""For all built-in gates, so that no other gate changes when one of them is added."""
 
 _REJECTIONS = Gate(
     name="rejections", metric=Metric.REJECTION_RATE, margin=0.04, tolerance=0.02, alpha=ALPHA
 )
+_SKEW = Gate(name="skew", metric=Metric.FEATURE_SKEW, alpha=0.001)
+_QUALITY_ALPHA_WITH_SKEW = 0.0015
+"""The two quality guardrails give up the alpha of the skew guardrail."""
 _QUALITY = {
     (CLASSIFICATION, Comparison.PAIRED): (Metric.ACCURACY, 0.02, 0.01),
     (CLASSIFICATION, Comparison.RELATIVE): (Metric.ACCURACY, 1.2, 1.05),
@@ -36,7 +39,12 @@ _QUALITY_NAMES = {Comparison.PAIRED: "shadow-quality", Comparison.RELATIVE: "can
 
 
 def add_builtin_gates(
-    spec: Spec, task: str, metrics: Collection[str], status: Status | None = None
+    spec: Spec,
+    task: str,
+    metrics: Collection[str],
+    status: Status | None = None,
+    *,
+    has_views: bool = False,
 ) -> Spec:
     """Return the spec with the built-in guardrails that its own gates do not replace.
 
@@ -45,11 +53,14 @@ def add_builtin_gates(
         task: The candidate's task. Without it, there is no quality guardrail.
         metrics: The metrics that have a source.
         status: The current status. An attempt from before an upgrade keeps its alphas.
+        has_views: Whether the candidate has feature views, which adds the skew guardrail.
     """
     if not metrics or spec.strategy.type is StrategyType.IMMEDIATE:
         return spec
     names = {gate.name for gate in spec.gates}
-    wanted = [_rename(gate, names) for gate in _list_gates(spec, task) if gate.metric in metrics]
+    listed = _list_gates(spec, task)
+    listed = _add_skew_gate(spec, listed) if has_views else listed
+    wanted = [_rename(gate, names) for gate in listed if gate.metric in metrics]
     if status is not None and _would_lose_evidence(spec, status, wanted):
         return spec
     gates = (*_reserve_alpha(spec.gates), *wanted[: MAX_GATES - len(spec.gates)])
@@ -81,6 +92,15 @@ def _list_gates(spec: Spec, task: str) -> Iterator[Gate]:
         yield _build_quality_gate(task, Comparison.PAIRED)
     if any(step.set_weight and step.set_weight < ALL_TRAFFIC for step in plan):
         yield _build_quality_gate(task, Comparison.RELATIVE)
+
+
+def _add_skew_gate(spec: Spec, others: Iterator[Gate]) -> Iterator[Gate]:
+    if any(gate.metric is Metric.FEATURE_SKEW for gate in spec.gates):
+        yield from others
+        return
+    lowered = {"alpha": _QUALITY_ALPHA_WITH_SKEW}
+    yield from (one if one is _REJECTIONS else one.model_copy(update=lowered) for one in others)
+    yield _SKEW
 
 
 @lru_cache

@@ -20,6 +20,7 @@ from sluice_operator.rollout.quality import JUDGED_CODES, assess_quality
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.failover import format_outage
 from sluice_operator.rollout.rules.steps import is_routing_stalled
+from sluice_operator.rollout.skew import FEATURES_VERIFIED, SKEW_STATUS, assess_skew
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.users import (
     USERS_COUNTED,
@@ -92,7 +93,15 @@ def build_attempt_conditions(
         message=quality,
     )
     checks = (judged, _compatible(spec, comparison, status.new_inputs)) if comparison else (judged,)
-    return (*checks, *_users_counted(status))
+    return (*checks, *_features_verified(spec, status), *_users_counted(status))
+
+
+def _features_verified(spec: Spec, status: Status) -> tuple[Condition, ...]:
+    found = assess_skew(spec, status)
+    if found is None:
+        return ()
+    holds = SKEW_STATUS.get(found.code)
+    return (Condition(type=FEATURES_VERIFIED, status=holds, reason=found.code, message=found),)
 
 
 def _users_counted(status: Status) -> tuple[Condition, ...]:

@@ -51,7 +51,7 @@ def _select_fields(version: int) -> dict[str, Any]:
     evidence = _fields(
         "verdict e_harm e_safe e_harm_max e_safe_max windows samples safe_samples harm safe below"
         " strata table_then layers safe_layers products spread safe_spread"
-        " bets starts bursts segments overall_safe",
+        " bets starts bursts segments overall_safe repeats undecided",
         stable=arm,
         candidate=arm,
         pairs=_fields("worse same better unlabelled both_wrong"),

@@ -45,3 +45,4 @@ class ModelInterface(BaseModel):
     outputs: dict[str, str] | None = None
     """V2 datatype of each output; None until the model is loaded."""
     segments: tuple[SegmentColumn, ...] = ()
+    has_views: bool = False

@@ -110,8 +110,8 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
     own, before = apply_defaults(desired.spec), memory.status
     serving = _observe_serving(memory, clients)
     comparison = _compare_models(own, before, serving, clients)
-    task = comparison.task if comparison else ""
-    spec = add_builtin_gates(own, task, clients.builtin_metrics, before)
+    task, has_views = (comparison.task, comparison.has_views) if comparison else ("", False)
+    spec = add_builtin_gates(own, task, clients.builtin_metrics, before, has_views=has_views)
     spec = fill_gate_defaults(spec, clients.builtin_metrics, before)
     queries = build_queries(spec, before)
     names = {gate.name for gate in own.gates}

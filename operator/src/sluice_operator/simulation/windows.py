@@ -48,6 +48,8 @@ _KINDS = {
     "BusinessKPI": KPI_VALUES,
 }
 """Maps a metric to its kind of counts for unpaired comparisons. Other metrics count requests."""
+_NEVER_BAD = frozenset({"RejectionRate", "FeatureSkew"})
+"""Simulated clients send valid requests only, and simulated features are correct."""
 _PAIRED_KINDS = {"PredictionShift": DIFFERENT_PREDICTIONS, "MeanAbsoluteError": PAIR_ERRORS}
 
 
@@ -98,7 +100,7 @@ def build_columns(
     ends = [begin, *range(users.polls + 1, users.polls + polls + 1)]
     if kind in {REQUESTS, SLOW}:
         who = (question.stable, question.candidate) if relative else (question.candidate,)
-        kept = (1, int(question.metric != "RejectionRate"))
+        kept = (1, int(question.metric not in _NEVER_BAD))
         return np.hstack([_get_rows(users, kind, name, ends, 2) * kept for name in who])
     if kind == PAIRS:
         labelled = [users.labelled_before(users.ends[at - 1], at) if at else 0 for at in ends]
@@ -160,7 +162,7 @@ def _read_requests(
 ) -> dict[str, Any]:
     who, kind = (question.stable, question.candidate), find_kind(question)
     counts = [span.counts(kind, name, 2) for name in who]
-    if question.metric == "RejectionRate":  # simulated clients send valid requests only
+    if question.metric in _NEVER_BAD:
         counts = [(total, 0) for total, _ in counts]
     return _build_arms(*counts)
 

@@ -58,7 +58,8 @@ def test_every_gate_is_described_and_simulated_with_its_own_counts(metric, compa
         gate="g", metric=metric, comparison=comparison, stable="a", candidate="b", cursor=""
     )
     if find_kind(query) == REQUESTS:
-        assert METRICS[metric].family is Family.FAILURES or metric is Metric.SAMPLE_RATIO
+        is_per_request = metric in {Metric.SAMPLE_RATIO, Metric.FEATURE_SKEW}
+        assert METRICS[metric].family is Family.FAILURES or is_per_request
 
 
 @pytest.mark.parametrize(

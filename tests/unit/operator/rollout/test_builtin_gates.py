@@ -125,3 +125,23 @@ def test_only_an_attempt_from_before_an_upgrade_keeps_the_full_alpha():
         replace(old, candidate=None, phase=Phase.ROLLED_BACK),
     ):
         assert add_builtin_gates(own, "", ALL, other) == whole
+
+
+def test_a_model_with_views_gets_the_skew_guardrail_within_the_same_alpha():
+    steps = [{"mirror": {"percent": 100}}, {"setWeight": 10}]
+    gates = [{"name": "errors", "metric": "ErrorRate", "alpha": "0.05"}]
+    own = apply_defaults(spec(strategy={"type": "Canary", "steps": steps}, gates=gates))
+    whole = add_builtin_gates(own, CLASSIFICATION, ALL, has_views=True)
+    names = ["errors", "rejections", "shadow-quality", "canary-quality", "skew"]
+    assert [gate.name for gate in whole.gates] == names
+    assert sum_guardrail_alpha(whole.gates) == pytest.approx(FAMILY_ALPHA, abs=2e-6)
+    assert whole.gates[:2] == add_builtin_gates(own, CLASSIFICATION, ALL).gates[:2]
+    assert Spec.model_validate(whole.to_dict()) == whole
+
+
+def test_an_own_skew_gate_replaces_the_guardrail():
+    own = apply_defaults(
+        spec(strategy={"type": "Canary"}, gates=[{"name": "own", "metric": "FeatureSkew"}])
+    )
+    whole = add_builtin_gates(own, CLASSIFICATION, ALL, has_views=True)
+    assert whole == add_builtin_gates(own, CLASSIFICATION, ALL)

@@ -18,6 +18,7 @@ from sluice_operator.rollout.rules.result import (
     stay,
     with_event,
 )
+from sluice_operator.rollout.skew import assess_skew
 from sluice_operator.rollout.status import Status
 
 
@@ -62,6 +63,8 @@ def finish_promotion(spec: Spec, status: Status, seen: Observation) -> RuleResul
         f"{candidate.name} is now the stable revision;"
         f" {assess_quality(spec, status, seen.comparison)}"
     )
+    if skew := assess_skew(spec, status):
+        text += f"; {skew}"
     if seen.comparison is not None and seen.comparison.unknown:
         text += "; compatibility was not checked"
     elif seen.comparison is not None and (unaccepted := find_unaccepted(spec, seen.comparison)):
