@@ -1,0 +1,88 @@
+"""Computes the features of views for rows in memory."""
+
+from collections.abc import Sequence
+from contextlib import closing
+from pathlib import Path
+from uuid import uuid4
+
+import numpy as np
+import pyarrow as pa
+from sluice_features.definition import ViewSpec
+from sluice_features.sql.duckdb_session import DuckDbSession
+from sluice_features.sql.history import ROW, build_history
+from sluice_features.sql.session import SqlSession
+
+from sluice_components.ingest.memory import find_free_memory
+from sluice_components.ingest.views.errors import convert_feature_errors
+from sluice_components.ingest.views.events import ARROW_TYPES, load_events
+from sluice_components.project.source import Source
+
+
+def open_session() -> closing[DuckDbSession]:
+    """Open DuckDB with half of the memory that the container or the machine has left."""
+    with convert_feature_errors():
+        return closing(DuckDbSession(memory=find_free_memory() // 2))
+
+
+def compute_features(
+    sources: Sequence[Source],
+    specs: Sequence[ViewSpec],
+    rows: pa.Table,
+    time: str | None,
+    base: Path | str,
+) -> pa.Table:
+    """Return the features of all views, in the order of the rows.
+
+    Args:
+        sources: The source of each view.
+        specs: At least one view.
+        rows: A table with the keys and the time, in the types of the schema.
+        time: The name of the time column, if any view has a `time`.
+        base: The base location for relative source paths.
+
+    Raises:
+        DataError: As for `load_events`.
+    """
+    with open_session() as session:
+        events = [
+            load_events(session, source, spec, base)
+            for source, spec in zip(sources, specs, strict=True)
+        ]
+        return read_features(session, specs, add_rows(session, specs, rows, time), events, time)
+
+
+def add_rows(
+    session: SqlSession, specs: Sequence[ViewSpec], rows: pa.Table, time: str | None
+) -> str:
+    """Add the keys, times and positions of rows to the session, and return the table's name."""
+    types = {key.name: ARROW_TYPES[spec.types[key.column]] for spec in specs for key in spec.keys}
+    if time is not None and any(spec.time for spec in specs):
+        types[time] = ARROW_TYPES["timestamp"]
+    columns = {name: rows[name].cast(kind) for name, kind in types.items()}
+    table = f"rows_{uuid4().hex}"
+    session.add_table(table, pa.table(columns | {ROW: np.arange(len(rows))}))
+    return table
+
+
+def read_features(
+    session: SqlSession,
+    specs: Sequence[ViewSpec],
+    rows: str,
+    events: Sequence[str],
+    time: str | None,
+) -> pa.Table:
+    """Return the features for the result of `add_rows`, in the order of the rows.
+
+    Raises:
+        DataError: The disk is full, or the memory limit is too low.
+    """
+    with convert_feature_errors(", ".join(f"view {spec.name!r}" for spec in specs)):
+        found = session.read(build_history(specs, rows, events, time)).read_all()
+    order = np.empty(len(found), np.int64)
+    order[found.column(0).to_numpy()] = np.arange(len(found))
+    types = {name: kind for spec in specs for name, kind in spec.features.items()}
+    columns = [
+        column.cast(ARROW_TYPES[kind]).take(order)
+        for column, kind in zip(found.columns[1:], types.values(), strict=True)
+    ]
+    return pa.table(columns, names=list(types))

@@ -1,0 +1,85 @@
+"""The query for each row's latest values.
+
+ASOF joins have no tie-breaker and differ between engines. Instead, one narrow sort of events and
+rows finds the time at which each row's event became known, and a hash join fetches its values.
+"""
+
+# ruff: noqa: S608 - the text contains only generated names and integers
+
+from sluice_features.definition import ViewSpec
+from sluice_features.sql.events import list_keys, name_column
+from sluice_features.sql.plan import RUNNING, ViewPlan
+
+
+def add_latest(plan: ViewPlan) -> str:
+    """Add the steps for `spec.latest`, and return the name of the table with the features."""
+    spec, keys = plan.spec, list_keys(plan.spec)
+    rows = _add_stamps(plan) if spec.time else plan.rows
+    joined_on = f"{keys}, known" if spec.time else keys
+    fresh = "TRUE" if spec.max_age is None else f"happened >= cutoff - {spec.max_age}"
+    features = ", ".join(
+        f"CASE WHEN {fresh} THEN {_name_value(spec, one.column)} END "
+        f"AS {plan.name_feature(one.name)}"
+        for one in spec.latest
+    )
+    return plan.add(
+        "latest",
+        f"SELECT row_id, {features} FROM {rows} LEFT JOIN {_add_winners(plan)} USING ({joined_on})",
+    )
+
+
+def _name_value(spec: ViewSpec, column: str) -> str:
+    """Return a name that differs from the keys', because a key can also be a latest value."""
+    return f"last_{name_column(spec, column)}"
+
+
+def _add_stamps(plan: ViewPlan) -> str:
+    """Give each row the `known` of its latest event."""
+    keys, events = list_keys(plan.spec), plan.events
+    if plan.spec.known_at:  # an event that arrives after a newer one is never the latest
+        events = plan.add(
+            "newest",
+            f"""
+            SELECT {keys}, known FROM (
+              SELECT {keys}, known, happened,
+                MAX(happened) OVER (PARTITION BY {keys} ORDER BY known, happened {RUNNING})
+                  AS newest
+              FROM {events}
+            ) AS arrivals WHERE happened = newest
+            """,
+        )
+    return plan.add(
+        "stamps",
+        f"""
+        SELECT row_id, {keys}, (place + 1) DIV 2 AS cutoff, known FROM (
+          SELECT row_id, {keys}, place,
+            LAST_VALUE(known) IGNORE NULLS OVER (PARTITION BY {keys} ORDER BY place {RUNNING})
+              AS known
+          FROM (
+            SELECT NULL AS row_id, {keys}, 2 * known AS place, known FROM {events}
+            UNION ALL SELECT row_id, {keys}, 2 * cutoff - 1, NULL FROM {plan.rows}
+          ) AS timeline
+        ) AS stamped WHERE row_id IS NOT NULL
+        """,
+    )
+
+
+def _add_winners(plan: ViewPlan) -> str:
+    """Keep one event for each key and `known`. Only tied events are sorted by their values."""
+    spec, group = plan.spec, f"{list_keys(plan.spec)}, known"
+    cells = {name_column(spec, one.column): _name_value(spec, one.column) for one in spec.latest}
+    columns = ", ".join([group, "happened", *(f"{old} AS {new}" for old, new in cells.items())])
+    order = ", ".join(f"{name} DESC" for name in ("happened", *cells))
+    ties = plan.add(
+        "ties", f"SELECT {group} FROM {plan.events} GROUP BY {group} HAVING COUNT(*) > 1"
+    )
+    return plan.add(
+        "winners",
+        f"""
+        SELECT {columns} FROM {plan.events} ANTI JOIN {ties} USING ({group})
+        UNION ALL SELECT {columns} FROM (
+          SELECT *, ROW_NUMBER() OVER (PARTITION BY {group} ORDER BY {order}) AS place
+          FROM {plan.events} SEMI JOIN {ties} USING ({group})
+        ) AS tied WHERE place = 1
+        """,
+    )
