@@ -43,10 +43,6 @@ class Layout:
         for index, aggregate in enumerate(self.windows):
             self._spans.setdefault(aggregate.over or 0, []).append(index)
 
-    def find_window_start(self, over: int, at: int) -> int:
-        """Return the earliest event time that a window contains at the time `at`."""
-        return (at + self.spec.inclusive - over) // self.spec.tile * self.spec.tile
-
     def pack_heads(
         self,
         times: ArrayLike,
@@ -114,8 +110,9 @@ class Layout:
         width = 1 + len(self.windows)
         starts, numbers = tiles.cast("q")[::width], tiles.cast("d")
         results = [np.nan] * len(self.windows)
+        now, tile = at + self.spec.inclusive, self.spec.tile
         for over, indexes in self._spans.items():
-            first = bisect_left(starts, self.find_window_start(over, at))
+            first = bisect_left(starts, (now - over) // tile * tile)
             if first < len(starts):
                 for index in indexes:
                     results[index] = numbers[first * width + 1 + index]

@@ -15,6 +15,8 @@ class ViewStatus(BaseModel):
     spec: ViewSpec
     source: str = ""
     """The resolved location of the source, without credentials."""
+    base: str = ""
+    """Where the source's path starts if it is relative."""
     snapshot: str = ""
     """The digest or version of the source's content."""
     owner: str | None = None
@@ -45,6 +47,11 @@ class ViewStatus(BaseModel):
     def pack(self) -> bytes:
         """Return the stored form."""
         return self.model_dump_json(exclude_defaults=True).encode()
+
+
+def shorten_digest(digest: str) -> str:
+    """Return the first 12 digits, which identify a definition in messages and commands."""
+    return digest.removeprefix("sha256:")[:12]
 
 
 @lru_cache(maxsize=256)

@@ -11,7 +11,7 @@ from sluice_features.online.erasures import Erasures
 from sluice_features.online.errors import ViewNotFilledError
 from sluice_features.online.keys import encode_keys, encode_part, parse_part
 from sluice_features.online.layout import Layout
-from sluice_features.online.status import ViewStatus, unpack_status
+from sluice_features.online.status import ViewStatus, shorten_digest, unpack_status
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -133,8 +133,8 @@ class OnlineStore:
         if stored is None:
             raise ViewNotFilledError(
                 f"view {spec.name}: the online store {self.address} has no copy of this "
-                f"definition ({spec.digest[:19]}). It was never filled, or the store lost its "
-                "data. Run `sluice features fill`."
+                f"definition ({shorten_digest(spec.digest)}). It was never filled, or the store "
+                "lost its data. Run `sluice features fill`."
             )
         status = unpack_status(stored)
         as_of = status.as_of

@@ -1,0 +1,144 @@
+"""Fills the online store from the sources of views."""
+
+import os
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing
+from dataclasses import dataclass
+from typing import Any, Final
+
+from sluice_features.errors import FeatureError
+from sluice_features.online import STORE_VARIABLE, OnlineStore, StoreError, ViewStatus, open_store
+from sluice_features.online.fill import fill_store
+from sluice_features.online.keys import to_datetime
+from sluice_features.online.status import shorten_digest
+from sluice_features.online.writer import check_source, read_clock
+from sluice_features.sql.duckdb_session import DuckDbSession
+
+from sluice_components.errors import ComponentError, DataError
+from sluice_components.ingest.open_source import open_source, watch_files
+from sluice_components.ingest.snapshot import keep_snapshots
+from sluice_components.ingest.views.events import load_events
+from sluice_components.materialize.views import OnlineView, drop_repeats, list_package_views
+from sluice_components.project.engine import DuckDbSettings
+
+FILL_TIMEOUT_SECONDS: Final = 30.0
+"""How long maintenance waits for the store, which is longer than a prediction can."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FillResult:
+    """The outcome for one view. Without a status or an error, the store had a more recent copy."""
+
+    view: OnlineView
+    status: ViewStatus | None = None
+    error: ComponentError | FeatureError | None = None
+
+
+def fill_view(
+    store: OnlineStore, view: OnlineView, at: int | None = None, *, replace_source: bool = False
+) -> ViewStatus | None:
+    """Replace a view's copy with the events that its source has now.
+
+    Args:
+        store: The store.
+        view: The view.
+        at: Use only the events that were known at this time, in microseconds since 1970.
+        replace_source: Whether to accept a copy that was filled from another source.
+
+    Returns:
+        The stored status, or None if the store has a more recent copy.
+
+    Raises:
+        ComponentError: The source cannot be read, or has invalid cells.
+        FeatureError: The store failed or refused the fill. The previous copy is unchanged.
+    """
+    now, previous = read_clock(), store.status(view.spec)
+    if at is not None and at > now:
+        raise StoreError(
+            f"The time {to_datetime(at):%Y-%m-%d %H:%M:%S} UTC is in the future. A copy from that "
+            "time would look fresh and block later fills. Specify an earlier time.",
+            code="FillTimeInFuture",
+        )
+    view = view.locate(previous.base if previous else "")
+    if not replace_source:
+        check_source(previous, view.address)
+    request = ViewStatus(
+        spec=view.spec,
+        source=view.address,
+        base=view.base,
+        owner=view.owner or (previous.owner if previous else None),
+        max_lag=view.max_lag,
+        as_of=now if at is None else at,
+        started_at=now,
+    )
+    if previous and not request.supersedes(previous):
+        return None
+    limits = view.duckdb or DuckDbSettings()
+    with closing(DuckDbSession(memory=limits.memory, spill=limits.spill)) as session:
+        table, snapshot = _load(session, view)
+        request = request.model_copy(update={"snapshot": snapshot})
+        return fill_store(store, session, table, request, replace_source=replace_source)
+
+
+def fill_views(
+    store: OnlineStore,
+    views: Iterable[OnlineView],
+    at: int | None = None,
+    *,
+    replace_source: bool = False,
+) -> Iterator[FillResult]:
+    """Fill each distinct view. A view that fails does not keep the others from being filled."""
+    for view in drop_repeats(views):
+        try:
+            status = fill_view(store, view, at, replace_source=replace_source)
+        except (ComponentError, FeatureError) as error:
+            yield FillResult(view=view, error=error)
+        else:
+            yield FillResult(view=view, status=status)
+
+
+def require_success(results: Sequence[FillResult]) -> None:
+    """Raise the error of the view that failed, or one that lists several.
+
+    Raises:
+        ComponentError: A source cannot be read.
+        FeatureError: The store failed, or several views did.
+    """
+    errors = {str(one.error): one.error for one in results if one.error}
+    if len(errors) == 1:
+        raise next(iter(errors.values()))
+    if errors:
+        raise FeatureError(
+            "Several views could not be filled:\n" + "\n".join(errors), code="FillFailed"
+        )
+
+
+def materialize_plain(models: Sequence[str], base: str, tracking_uri: str) -> dict[str, Any]:
+    """Fill the store in `SLUICE_FEATURE_STORE` for some models, and return the keys per view."""
+    from sluice_components.predict.job import ModelChoice  # noqa: PLC0415 - slow to import
+    from sluice_components.predict.model import open_model  # noqa: PLC0415 - slow to import
+
+    with open_store(os.environ.get(STORE_VARIABLE, ""), timeout=FILL_TIMEOUT_SECONDS) as store:
+        views = []
+        for uri in models:
+            with open_model(ModelChoice(uri=uri), tracking_uri) as (_, package):
+                views += list_package_views(package, base)
+        results = list(fill_views(store, views))
+    require_success(results)
+    return {
+        f"{one.view.spec.name}@{shorten_digest(one.view.spec.digest)}": one.status.keys
+        for one in results
+        if one.status
+    }
+
+
+def _load(session: DuckDbSession, view: OnlineView) -> tuple[str, str]:
+    """Return the table of events, and the snapshot of the source that they came from."""
+    try:
+        with keep_snapshots(), watch_files(view.base, view.source):
+            snapshot = open_source(view.base, view.source).snapshot()
+            return load_events(session, view.source, view.spec, view.base), snapshot
+    except DataError as error:
+        message = error.without_data if view.is_personal else str(error)
+        named = message if message.startswith("view ") else f"view {view.spec.name}: {message}"
+        raise type(error)(named, code=error.code) from None

@@ -1,0 +1,99 @@
+"""The views to fill, from a project or from a model package."""
+
+import os
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from sluice_features.definition import ViewSpec
+from sluice_features.packaged import parse_spec
+from sluice_package.package import ModelPackage
+
+from sluice_components.ingest.source_file import join_address
+from sluice_components.personal import find_personal
+from sluice_components.project.config import Project
+from sluice_components.project.engine import DuckDbSettings
+from sluice_components.project.source import Source
+from sluice_components.project.views import to_microseconds
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OnlineView:
+    """A view, and where its events are."""
+
+    spec: ViewSpec
+    source: Source
+    base: str = ""
+    """Where a relative path starts. If it is empty, a fill uses the base of the previous fill."""
+    fallback_base: str = "."
+    """The base for a first fill without `base`."""
+    owner: str | None = None
+    max_lag: int | None = None
+    is_personal: bool = False
+    """Whether error messages must not quote cells."""
+    duckdb: DuckDbSettings | None = None
+
+    def locate(self, previous_base: str = "") -> "OnlineView":
+        """Return the view with an absolute `base`."""
+        base = self.base or previous_base or self.fallback_base
+        return replace(self, base=base if "://" in base else str(Path(base).resolve()))
+
+    @property
+    def address(self) -> str:
+        """The resolved location of the source, without credentials."""
+        path = join_address(self.base, self.source.path)
+        path = path if "://" in path else os.path.normpath(path)
+        return self.source.model_copy(update={"path": path}).title
+
+
+def list_project_views(project: Project, base: Path | str) -> list[OnlineView]:
+    """Return the views of a project whose relative paths start at `base`."""
+    return [
+        OnlineView(
+            spec=spec,
+            source=view.source,
+            base=str(base),
+            owner=view.owner,
+            max_lag=to_microseconds(view.max_lag),
+            is_personal=not find_personal(project.columns).isdisjoint([*view.keys, *view.names]),
+            duckdb=project.engine.duckdb if project.engine else None,
+        )
+        for view, spec in zip(project.views, project.view_specs, strict=True)
+    ]
+
+
+def list_package_views(
+    package: ModelPackage, base: Path | str = "", fallback_base: Path | str = "."
+) -> list[OnlineView]:
+    """Return the views exactly as a model was trained with them.
+
+    Raises:
+        FeatureError: This version of Sluice does not support one of the definitions.
+    """
+    if package.views is None:
+        return []
+    personal = find_personal([*package.views.keys, *package.contract.input.columns])
+    return [
+        OnlineView(
+            spec=parse_spec(view.spec, view.digest),
+            source=Source.model_validate(view.source),
+            base=str(base),
+            fallback_base=str(fallback_base),
+            max_lag=view.max_lag,
+            is_personal=bool(personal),
+        )
+        for view in package.views.views
+    ]
+
+
+def drop_repeats(views: Iterable[OnlineView]) -> list[OnlineView]:
+    """Keep the first view of each digest, with the strictest `max_lag` and privacy of all."""
+    found: dict[str, OnlineView] = {}
+    for view in views:
+        first = found.setdefault(view.spec.digest, view)
+        found[view.spec.digest] = replace(
+            first,
+            max_lag=min(filter(None, (first.max_lag, view.max_lag)), default=None),
+            is_personal=first.is_personal or view.is_personal,
+        )
+    return list(found.values())
