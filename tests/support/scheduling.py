@@ -3,11 +3,13 @@
 from xdist.scheduler import LoadScopeScheduling
 from xdist.workermanage import WorkerController
 
+SPARK = "tests/contracts/spark/"
 SHARED_FOLDERS = (
     "tests/contracts/engine/",
     "tests/contracts/evidence/",
     "tests/contracts/serving/",
     "tests/pipelines/",
+    SPARK,
 )
 """Folders whose files share servers or a trained project."""
 
@@ -17,6 +19,8 @@ class FileScheduling(LoadScopeScheduling):
 
     def _split_scope(self, nodeid: str) -> str:
         file = nodeid.partition("::")[0]
+        if "[spark" in nodeid:  # a contract test with this parameter uses the same cluster
+            return SPARK
         return next((folder for folder in SHARED_FOLDERS if file.startswith(folder)), file)
 
     def _assign_work_unit(self, node: WorkerController) -> None:

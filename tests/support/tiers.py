@@ -26,6 +26,7 @@ FOLDERS = {
         "contracts/registry",
         "contracts/seldon",
         "contracts/serving",
+        "contracts/spark",
     ),
 }
 """The folders of `tests` in which every test belongs to a slower tier."""

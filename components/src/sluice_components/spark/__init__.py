@@ -1,0 +1,1 @@
+"""The Spark engine, which Sluice reaches through Spark Connect."""

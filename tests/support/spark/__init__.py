@@ -1,0 +1,1 @@
+"""A real Spark cluster for tests and benchmarks."""
