@@ -97,10 +97,11 @@ test-servers: init integration-programs
 integration-programs: control-plane helm debian-programs ## Install the programs that the integration tests start
 	tools/node/node build promtool
 
-debian-programs:
+debian-programs: init
 	sh tools/postgres.sh
 	sh tools/prometheus.sh
 	sh tools/prometheus.sh alertmanager
+	.venv/bin/python -P tests/support/spark/install.py
 	sh tools/valkey.sh
 
 snapshots: init integration-programs ## Rewrite the snapshots of messages and the traces of scenarios; review the diff
