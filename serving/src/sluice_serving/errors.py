@@ -7,6 +7,7 @@ ServingError
 ├─ RejectedRequestError   the request is invalid: HTTP 422, gRPC INVALID_ARGUMENT
 └─ FailedModelError       the prediction failed: HTTP 500, gRPC INTERNAL
    ├─ OverloadedModelError   no thread was available: HTTP 503, gRPC UNAVAILABLE
+   ├─ FeaturesUnavailableError  a view cannot be read: HTTP 503, gRPC UNAVAILABLE
    ├─ ModelTimeoutError      the model timed out: HTTP 504, gRPC DEADLINE_EXCEEDED
    └─ MissedDeadlineError    the gateway timed out: HTTP 504, gRPC DEADLINE_EXCEEDED
 """
@@ -23,6 +24,7 @@ from sluice_package.portable.problems import (
 __all__ = [
     "MAX_PROBLEMS",
     "FailedModelError",
+    "FeaturesUnavailableError",
     "MissedDeadlineError",
     "ModelTimeoutError",
     "OutputSpecError",
@@ -75,6 +77,13 @@ class OverloadedModelError(FailedModelError):
 
     status = HTTPStatus.SERVICE_UNAVAILABLE
     advice = "try again later"
+
+
+class FeaturesUnavailableError(FailedModelError):
+    """The model was not called, because the online store cannot supply a view's features."""
+
+    status = HTTPStatus.SERVICE_UNAVAILABLE
+    advice = "then try again"
 
 
 class ModelTimeoutError(FailedModelError):

@@ -8,7 +8,7 @@ import json
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, TypeAlias
@@ -18,6 +18,7 @@ from prometheus_client.core import REGISTRY, CounterMetricFamily, GaugeMetricFam
 from prometheus_client.registry import Collector
 
 from sluice_serving.input_histogram import InputHistogram
+from sluice_serving.served_features import ServedFeatures
 from sluice_serving.settings import RuntimeSettings
 
 LABELS = ("deployment", "revision")
@@ -55,6 +56,24 @@ MONITOR_DROPPED = Counter(
 MONITOR_ERRORS = Counter(
     "sluice_summary_ship_errors", "Failed ledger requests for monitoring data", LABELS
 )
+FEATURE_ROWS = Counter("sluice_feature_rows", "Rows that were looked up", (*LABELS, "view"))
+FEATURE_UNKNOWN = Counter(
+    "sluice_feature_unknown_rows", "Rows whose entity the view does not have", (*LABELS, "view")
+)
+FEATURE_AHEAD = Counter(
+    "sluice_feature_ahead_rows",
+    "Rows that got values from after their own time, because the store has no history",
+    (*LABELS, "view"),
+)
+FEATURE_ERRORS = Counter(
+    "sluice_feature_errors", "Requests whose lookup failed, by error code", (*LABELS, "code")
+)
+FEATURE_SECONDS = Histogram(
+    "sluice_feature_seconds",
+    "Seconds from the parsed request to its looked-up features",
+    LABELS,
+    buckets=BUCKETS,
+)
 
 
 class Outcome(StrEnum):
@@ -79,6 +98,31 @@ class RequestMetrics:
         self._requests[outcome].inc()
         if outcome is not Outcome.REJECTED:
             self._seconds.observe(seconds)
+
+
+class FeatureMetrics:
+    """The lookup metrics of one revision, initialized to zero."""
+
+    def __init__(self, settings: RuntimeSettings, views: Sequence[str]) -> None:
+        self._labels = (settings.deployment, settings.revision)
+        self._seconds = FEATURE_SECONDS.labels(*self._labels)
+        counters = (FEATURE_ROWS, FEATURE_UNKNOWN, FEATURE_AHEAD)
+        self._views = {
+            view: [counter.labels(*self._labels, view) for counter in counters] for view in views
+        }
+
+    def count(self, features: ServedFeatures, seconds: float) -> None:
+        """Count a successful lookup."""
+        self._seconds.observe(seconds)
+        for view in features.views:
+            rows, unknown, ahead = self._views[view.name]
+            rows.inc(len(view.found))
+            unknown.inc(view.found.count(False))
+            ahead.inc(view.rows_ahead)
+
+    def count_error(self, code: str) -> None:
+        """Count a failed lookup."""
+        FEATURE_ERRORS.labels(*self._labels, code).inc()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -21,6 +21,7 @@ from sluice_serving.errors import (
     RejectedRequestError,
     RequestProblem,
 )
+from sluice_serving.feature_lookup import CompletedInputs, FeatureLookup
 from sluice_serving.input_histogram import InputHistogram
 from sluice_serving.metrics import RequestMetrics, register_histogram
 from sluice_serving.model_loader import format_exception, format_versions
@@ -43,7 +44,7 @@ from sluice_serving.request_id import (
 from sluice_serving.request_parser import RequestParser
 from sluice_serving.response import build_output, build_parameters, build_response
 from sluice_serving.segment_tagger import SegmentTagger
-from sluice_serving.served_features import ServedFeatures
+from sluice_serving.served_features import UNKNOWN_ENTITY, ServedFeatures
 from sluice_serving.settings import RuntimeSettings
 from sluice_serving.text import format_value
 from sluice_serving.traffic_recorder import TrafficRecorder
@@ -72,6 +73,7 @@ class ModelService:
     digest: str
     """The digest of the verified package."""
     contract: Contract
+    """The contract for clients, whose inputs exclude the features that are looked up."""
     parser: RequestParser
     predictor: BasePredictor
     guard: OutputGuard
@@ -80,6 +82,8 @@ class ModelService:
     tagger: SegmentTagger
     recorder: PredictionRecorder | None
     traffic: TrafficRecorder | None = None
+    lookup: FeatureLookup | None = None
+    """None if the model has no feature views."""
     example: Sequence[dict[str, Any]] = ()
     """The inputs of a V2 request that the model has predicted. Empty if none is known."""
 
@@ -93,9 +97,13 @@ class ModelService:
         """
         package = ModelPackage.open(folder, expect_digest=settings.digest or None)
         contract = package.contract
+        lookup = FeatureLookup(package, package.views, settings) if package.views else None
         predictor = load_predictor(package, compiled=settings.compiled)
         parser = RequestParser(contract, package.profile)
         example = find_working_example(package, parser, predictor)
+        if lookup is not None:
+            parser = RequestParser(package.request_contract, package.profile)
+            example = example and _replace_features_with_keys(package, example)
         target = build_target(predictor, contract, settings.deployment, settings.revision)
         tagger = SegmentTagger(settings, package)
         recorder, traffic = None, None
@@ -107,7 +115,7 @@ class ModelService:
         return cls(
             settings=settings,
             digest=package.digest,
-            contract=contract,
+            contract=package.request_contract,
             parser=parser,
             predictor=predictor,
             guard=OutputGuard(package, predictor, settings.deployment, settings.revision),
@@ -116,6 +124,7 @@ class ModelService:
             tagger=tagger,
             recorder=recorder,
             traffic=traffic,
+            lookup=lookup,
             example=example,
         )
 
@@ -134,20 +143,48 @@ class ModelService:
         identity = read_identity(request)
         return self.respond(request, identity, self.predict(request, identity), model_name)
 
-    def predict(self, request: InferenceRequest, identity: RequestIdentity) -> PredictedRows:
+    def read_inputs(self, request: InferenceRequest, identity: RequestIdentity) -> CompletedInputs:
+        """Validate the request and look up its features, if any. This may wait for the store.
+
+        Raises:
+            RejectedRequestError: The request or a feature violates the contract.
+            FeaturesUnavailableError: The online store cannot supply the features.
+        """
+        try:
+            sent = self.parser.parse_columns(request.inputs)
+            if self.lookup is None:
+                return CompletedInputs(sent)
+            return self.lookup.complete(request.inputs, sent)
+        except RejectedRequestError as error:
+            if (traffic := self._select_traffic(identity)) is not None:
+                fields = (problem.field for problem in error.problems)
+                traffic.record_refusal(self.parser.count_rows(request.inputs), fields, time.time())
+            raise
+
+    def predict(
+        self,
+        request: InferenceRequest,
+        identity: RequestIdentity,
+        inputs: CompletedInputs | None = None,
+    ) -> PredictedRows:
         """Run the model without recording its predictions. This may be slow or hang.
+
+        Args:
+            request: The request.
+            identity: Its ID and the gateway's headers.
+            inputs: The result of `read_inputs`, if the caller already has it.
 
         Raises:
             RejectedRequestError: The request violates the contract.
             FailedModelError: The prediction failed.
         """
-        columns = self._parse(request, self._select_traffic(identity))
+        columns, features = inputs or self.read_inputs(request, identity)
         _check_deadline(identity)
         segments = None
         if not identity.fallback:
             self.histogram.add(columns, copy=False)
             segments = self.tagger.tag(request.inputs, columns) if self.recorder else None
-        return PredictedRows(columns, predict_columns(self.predictor, columns), segments)
+        return PredictedRows(columns, predict_columns(self.predictor, columns), segments, features)
 
     def respond(
         self, request: InferenceRequest, identity: RequestIdentity, rows: PredictedRows, name: str
@@ -165,12 +202,17 @@ class ModelService:
             checked = self.guard.check(rows.answer, spec, counted=not identity.fallback)
         response = build_response(checked.answer, name, self.predictor.datatype, request.outputs)
         marks = [build_output(mark, "BOOL", values) for mark, values in checked.marks.items()]
+        lookup = {}
+        if rows.features is not None:
+            marks.append(build_output(UNKNOWN_ENTITY, "BOOL", rows.features.mark_unknown()))
+            lookup = rows.features.describe()
         response.outputs = _select_outputs(response.outputs, request.outputs) + marks
         response.parameters = build_parameters(
             revision=self.settings.revision,
             digest=self.digest,
             fallback=identity.fallback,
             outputs_problem=checked.problem,
+            **lookup,
         )
         return response
 
@@ -179,6 +221,8 @@ class ModelService:
         for recorder in (self.recorder, self.traffic):
             if recorder is not None:
                 recorder.close()
+        if self.lookup is not None:
+            self.lookup.close()
 
     def _record(self, identity: RequestIdentity, rows: PredictedRows) -> None:
         mirrored = identity.mirrored or self.settings.mirrored
@@ -194,15 +238,6 @@ class ModelService:
         """Return the traffic recorder, or None for mirrored and fallback requests."""
         is_foreign = identity.mirrored or self.settings.mirrored or identity.fallback
         return None if is_foreign else self.traffic
-
-    def _parse(self, request: InferenceRequest, traffic: TrafficRecorder | None) -> Columns:
-        try:
-            return self.parser.parse_columns(request.inputs)
-        except RejectedRequestError as error:
-            if traffic is not None:
-                fields = (problem.field for problem in error.problems)
-                traffic.record_refusal(self.parser.count_rows(request.inputs), fields, time.time())
-            raise
 
 
 def find_working_example(
@@ -233,6 +268,14 @@ def find_working_example(
             code="WarmUpFailed",
         ) from raised
     return []
+
+
+def _replace_features_with_keys(
+    package: ModelPackage, example: Sequence[dict[str, Any]]
+) -> list[dict[str, Any]]:
+    working = {tensor["name"]: tensor for tensor in example}
+    sent = build_example_inputs(package.request_contract, package.profile)
+    return [working.get(tensor["name"], tensor) for tensor in sent]
 
 
 def read_identity(request: InferenceRequest) -> RequestIdentity:

@@ -6,11 +6,13 @@ from typing import Any, TypeAlias
 from mlserver.types import Datatype, MetadataTensor
 from sluice_package.contract import Contract
 from sluice_package.schema import Column, ColumnType
+from sluice_package.views import PackagedViews
 
 from sluice_serving.json_response import PREDICTIONS
 from sluice_serving.json_rows import ENVELOPES, BodyFormat
 from sluice_serving.request_id import REQUEST_ID_HEADER, USER_HEADER
 from sluice_serving.response import PREDICTION
+from sluice_serving.served_features import UNKNOWN_ENTITY
 from sluice_serving.settings import RuntimeSettings
 
 Json: TypeAlias = dict[str, Any]
@@ -23,6 +25,10 @@ _COLUMN_TYPES = {
     ColumnType.TIMESTAMP: "string",
 }
 _OUTPUT_TYPES = {"INT64": "integer", "FP64": "number", "BYTES": "string", "BOOL": "boolean"}
+_LOOKUP_TIME = {
+    "type": ["string", "null"],
+    "description": "The ISO 8601 timestamp for which features are looked up. Defaults to now.",
+}
 _HEADERS = {
     REQUEST_ID_HEADER: "The ID that joins the predictions with their labels. Generated if absent.",
     USER_HEADER: "A user key. Requests with the same key go to the same revision in a rollout.",
@@ -34,9 +40,14 @@ def build_openapi(
     contract: Contract,
     outputs: Sequence[MetadataTensor],
     examples: Mapping[BodyFormat, Any],
+    views: PackagedViews | None = None,
 ) -> Json:
     """Return an OpenAPI 3.1 document with the paths that the gateway serves."""
     name = settings.deployment
+    requests = _describe_requests(contract.input.columns, views.time if views else None)
+    if views is not None:
+        mark = MetadataTensor(name=UNKNOWN_ENTITY, datatype=Datatype.BOOL, shape=[-1])
+        outputs = [*outputs, mark]
     operations = {
         f"/v2/models/{name}/infer": _describe_operation(
             "infer",
@@ -66,7 +77,7 @@ def build_openapi(
         "paths": {path: {"post": operation} for path, operation in operations.items()},
         "security": [{}, {"token": []}],
         "components": {
-            "schemas": _describe_requests(contract.input.columns) | _describe_responses(outputs),
+            "schemas": requests | _describe_responses(outputs),
             "securitySchemes": {
                 "token": {
                     "type": "http",
@@ -110,8 +121,9 @@ def _describe_content(schemas: Sequence[str], **more: Any) -> Json:
     return {"content": {"application/json": {"schema": schema, **more}}}
 
 
-def _describe_requests(columns: Sequence[Column]) -> Json:
+def _describe_requests(columns: Sequence[Column], time: Column | None) -> Json:
     fields = {column.name: _describe_column(column) for column in columns}
+    optional = {time.name: _LOOKUP_TIME} if time and time.name not in fields else {}
     records = _array(_refer_to("Record"))
     values = {
         "type": "array",
@@ -126,10 +138,13 @@ def _describe_requests(columns: Sequence[Column]) -> Json:
             {"columns": _array(_STRING), "data": _array(_array({}))}
         ),
         BodyFormat.INSTANCES: _array({"anyOf": [_refer_to("Record"), values]}),
-        BodyFormat.INPUTS: _object({name: _array(one) for name, one in fields.items()}),
+        BodyFormat.INPUTS: _object(
+            {name: _array(one) for name, one in fields.items()},
+            **{name: _array(one) for name, one in optional.items()},
+        ),
     }
     return {
-        "Record": _object(fields),
+        "Record": _object(fields, **optional),
         "Records": records,
         **{_name_schema(key): _object({str(key): v}, id=_STRING) for key, v in envelopes.items()},
         "V2": _object({"inputs": _array(_refer_to("Tensor"))}, id=_STRING),

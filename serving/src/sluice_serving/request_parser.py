@@ -131,6 +131,19 @@ def to_frame(columns: Columns) -> pd.DataFrame:
     return pd.DataFrame(dict(columns), copy=False)
 
 
+def read_extra_input(tensors: Inputs, name: str) -> Sequence[Any]:
+    """Return the values of an input that the model does not use; none if it is malformed."""
+    if isinstance(tensors, JsonRows):
+        return tensors.read_column(name)
+    data = next((tensor.data for tensor in tensors if tensor.name == name), None)
+    values = getattr(data, "root", data)
+    if not isinstance(values, list):
+        return ()
+    if values and isinstance(values[0], list):
+        return [row[0] for row in values if isinstance(row, list) and len(row) == 1]
+    return values
+
+
 def _extract_values(tensor: Tensor, kind: ColumnType) -> list[Any]:
     """Validate a tensor's datatype and shape, and return one value per row."""
     datatype = str(getattr(tensor.datatype, "value", tensor.datatype))

@@ -14,7 +14,7 @@ from mlserver.types import (
 )
 from sluice_package.contract import Contract
 from sluice_package.predictor import BasePredictor, Predictions
-from sluice_package.schema import ColumnType
+from sluice_package.schema import Column, ColumnType
 
 PREDICTION = "prediction"
 CONFIDENCE = "confidence"
@@ -72,6 +72,12 @@ def describe_inputs(contract: Contract) -> list[MetadataTensor]:
         MetadataTensor(name=column.name, datatype=_DATATYPES[column.type], shape=[-1])
         for column in contract.input.columns
     ]
+
+
+def describe_lookup(columns: Sequence[Column], time: Column | None) -> dict[str, str]:
+    """Return the metadata parameters that name the looked-up inputs and the time field."""
+    datatypes = {column.name: _DATATYPES[column.type].value for column in columns}
+    return {"looked_up": json.dumps(datatypes), "time_input": time.name if time else ""}
 
 
 def describe_outputs(predictor: BasePredictor) -> list[MetadataTensor]:

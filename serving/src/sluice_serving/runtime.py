@@ -10,6 +10,7 @@ import os
 import signal
 import time
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any
@@ -23,11 +24,14 @@ from sluice_package.errors import PackageError
 from sluice_serving.errors import (
     OUT_OF_MEMORY,
     FailedModelError,
+    FeaturesUnavailableError,
     MissedDeadlineError,
+    RefusedPackageError,
     RejectedRequestError,
     ServingError,
 )
 from sluice_serving.examples import build_examples
+from sluice_serving.feature_lookup import FeatureLookup
 from sluice_serving.json_rows import BodyFormat
 from sluice_serving.metrics import Outcome
 from sluice_serving.middleware import ARRIVED_AT
@@ -41,7 +45,12 @@ from sluice_serving.model_service import (
 )
 from sluice_serving.openapi import build_openapi
 from sluice_serving.request_id import FALLBACK_HEADER
-from sluice_serving.response import build_parameters, describe_inputs, describe_outputs
+from sluice_serving.response import (
+    build_parameters,
+    describe_inputs,
+    describe_lookup,
+    describe_outputs,
+)
 from sluice_serving.scheduler import Scheduler
 from sluice_serving.settings import (
     OnRefusedPackage,
@@ -69,8 +78,9 @@ class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
         self._service: ModelService | None = None
         self._scheduler: Scheduler | None = None
         self._watch: asyncio.TimerHandle | None = None
+        self._waiting: asyncio.Task[None] | None = None
         self.refused = ""
-        """Why the package was permanently refused. Empty if it was not."""
+        """Why the package was refused. Only a refusal for an unfilled view is temporary."""
         self.examples: dict[BodyFormat, Any] = {}
         """A valid request in each format, which `middleware` adds to rejections."""
         self.openapi: dict[str, Any] | None = None
@@ -87,10 +97,11 @@ class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
 
         Raises:
             MLServerError: The package is refused. With the setting `refusal: stay`, the model
-                remains permanently unready instead.
+                remains unready instead.
         """
         try:
             await self._load()
+            await self._require_views()
         except (ServingError, PackageError, MLServerError, OSError) as error:
             self.refused = str(error)
             logger.critical("Refused to serve %s: %s", self.name, error)
@@ -146,6 +157,8 @@ class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
         """Stop the model's threads and flush recorded predictions to the spool."""
         if self._watch is not None:
             self._watch.cancel()
+        if self._waiting is not None:
+            self._waiting.cancel()
         if self._scheduler is not None:
             self._scheduler.close()
         if self._service is not None:
@@ -156,12 +169,14 @@ class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
         """Return the inputs, outputs and engine details, or why the package was refused."""
         metadata = await super().metadata()
         revision, digest = self._revision_and_digest()
+        lookup = self._service and self._service.lookup
         metadata.parameters = build_parameters(
             revision=revision,
             digest=digest,
             refused=self.refused,
             engine=self._service.predictor.engine if self._service else "",
             engine_reason=self._service.predictor.engine_reason if self._service else "",
+            **(describe_lookup(lookup.columns, lookup.views.time) if lookup else {}),
         )
         return metadata
 
@@ -201,13 +216,44 @@ class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
         self.inputs = describe_inputs(service.contract)
         self.outputs = describe_outputs(service.predictor)
         self.examples = build_examples(service.example) if service.example else {}
-        self.openapi = build_openapi(settings, service.contract, self.outputs, self.examples)
+        views = service.lookup.views if service.lookup else None
+        self.openapi = build_openapi(settings, service.contract, self.outputs, self.examples, views)
         await asyncio.to_thread(publish_interface, folder, service, self.outputs)
         self._service, self._scheduler = service, Scheduler(service)
         level = logging.WARNING if service.predictor.warning else logging.INFO
         logger.log(level, "%s: %s", self.name, escape_line(service.predictor.engine_reason))
         if is_standalone(self._settings):
             self._end_process_if_stuck()
+
+    async def _require_views(self) -> None:
+        """Refuse the package while the store lacks one of its views.
+
+        An unavailable store is no reason to refuse it, because Seldon does not load a failed model
+        again. A server that restarted during a short outage would never recover.
+        """
+        if self._service is None or (lookup := self._service.lookup) is None:
+            return
+        try:
+            reason = await asyncio.to_thread(lookup.find_unfilled)
+        except FeaturesUnavailableError as error:
+            logger.warning("%s: requests will fail: %s", self.name, escape_line(str(error)))
+            return
+        if not reason:
+            return
+        if self._service.settings.refusal is OnRefusedPackage.STAY:
+            self._waiting = asyncio.create_task(self._wait_for_views(lookup))
+        else:
+            await self.unload()
+        raise RefusedPackageError(reason, code="ViewNotFilled")
+
+    async def _wait_for_views(self, lookup: FeatureLookup) -> None:
+        while True:
+            await asyncio.sleep(WATCH_SECONDS)
+            with suppress(FeaturesUnavailableError):
+                self.refused = await asyncio.to_thread(lookup.find_unfilled)
+            if not self.refused:
+                self.ready = True
+                return
 
     def _revision_and_digest(self) -> tuple[str, str]:
         """Return the revision and digest, or the configured ones if no package is loaded."""

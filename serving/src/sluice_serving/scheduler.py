@@ -2,12 +2,14 @@
 
 import asyncio
 import time
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from math import ceil
+from math import ceil, inf
 
 from mlserver.types import InferenceRequest
 
-from sluice_serving.errors import MissedDeadlineError
+from sluice_serving.errors import FeaturesUnavailableError, MissedDeadlineError
+from sluice_serving.feature_lookup import CompletedInputs, FeatureLookup
 from sluice_serving.model_service import ModelService, PredictedRows
 from sluice_serving.model_threads import ModelThreads, shield_quietly
 from sluice_serving.request_id import RequestIdentity
@@ -21,6 +23,11 @@ LARGE_WAIT_FACTOR = 6
 ROWS_PER_TIMEOUT = 10_000
 STUCK_TIMEOUTS = 6
 """Timeouts before hung calls count as stuck. This gives a rollout time to remove the model."""
+LOOKUP_THREADS = 8
+"""Lookups mostly wait for the network, so unlike model calls they run concurrently."""
+LOOKUP_WAIT_FACTOR = 2
+"""A lookup may wait for a thread for as long as it may wait for the store."""
+ROWS_PER_LOOKUP_TIMEOUT = 1_000
 
 
 class Scheduler:
@@ -30,6 +37,7 @@ class Scheduler:
         self._service = service
         self._small = ModelThreads()
         self._large = ModelThreads(MAX_WAITING_LARGE, LARGE_WAIT_FACTOR)
+        self._lookups = ThreadPoolExecutor(LOOKUP_THREADS, "lookup")
 
     @property
     def is_stuck(self) -> bool:
@@ -41,16 +49,20 @@ class Scheduler:
         """Run `ModelService.predict`, in a thread unless it is a small, compiled call.
 
         Raises:
-            FailedModelError: The prediction failed or timed out, or no thread was available.
+            FailedModelError: The lookup or the prediction failed or timed out, or no thread was
+                available.
         """
         service = self._service
         rows = service.parser.count_rows(request.inputs)
         is_small = rows <= MAX_SMALL_ROWS and rows * len(request.inputs) <= MAX_SMALL_VALUES
+        inputs = None
+        if service.lookup is not None:
+            inputs = await self._look_up(service.lookup, request, identity, rows)
         if is_small and service.is_compiled:
-            return service.predict(request, identity)
+            return service.predict(request, identity, inputs)
         threads = self._small if is_small else self._large
         seconds = service.settings.timeout_seconds * ceil(rows / ROWS_PER_TIMEOUT)
-        running = threads.run(partial(service.predict, request, identity), seconds)
+        running = threads.run(partial(service.predict, request, identity, inputs), seconds)
         left = None if identity.deadline is None else identity.deadline - time.time()
         try:
             with service.metrics.in_flight.track_inprogress():
@@ -63,3 +75,33 @@ class Scheduler:
         """Stop the threads that do not hang."""
         self._small.close()
         self._large.close()
+        self._lookups.shutdown(wait=False)
+
+    async def _look_up(
+        self, lookup: FeatureLookup, request: InferenceRequest, identity: RequestIdentity, rows: int
+    ) -> CompletedInputs:
+        """Read the inputs in a thread, and stop waiting for it at the gateway's deadline."""
+        service, started = self._service, time.perf_counter()
+        seconds = service.settings.feature_timeout_seconds * LOOKUP_WAIT_FACTOR
+        seconds *= ceil(rows / ROWS_PER_LOOKUP_TIMEOUT)
+        left = inf if identity.deadline is None else identity.deadline - time.time()
+        call = partial(service.read_inputs, request, identity)
+        try:
+            with service.metrics.in_flight.track_inprogress():
+                async with asyncio.timeout(min(seconds, left)):
+                    inputs = await asyncio.get_running_loop().run_in_executor(self._lookups, call)
+        except TimeoutError:
+            lookup.metrics.count_error("LookupTimeout")
+            if left < seconds:
+                raise MissedDeadlineError from None
+            raise FeaturesUnavailableError(
+                f"{lookup.title}: the lookup timed out after {seconds:g} s; check the online store"
+                " and the server's CPU, or increase feature_timeout_seconds",
+                code="LookupTimeout",
+            ) from None
+        except FeaturesUnavailableError as error:
+            lookup.metrics.count_error(error.code)
+            raise
+        if inputs.features is not None and not identity.fallback:
+            lookup.metrics.count(inputs.features, time.perf_counter() - started)
+        return inputs

@@ -1,10 +1,9 @@
 """Assigns the rows of a request to segments, and follows the operator's segment policy."""
 
 import logging
-from collections.abc import Generator, Iterable, Mapping, Sequence
+from collections.abc import Generator, Iterable, Mapping
 from contextlib import contextmanager
 from functools import cached_property
-from typing import Any
 
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.monitoring import DocumentKey, DocumentKind, MonitoringStore
@@ -19,8 +18,7 @@ from sluice_package.package import ModelPackage
 from sluice_package.portable.columns import Columns
 from sluice_package.segments import SegmentColumn, Segments, list_definitions, read_segments
 
-from sluice_serving.json_rows import JsonRows
-from sluice_serving.request_parser import Inputs
+from sluice_serving.request_parser import Inputs, read_extra_input
 from sluice_serving.settings import RuntimeSettings
 from sluice_serving.text import escape_line
 
@@ -107,18 +105,5 @@ def _assign(definition: SegmentColumn, tensors: Inputs, columns: Columns) -> lis
     if definition.column in columns:
         return definition.assign(columns[definition.column])
     rows = len(columns[next(iter(columns))])
-    values = _read_extra_input(tensors, definition.column)
+    values = read_extra_input(tensors, definition.column)
     return definition.assign(values) if len(values) == rows else [ABSENT] * rows
-
-
-def _read_extra_input(tensors: Inputs, name: str) -> Sequence[Any]:
-    """Return the values of an input that the model does not use; none if it is malformed."""
-    if isinstance(tensors, JsonRows):
-        return tensors.read_column(name)
-    data = next((tensor.data for tensor in tensors if tensor.name == name), None)
-    values = getattr(data, "root", data)
-    if not isinstance(values, list):
-        return ()
-    if values and isinstance(values[0], list):
-        return [row[0] for row in values if isinstance(row, list) and len(row) == 1]
-    return values

@@ -34,6 +34,8 @@ _VARIABLES = {
     "SLUICE_LINGER_SECONDS": "linger_seconds",
     "SLUICE_COMPILED": "compiled",
     "SLUICE_TIMEOUT_SECONDS": "timeout_seconds",
+    "SLUICE_FEATURE_STORE": "feature_store",
+    "SLUICE_FEATURE_TIMEOUT_SECONDS": "feature_timeout_seconds",
 }
 """The setting for each environment variable. Later entries take precedence."""
 _MODEL_URI = "model_uri"
@@ -111,6 +113,10 @@ class RuntimeSettings(BaseModel):
     """Whether to serve the compiled model if the package has one. False forces the original."""
     timeout_seconds: float = Field(default=10.0, gt=0, le=86_400)
     """The timeout of a model call, per 10,000 rows."""
+    feature_store: str = Field(default="", repr=False)
+    """The URL of the online store. A model with feature views requires it."""
+    feature_timeout_seconds: float = Field(default=1.0, gt=0, le=86_400)
+    """How long a lookup waits for a response of the online store."""
 
     @property
     def records_predictions(self) -> bool:

@@ -44,6 +44,8 @@ class LocalEngineConfig:
     """The port to which clients send requests."""
     ledger: str = ""
     """URL of the ledger that the model servers write to; empty to record nothing."""
+    feature_store: str = ""
+    """URL of the online store; empty if model servers inherit it from the environment."""
     admin_port: int | None = None
     """The port of Envoy's admin interface. Defaults to a free port."""
     host: str = LOOPBACK
@@ -221,6 +223,7 @@ def _server_config(
         runtime=runtime,
         resolve=resolve,
         pool=pool,
+        feature_store=config.feature_store,
     )
 
 

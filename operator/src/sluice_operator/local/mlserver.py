@@ -39,6 +39,8 @@ class ModelServerSpec:
     ledger: str
     """URL of the ledger; empty to record nothing."""
     spool: Path
+    feature_store: str = ""
+    """URL of the online store; empty to use the environment's."""
 
 
 class Runtime(Protocol):
@@ -88,6 +90,7 @@ def build_model_settings(spec: ModelServerSpec) -> dict[str, Any]:
         "ledger": spec.ledger,
         "spool": str(spec.spool),
         "refusal": "stay",  # keep running and report the reason, instead of crash-looping
+        **({"feature_store": spec.feature_store} if spec.feature_store else {}),
     }
     return {
         "name": spec.deployment,

@@ -16,9 +16,10 @@ from sluice_core.local.process import Process
 from sluice_core.types import Revision
 from sluice_package.contract import Contract
 from sluice_package.interface import describe_interface
-from sluice_package.layout import CONTRACT, PROFILE, SEGMENTS
+from sluice_package.layout import CONTRACT, PROFILE, SEGMENTS, VIEWS
 from sluice_package.profile import Profile
 from sluice_package.segments import SegmentColumn, Segments
+from sluice_package.views import PackagedViews, build_request_contract
 
 from sluice_operator.local.envoy_config import MIRROR_HEADER
 from sluice_operator.local.free_ports import LOOPBACK, PortPool, is_free
@@ -73,6 +74,7 @@ class ModelServerConfig:
     runtime: Runtime
     resolve: Resolve
     pool: PortPool
+    feature_store: str = ""
 
 
 class ModelServer:
@@ -91,6 +93,7 @@ class ModelServer:
         self._client = httpx.Client(timeout=TIMEOUT_SECONDS, trust_env=False)
         self._smoke_requests: tuple[dict[str, Any], ...] = ()
         self._passed_smoke_test = False
+        self._has_views = False
         self._declared: ModelInterface | None = None
         """The interface according to the package, which does not list the outputs."""
         self.interface: ModelInterface | None = None
@@ -120,6 +123,7 @@ class ModelServer:
             ports=self._ports,
             ledger=self._config.ledger,
             spool=self._config.spool,
+            feature_store=self._config.feature_store,
         )
         command = self._config.runtime.prepare(self._folder, spec)
         return Process(command, self._config.folder / "logs" / f"{self.revision.name}.log")
@@ -157,9 +161,11 @@ class ModelServer:
         """Skip a package whose contract cannot be read, because its server reports that better."""
         try:
             contract = Contract.model_validate_json((model / CONTRACT).read_bytes())
+            views = _load_views(model)
         except (OSError, ValidationError):
             self._smoke_requests, self._declared = (), None
             return
+        self._has_views, contract = views is not None, build_request_contract(contract, views)
         profile = _load_profile(model)
         self._smoke_requests = build_smoke_requests(contract, self.revision.name, profile)
         interface = describe_interface(contract, profile, segments=_load_segments(model))
@@ -199,7 +205,10 @@ class ModelServer:
         for request in self._smoke_requests:
             as_mirrored = {MIRROR_HEADER: "1"}
             answer = self._client.post(f"{self._url}/infer", json=request, headers=as_mirrored)
-            if answer.is_success:
+            # The key is invented, so its features may violate the contract. The store responded,
+            # and the server has tested the model itself.
+            is_rejected = answer.status_code == httpx.codes.UNPROCESSABLE_ENTITY
+            if answer.is_success or (is_rejected and self._has_views):
                 return ""
             said = said or f"its test request failed with HTTP {answer.status_code}: {answer.text}"
         return said[:MAX_REASON_LENGTH]
@@ -234,6 +243,11 @@ def _load_profile(model: Path) -> Profile | None:
         return Profile.model_validate_json((model / PROFILE).read_bytes())
     except (OSError, ValidationError):
         return None
+
+
+def _load_views(model: Path) -> PackagedViews | None:
+    file = model / VIEWS
+    return PackagedViews.model_validate_json(file.read_bytes()) if file.exists() else None
 
 
 def _load_segments(model: Path) -> tuple[SegmentColumn, ...]:

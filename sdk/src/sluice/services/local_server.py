@@ -20,6 +20,7 @@ from typing import Final
 from sluice_components.serving_test.runtime import find_serving_python
 from sluice_components.workspace import make_workspace
 from sluice_core.text import LineFormatter
+from sluice_features.online import STORE_VARIABLE, find_store_url
 from sluice_kube.errors import ExternalError
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.url import open_ledger
@@ -83,7 +84,11 @@ def serve(
         home.endpoint.unlink(missing_ok=True)
         migrate(home)
         SqliteLedger(home.root / "ledger.db").close()
-        place = LocalEngineConfig(folder=home.root, port=port, ledger=home.ledger_url, host=host)
+        # A URL from the environment may have a password, so it is inherited instead of written.
+        store = "" if os.environ.get(STORE_VARIABLE) else find_store_url({}, home.root)
+        place = LocalEngineConfig(
+            folder=home.root, port=port, ledger=home.ledger_url, feature_store=store, host=host
+        )
         runtime = MlServerRuntime(python=find_serving_python())
         with (
             run_label_server(home, exposed=place.is_exposed) as labels,

@@ -1,0 +1,71 @@
+"""Reads the keys and the time of a request, in the form that the online store expects."""
+
+from collections.abc import Sequence
+from typing import Any
+
+import numpy as np
+from sluice_package.portable.columns import Array, Columns
+from sluice_package.portable.table_parser import MAX_EXACT_INTEGER
+from sluice_package.schema import Column, ColumnType
+
+from sluice_serving.column_parser import InvalidValueError, parser_for
+from sluice_serving.errors import RejectedRequestError, RequestProblem
+from sluice_serving.request_parser import Inputs, read_extra_input
+
+_parse_times = parser_for(Column(name="time", type=ColumnType.TIMESTAMP, nullable=True))
+
+
+def read_keys(keys: Sequence[Column], tensors: Inputs, sent: Columns) -> dict[str, list[Any]]:
+    """Return the values of each key as training read them, with None for a missing one.
+
+    Raises:
+        RejectedRequestError: An integer cannot be read exactly.
+    """
+    return {key.name: _read_key(key, tensors, sent[key.name]) for key in keys}
+
+
+def read_times(column: Column | None, tensors: Inputs, sent: Columns) -> list[int | None]:
+    """Return each row's time in microseconds since 1970, or None where the client sent none.
+
+    Raises:
+        RejectedRequestError: A time is invalid, or there is not one time per row.
+    """
+    rows = len(sent[next(iter(sent))])
+    if column is not None and column.name in sent:
+        return _to_microseconds(sent[column.name])
+    if column is None or not (values := read_extra_input(tensors, column.name)):
+        return [None] * rows
+    if len(values) != rows:
+        raise _reject(column, f"has {len(values)} rows, but the keys have {rows}", "LengthMismatch")
+    try:
+        return _to_microseconds(_parse_times(list(values)))
+    except InvalidValueError as error:
+        raise _reject(column, str(error), error.code) from None
+
+
+def _read_key(key: Column, tensors: Inputs, values: Array) -> list[Any]:
+    if key.type is ColumnType.TIMESTAMP:
+        return _to_microseconds(values)
+    if key.type is ColumnType.STRING:
+        return [(one.strip() or None) if isinstance(one, str) else None for one in values]
+    listed: list[Any] = values.tolist()
+    if values.dtype.kind != "f":
+        return listed
+    # A nullable column is parsed as floats, which cannot hold every 64-bit ID.
+    if (np.abs(values) > MAX_EXACT_INTEGER).any():
+        listed = list(read_extra_input(tensors, key.name))
+        if len(listed) != len(values):
+            raise _reject(key, "is too large for a row without names; send objects", "Overflow")
+    convert = bool if key.type is ColumnType.BOOLEAN else int
+    return [
+        None if gap else convert(one) for one, gap in zip(listed, np.isnan(values), strict=True)
+    ]
+
+
+def _to_microseconds(times: Array) -> list[int | None]:
+    numbers = times.astype(np.int64).tolist()
+    return [None if gap else one for one, gap in zip(numbers, np.isnat(times), strict=True)]
+
+
+def _reject(column: Column, text: str, code: str) -> RejectedRequestError:
+    return RejectedRequestError([RequestProblem(field=column.name, text=text, code=code)])
