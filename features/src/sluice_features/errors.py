@@ -1,5 +1,11 @@
 """The errors of feature views."""
 
+import errno
+from typing import Final
+
+NO_ROOM: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
+"""The values of `OSError.errno` that mean a full disk."""
+
 
 class FeatureError(Exception):
     """Base class. The message names the view or table, the cause and the remedy."""

@@ -39,7 +39,11 @@ def build_arguments(project: Project) -> TaskArguments:
     whole = as_parameter(project)
     target = project.target.name
     return TaskArguments(
-        ingest={key: pack(whole.get(key, [])) for key in ("source", "joins", "schema")},
+        ingest={
+            "source": pack(whole["source"]),
+            "joins": pack([*whole["joins"], *_list_views(whole)]),
+            "schema": pack(whole["schema"]),
+        },
         validate={
             "schema": pack([*whole["schema"], *_list_table_rules(project)]),
             "max_quarantined": project.max_quarantined,
@@ -68,6 +72,11 @@ def build_arguments(project: Project) -> TaskArguments:
         ),
         project=pack(whole),
     )
+
+
+def _list_views(whole: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return the `ViewJoin` to append to the joins. A project without views compiles unchanged."""
+    return [_select_sections(whole, "views", "time")] if "views" in whole else []
 
 
 def _list_rules(project: Project, *, on_serving: bool) -> list[dict[str, Any]]:

@@ -1,6 +1,6 @@
 """Left joins that never duplicate rows or confuse column names."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping
 
 import pandas as pd
 
@@ -9,9 +9,11 @@ from sluice_components.plural import format_count
 
 
 def left_join(
-    left: pd.DataFrame, right: pd.DataFrame, keys: Sequence[str], where: str
+    left: pd.DataFrame, right: pd.DataFrame, keys: Mapping[str, str], where: str
 ) -> pd.DataFrame:
     """Add the columns of `right` to `left`, keeping row order. A missing key never matches.
+
+    Both frames use the main table's key names, and `keys` maps them to those in the right source.
 
     Raises:
         JoinError: The right side has duplicate keys. The message shows one of them.
@@ -20,21 +22,21 @@ def left_join(
     complete = right.dropna(subset=names)
     repeated = complete.duplicated(names)
     if repeated.any():
-        raise _build_error(complete, repeated, names, where)
+        raise _build_error(complete, repeated, keys, where)
     return left.merge(complete, how="left", on=names)
 
 
 def _build_error(
-    right: pd.DataFrame, repeated: pd.Series, keys: list[str], where: str
+    right: pd.DataFrame, repeated: pd.Series, keys: Mapping[str, str], where: str
 ) -> JoinError:
-    first = right.loc[repeated, keys].iloc[0]
-    key = ", ".join(f"{name}={value}" for name, value in first.items())
+    first = right.loc[repeated, list(keys)].iloc[0]
+    key = ", ".join(f"{keys[str(name)]}={value}" for name, value in first.items())
     fault = (
         f"occurs in more than one row ({format_count(int(repeated.sum()), 'duplicate row')}), so "
         "the join would multiply rows; remove the duplicates, or add more key columns to `on`"
     )
     return JoinError(
         f"{where}: the key {key} {fault}",
-        without_data=f"{where}: a key of {', '.join(keys)} {fault}",
+        without_data=f"{where}: a key of {', '.join(keys.values())} {fault}",
         code="DuplicateJoinKey",
     )

@@ -24,6 +24,7 @@ from sluice_components.ingest.source_file import join_address
 from sluice_components.parameter import shorten_names, unpack
 from sluice_components.personal import find_personal
 from sluice_components.project.config import UNREADABLE, Join, Source
+from sluice_components.project.views import NO_VIEWS, View, ViewJoin
 from sluice_components.retry import retry
 from sluice_components.step_failure import report_permanent_failure
 from sluice_components.table.convert import convert_without_doubt
@@ -37,8 +38,14 @@ Plain = dict[str, Any]
 _QUOTED: Final = re.compile(r'^"(.+)"$')
 
 
-def ingest(
-    source: Source, joins: Sequence[Join], columns: Sequence[Column], *, base: Path | str, raw: Path
+def ingest(  # noqa: PLR0913 - the sections of a project, and two locations
+    source: Source,
+    joins: Sequence[Join],
+    columns: Sequence[Column],
+    *,
+    base: Path | str,
+    raw: Path,
+    views: ViewJoin = NO_VIEWS,
 ) -> TableSummary:
     """Write a Parquet table with the contract's columns and every row of the source.
 
@@ -47,11 +54,11 @@ def ingest(
 
     Raises:
         SourceError: A file is missing, empty or corrupt, or lacks a column.
-        JoinError: A join would duplicate rows or column names.
+        JoinError: A join would duplicate rows or column names, or a view matches no row.
         ContractError: No value of a column has the column's type.
     """
     try:
-        return write_frame(build_table(source, joins, columns, base=base), raw)
+        return write_frame(build_table(source, joins, columns, base=base, views=views), raw)
     except DataError as error:
         if not find_personal(columns):
             raise
@@ -65,31 +72,46 @@ def ingest_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
 ) -> dict[str, Any]:
     """Run `ingest` with plain pipeline arguments, and return the summary as plain values."""
     main = Source.model_validate(unpack(source))
-    joined = [Join.model_validate(join) for join in unpack(joins)]
+    joined, views = parse_joins(unpack(joins))
+    sources = [main, *(join.source for join in joined), *(view.source for view in views.views)]
     columns = [Column.model_validate(column) for column in unpack(schema)]
 
     def attempt() -> TableSummary:
-        with require_unchanged(base, [main, *(join.source for join in joined)], content):
-            return ingest(main, joined, columns, base=base, raw=Path(raw))
+        with require_unchanged(base, sources, content):
+            return ingest(main, joined, columns, base=base, raw=Path(raw), views=views)
 
     summary = retry(attempt, StoreUnavailableError)
     return {**summary.as_dict(), "columns": shorten_names(list(summary.columns))}
 
 
+def parse_joins(entries: Sequence[Plain]) -> tuple[list[Join], ViewJoin]:
+    """Parse the argument `joins`, whose last entry holds the views if the project has any."""
+    views = (ViewJoin.model_validate(entry) for entry in entries if "views" in entry)
+    joins = [Join.model_validate(entry) for entry in entries if "views" not in entry]
+    return joins, next(views, NO_VIEWS)
+
+
 @keep_snapshots()
 def build_table(
-    source: Source, joins: Sequence[Join], columns: Sequence[Column], *, base: Path | str
+    source: Source,
+    joins: Sequence[Join],
+    columns: Sequence[Column],
+    *,
+    base: Path | str,
+    views: ViewJoin = NO_VIEWS,
 ) -> pd.DataFrame:
     """Build the table that `ingest` writes."""
     contract = {column.name: column for column in columns}
-    if joins:
-        _require_free_names(column_names(base, source), source, joins)
-    needed = _needed_columns(contract, joins)
+    if joins or views.views:
+        _require_free_names(column_names(base, source), source, joins, views.views)
+    needed = _needed_columns(contract, joins, views.views)
     require_memory(open_files(base, source), len(needed))
     origin, cells = _part(read_source(base, source, needed))
     frame = _convert_columns(cells, contract, source, base)
     for join in joins:
         frame = _join_source(frame, join, contract, base)
+    if views.views:
+        frame = _add_features(frame, views, contract, base)
     extra = [name for name in frame.columns if name.startswith(UNREADABLE)]
     return save_origin(frame[[*contract, *extra]], origin)
 
@@ -100,7 +122,9 @@ def _part(loaded: LoadedTable) -> tuple[LoadedTable, Columns]:
     return replace(loaded, table=loaded.table.select([])), columns
 
 
-def _require_free_names(names: Iterable[str], source: Source, joins: Sequence[Join]) -> None:
+def _require_free_names(
+    names: Iterable[str], source: Source, joins: Sequence[Join], views: Sequence[View]
+) -> None:
     taken = set(names)
     for join in joins:
         for old, new in zip(join.columns, join.names, strict=True):
@@ -110,10 +134,18 @@ def _require_free_names(names: Iterable[str], source: Source, joins: Sequence[Jo
                     f"rename it with `rename: {{{old}: …}}`",
                     code="JoinColumnConflict",
                 )
+    for view in views:
+        if clash := next((name for name in view.names if name in taken), None):
+            raise JoinError(
+                f"view {view.name!r}: the column {clash!r} already exists in {source.title}; give "
+                "the feature another name (with `rename` for a `latest` value)",
+                code="JoinColumnConflict",
+            )
 
 
-def _needed_columns(contract: Contract, joins: Sequence[Join]) -> list[str]:
+def _needed_columns(contract: Contract, joins: Sequence[Join], views: Sequence[View]) -> list[str]:
     joined = {name for join in joins for name in join.names}
+    joined |= {name for view in views for name in view.names}
     keys = [key for join in joins for key in join.on]
     return [name for name in dict.fromkeys([*contract, *keys]) if name not in joined]
 
@@ -121,14 +153,29 @@ def _needed_columns(contract: Contract, joins: Sequence[Join]) -> list[str]:
 def _join_source(
     frame: pd.DataFrame, join: Join, contract: Contract, base: Path | str
 ) -> pd.DataFrame:
-    _, columns = _part(
-        read_source(base, join.source, list(dict.fromkeys([*join.on, *join.columns])))
-    )
+    there = join.keys | dict(zip(join.names, join.columns, strict=True))
+    _, columns = _part(read_source(base, join.source, list(dict.fromkeys(there.values()))))
     where = _name_source(join.source, base)
-    renamed = {join.rename.get(name, name): columns.pop(name) for name in tuple(columns)}
+    renamed = {new: columns[old] for new, old in there.items()}
+    columns.clear()
     right = _convert_columns(renamed, contract, join.source, base)
     strays = [f"{UNREADABLE}{key}" for key in join.on]
-    return left_join(frame, right.drop(columns=strays, errors="ignore"), join.on, where)
+    return left_join(frame, right.drop(columns=strays, errors="ignore"), join.keys, where)
+
+
+def _add_features(
+    frame: pd.DataFrame, views: ViewJoin, contract: Contract, base: Path | str
+) -> pd.DataFrame:
+    from sluice_components.ingest.views.history import join_views  # noqa: PLC0415 - slow import
+
+    read = {views.time, *(key for view in views.views for key in view.keys)}
+    rows = pa.table({name: pa.array(frame[name]) for name in contract if name in read})
+    features = join_views(views, contract.values(), rows, base)
+    series = {
+        name: _to_series(features[name], find_dtype(contract[name], nullable=True))
+        for name in features.column_names
+    }
+    return pd.concat([frame, pd.DataFrame(series, copy=False)], axis="columns")
 
 
 def _convert_columns(

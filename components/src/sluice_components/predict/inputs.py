@@ -101,7 +101,7 @@ class _Lookup:
         self.address = join_address(base, join.source.path)
         self._keys = join.on
         renamed = dict(zip(join.names, join.columns, strict=True))
-        there = {key: key for key in join.on} | {name: renamed[name] for name in names}
+        there = join.keys | {name: renamed[name] for name in names}
         try:
             table = read_source(base, join.source, list(dict.fromkeys(there.values()))).table
         except SourceError as error:

@@ -1,7 +1,7 @@
 """The `views` section: features that are computed from other tables, point in time."""
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import timedelta
 from typing import Annotated, Any, Final, Self, TypeAlias
 
@@ -17,7 +17,7 @@ from pydantic import (
 )
 from sluice_features import definition
 from sluice_features.definition import Condition, Function, Value, ValueType, ViewSpec
-from sluice_package.schema import ColumnType
+from sluice_package.schema import Column, ColumnType
 
 from sluice_components.errors import InvalidValueError
 from sluice_components.project.field_types import ColumnName, Duration, Section
@@ -307,6 +307,22 @@ class View(Section):
             }
             | self.model_dump(include={"time", "known_at", "id", "inclusive"})
         )
+
+
+class ViewJoin(Section):
+    """The views of a project as an argument of `ingest`, which receives it after the joins."""
+
+    views: tuple[View, ...] = ()
+    time: ColumnName | None = None
+    """The time column of the main table."""
+
+    def build_specs(self, columns: Iterable[Column]) -> list[ViewSpec]:
+        """Return the resolved definition of each view, given the project's columns."""
+        types = {column.name: column.type for column in columns}
+        return [view.build_spec(types) for view in self.views]
+
+
+NO_VIEWS: Final = ViewJoin()
 
 
 def to_microseconds(length: timedelta | None) -> int | None:

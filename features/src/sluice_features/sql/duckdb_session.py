@@ -1,6 +1,5 @@
 """The embedded SQL engine. DuckDB spills to disk when a query exceeds its memory limit."""
 
-import errno
 import glob
 import re
 from collections.abc import Iterator, Sequence
@@ -14,7 +13,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 from sqlglot import exp
 
-from sluice_features.errors import FeatureError
+from sluice_features.errors import NO_ROOM, FeatureError
 
 BATCH_ROWS: Final = 2**16
 _MEMORY_SHARE: Final = 0.5
@@ -22,7 +21,6 @@ _MEMORY_SHARE: Final = 0.5
 Python and Arrow need the rest."""
 _THREAD_BYTES: Final = 2**28
 """The memory for each thread. With less, sorts and joins fail instead of spilling."""
-_NO_ROOM: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 _FULL_DISK: Final = re.compile("No space left|quota exceeded|File too large|max_temp_directory")
 _UNITS: Final = ("bytes", "KiB", "MiB", "GiB", "TiB", "PiB")
 
@@ -133,7 +131,7 @@ class DuckDbSession:
         try:
             yield
         except (duckdb.Error, OSError, pa.ArrowException) as error:
-            if getattr(error, "errno", None) in _NO_ROOM or _FULL_DISK.search(str(error)):
+            if getattr(error, "errno", None) in NO_ROOM or _FULL_DISK.search(str(error)):
                 raise FeatureError(
                     f"the disk of {place} is full; free some space, or set "
                     "`engine: {duckdb: {spill: FOLDER}}` to a folder on a larger disk",

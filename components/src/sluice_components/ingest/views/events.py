@@ -2,18 +2,21 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from tempfile import gettempdir
 from typing import Final
 from uuid import uuid4
 
 import pyarrow as pa
 import pyarrow.compute as pc
 from sluice_features.definition import ValueType, ViewSpec
+from sluice_features.errors import NO_ROOM
 from sluice_features.sql.events import select_duplicate_key
 from sluice_features.sql.session import SqlSession
 from sluice_package.schema import ColumnType
 
-from sluice_components.errors import ContractError, JoinError
+from sluice_components.errors import ContractError, DataError, JoinError
 from sluice_components.ingest.open_source import open_source
 from sluice_components.ingest.views.errors import convert_feature_errors
 from sluice_components.project.source import Source
@@ -70,7 +73,7 @@ class _Converter:
     def convert(self, pieces: Iterable[pa.Table]) -> Iterator[pa.RecordBatch]:
         """Yield typed batches. Text waits on disk until the format of its whole column is known."""
         formats = self._settle_formats(())
-        with open_spool() as spool:
+        with self._explain_full_disk(), open_spool() as spool:
             for piece in pieces:
                 if self._needs_parsing(piece):
                     spool.add(piece)
@@ -79,6 +82,19 @@ class _Converter:
             formats = self._settle_formats(spool)
             for piece in spool:
                 yield from self._convert_piece(piece, formats)
+
+    @contextmanager
+    def _explain_full_disk(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            if error.errno not in NO_ROOM:
+                raise
+            raise DataError(
+                f"{self._where}: the disk of {gettempdir()} is full; free some space, or set "
+                "TMPDIR to a folder on a larger disk",
+                code="SpillDiskFull",
+            ) from error
 
     def _needs_parsing(self, piece: pa.Table) -> bool:
         return any(

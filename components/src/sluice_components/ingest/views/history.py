@@ -1,6 +1,6 @@
 """Computes the features of views for rows in memory."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import closing
 from pathlib import Path
 from uuid import uuid4
@@ -11,11 +11,14 @@ from sluice_features.definition import ViewSpec
 from sluice_features.sql.duckdb_session import DuckDbSession
 from sluice_features.sql.history import ROW, build_history
 from sluice_features.sql.session import SqlSession
+from sluice_package.schema import Column
 
 from sluice_components.ingest.memory import find_free_memory
+from sluice_components.ingest.views.coverage import require_matches
 from sluice_components.ingest.views.errors import convert_feature_errors
 from sluice_components.ingest.views.events import ARROW_TYPES, load_events
 from sluice_components.project.source import Source
+from sluice_components.project.views import ViewJoin
 
 
 def open_session() -> closing[DuckDbSession]:
@@ -49,6 +52,25 @@ def compute_features(
             for source, spec in zip(sources, specs, strict=True)
         ]
         return read_features(session, specs, add_rows(session, specs, rows, time), events, time)
+
+
+def join_views(
+    join: ViewJoin, columns: Iterable[Column], rows: pa.Table, base: Path | str
+) -> pa.Table:
+    """Return the features of training rows like `compute_features`, if every view matches some.
+
+    Raises:
+        DataError: As for `load_events` and `require_matches`.
+    """
+    specs, events = join.build_specs(columns), list[str]()
+    with open_session() as session:
+        table = add_rows(session, specs, rows, join.time)
+        for view, spec in zip(join.views, specs, strict=True):
+            events.append(load_events(session, view.source, spec, base))
+            require_matches(
+                session, view.source, spec, rows=table, events=events[-1], time=join.time
+            )
+        return read_features(session, specs, table, events, join.time)
 
 
 def add_rows(
