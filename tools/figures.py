@@ -67,13 +67,12 @@ def claims(document: Document) -> Iterator[Row]:
 
 
 def year(document: Document) -> Iterator[Row]:
-    """Yield the time to train on all flights, and the overhead of Kubeflow's runner per step."""
+    """Yield the time to train on all flights, and the overhead of the runner per step."""
     wall, limit = document["wall_seconds"], document["limit_seconds"]
     words = f"{document['rows']:,} flights from raw tables to a registered model: {wall} s"
     yield f"{words}, at most {limit:.0f} s", held(holds=wall <= limit)
     added = ", ".join(f"{one['step']} {one['added_seconds']} s" for one in document["steps"])
-    empty = document["empty_component_seconds"]
-    yield f"`kfp.local` adds {added}; an empty component takes {empty} s", "no target"
+    yield f"the runner adds {added}", "no target"
 
 
 def weight_change(document: Document) -> Iterator[Row]:

@@ -1,9 +1,9 @@
-"""Measure training on a full year of flights, and the overhead of Kubeflow's local runner.
+"""Measure training on a full year of flights, and the overhead of the pipeline runner.
 
 The example project runs without its time window, on all 336,776 flights, from CSV to a registered
 version. Each step is timed twice: in its own process under the runner, and as a plain function in
-one process whose imports and MLflow store are ready. An empty component shows the cost of
-`kfp.local` itself. The one-time loading of libraries counts towards the first step.
+one process whose imports and MLflow store are ready. The one-time loading of libraries counts
+towards the first step.
 
 Usage: `python bench/pipeline/full_year.py [--quick]`; writes build/bench/pipeline.json. `--quick`
 keeps the window of the example: 52,000 flights.
@@ -11,7 +11,6 @@ keeps the window of the example: 52,000 flights.
 
 import argparse
 import contextlib
-import io
 import json
 import os
 import platform
@@ -24,7 +23,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from kfp import dsl, local
 from rich.console import Console
 from rich.table import Table
 from sluice_components.project.config import Project
@@ -52,10 +50,9 @@ def main() -> int:
     shutil.rmtree(SCRATCH, ignore_errors=True)
     if not (FLIGHTS / "raw" / "flights.csv").exists():
         subprocess.run([sys.executable, str(FLIGHTS / "prepare.py")], check=True)
-    empty = empty_step_seconds()
     clock, rows, wall = kubeflow_run(project)
     plain = plain_run(project)
-    figures = figures_of(clock, plain, rows=rows, wall=wall, empty=empty)
+    figures = figures_of(clock, plain, rows=rows, wall=wall)
     RESULT.write_text(json.dumps(figures, indent=2) + "\n")
     CONSOLE.print(table_of(figures))
     CONSOLE.print(f"whole pipeline: {wall:.1f} s for {rows:,} rows; limit {LIMIT_SECONDS:.0f} s")
@@ -99,7 +96,7 @@ def children_seconds() -> float:
 
 
 def kubeflow_run(project: Project) -> tuple[CpuClock, int, float]:
-    """Run the pipeline with `kfp.local`. Return step times, source rows and total wall time."""
+    """Run the pipeline. Return step times, source rows and total wall time."""
     clock = CpuClock()
     started = time.perf_counter()
     with show_progress(CONSOLE) as show:
@@ -119,23 +116,6 @@ def kubeflow_run(project: Project) -> tuple[CpuClock, int, float]:
 def _source_rows() -> int:
     with (FLIGHTS / "raw" / "flights.csv").open("rb") as stream:
         return sum(1 for _ in stream) - 1
-
-
-def empty_step_seconds(times: int = 5) -> float:
-    """Return the time that `kfp.local` takes for an empty component."""
-
-    @dsl.component(base_image="python:3.11", install_kfp_package=False)  # type: ignore[untyped-decorator]
-    def nothing() -> int:
-        return 1
-
-    local.init(local.SubprocessRunner(use_venv=False), pipeline_root=str(SCRATCH / "empty"))
-    taken = []
-    for _ in range(times):
-        started = time.perf_counter()
-        with contextlib.redirect_stdout(io.StringIO()):
-            nothing()
-        taken.append(time.perf_counter() - started)
-    return sorted(taken)[times // 2]
 
 
 def plain_run(project: Project) -> Seconds:
@@ -199,15 +179,13 @@ def stages(
     }
 
 
-def figures_of(
-    clock: CpuClock, plain: Seconds, *, rows: int, wall: float, empty: float
-) -> dict[str, Any]:
+def figures_of(clock: CpuClock, plain: Seconds, *, rows: int, wall: float) -> dict[str, Any]:
     """Return all measurements, per step and in total."""
     steps = [
         {
             "step": name,
-            "kfp_seconds": round(clock.wall[name], 2),
-            "kfp_cpu_seconds": round(clock.cpu[name], 2),
+            "pipeline_seconds": round(clock.wall[name], 2),
+            "pipeline_cpu_seconds": round(clock.cpu[name], 2),
             "plain_seconds": round(plain[name], 2),
             "added_seconds": round(clock.wall[name] - plain[name], 2),
         }
@@ -221,7 +199,6 @@ def figures_of(
         "cpu_seconds": round(sum(clock.cpu.values()), 1),
         "plain_seconds": round(sum(plain.values()), 1),
         "ratio": round(sum(clock.wall.values()) / sum(plain.values()), 2),
-        "empty_component_seconds": round(empty, 2),
         "steps": steps,
         "machine": {"python": platform.python_version(), "cpus": os.cpu_count()},
         "load_average": os.getloadavg()[0],
@@ -230,7 +207,7 @@ def figures_of(
 
 def table_of(figures: Mapping[str, Any]) -> Table:
     """Format the results as a table."""
-    table = Table("step", "kfp.local s", "CPU s", "plain function s", "added s")
+    table = Table("step", "pipeline s", "CPU s", "plain function s", "added s")
     for step in figures["steps"]:
         table.add_row(*(str(value) for value in step.values()))
     table.add_section()
@@ -239,7 +216,7 @@ def table_of(figures: Mapping[str, Any]) -> Table:
         str(figures["wall_seconds"]),
         str(figures["cpu_seconds"]),
         str(figures["plain_seconds"]),
-        f"ratio {figures['ratio']}, empty component {figures['empty_component_seconds']} s",
+        f"ratio {figures['ratio']}",
     )
     return table
 

@@ -12,10 +12,9 @@ from sluice.services.kubeflow_ui.pipelines import (
 from sluice.services.project import write_draft
 from sluice_components.project.load import load_project
 from sluice_components.registry import connect, newest_version
-from sluice_pipelines.forked_steps import run_steps_in_forks
-from sluice_pipelines.progress import StepState
-from sluice_pipelines.runner import Workspace, capture_kfp_output, run_local, use_local_kubeflow
+from sluice_pipelines.runner import Workspace, run_local
 from sluice_pipelines.settings import STEPS, ClusterSettings, StepSettings
+from support.kubeflow.local_runner import use_local_kubeflow
 from support.kubeflow.metadata import pass_metadata_like_the_backend
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*(no effect|ignored|not supported).*")
@@ -24,8 +23,8 @@ pytestmark = pytest.mark.filterwarnings("ignore:.*(no effect|ignored|not support
 class Form:
     """Runs the pipelines in a workspace."""
 
-    def __init__(self, root, runner):
-        self.place, self.runner = Workspace(root=root), runner
+    def __init__(self, root):
+        self.place = Workspace(root=root)
         self.site = Site(
             settings=ClusterSettings(
                 tracking_uri=self.place.tracking_uri,
@@ -35,16 +34,9 @@ class Form:
         )
 
     def run(self, build, **fields):
-        """Run a pipeline, and return the steps that were not taken from the cache."""
         pipeline = build(self.site).pipeline
-        with (
-            capture_kfp_output(pipeline, self.place.logs, lambda _: None) as parser,
-            use_local_kubeflow(self.place),
-            run_steps_in_forks(self.runner),
-            pass_metadata_like_the_backend(),
-        ):
+        with use_local_kubeflow(self.place.outputs), pass_metadata_like_the_backend():
             pipeline(**fields)
-        return {step.name for step in parser.steps if step.state is StepState.DONE}
 
     def find_output(self, step, name):
         return max(self.place.outputs.glob(f"*/{step}/{name}"), key=lambda one: one.stat().st_mtime)
@@ -57,7 +49,7 @@ def trained(tmp_path_factory, runner):
     file = folder / "sluice.yaml"
     write_draft("breast-cancer", file, {"path": "sample://breast-cancer"}, "diagnosis")
     result = run_local(load_project(file), base=folder, workspace=folder / "work", runner=runner)
-    form = Form(folder / "work", runner)
+    form = Form(folder / "work")
     form.run(build_training_pipeline)
     return form, file, result
 

@@ -1,7 +1,6 @@
-"""The real training pipeline: Kubeflow's local runner, scikit-learn and MLflow on SQLite."""
+"""The real training pipeline: the local runner, scikit-learn and MLflow on SQLite."""
 
 import contextlib
-import io
 import json
 import signal
 import subprocess
@@ -10,19 +9,18 @@ from pathlib import Path
 
 import pandas as pd
 import pytest
-from kfp import local
 from sluice_components.evaluation_report import Evaluation
 from sluice_components.notify.stage import WEBHOOK
 from sluice_components.registry import set_champion, version_by_alias
 from sluice_package.package import ModelPackage
 from sluice_pipelines.errors import PipelineFailedError
-from sluice_pipelines.kfp_output import KfpOutputParser, redirect_kfp_output
-from sluice_pipelines.progress import Step, StepState
+from sluice_pipelines.progress import StepState
 from sluice_pipelines.runner import TrainingResult, Workspace, run_local
 from sluice_pipelines.settings import STEPS, ClusterSettings
 from sluice_pipelines.train import ClusterTarget, training_pipeline
 from support.data.training_projects import tumour_project, tumour_rows
 from support.eventually import eventually
+from support.kubeflow.local_runner import use_local_kubeflow
 from support.messages import assert_message, raises
 from support.servers.webhook import listener
 
@@ -127,22 +125,30 @@ def test_a_data_error_is_reported_in_one_clear_line(laptop, tmp_path):
     assert "Traceback" in Path(failed.value.log).read_text()
 
 
-def test_the_cluster_pipeline_also_runs_locally_and_reports_its_end(tmp_path, monkeypatch):
+def test_kubeflows_own_runner_builds_the_same_package_from_the_compiled_graph(laptop, tmp_path):
+    pipeline = training_pipeline(tumour_project(tmp_path))
+    place = Workspace(root=laptop.workspace)
+    with use_local_kubeflow(tmp_path / "outputs"):
+        finished = pipeline(
+            base=str(tmp_path), tracking_uri=place.tracking_uri, artifacts=str(place.artifacts)
+        )
+    registered = finished.outputs["registered"].metadata
+    assert (registered["version"], registered["digest"]) == ("1", laptop.first.digest)
+
+
+def test_the_cluster_pipeline_also_runs_locally_and_reports_its_end(tmp_path, monkeypatch, capsys):
     # omit cluster-only settings; the source is missing so that the run ends quickly
     steps = {step: {"retries": 0} for step in STEPS} | {"ingest": {"retries": 1, "backoff": "1s"}}
     settings = ClusterSettings(steps=steps)
-    seen: list[tuple[Step, ...]] = []
-    printed = KfpOutputParser({"ingest": frozenset()}, io.StringIO(), seen.append)
     pipeline = training_pipeline(tumour_project(tmp_path), cluster=ClusterTarget(settings=settings))
     (tmp_path / "tumours.csv").unlink()
-    local.init(local.SubprocessRunner(use_venv=False), pipeline_root=str(tmp_path / "outputs"))
-    with listener(204) as (address, heard):
+    with listener(204) as (address, heard), use_local_kubeflow(tmp_path / "outputs"):
         monkeypatch.setenv(WEBHOOK, address)
-        with pytest.raises(RuntimeError, match="ingest"), redirect_kfp_output(printed):
+        with pytest.raises(RuntimeError, match="ingest"):
             pipeline(base=str(tmp_path))
     assert [(one["pipeline"], one["state"]) for one in heard] == [("train-tumours", "FAILED")]
-    (reason,) = {step.note for (step,) in seen if step.note}
-    assert_message(reason, "tumours.csv", "1 s")
+    errors = [line for line in capsys.readouterr().out.splitlines() if "SourceError: " in line]
+    assert ["tumours.csv" in line for line in errors] == [True, True]
 
 
 def test_an_interrupted_run_leaves_no_process_and_no_partial_registry(tmp_path):

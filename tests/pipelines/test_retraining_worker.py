@@ -16,7 +16,7 @@ from sluice_monitor.retraining.launcher import REQUEST_VARIABLE, Report, Request
 from sluice_monitor.retraining.process import WORKER, build_local_retrainer
 from sluice_monitor.retraining.training import TrainingOptions, carry_out
 from sluice_operator.laptop.home import Home
-from sluice_pipelines.errors import PipelineFailedError, find_failure_in_log
+from sluice_pipelines.errors import PipelineFailedError, explain_exception
 from sluice_pipelines.settings import ClusterSettings
 from support.data.training_projects import tumour_project, write_tumour_project
 from support.eventually import eventually
@@ -214,7 +214,7 @@ def test_a_full_disk_is_reported_and_not_blamed_on_the_inputs(tmp_path, monkeypa
 )
 def test_an_outage_in_a_step_is_recognised_by_its_code(tmp_path, monkeypatch, error, state) -> None:
     def fail(*_) -> None:
-        failure = find_failure_in_log(["Traceback (most recent call last):", error])
+        failure = explain_exception(*error.split(": ", 1))
         raise PipelineFailedError("ingest", failure.message, "train.log", code=failure.code)
 
     monkeypatch.setattr("sluice_monitor.retraining.training.take_fingerprints", fail)

@@ -3,18 +3,11 @@
 import pytest
 from sluice_components.registry import connect, folder_at
 from sluice_package.package import ModelPackage
-from sluice_pipelines.forked_steps import run_steps_in_forks
-from sluice_pipelines.pod.parallel_tasks import run_alike_tasks_together
+from sluice_pipelines.local_steps import LocalSteps
+from sluice_pipelines.orchestrator import run_graph
 from sluice_pipelines.progress import StepState
-from sluice_pipelines.runner import (
-    Workspace,
-    build_result,
-    capture_kfp_output,
-    run_local,
-    use_local_kubeflow,
-)
-from sluice_pipelines.settings import ClusterSettings
-from sluice_pipelines.train import ClusterTarget, training_pipeline
+from sluice_pipelines.runner import Workspace, build_result, run_local
+from sluice_pipelines.train import ClusterTarget, training_graph
 from support.data.training_rows import trips
 from support.messages import assert_message
 from support.models.package_making import trip_project
@@ -60,20 +53,14 @@ def test_the_parallel_steps_of_a_cluster_find_one_model_together(tmp_path, runne
     logistic = {"class": "sklearn.linear_model.LogisticRegression", "parameters": RANGES}
     search = {"method": "random", "estimators": [logistic], "trials": 8, "folds": 2}
     project = trip_project(estimator={"class": "sklearn.dummy.DummyClassifier"}, tune=search)
-    pipeline = training_pipeline(
-        project, cluster=ClusterTarget(settings=ClusterSettings(notify=None))
-    )
+    graph = training_graph(project, cluster=ClusterTarget())
     place, seen = Workspace(root=tmp_path / "work"), []
+    places = {"tracking_uri": place.tracking_uri, "artifacts": str(place.artifacts)}
 
-    with (
-        capture_kfp_output(pipeline, place.logs, seen.append) as parser,
-        use_local_kubeflow(place),
-        run_steps_in_forks(runner),
-        run_alike_tasks_together(pipeline, lambda: None),
-    ):
-        places = {"tracking_uri": place.tracking_uri, "artifacts": str(place.artifacts)}
-        finished = pipeline(base=str(tmp_path), **places)
-    result = build_result(finished.outputs, parser, place.reports, runner)
+    run = run_graph(
+        graph, {"base": str(tmp_path), **places}, LocalSteps(runner), place, seen.append
+    )
+    result = build_result(run, place.reports, runner)
 
     states = {step.name: step.state for step in seen[-1]}
     assert {"run-trials", "run-trials-2", "tune"} <= states.keys()

@@ -45,7 +45,7 @@ def unpack(value: Structure) -> Structure:
 def read_metadata(artifact: Any) -> dict[str, Any]:
     """Return the metadata of an input artifact as the earlier step wrote it.
 
-    Unlike the local runner, Kubeflow's backend passes on a dict as `{"struct": ...}` and a list as
+    Unlike local runs, Kubeflow's backend passes on a dict as `{"struct": ...}` and a list as
     `{"list": ...}`. Source: backend/src/v2/metadata/converter.go, `StructValueToMLMDValue`
     """
     return {key: _unwrap(value) for key, value in artifact.metadata.items()}

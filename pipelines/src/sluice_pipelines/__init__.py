@@ -1,1 +1,1 @@
-"""Kubeflow pipelines built from Sluice's components, and the local runner."""
+"""The training and prediction pipelines, which run locally, as Pods or on Kubeflow."""

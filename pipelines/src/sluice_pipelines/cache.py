@@ -1,19 +1,22 @@
-"""Make Kubeflow's local cache content-based.
+"""Reuse the outputs of earlier steps.
 
-By default the cache is keyed by path, so it returns stale results when a file changes in place. The
-key computed here is an argument of the first step. That step's outputs are new files, which
-invalidates all later steps. In a cluster, the `fingerprint` step computes the key.
+A step is identified by its arguments, in which a source is only a path. The content key is
+therefore an argument of the first step. That step's outputs are new files, which invalidates all
+later steps. In a cluster, the `fingerprint` step computes the key.
 """
 
+import contextlib
+import hashlib
 import json
 from pathlib import Path
-from typing import Final
+from typing import Any
 
+from sluice_components.artifacts import Artifact, ClassificationMetrics, Metrics
 from sluice_components.environment import digest_json, environment, source_digest
 from sluice_components.ingest.fingerprint import content_digests
 from sluice_components.project.config import Project
 
-_WITHOUT_FILE: Final = frozenset({"system.Metrics", "system.ClassificationMetrics"})
+from sluice_pipelines.step_call import Values, decode_values, encode_values
 
 
 def content_key(project: Project, base: Path | str) -> str:
@@ -27,31 +30,37 @@ def content_key(project: Project, base: Path | str) -> str:
     )
 
 
-def prepare_cache(cache: Path, outputs: Path) -> None:
-    """Make the finished steps of earlier runs reusable, however those runs ended."""
-    drop_moved_entries(cache, outputs)
-    create_metric_files(cache)
+class StepCache:
+    """One JSON file for each finished step, which describes its outputs."""
 
+    def __init__(self, folder: Path, outputs: Path) -> None:
+        """Use the entries in `folder` whose artifacts are in `outputs`."""
+        self._folder = folder
+        self._outputs = outputs.resolve()
 
-def drop_moved_entries(cache: Path, outputs: Path) -> None:
-    """Drop cache entries that point to another workspace, as after a move or a copy."""
-    here = outputs.resolve()
-    for entry in cache.glob("*.json"):
-        known = json.loads(entry.read_text(encoding="utf-8")).values()
-        places = [Path(o["uri"]).resolve() for o in known if isinstance(o, dict) and "uri" in o]
-        if not all(place.is_relative_to(here) for place in places):
-            entry.unlink(missing_ok=True)
+    @staticmethod
+    def build_key(task: str, environment: Any, arguments: Values) -> str:
+        """Return the key of a task that runs in an environment with these arguments."""
+        text = json.dumps([task, environment, encode_values(arguments)], sort_keys=True)
+        return hashlib.sha256(text.encode()).hexdigest()
 
+    def find(self, key: str) -> Values | None:
+        """Return the stored outputs, or None if they are unknown, damaged or gone."""
+        try:
+            outputs = decode_values(json.loads((self._folder / f"{key}.json").read_bytes()))
+        except (OSError, ValueError):
+            return None
+        artifacts = (one for one in outputs.values() if isinstance(one, Artifact))
+        return outputs if all(map(self._is_present, artifacts)) else None
 
-def create_metric_files(cache: Path) -> None:
-    """Create empty files for cached metrics artifacts, which hold only metadata.
+    def store(self, key: str, outputs: Values) -> None:
+        """Store a step's outputs. If that fails, the step runs again next time."""
+        with contextlib.suppress(OSError):
+            self._folder.mkdir(parents=True, exist_ok=True)
+            (self._folder / f"{key}.json").write_text(json.dumps(encode_values(outputs)), "utf-8")
 
-    Kubeflow's cache treats an artifact without a file as lost, and would rerun every step that
-    produces metrics.
-    """
-    for entry in cache.glob("*.json"):
-        outputs = json.loads(entry.read_text(encoding="utf-8")).values()
-        kinds = ((o, o.get("schema_title")) for o in outputs if isinstance(o, dict))
-        for place in (Path(o["uri"]) for o, kind in kinds if kind in _WITHOUT_FILE):
-            if place.parent.is_dir():
-                place.touch()
+    def _is_present(self, artifact: Artifact) -> bool:
+        """Return whether an artifact exists in this workspace, which may have been copied."""
+        path = Path(artifact.path).resolve()
+        has_file = not isinstance(artifact, Metrics | ClassificationMetrics)
+        return path.is_relative_to(self._outputs) and (path if has_file else path.parent).exists()

@@ -1,7 +1,7 @@
 """Stop the child processes of an interrupted run.
 
-Kubeflow's runner leaves its step running when SIGINT reaches only this process, as happens when
-another program sends the signal.
+A step would keep running when SIGINT reaches only this process, as happens when another program
+sends the signal.
 """
 
 import contextlib

@@ -1,14 +1,11 @@
-"""Pipeline errors, and one-line summaries of the output of failed steps."""
+"""Pipeline errors, and one-line explanations of failed steps."""
 
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import takewhile
 from typing import Final
 
-_TRACEBACK: Final = "Traceback (most recent call last):"
-_RAISED: Final = re.compile(r"^(?P<kind>[A-Za-z_][\w.]*): (?P<message>.*)$")
-POD_MARK: Final = "Pod failed: "
-"""The prefix of the log line for a Pod failure, which the step itself cannot report."""
 _OURS: Final = (
     "sluice_components.errors.",
     "sluice_components.predict.errors.",
@@ -94,38 +91,25 @@ class PipelineFailedError(PipelineError):
 
 @dataclass(frozen=True, slots=True)
 class StepFailure:
-    """The cause of a failed step, as far as its log shows it."""
+    """The cause of a failed step."""
 
     message: str
     code: str
+    is_permanent: bool = False
+    """Whether a retry would fail in the same way."""
 
 
-def find_error_in_log(lines: Sequence[str]) -> str:
-    """Return why a step failed. Errors from outside Sluice include their exception type."""
-    return find_failure_in_log(lines).message
+def explain_exception(kind: str, message: str) -> StepFailure:
+    """Explain an exception, given its qualified type. Only the first paragraph is kept.
 
-
-def find_failure_in_log(lines: Sequence[str]) -> StepFailure:
-    """Return the message and the code of a failed step.
-
-    A traceback has only the class of an error, so our errors get the default code of their class.
+    Sluice's errors get the default code of their class. Other errors are reported with their type.
     """
-    told = next((line.strip() for line in reversed(lines) if POD_MARK in line), "")
-    if told:
-        return StepFailure(told.partition(POD_MARK)[2], code="PodFailed")
-    raised = _find_last_exception(lines)
-    if raised is None:
-        last = next((line.strip() for line in reversed(lines) if line.strip(" -")), "")
-        return StepFailure(
-            f"was killed, most likely because it ran out of memory; {_MORE_MEMORY} (last output:"
-            f" {last or 'none'})",
-            code="StepKilled",
-        )
-    kind, message = raised
+    first, *rest = message.split("\n")
+    message = " ".join(line.strip() for line in (first, *takewhile(str.strip, rest))).strip()
     name = kind.rpartition(".")[2]
     if kind.startswith(_OURS):
         return StepFailure(message, code=name.removesuffix("Error"))
-    text = f"{name}: {message}"
+    text = f"{name}: {message}" if message else name
     if _DISK_FULL.search(text):
         return StepFailure(
             f"the disk is full; free up space, or use a --workspace on another disk ({text})",
@@ -136,22 +120,10 @@ def find_failure_in_log(lines: Sequence[str]) -> StepFailure:
     return StepFailure(text, code="StepFailed")
 
 
-def _find_last_exception(lines: Sequence[str]) -> tuple[str, str] | None:
-    starts = [number for number, line in enumerate(lines) if line.strip() == _TRACEBACK]
-    if not starts:
-        return None
-    margin = len(lines[starts[-1]]) - len(lines[starts[-1]].lstrip())
-    body = [line[margin:].rstrip() for line in lines[starts[-1] + 1 :]]
-    for number, line in enumerate(body):
-        # Stack frames are indented, so the first unindented line is the error.
-        if (found := _RAISED.match(line)) is not None:
-            return found["kind"], " ".join(
-                [found["message"], *_read_message_lines(body[number + 1 :])]
-            ).strip()
-    return None
-
-
-def _read_message_lines(lines: Sequence[str]) -> list[str]:
-    """Return the continuation lines of a message, up to the next empty line."""
-    end = next((number for number, line in enumerate(lines) if not line), len(lines))
-    return [line.strip() for line in lines[:end]]
+def explain_kill(last_line: str) -> StepFailure:
+    """Explain a step that ended without an exception, given the last line of its output."""
+    return StepFailure(
+        f"was killed, most likely because it ran out of memory; {_MORE_MEMORY} (last output:"
+        f" {last_line or 'none'})",
+        code="StepKilled",
+    )

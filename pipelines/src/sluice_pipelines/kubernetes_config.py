@@ -1,8 +1,4 @@
-"""Configure a step for a cluster: image, resources, timeouts, secrets and volumes.
-
-Kubeflow's local runner ignores everything except retries and plain variables, so local mode does
-not use this configuration.
-"""
+"""Configure a step for a cluster: image, resources, timeouts, secrets and volumes."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
@@ -110,8 +106,13 @@ def find_total_seconds(limits: StepSettings) -> int:
     This includes backoff. After this time, Argo stops the running attempt and starts no more.
     """
     attempts = limits.retries + 1
-    pauses = _pause(limits) * int(2**limits.retries - 1)
+    pauses = sum(list_pauses(limits))
     return attempts * (int(limits.timeout.total_seconds()) + START_SECONDS) + pauses
+
+
+def list_pauses(limits: StepSettings) -> list[int]:
+    """Return the seconds to wait before each retry."""
+    return [_pause(limits) << retry for retry in range(limits.retries)]
 
 
 def _pause(limits: StepSettings) -> int:

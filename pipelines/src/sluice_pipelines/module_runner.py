@@ -23,9 +23,9 @@ import socket
 import subprocess
 import sys
 import threading
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import Any, Final, NoReturn, Protocol
 
 PATIENT_THREADS: Final = ("OMP_WAIT_POLICY", "passive")
 """Makes waiting OpenMP threads yield their core. Spinning threads, the libgomp default, stall each
@@ -34,9 +34,9 @@ other under any other load: on two busy cores, a fit took 121 s instead of 1.3 s
 Source: OpenMP 5.2, 21.7 OMP_WAIT_POLICY
 """
 _VARIABLES: Final = {"_KFP_RUNTIME": "true", **dict([PATIENT_THREADS])}
-"""The variable that stops Kubeflow from importing its compiler, and those that our steps need."""
+"""The variable that marks a step's process, as in Kubeflow, and those that our steps need."""
 LIBRARIES: Final = (
-    "kfp.dsl.executor",
+    "sluice_pipelines.step_call",
     "sklearn.ensemble",
     "sluice_components.train.stage",
     "sluice_components.evaluate.stage",
@@ -60,7 +60,6 @@ LIBRARIES: Final = (
 """The modules needed by the steps that rerun whenever a parameter changes, including those that
 libraries import on first use."""
 SHARED_LIBRARIES: Final = (
-    "kfp.dsl.executor",
     "sklearn.ensemble",
     "sluice_components.hints",
     "sluice_components.project.load",
@@ -171,8 +170,8 @@ def start_module_runner(libraries: Sequence[str] = LIBRARIES) -> Iterator[Module
         try:
             yield ModuleRunner(ours, variables)
         finally:
-            ours.close()
             server.terminate()
+            ours.close()
             server.wait()
 
 
@@ -187,12 +186,10 @@ def fork_module_runner(
     """
     if not _is_fresh():
         with start_module_runner(libraries) as runner:
-            import_kfp_without_client()
             yield runner
         return
     variables = _collect_variables()
     os.environ.update([PATIENT_THREADS])  # read when a library that uses OpenMP is imported
-    import_kfp_without_client()
     _read(shared)
     ours, theirs = socket.socketpair()
     with ours:
@@ -204,8 +201,8 @@ def fork_module_runner(
         try:
             yield ModuleRunner(ours, variables)
         finally:
-            ours.close()
             server.terminate()
+            ours.close()
             server.join()
 
 
@@ -220,27 +217,19 @@ def _is_fresh() -> bool:
     )
 
 
-def import_kfp_without_client() -> None:
-    """Import `kfp` without its client, which would import the whole Kubernetes API.
-
-    Use this only in Sluice programs that never call Kubeflow: `kfp.Client` stays undefined.
-    """
-    os.environ["_KFP_RUNTIME"] = "true"
-    try:
-        importlib.import_module("kfp")
-    finally:
-        del os.environ["_KFP_RUNTIME"]
-
-
 def _serve(control: socket.socket) -> tuple[int, int] | None:
     """Fork for each request. In the child, return the request and output file descriptors."""
     children: dict[int, int] = {}
     woken, waker = socket.socketpair()
     waker.setblocking(False)  # noqa: FBT003 - positional-only argument
     signal.set_wakeup_fd(waker.fileno())
+    terminated = threading.Event()
     signal.signal(signal.SIGCHLD, lambda *_: None)
+    signal.signal(signal.SIGTERM, lambda *_: terminated.set())
     while True:
         ready, _, _ = select.select([control, woken], [], [])
+        if terminated.is_set():
+            _kill_and_exit(children)
         if woken in ready:
             woken.recv(_CODE_BYTES)
             _report_ended(children)
@@ -259,6 +248,14 @@ def _serve(control: socket.socket) -> tuple[int, int] | None:
     return None
 
 
+def _kill_and_exit(children: Iterable[int]) -> NoReturn:
+    """Leave no child behind. One that was forked during an interrupt has missed the signal."""
+    for child in children:
+        os.kill(child, signal.SIGKILL)
+        os.waitpid(child, 0)
+    os._exit(0)  # the interpreter would take a second to collect all libraries
+
+
 def _report_ended(children: dict[int, int]) -> None:
     for child in list(children):
         ended, status = os.waitpid(child, os.WNOHANG)
@@ -270,7 +267,8 @@ def _report_ended(children: dict[int, int]) -> None:
 def _run_request(channel: int, output: int) -> None:
     """Run the requested module in the forked child, as `python -m` would."""
     signal.set_wakeup_fd(-1)
-    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+    for number in (signal.SIGCHLD, signal.SIGTERM):
+        signal.signal(number, signal.SIG_DFL)
     signal.signal(signal.SIGINT, signal.default_int_handler)
     for stream in (sys.stdout, sys.stderr):
         os.dup2(output, stream.fileno())

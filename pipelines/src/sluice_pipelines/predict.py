@@ -4,16 +4,14 @@ import re
 from pathlib import PurePosixPath
 from typing import Any, Final
 
-from kfp import dsl
 from sluice_components.environment import digest_json
 from sluice_components.errors import ProjectError
 from sluice_components.ingest.source_file import join_address
-from sluice_components.notify.component import notify
 from sluice_components.parameter import pack
-from sluice_components.predict.component import predict
 from sluice_components.predict.job import BatchJob
+from sluice_components.predict.step import predict
 
-from sluice_pipelines.kubernetes_config import configure_task
+from sluice_pipelines.graph import RETURNED, Graph, Parameter, TaskList
 from sluice_pipelines.module_runner import PATIENT_THREADS
 from sluice_pipelines.settings import ClusterSettings
 
@@ -28,39 +26,36 @@ def name_pipeline(job: BatchJob) -> str:
     return "-".join(["predict", *words, digest_json(job.target_title)[-_DIGITS:]])
 
 
-def prediction_pipeline(job: BatchJob, settings: ClusterSettings | None = None) -> Any:
-    """Return the Kubeflow pipeline. It outputs the report unless it sends a notification.
+def prediction_graph(job: BatchJob, settings: ClusterSettings | None = None) -> Graph:
+    """Return the pipeline, whose only output is the report.
 
     Args:
         job: The batch job.
-        settings: The cluster settings for the steps, or None in local mode.
+        settings: The cluster settings, or None in local mode.
     """
-    name, defaults = name_pipeline(job), settings or ClusterSettings(notify=None)
+    defaults, tasks = settings or ClusterSettings(), TaskList()
+    parameters = {"base": defaults.base, "tracking_uri": defaults.tracking_uri, "ledger": ""}
     # Unset source keys must stay unset, because their values are taken from training.
     constant = pack(job.model_dump(mode="json", exclude_unset=True, exclude_none=True))
+    arguments = {"job": constant, **{name: Parameter(name) for name in parameters}}
+    # The source, the alias and the stable revision can change between runs.
+    task = tasks.add(predict, arguments, is_cached=False, variables=dict([PATIENT_THREADS]))
+    return Graph(
+        name=name_pipeline(job),
+        description="Predicts each row of a table",
+        activity="prediction",
+        parameters=parameters,
+        tasks=tasks.tasks,
+        outputs={RETURNED: task["report"]},
+        secrets=tuple(job.variables),
+    )
 
-    def add_task(base: str, tracking_uri: str, ledger: str) -> Any:
-        task = predict(job=constant, base=base, tracking_uri=tracking_uri, ledger=ledger)
-        # The source, the alias and the stable revision can change between runs.
-        task.set_caching_options(enable_caching=False).set_env_variable(*PATIENT_THREADS)
-        return configure_task(task, "predict", settings, job.variables) if settings else task
 
-    def with_report(
-        base: str = defaults.base, tracking_uri: str = defaults.tracking_uri, ledger: str = ""
-    ) -> dsl.Artifact:
-        return add_task(base, tracking_uri, ledger).outputs["report"]
+def prediction_pipeline(job: BatchJob, settings: ClusterSettings | None = None) -> Any:
+    """Return `prediction_graph` as a Kubeflow pipeline. It has no output if it notifies."""
+    from sluice_pipelines.to_kubeflow import build_pipeline  # noqa: PLC0415 - imports kfp
 
-    def with_notification(
-        base: str = defaults.base, tracking_uri: str = defaults.tracking_uri, ledger: str = ""
-    ) -> None:
-        assert defaults.notify is not None
-        told = notify(pipeline=name, event=defaults.notify.event)
-        configure_task(told.set_caching_options(enable_caching=False), "notify", defaults)
-        with dsl.ExitHandler(told, name="prediction"):
-            add_task(base, tracking_uri, ledger)
-
-    function = with_report if defaults.notify is None else with_notification
-    return dsl.pipeline(function, name=name, description="Predicts each row of a table")
+    return build_pipeline(prediction_graph(job, settings), settings)
 
 
 def locate_in_cluster(job: BatchJob, settings: ClusterSettings) -> BatchJob:

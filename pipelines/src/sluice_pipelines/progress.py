@@ -58,7 +58,7 @@ _REFRESHES_PER_SECOND: Final = 4
 @contextlib.contextmanager
 def show_progress(console: Console) -> Iterator[OnProgress]:
     """Yield a progress callback for `run_local` that displays the steps on the console."""
-    # `run_local` redirects `sys.stdout`, which a console may look up on every write, so pin it.
+    # An inline step redirects `sys.stdout`, which a console may look up on every write, so pin it.
     held = type(console)(
         file=console.file, force_terminal=console.is_terminal, no_color=console.no_color
     )

@@ -1,4 +1,4 @@
-"""Run the training pipeline on this machine with Kubeflow's local runner.
+"""Run the training pipeline on this machine.
 
 All files are in one workspace: `mlflow.db` and `artifacts/` (tracking and registry), `outputs/`
 (step outputs), `cache/` and `logs/`.
@@ -7,78 +7,30 @@ All files are in one workspace: `mlflow.db` and `artifacts/` (tracking and regis
 import contextlib
 import os
 import shutil
-import warnings
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from kfp import local
 from sluice_components.evaluation_report import Comparison, unpack_report
 from sluice_components.ingest.snapshot import share_snapshots
 from sluice_components.project.config import Project
 from sluice_components.quarantine import format_reasons, write_spreadsheet_of
-from sluice_components.registry_address import sqlite_uri
 from sluice_components.serving_report import ServingReport
 from sluice_components.workspace import lock_workspace, make_workspace
 
-from sluice_pipelines.cache import content_key, prepare_cache
+from sluice_pipelines.cache import content_key
 from sluice_pipelines.child_processes import stop_children_on_interrupt
-from sluice_pipelines.errors import PipelineFailedError, find_failure_in_log
-from sluice_pipelines.forked_steps import run_steps_in_forks
 from sluice_pipelines.git import find_commit
-from sluice_pipelines.kfp_output import (
-    KfpOutputParser,
-    find_upstream_steps,
-    redirect_kfp_output,
-)
+from sluice_pipelines.local_steps import LocalSteps
 from sluice_pipelines.module_runner import ModuleRunner, start_module_runner
+from sluice_pipelines.orchestrator import FinishedRun, run_graph
 from sluice_pipelines.progress import OnProgress
 from sluice_pipelines.settings import ClusterSettings
-from sluice_pipelines.train import training_pipeline
+from sluice_pipelines.train import training_graph
+from sluice_pipelines.workspace import Workspace
 
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Workspace:
-    """The directory layout for training outputs in local mode."""
-
-    root: Path
-
-    @property
-    def database(self) -> Path:
-        """The file of the MLflow store."""
-        return self.root / "mlflow.db"
-
-    @property
-    def tracking_uri(self) -> str:
-        """The MLflow store for tracking and registry."""
-        return sqlite_uri(self.database)
-
-    @property
-    def artifacts(self) -> Path:
-        """Where MLflow keeps registered packages and reports."""
-        return self.root / "artifacts"
-
-    @property
-    def outputs(self) -> Path:
-        """The folder for step outputs."""
-        return self.root / "outputs"
-
-    @property
-    def cache(self) -> Path:
-        """The folder of the step cache."""
-        return self.root / "cache"
-
-    @property
-    def reports(self) -> Path:
-        """The folder of reports, with each version's report and quarantined rows in a subfolder."""
-        return self.root / "reports"
-
-    @property
-    def logs(self) -> Path:
-        """The folder with one log file per run."""
-        return self.root / "logs"
+__all__ = ["RowCounts", "TrainingResult", "Workspace", "build_result", "run_local"]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -168,56 +120,20 @@ def run_local(  # noqa: PLR0913 - all but the project are keyword-only, and half
     make_workspace(place.root)
     remote = settings or ClusterSettings()
     with lock_workspace(place.root), share_snapshots(place.root):
-        pipeline = training_pipeline(project, content_key=content_key(project, remote.base or base))
+        graph = training_graph(project, content_key=content_key(project, remote.base or base))
+        parameters = {
+            "base": remote.base or str(base.absolute()),
+            "tracking_uri": remote.tracking_uri or place.tracking_uri,
+            "artifacts": remote.artifacts if remote.tracking_uri else str(place.artifacts),
+            "commit": commit or find_commit(base),
+        }
         with _use_or_start(runner) as used:
             with (
-                capture_kfp_output(pipeline, place.logs, on_progress) as parser,
                 stop_children_on_interrupt(),
                 contextlib.nullcontext() if remote.tracking_uri else _prepare_registry(place, used),
-                use_local_kubeflow(place),
-                run_steps_in_forks(used),
             ):
-                finished = pipeline(
-                    base=remote.base or str(base.absolute()),
-                    tracking_uri=remote.tracking_uri or place.tracking_uri,
-                    artifacts=remote.artifacts if remote.tracking_uri else str(place.artifacts),
-                    commit=commit or find_commit(base),
-                )
-            return build_result(finished.outputs, parser, place.reports, used)
-
-
-@contextlib.contextmanager
-def capture_kfp_output(
-    pipeline: Any, logs: Path, on_progress: OnProgress
-) -> Iterator[KfpOutputParser]:
-    """Write Kubeflow's output to a new log and report step progress inside the block.
-
-    Raises:
-        PipelineFailedError: A step failed inside the block.
-    """
-    kind = pipeline.name.partition("-")[0]
-    log = logs / f"{kind}-{datetime.now(UTC):%Y%m%dT%H%M%S.%fZ}.log"
-    logs.mkdir(parents=True, exist_ok=True)
-    with log.open("w", encoding="utf-8") as file:
-        parser = KfpOutputParser(
-            find_upstream_steps(_list_dependencies(pipeline)), file, on_progress
-        )
-        on_progress(parser.steps)
-        try:
-            with redirect_kfp_output(parser):
-                yield parser
-        except RuntimeError as error:
-            parser.interrupt()  # steps that ran in parallel with the failed one
-            if not parser.failed:
-                raise
-            failure = find_failure_in_log(parser.tail)
-            raise PipelineFailedError(
-                parser.failed, failure.message, str(log), code=failure.code
-            ) from error
-        except BaseException:
-            parser.interrupt()
-            raise
-        parser.finish()
+                finished = run_graph(graph, parameters, LocalSteps(used), place, on_progress)
+            return build_result(finished, place.reports, used)
 
 
 def _use_or_start(
@@ -243,41 +159,17 @@ def _prepare_registry(place: Workspace, runner: ModuleRunner) -> Iterator[None]:
     making.wait()
 
 
-@contextlib.contextmanager
-def use_local_kubeflow(place: Workspace) -> Iterator[None]:
-    """Run pipelines on this machine when they are called inside the block."""
-    prepare_cache(place.cache, place.outputs)
-    local.init(
-        local.SubprocessRunner(use_venv=False),
-        pipeline_root=str(place.outputs),
-        enable_caching=True,
-        cache_root=str(place.cache),
-    )
-    with warnings.catch_warnings():
-        # Kubeflow assumes that an image lacks Python unless its name indicates otherwise.
-        warnings.filterwarnings("ignore", message=".*custom or non-Python base image")
-        yield
-
-
-def _list_dependencies(pipeline: Any) -> dict[str, frozenset[str]]:
-    tasks = pipeline.pipeline_spec.root.dag.tasks
-    return {name: frozenset(task.dependent_tasks) for name, task in tasks.items()}
-
-
 def build_result(
-    outputs: Mapping[str, Any],
-    parser: KfpOutputParser,
-    reports: Path,
-    runner: ModuleRunner | None = None,
+    run: FinishedRun, reports: Path, runner: ModuleRunner | None = None
 ) -> TrainingResult:
     """Build the result of a successful pipeline run.
 
     Args:
-        outputs: The pipeline's outputs.
-        parser: The parser with the run's steps and log.
+        run: The run of a training graph.
         reports: The folder for reports.
         runner: A runner with preloaded libraries, so that this process need not import them.
     """
+    outputs = run.outputs
     facts = outputs["registered"].metadata
     folder = reports / f"{facts['name']}-{facts['version']}"
     folder.mkdir(parents=True, exist_ok=True)
@@ -300,8 +192,8 @@ def build_result(
         rows=_count_rows(outputs["quarantine"].metadata),
         report=report,
         quarantine=quarantine,
-        seconds={step.name: step.seconds for step in parser.steps},
-        log=parser.log,
+        seconds={step.name: step.seconds for step in run.steps},
+        log=run.log,
         baseline=dict(told.get("baseline", {})),
         warnings=tuple(told.get("warnings", ())),
         dropped=tuple(told.get("dropped", ())),
@@ -314,7 +206,7 @@ def build_result(
 
 
 def _sort_metrics(metrics: Mapping[str, float], order: Iterable[str]) -> dict[str, float]:
-    """Return the metrics in evaluation order, which Kubeflow does not preserve."""
+    """Return the metrics in evaluation order."""
     return {name: metrics[name] for name in dict.fromkeys([*order, *metrics]) if name in metrics}
 
 

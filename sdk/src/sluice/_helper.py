@@ -1,8 +1,8 @@
 """Calls functions in a helper process.
 
-Kubeflow's local runner redirects standard output and changes the environment and global settings,
-which a notebook or a threaded program cannot allow. The helper for local training stays alive
-between calls, so that its libraries are imported only once.
+Training forks its process, redirects standard output and changes the environment and global
+settings, which a notebook or a threaded program cannot allow. The helper for local training stays
+alive between calls, so that its libraries are imported only once.
 """
 
 import atexit

@@ -56,7 +56,7 @@ def _start_runner(stack: ExitStack) -> ModuleRunner:
     """Start the fork server for the steps. This process runs the registry's steps itself."""
     shared = (*SHARED_LIBRARIES, "mlflow.store.tracking.sqlalchemy_store")
     runner = stack.enter_context(fork_module_runner(shared))
-    from sluice_pipelines.forked_steps import REGISTRY_STEPS
+    from sluice_pipelines.local_steps import REGISTRY_STEPS
 
     runner.inline_steps = REGISTRY_STEPS
     return runner

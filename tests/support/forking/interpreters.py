@@ -36,6 +36,7 @@ _STEP_LIBRARIES = (
     "pandera.backends.pandas.container",
     "pyarrow.dataset",
     "sklearn.ensemble",
+    "sluice_pipelines.step_call",
     "sqlalchemy.dialects.sqlite",
 )
 _SERVING_LIBRARIES = ("mlserver.cli", "onnxruntime", "pandas", "sklearn.ensemble")

@@ -12,7 +12,7 @@ from kfp.local import subprocess_task_handler
 
 @contextmanager
 def pass_metadata_like_the_backend():
-    """Use this inside `run_steps_in_forks`."""
+    """Convert the metadata of every step's input artifacts inside the block."""
     handler = subprocess_task_handler.SubprocessTaskHandler
 
     def build_handler(*, full_command, **others):

@@ -1,12 +1,11 @@
 """The cache key depends on the content, and on everything that the content depends on."""
 
-import json
 import os
 
 from sluice_components.errors import ProjectError
 from sluice_components.project.config import Project
 from sluice_components.workspace import lock_workspace
-from sluice_pipelines.cache import content_key, prepare_cache
+from sluice_pipelines.cache import content_key
 from sluice_pipelines.runner import run_local
 from support.data.training_projects import tumour_project
 from support.messages import raises
@@ -42,14 +41,3 @@ def test_a_second_run_in_a_workspace_is_refused(tmp_path):
         raises(ProjectError, "WorkspaceLocked", tmp_path / "work", "--workspace"),
     ):
         run_local(project, base=tmp_path, workspace=tmp_path / "work")
-
-
-def test_a_run_finds_the_metrics_of_a_killed_run(tmp_path):
-    cache, outputs = tmp_path / "cache", tmp_path / "outputs"
-    cache.mkdir()
-    outputs.mkdir()
-    artifact = {"schema_title": "system.Metrics", "uri": str(outputs / "metrics")}
-    data = {"schema_title": "system.Dataset", "uri": str(outputs / "rows")}
-    (cache / "entry.json").write_text(json.dumps({"m": artifact, "d": data, "Output": True}))
-    prepare_cache(cache, outputs)
-    assert [path.name for path in outputs.iterdir()] == ["metrics"]

@@ -1,7 +1,8 @@
 """Summarize the output of a failed step in one line."""
 
 import pytest
-from sluice_pipelines.errors import PipelineFailedError, find_error_in_log, find_failure_in_log
+from sluice_pipelines.errors import PipelineFailedError
+from sluice_pipelines.pod.failure_log import find_failure_in_log
 from support.messages import assert_message
 
 FRAMES = [
@@ -9,6 +10,10 @@ FRAMES = [
     '      File "executor.py", line 3, in <module>',
     "        run()",
 ]
+
+
+def find_error_in_log(lines):
+    return find_failure_in_log(lines).message
 
 
 def test_our_own_errors_are_reported_by_their_message_alone():

@@ -6,15 +6,18 @@ from threading import Barrier
 
 import pytest
 from sluice_components.errors import ProjectError
+from sluice_components.ingest.step import fingerprint
 from sluice_kube.errors import AlreadyExistsError, ForbiddenError, UnavailableError
 from sluice_kube.resources import name_of
-from sluice_pipelines.errors import POD_MARK, find_error_in_log
+from sluice_pipelines.graph import TaskList
 from sluice_pipelines.manifest import compile_pipeline
 from sluice_pipelines.pod.executor import PodExecutor, PodTimeouts
+from sluice_pipelines.pod.failure_log import POD_MARK, find_failure_in_log
 from sluice_pipelines.pod.failure_reason import find_problem
-from sluice_pipelines.pod.handler import PodTaskHandler, StepConfigs, find_step, make_pod_name
 from sluice_pipelines.pod.spec import RunConfig, StepAttempt, build_pod
+from sluice_pipelines.pod.steps import PodSteps, StepConfigs, make_pod_name
 from sluice_pipelines.settings import ClusterSettings
+from sluice_pipelines.step_call import StepCall
 from sluice_pipelines.train import ClusterTarget
 from support.data.training_projects import tumour_project
 from support.eventually import eventually
@@ -46,11 +49,13 @@ def ended(code, reason):
     return [{"state": {"terminated": {"exitCode": code, "reason": reason}}}]
 
 
-@pytest.fixture
-def known(tmp_path):
+@pytest.fixture(scope="module")
+def known(tmp_path_factory):
     settings = {"claims": {"/data": "raw-data"}, "pull_secrets": ["registry"], "deploy": None}
     cluster = ClusterTarget(settings=ClusterSettings.model_validate(settings))
-    return StepConfigs.read(compile_pipeline(tumour_project(tmp_path), cluster))
+    return StepConfigs.read(
+        compile_pipeline(tumour_project(tmp_path_factory.mktemp("pod")), cluster)
+    )
 
 
 def test_a_pod_is_as_restricted_as_pod_security_demands():
@@ -74,8 +79,7 @@ def test_only_steps_that_call_the_cluster_get_a_token():
 
 
 def test_the_compiled_settings_of_a_step_are_in_its_pod(known):
-    compiled_train = work(resources=known.resources["train"], platform=known.platform["train"])
-    spec = build_pod(compiled_train, GROUND)["spec"]
+    spec = build_pod(known.build_attempt("train"), GROUND)["spec"]
     assert spec["containers"][0]["resources"]["requests"] == {"cpu": "1", "memory": "2Gi"}
     assert spec["activeDeadlineSeconds"] == 6 * 3600
     assert spec["imagePullSecrets"] == [{"name": "registry"}]
@@ -110,11 +114,10 @@ def test_a_missing_service_account_is_reported_with_remedies():
         PodExecutor(WithoutAccount(), GROUND).run_step(work(), print)
 
 
-def test_a_step_is_identified_by_its_output_folder():
-    given = '{"outputs": {"outputFile": "/w/train-x-2026/ingest/executor_output.json"}}'
-    assert (
-        find_step(["sh", "-c", "…", "--executor_input", given, "--function", "ingest"]) == "ingest"
-    )
+def test_an_attempt_runs_the_compiled_command_of_its_step(known):
+    attempt = known.build_attempt("ingest", "{}")
+    assert attempt.step == "ingest"
+    assert attempt.command[-4:] == ["--executor_input", "{}", "--function_to_execute", "ingest"]
 
 
 def test_outputs_that_this_machine_does_not_see_are_named(known, tmp_path):
@@ -122,14 +125,13 @@ def test_outputs_that_this_machine_does_not_see_are_named(known, tmp_path):
         def run_step(self, attempt, show):
             return True
 
-    given = json.dumps({"outputs": {"outputFile": f"{tmp_path}/ingest/executor_output.json"}})
-    handler = PodTaskHandler(
-        Succeeding(), known, image="", full_command=["--executor_input", given]
-    )
+    task = TaskList().add(fingerprint, {"base": "", "sources": []})
+    call = StepCall(step=task.step, arguments=task.arguments, folder=tmp_path)
+    steps = PodSteps(Succeeding(), known, ClusterSettings())
     with raises(ProjectError, "OutputsNotMounted", "outputs_claim"):
-        handler.run()
-    (tmp_path / "ingest").mkdir()
-    assert handler.run().name == "SUCCESS"
+        steps.run(task, call, print)
+    (tmp_path / "executor_output.json").write_text(json.dumps({"parameterValues": {"Output": "a"}}))
+    assert steps.run(task, call, print) == {"Output": "a"}
 
 
 def test_pod_names_are_valid_and_unique():
@@ -175,7 +177,7 @@ def test_a_starting_pod_is_not_a_problem(status):
 
 def test_a_pod_problem_becomes_the_reason_of_its_step():
     lines = ["Pod ml/train-1", f"    {POD_MARK}OOMKilled; raise it", "    a last line"]
-    assert find_error_in_log(lines) == "OOMKilled; raise it"
+    assert find_failure_in_log(lines).message == "OOMKilled; raise it"
 
 
 def test_steps_that_run_at_once_are_stopped_together():

@@ -1,23 +1,28 @@
 """With `--pods`, a step is retried only if that can help."""
 
 import pytest
-from kfp import dsl, local
-from kfp.local import task_dispatcher
-from kfp.local.status import Status
 from sluice_components.step_failure import NOT_RETRIED
+from sluice_pipelines.errors import PipelineFailedError
+from sluice_pipelines.graph import Graph, TaskList
+from sluice_pipelines.kubernetes_config import list_pauses
+from sluice_pipelines.orchestrator import run_graph
 from sluice_pipelines.pod.failure_reason import find_problem
-from sluice_pipelines.pod.parallel_tasks import run_alike_tasks_together
-from sluice_pipelines.pod.retries import show_and_watch, skip_useless_retries
+from sluice_pipelines.pod.steps import PodSteps, StepConfigs
+from sluice_pipelines.settings import ClusterSettings, StepSettings
+from sluice_pipelines.workspace import Workspace
 
 
-@dsl.component(base_image="python:3.11", install_kfp_package=False)
-def read() -> str:
+def champion() -> str:
     return ""
 
 
-@dsl.pipeline
-def pipeline():
-    read().set_retry(num_retries=2, backoff_duration="0s")
+class WithoutPauses(PodSteps):
+    def list_pauses(self, task):
+        return [0 for _ in super().list_pauses(task)]
+
+
+def test_the_pause_doubles_with_each_retry():
+    assert list_pauses(StepSettings(retries=3, backoff="30s")) == [30, 60, 120]
 
 
 @pytest.mark.parametrize(
@@ -28,22 +33,21 @@ def pipeline():
         (["timeout", "timeout", f"a cell contains {NOT_RETRIED}: x"], 3),
     ],
 )
-def test_a_permanent_failure_ends_the_attempts(monkeypatch, tmp_path, lines, attempts):
-    made = []
+def test_a_permanent_failure_ends_the_attempts(tmp_path, lines, attempts):
+    made, tasks = [], TaskList()
 
-    def attempt(**_):
-        made.append(lines[len(made)])
-        show_and_watch(made[-1])
-        return {}, Status.FAILURE
+    class Failing:
+        def run_step(self, _attempt, show):
+            made.append(lines[len(made)])
+            show(made[-1])
+            return False
 
-    monkeypatch.setattr(task_dispatcher, "run_single_task_implementation", attempt)
-    local.init(local.SubprocessRunner(use_venv=False), pipeline_root=str(tmp_path))
-    with (
-        skip_useless_retries(),
-        run_alike_tasks_together(pipeline, lambda: None),
-        pytest.raises(RuntimeError, match="read"),
-    ):
-        pipeline()
+    tasks.add(champion, {})
+    containers = {"champion": {"image": "ours:1", "command": ["true"], "args": []}}
+    compiled = StepConfigs(pipeline="toy", containers=containers, platform={})
+    steps = WithoutPauses(Failing(), compiled, ClusterSettings(steps={"champion": {"retries": 2}}))
+    with pytest.raises(PipelineFailedError, match="champion"):
+        run_graph(Graph(name="toy", tasks=tasks.tasks), {}, steps, Workspace(root=tmp_path))
     assert len(made) == attempts
 
 

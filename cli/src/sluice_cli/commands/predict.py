@@ -93,7 +93,7 @@ def predict(  # noqa: PLR0913 - each is an option of the command
         bool, typer.Option("--exit-code", help="exit with 2 on rejected rows or drift")
     ] = False,
     pipeline: Annotated[
-        bool, typer.Option("--pipeline", help="run with Kubeflow's local runner")
+        bool, typer.Option("--pipeline", help="run as a pipeline on this machine")
     ] = False,
     pods: Annotated[bool, typer.Option("--pods", help="run in a Pod, without Kubeflow")] = False,
     cluster: Annotated[bool, typer.Option("--cluster", help="run in Kubeflow")] = False,

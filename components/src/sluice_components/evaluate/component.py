@@ -1,55 +1,6 @@
 """The KFP component for evaluation."""
 
-from typing import Any
+from sluice_components.evaluate import step
+from sluice_components.kfp_component import build_component
 
-from kfp import dsl
-from kfp.dsl import (
-    HTML,
-    Artifact,
-    ClassificationMetrics,
-    Dataset,
-    Input,
-    Markdown,
-    Metrics,
-    Model,
-    Output,
-)
-
-from sluice_components.image import IMAGE
-
-
-@dsl.component(base_image=IMAGE, install_kfp_package=False)  # type: ignore[untyped-decorator]
-def evaluate(
-    model: Input[Model],
-    train: Input[Dataset],
-    holdout: Input[Dataset],
-    demands: dict[str, Any],
-    champion: str,
-    title: str,
-    evaluation: Output[Artifact],
-    metrics: Output[Metrics],
-    classification: Output[ClassificationMetrics],
-    report: Output[HTML],
-    verdict: Output[Markdown],
-) -> bool:
-    """Evaluate the model on the hold-out, and return whether it is accepted."""
-    from sluice_components.evaluate.show import show_metrics, show_plots, summarize
-    from sluice_components.evaluate.stage import evaluate_plain
-    from sluice_components.parameter import read_metadata
-
-    paths = {
-        "model": model.path,
-        "train": train.path,
-        "holdout": holdout.path,
-        "evaluation": evaluation.path,
-        "report": report.path,
-        "verdict": verdict.path,
-    }
-    facts = read_metadata(model)
-    digest, interval = facts["training_digest"], facts.get("interval")
-    search, selection = facts.get("search"), facts.get("selection")
-    found = evaluate_plain(paths, demands, digest, champion, title, interval, search, selection)
-    show_metrics(found, metrics)
-    show_plots(found, classification)
-    verdict.metadata.update(summarize(found))
-    return bool(found.accepted)
+evaluate = build_component(step.evaluate)

@@ -1,33 +1,7 @@
 """KFP components for ingestion: fingerprint the sources, and read them."""
 
-from typing import Any
+from sluice_components.ingest import step
+from sluice_components.kfp_component import build_component
 
-from kfp import dsl
-from kfp.dsl import Dataset, Output
-
-from sluice_components.image import IMAGE
-
-
-@dsl.component(base_image=IMAGE, install_kfp_package=False)  # type: ignore[untyped-decorator]
-def fingerprint(base: str, sources: list[Any]) -> str:
-    """Return a digest of the sources' current content, which `ingest` uses as its cache key."""
-    from sluice_components.ingest.fingerprint import fingerprint_plain
-
-    return fingerprint_plain(base, sources)
-
-
-@dsl.component(base_image=IMAGE, install_kfp_package=False)  # type: ignore[untyped-decorator]
-def ingest(
-    base: str,
-    source: dict[str, Any],
-    joins: list[Any],
-    schema: list[Any],
-    raw: Output[Dataset],
-    content: str = "",
-) -> int:
-    """Read the sources under `base` into a table matching `schema`, and return the row count."""
-    from sluice_components.ingest.stage import ingest_plain
-
-    raw.metadata.update(ingest_plain(base, source, joins, schema, raw.path, content))
-    raw.metadata["content"] = content
-    return int(raw.metadata["rows"])
+fingerprint = build_component(step.fingerprint)
+ingest = build_component(step.ingest)

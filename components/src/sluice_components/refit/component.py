@@ -1,26 +1,6 @@
 """The KFP component for the final fit."""
 
-from typing import Any
+from sluice_components.kfp_component import build_component
+from sluice_components.refit import step
 
-from kfp import dsl
-from kfp.dsl import Dataset, Input, Model, Output
-
-from sluice_components.image import IMAGE
-
-
-@dsl.component(base_image=IMAGE, install_kfp_package=False)  # type: ignore[untyped-decorator]
-def refit(
-    evaluated: Input[Model],
-    clean: Input[Dataset],
-    train: Input[Dataset],
-    split: dict[str, Any],
-    plan: dict[str, Any],
-    model: Output[Model],
-    rows: Output[Dataset],
-) -> None:
-    """Fit the evaluated model again on all rows; `split` and `plan` are the plans of both steps."""
-    from sluice_components.parameter import read_metadata
-    from sluice_components.refit.stage import refit_plain
-
-    paths = {"clean": clean.path, "train": train.path, "model": model.path, "rows": rows.path}
-    model.metadata.update(refit_plain(paths, split, plan, read_metadata(evaluated)))
+refit = build_component(step.refit)

@@ -1,39 +1,7 @@
 """KFP components for champion lookup and registration."""
 
-from kfp import dsl
-from kfp.dsl import HTML, Artifact, Input, Model, Output
+from sluice_components.kfp_component import build_component
+from sluice_components.register import step
 
-from sluice_components.image import IMAGE
-
-
-@dsl.component(base_image=IMAGE, install_kfp_package=False)  # type: ignore[untyped-decorator]
-def champion(tracking_uri: str, name: str) -> str:
-    """Return the champion package's location and digest, or an empty string if there is none."""
-    from sluice_components.register.stage import champion_reference
-
-    return champion_reference(tracking_uri, name)
-
-
-@dsl.component(base_image=IMAGE, install_kfp_package=False)  # type: ignore[untyped-decorator]
-def register(
-    package: Input[Model],
-    report: Input[HTML],
-    tracking_uri: str,
-    artifacts: str,
-    name: str,
-    alias: str,
-    registered: Output[Artifact],
-    serving: Input[Artifact] | None = None,
-) -> str:
-    """Register the package if it meets all requirements, and return the version."""
-    from sluice_components.register.stage import register_plain
-
-    location = {
-        "tracking_uri": tracking_uri,
-        "artifacts": artifacts,
-        "name": name,
-        "alias": alias,
-    }
-    tested = serving.path if serving else ""
-    registered.metadata.update(register_plain(package.path, location, report.path, tested))
-    return str(registered.metadata["version"])
+champion = build_component(step.champion)
+register = build_component(step.register)

@@ -1,32 +1,7 @@
 """KFP components that fingerprint the reviewed rows and add them to the training rows."""
 
-from typing import Any
+from sluice_components.kfp_component import build_component
+from sluice_components.reviews import step
 
-from kfp import dsl
-from kfp.dsl import Dataset, Input, Output
-
-from sluice_components.image import IMAGE
-
-
-@dsl.component(base_image=IMAGE, install_kfp_package=False)  # type: ignore[untyped-decorator]
-def fingerprint_reviews(base: str, reviewed: dict[str, Any]) -> str:
-    """Return a digest of the labelled rows, so that `add_reviews` is cached by content."""
-    from sluice_components.reviews.ledger import digest_reviews_plain
-
-    return digest_reviews_plain(base, reviewed)
-
-
-@dsl.component(base_image=IMAGE, install_kfp_package=False)  # type: ignore[untyped-decorator]
-def add_reviews(
-    rows: Input[Dataset],
-    holdout: Input[Dataset],
-    base: str,
-    plan: dict[str, Any],
-    content: str,
-    train: Output[Dataset],
-) -> None:
-    """Append the reviewed rows to the training rows."""
-    from sluice_components.reviews.stage import add_reviews_plain
-
-    paths = {"rows": rows.path, "holdout": holdout.path, "train": train.path}
-    train.metadata.update(add_reviews_plain(paths, base, plan), content=content)
+fingerprint_reviews = build_component(step.fingerprint_reviews)
+add_reviews = build_component(step.add_reviews)

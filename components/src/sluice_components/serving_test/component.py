@@ -1,23 +1,6 @@
 """KFP component for the serving test."""
 
-from typing import Any
+from sluice_components.kfp_component import build_component
+from sluice_components.serving_test import step
 
-from kfp import dsl
-from kfp.dsl import Artifact, Dataset, Input, Metrics, Model, Output
-
-from sluice_components.image import IMAGE
-
-
-@dsl.component(base_image=IMAGE, install_kfp_package=False)  # type: ignore[untyped-decorator]
-def serving_test(
-    package: Input[Model],
-    holdout: Input[Dataset],
-    demands: dict[str, Any],
-    report: Output[Artifact],
-    metrics: Output[Metrics],
-) -> None:
-    """Serve the package and measure latency, errors and wrong predictions on hold-out rows."""
-    from sluice_components.serving_test.stage import serving_test_plain
-
-    for name, value in serving_test_plain(package.path, holdout.path, demands, report.path).items():
-        metrics.log_metric(name, value)
+serving_test = build_component(step.serving_test)

@@ -14,6 +14,7 @@ from typing import Final
 import urllib3
 from urllib3.exceptions import HTTPError, ProtocolError, ReadTimeoutError
 
+from sluice_components.progress import report_progress
 from sluice_components.project.config import ServingTest
 
 CONNECTIONS: Final = 64
@@ -57,7 +58,7 @@ def _pace(load: ServingTest) -> Iterator[float]:
         time.sleep(max(0.0, due - time.perf_counter()))
         yield due
         if number % every == 0:
-            print(f"sluice-progress: {number:,} of {load.requests:,} requests", flush=True)  # noqa: T201
+            report_progress(f"{number:,} of {load.requests:,} requests")
 
 
 def _send(

@@ -20,6 +20,7 @@ from typing_extensions import override
 from sluice_components.environment import digest_json, environment, source_digest
 from sluice_components.errors import TrainingError
 from sluice_components.model_inputs import read_labelled_rows
+from sluice_components.progress import report_progress
 from sluice_components.project.config import Estimator, Tune, as_parameter
 from sluice_components.registry import sqlite_file
 from sluice_components.tune.findings import Result, identify
@@ -109,7 +110,7 @@ class SearchRun:
         best = _find_bar(self._results.values(), self._trials.folds).mean
         value = -best if metric in LESS_IS_BETTER else best
         said = f", best {metric} {value:.4g}" if math.isfinite(best) else ""
-        print(f"sluice-progress: {ended} of {self._budget.trials} trials{said}", flush=True)  # noqa: T201
+        report_progress(f"{ended} of {self._budget.trials} trials{said}")
 
 
 def _find_bar(results: Iterable[Result], folds: int) -> Bar:

@@ -1,32 +1,6 @@
 """The KFP component for validation."""
 
-from typing import Any
+from sluice_components.kfp_component import build_component
+from sluice_components.validate import step
 
-from kfp import dsl
-from kfp.dsl import Dataset, Input, Markdown, Metrics, Output
-
-from sluice_components.image import IMAGE
-
-
-@dsl.component(base_image=IMAGE, install_kfp_package=False)  # type: ignore[untyped-decorator]
-def validate(
-    raw: Input[Dataset],
-    schema: list[Any],
-    clean: Output[Dataset],
-    quarantine: Output[Dataset],
-    report: Output[Markdown],
-    counts: Output[Metrics],
-    max_quarantined: float = 1.0,
-) -> None:
-    """Keep the rows that satisfy the contract, and quarantine the rest with their reasons."""
-    from sluice_components.validate.stage import validate_plain
-
-    found = validate_plain(
-        raw.path, schema, clean.path, quarantine.path, report.path, max_quarantined
-    )
-    clean.metadata["digest"] = found["clean_digest"]
-    kept = ("reasons", "examples", "rows", "clean", "quarantined")
-    quarantine.metadata.update(
-        digest=found["quarantine_digest"], **{key: found[key] for key in kept}
-    )
-    counts.metadata.update({key: found[key] for key in ("rows", "clean", "quarantined")})
+validate = build_component(step.validate)

@@ -183,7 +183,7 @@ class _Training:
         return Report(state=TrainingState.SUCCEEDED, message=message, model=model)
 
     def _find_registry(self) -> str:
-        from sluice_pipelines.runner import Workspace  # noqa: PLC0415
+        from sluice_pipelines.workspace import Workspace  # noqa: PLC0415
 
         if self.options.is_cluster:
             return self.settings.tracking_uri

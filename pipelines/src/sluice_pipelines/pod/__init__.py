@@ -1,1 +1,1 @@
-"""One Pod per step: Kubeflow's local orchestrator with the steps running in a cluster."""
+"""Run a pipeline with one Pod per step."""

@@ -11,7 +11,7 @@ from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import AlreadyExistsError, ClusterError, ForbiddenError, UnavailableError
 from sluice_kube.resources import POD, Object, name_of
 
-from sluice_pipelines.errors import POD_MARK
+from sluice_pipelines.pod.failure_log import POD_MARK
 from sluice_pipelines.pod.failure_reason import PodProblem, find_phase, find_problem, has_ended
 from sluice_pipelines.pod.spec import (
     CONTAINER,

@@ -8,28 +8,27 @@ the registry over the network.
 import contextlib
 import hashlib
 import os
-from collections.abc import Iterator
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
 
-from kfp import local
 from sluice_components.errors import ProjectError
 from sluice_components.project.config import Project
 from sluice_components.workspace import lock_workspace
 from sluice_kube.client import KubernetesClient
 
-from sluice_pipelines.cache import prepare_cache
 from sluice_pipelines.git import find_commit
-from sluice_pipelines.kfp_output import KfpOutputParser
+from sluice_pipelines.graph import Graph
 from sluice_pipelines.manifest import format_pipeline
+from sluice_pipelines.orchestrator import FinishedRun, run_graph
 from sluice_pipelines.pod.executor import PodExecutor, PodTimeouts
-from sluice_pipelines.pod.handler import StepConfigs, run_steps_as_pods
-from sluice_pipelines.pod.parallel_tasks import run_alike_tasks_together
 from sluice_pipelines.pod.spec import RunConfig
+from sluice_pipelines.pod.steps import PodSteps, StepConfigs
 from sluice_pipelines.progress import OnProgress
-from sluice_pipelines.runner import TrainingResult, Workspace, build_result, capture_kfp_output
-from sluice_pipelines.train import ClusterTarget, training_pipeline
+from sluice_pipelines.runner import TrainingResult, build_result
+from sluice_pipelines.to_kubeflow import build_pipeline
+from sluice_pipelines.train import ClusterTarget, training_graph
+from sluice_pipelines.workspace import Workspace
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -64,32 +63,22 @@ def run_pods(
         ClusterError: The cluster rejects Pods or does not respond.
     """
     require_remote_sources(project, run.cluster.settings.base)
-    # The caller sees the result directly, and a pipeline with notifications has no outputs.
-    quiet = run.cluster.settings.model_copy(update={"notify": None})
-    cluster = ClusterTarget(settings=quiet, manifest=run.cluster.manifest)
-    pipeline = training_pipeline(project, cluster=cluster)
-    with use_pods(pipeline, run, on_progress) as parser:
-        finished = pipeline(commit=find_commit(folder))
-    return build_result(finished.outputs, parser, Workspace(root=run.workspace.absolute()).reports)
+    graph = training_graph(project, cluster=run.cluster)
+    finished = run_graph_in_pods(graph, {"commit": find_commit(folder)}, run, on_progress)
+    return build_result(finished, Workspace(root=run.workspace.absolute()).reports)
 
 
-@contextlib.contextmanager
-def use_pods(pipeline: Any, run: PodRun, on_progress: OnProgress) -> Iterator[KfpOutputParser]:
-    """Run each step as a Pod when the pipeline is called inside the block."""
-    place = Workspace(root=run.workspace.absolute())
-    steps = StepConfigs.read(format_pipeline(pipeline))
-    with (
-        lock_workspace(place.root),
-        capture_kfp_output(pipeline, place.logs, on_progress) as parser,
-        _local_kubeflow(place),
-    ):
-        executor = PodExecutor(run.api, _build_config(steps.pipeline, place, run), run.timeouts)
-        executor.delete_leftovers()
-        with (
-            run_steps_as_pods(executor, steps),
-            run_alike_tasks_together(pipeline, executor.stop),
-        ):
-            yield parser
+def run_graph_in_pods(
+    graph: Graph, parameters: Mapping[str, str], run: PodRun, on_progress: OnProgress
+) -> FinishedRun:
+    """Run each task as a Pod. No notification is sent, because the caller sees the result."""
+    place, settings = Workspace(root=run.workspace.absolute()), run.cluster.settings
+    compiled = StepConfigs.read(format_pipeline(build_pipeline(graph, settings)))
+    with lock_workspace(place.root):
+        _share_outputs(place)
+        pods = PodExecutor(run.api, _build_config(compiled.pipeline, place, run), run.timeouts)
+        pods.delete_leftovers()
+        return run_graph(graph, parameters, PodSteps(pods, compiled, settings), place, on_progress)
 
 
 def require_remote_sources(project: Project, base: str) -> None:
@@ -120,19 +109,9 @@ def _build_config(pipeline: str, place: Workspace, run: PodRun) -> RunConfig:
     )
 
 
-@contextlib.contextmanager
-def _local_kubeflow(place: Workspace) -> Iterator[None]:
-    before = os.umask(0)  # the image runs as another user, who must be able to write here
-    place.outputs.mkdir(mode=0o777, parents=True, exist_ok=True)
+def _share_outputs(place: Workspace) -> None:
+    """Create the outputs folder so that the image's user can write to it."""
+    with contextlib.suppress(FileExistsError):
+        place.outputs.mkdir(parents=True)
+        place.outputs.chmod(0o777)
     place.root.chmod(place.root.stat().st_mode | 0o711)  # allow traversal but not listing
-    prepare_cache(place.cache, place.outputs)
-    local.init(
-        local.DockerRunner(),
-        pipeline_root=str(place.outputs),
-        enable_caching=True,
-        cache_root=str(place.cache),
-    )
-    try:
-        yield
-    finally:
-        os.umask(before)

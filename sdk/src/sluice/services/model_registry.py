@@ -34,7 +34,7 @@ from sluice_package.package import ModelPackage
 
 def tracking_uri(workspace: Path) -> str:
     """Return the URI of the registry that `sluice train` writes to in a workspace."""
-    # The pipelines also define this path, but they import kfp, which is slow.
+    # The pipelines also define this path, but they are slow to import.
     return sqlite_uri(workspace / "mlflow.db")
 
 

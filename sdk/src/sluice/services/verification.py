@@ -11,7 +11,7 @@ from sluice_components.predict.job import LEDGER_URL
 from sluice_core.text import hide_passwords
 from sluice_core.types import REGISTRY_PREFIX
 from sluice_package.package import ModelPackage
-from sluice_pipelines.module_runner import PATIENT_THREADS, import_kfp_without_client
+from sluice_pipelines.module_runner import PATIENT_THREADS
 
 from sluice.services.notices import show_steps
 from sluice.services.registry_access import Registry
@@ -87,7 +87,6 @@ def _provide_ledger(recorded: ModelPackage, registry: Registry) -> Iterator[None
 
 def _make_again(recorded: ModelPackage, folder: Path) -> "Verification":
     os.environ.setdefault(*PATIENT_THREADS)  # read when the libraries are imported
-    import_kfp_without_client()
     from sluice_pipelines.verification import make_again  # noqa: PLC0415 - slow to import
 
     with show_steps() as on_progress:

@@ -12,13 +12,13 @@ from sluice.services.impact.project_files import find_project_files
 
 
 def list_names(kind: str, places: Sequence[Path]) -> list[str]:
-    """List the names of a kind. Steps are read from imports, because compiling takes seconds."""
+    """List the names of a kind. Steps are read from imports, because importing them is slow."""
     if kind == ChangeKind.PACKAGE:
         return sorted({"python", *(one.name.lower() for one in distributions() if one.name)})
     if kind == ChangeKind.STEP:
         source = (files("sluice_pipelines") / "train.py").read_text(encoding="utf-8")
-        imported = " ".join(re.findall(r"\.component import (.+)", source))
-        return sorted(name.replace("_", "-") for name in re.findall(r"\w+", imported))
+        imported = " ".join(re.findall(r"\.step import (.+)", source))
+        return sorted(name.replace("_", "-") for name in ["notify", *re.findall(r"\w+", imported)])
     from sluice_components.errors import ComponentError  # noqa: PLC0415 - slow to import
     from sluice_components.project.load import load_project  # noqa: PLC0415
 

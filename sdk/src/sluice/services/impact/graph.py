@@ -1,15 +1,15 @@
-"""The step graph of a compiled pipeline, and how a change propagates through it and its cache."""
+"""The step graph of a pipeline, and how a change propagates through it and its cache."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
 
-from google.protobuf.json_format import MessageToDict  # type: ignore[import-untyped]
 from sluice_components.parameter import unpack
 from sluice_components.project.config import Project
-from sluice_pipelines.kfp_output import find_upstream_steps
-from sluice_pipelines.train import ClusterTarget, training_pipeline
+from sluice_pipelines.graph import Task as PipelineTask
+from sluice_pipelines.graph import TaskOutput
+from sluice_pipelines.train import ClusterTarget, training_graph
 
 CONTENT = "content"
 """The parameter with the digest of sources, code and installed packages."""
@@ -52,42 +52,38 @@ class StepImpact:
 
 
 def build_graph(project: Project, cluster: ClusterTarget | None) -> Graph:
-    """Build the graph of the pipeline that `sluice train` runs, including exit handler steps."""
-    pipeline = training_pipeline(project, "" if cluster else CONTENT, cluster)
-    spec = MessageToDict(pipeline.pipeline_spec)
-    tasks = spec["root"]["dag"]["tasks"]
-    groups = {
-        name: inner["tasks"]
-        for name, task in tasks.items()
-        if (inner := spec["components"][task["componentRef"]["name"]].get("dag"))
-    }
-    graph = {
-        name: _parse_task(task, groups)
-        for group in (tasks, *groups.values())
-        for name, task in group.items()
-        if name not in groups
-    }
-    order = find_upstream_steps({name: graph[name].after for name in sorted(graph)})
-    return {name: graph[name] for name in order}
+    """Build the graph of the pipeline that `sluice train` runs, including its notification."""
+    pipeline = training_graph(project, "" if cluster else CONTENT, cluster)
+    graph = {task.name: _describe_task(task) for task in pipeline.tasks}
+    if cluster is not None and cluster.settings.notify is not None:
+        graph["notify"] = Task(
+            parameters={"pipeline": pipeline.name, "event": cluster.settings.notify.event},
+            after=frozenset(graph),
+            files_from=frozenset(),
+            is_cached=False,
+        )
+    depths: dict[str, int] = {}
+    for name, task in graph.items():
+        depths[name] = 1 + max((depths[one] for one in task.after), default=0)
+    return {name: graph[name] for name in sorted(graph, key=lambda one: (depths[one], one))}
 
 
-def _parse_task(task: Mapping[str, Any], groups: Mapping[str, Any]) -> Task:
-    inputs = task.get("inputs", {})
-    before = task.get("dependentTasks", ())
+def _describe_task(task: PipelineTask) -> Task:
+    files = {
+        name: value.task
+        for name, value in task.arguments.items()
+        if isinstance(value, TaskOutput) and value.kind is not None
+    }
     return Task(
-        parameters={name: _read_value(one) for name, one in inputs.get("parameters", {}).items()},
-        after=frozenset(step for name in before for step in groups.get(name, [name])),
-        files_from=frozenset(
-            one["taskOutputArtifact"]["producerTask"]
-            for one in inputs.get("artifacts", {}).values()
-        ),
-        is_cached=task.get("cachingOptions", {}).get("enableCache", False),
+        parameters={
+            name: unpack(value) if isinstance(value, dict | list) else value
+            for name, value in task.arguments.items()
+            if name not in files
+        },
+        after=task.dependencies,
+        files_from=frozenset(files.values()),
+        is_cached=task.is_cached,
     )
-
-
-def _read_value(parameter: Mapping[str, Any]) -> Any:
-    value = parameter.get("runtimeValue", {}).get("constant", parameter)
-    return unpack(value) if isinstance(value, dict | list) else value
 
 
 def find_readers(graph: Graph) -> list[str]:

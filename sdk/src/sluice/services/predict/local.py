@@ -42,7 +42,7 @@ def predict_here(
 
 
 def predict_in_pipeline(settings: BatchSettings) -> BatchOutcome:
-    """Run a batch with Kubeflow's local runner."""
+    """Run a batch as a pipeline on this machine."""
     from sluice_pipelines.predict_runner import predict_locally  # noqa: PLC0415 - slow to import
 
     with _open_batch(settings) as (job, locations, monitor), show_steps() as on_progress:

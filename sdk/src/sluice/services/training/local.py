@@ -17,7 +17,7 @@ __all__ = ["ModuleRunner", "show_progress", "train_locally"]
 
 
 def train_locally(file: Path, workspace: Path, runner: ModuleRunner | None = None) -> "Summary":
-    """Train a project and register its model. This redirects the output of the whole process.
+    """Train a project and register its model.
 
     Raises:
         ProjectError: The project is invalid, or another run is in progress in the workspace.

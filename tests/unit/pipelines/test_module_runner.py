@@ -4,9 +4,8 @@ import os
 import subprocess
 import sys
 
+import psutil
 import pytest
-from kfp import dsl, local
-from sluice_pipelines.forked_steps import run_steps_in_forks
 from sluice_pipelines.module_runner import start_module_runner
 
 MODULE = """
@@ -96,15 +95,19 @@ def test_a_variable_that_was_set_after_the_start_is_known(runner, monkeypatch):
     assert "here\n" in lines
 
 
-def test_a_step_that_the_system_killed_fails_and_reports_it(runner, tmp_path, capsys):
-    @dsl.component(base_image="python:3.11", install_kfp_package=False)
-    def greedy():
-        import os  # noqa: PLC0415
-        import signal  # noqa: PLC0415
+@pytest.mark.usefixtures("runner")
+def test_a_module_that_ignores_interrupts_ends_with_the_server():
+    code = "signal.signal(signal.SIGINT, signal.SIG_IGN); print(os.getpid(), flush=True)"
+    reader, writer = os.pipe()
+    with os.fdopen(reader) as lines, start_module_runner(libraries=[]) as own:
+        process = own.start(["obedient", f"{code}; signal.pause()"], writer)
+        os.close(writer)
+        child = int([lines.readline(), lines.readline()][1])
+    assert process.wait() == -9
+    assert not psutil.pid_exists(child)
 
-        os.kill(os.getpid(), signal.SIGKILL)
 
-    local.init(local.SubprocessRunner(use_venv=False), pipeline_root=str(tmp_path))
-    with run_steps_in_forks(runner), pytest.raises(RuntimeError, match="greedy"):
-        greedy()
-    assert "SIGKILL" in capsys.readouterr().out
+def test_text_that_arrives_in_chunks_is_reassembled(runner):
+    lines = []
+    runner.run(["obedient", "for c in 'abc': print(c, end='', flush=True)"], lines.append)
+    assert lines[1:] == ["abc"]

@@ -1,0 +1,83 @@
+"""Run steps on this machine, each in a child process."""
+
+import contextlib
+import io
+import json
+import signal
+import traceback
+from collections.abc import Callable, Sequence
+from typing import Any, Final
+
+from sluice_pipelines.errors import StepFailure, explain_exception, explain_kill
+from sluice_pipelines.graph import Task
+from sluice_pipelines.module_runner import ModuleRunner
+from sluice_pipelines.step_call import FAILURE_MARK, StepCall, Values, describe_exception
+
+REGISTRY_STEPS: Final = frozenset({"champion", "register"})
+"""The steps that load no model and need little memory. A process that trains repeatedly can run
+them itself, and so keep its connection to the registry and MLflow's compiled queries."""
+
+
+class LocalSteps:
+    """An `Executor` that runs each step with a module runner."""
+
+    def __init__(self, modules: ModuleRunner) -> None:
+        self._modules = modules
+
+    def describe(self, task: Task) -> Any:
+        """See `Executor`. The first step's content key covers the code."""
+        return dict(task.variables)
+
+    def list_pauses(self, _task: Task) -> Sequence[float]:
+        """See `Executor`. Local steps are not retried."""
+        return ()
+
+    def stop(self) -> None:
+        """See `Executor`. `stop_children_on_interrupt` stops the processes."""
+
+    def run(self, task: Task, call: StepCall, show: Callable[[str], None]) -> Values | StepFailure:
+        """See `Executor`."""
+        if task.name in self._modules.inline_steps:
+            return _run_inline(call, show)
+        output = _Output(show)
+        command = ["sluice_pipelines.step_main", call.encode()]
+        status = self._modules.run(command, output.read, task.variables)
+        if status == 0:
+            try:
+                return call.read_outputs()
+            except FileNotFoundError:
+                return StepFailure("exited before it had finished", code="StepFailed")
+        if status < 0:
+            output.read(signal.Signals(-status).name)
+        return output.failure or explain_kill(output.last_line)
+
+
+class _Output:
+    """Separates a step's failure report from the rest of its output."""
+
+    def __init__(self, show: Callable[[str], None]) -> None:
+        self._show = show
+        self.failure: StepFailure | None = None
+        self.last_line = ""
+
+    def read(self, line: str) -> None:
+        if line.startswith(FAILURE_MARK):
+            with contextlib.suppress(ValueError, TypeError):  # then it is ordinary output
+                self.failure = explain_exception(*json.loads(line.removeprefix(FAILURE_MARK)))
+                return
+        self.last_line = line.strip() or self.last_line
+        self._show(line.rstrip("\n"))
+
+
+def _run_inline(call: StepCall, show: Callable[[str], None]) -> Values | StepFailure:
+    printed = io.StringIO()
+    try:
+        with contextlib.redirect_stdout(printed):
+            StepCall.decode(call.encode()).execute()  # the same values as in a child process
+    except Exception as error:  # noqa: BLE001 - the orchestrator reports it
+        traceback.print_exc(file=printed)
+        return explain_exception(*describe_exception(error))
+    finally:
+        for line in printed.getvalue().splitlines():
+            show(line)
+    return call.read_outputs()

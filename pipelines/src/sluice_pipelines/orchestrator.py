@@ -1,0 +1,183 @@
+"""Run a graph without Kubeflow: order, caching, retries, parallel tasks and progress.
+
+An `Executor` decides where a step runs: `LocalSteps` in a child process, `PodSteps` in a Pod.
+"""
+
+import time
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import CancelledError, Future, as_completed
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from functools import partial
+from itertools import groupby
+from pathlib import Path
+from threading import Event, Thread
+from typing import Any, Final, Protocol
+
+from sluice_pipelines.cache import StepCache
+from sluice_pipelines.errors import PipelineFailedError, StepFailure
+from sluice_pipelines.graph import Graph, Parameter, Task, TaskOutput
+from sluice_pipelines.progress import OnProgress, Step, StepState
+from sluice_pipelines.run_log import RunLog
+from sluice_pipelines.step_call import StepCall, Values
+from sluice_pipelines.workspace import Workspace
+
+_STOP_SECONDS: Final = 10.0
+"""How long to wait for parallel tasks to end after they were stopped."""
+
+
+class Executor(Protocol):
+    """Runs single attempts at steps. Several threads may use it at once."""
+
+    def describe(self, task: Task) -> Any:
+        """Return what determines the task's outputs besides its arguments, as JSON data."""
+        ...
+
+    def list_pauses(self, task: Task, /) -> Sequence[float]:
+        """Return the seconds to wait before each retry."""
+        ...
+
+    def run(self, task: Task, call: StepCall, show: Callable[[str], None]) -> Values | StepFailure:
+        """Run a step, pass each line of its output to `show`, and return its outputs."""
+        ...
+
+    def stop(self) -> None:
+        """Stop the running steps."""
+        ...
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FinishedRun:
+    """A run in which every step succeeded or was reused."""
+
+    outputs: Values
+    steps: tuple[Step, ...]
+    log: Path
+
+
+def run_graph(
+    graph: Graph,
+    parameters: Mapping[str, str],
+    executor: Executor,
+    place: Workspace,
+    on_progress: OnProgress = lambda _: None,
+) -> FinishedRun:
+    """Run the tasks in order. Adjacent tasks of one step with the same dependencies run at once.
+
+    Args:
+        graph: What to run.
+        parameters: The values that differ from the graph's defaults.
+        executor: Runs the steps.
+        place: The workspace, which the caller has locked.
+        on_progress: Called whenever a step changes.
+
+    Raises:
+        PipelineFailedError: A step failed.
+    """
+    now = datetime.now(UTC)
+    path = place.logs / f"{graph.name.partition('-')[0]}-{now:%Y%m%dT%H%M%S.%fZ}.log"
+    place.logs.mkdir(parents=True, exist_ok=True)
+    with path.open("wb", buffering=0) as file:
+        run = _Run(
+            parameters={**graph.parameters, **parameters},
+            executor=executor,
+            cache=StepCache(place.cache, place.outputs),
+            folder=place.outputs / f"{graph.name}-{now:%Y-%m-%d-%H-%M-%S-%f}",
+            log=RunLog((task.name for task in graph.tasks), file, on_progress),
+            log_path=path,
+            outputs={},
+            stopped=Event(),
+        )
+        try:
+            for _, alike in groupby(graph.tasks, lambda task: (task.step, task.dependencies)):
+                run.run_together([*alike])
+        finally:
+            run.log.interrupt()
+    outputs = {name: run.resolve(output) for name, output in graph.outputs.items()}
+    return FinishedRun(outputs=outputs, steps=run.log.steps, log=path)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Run:
+    """A run in progress."""
+
+    parameters: Mapping[str, str]
+    executor: Executor
+    cache: StepCache
+    folder: Path
+    log: RunLog
+    log_path: Path
+    outputs: dict[str, Values]
+    """The outputs of each finished task."""
+    stopped: Event
+
+    def resolve(self, value: Any) -> Any:
+        """Return the value that an argument refers to."""
+        if isinstance(value, TaskOutput):
+            return self.outputs[value.task][value.name]
+        return self.parameters[value.name] if isinstance(value, Parameter) else value
+
+    def run_together(self, tasks: Sequence[Task]) -> None:
+        """Run tasks in parallel. The first failure or an interrupt stops the others."""
+        if len(tasks) == 1:
+            self._run_task(tasks[0])  # in this thread, which receives Ctrl-C
+            return
+        started = [self._start(task) for task in tasks]
+        try:
+            for future in as_completed(future for _, future in started):
+                future.result()
+        except BaseException:
+            self.stopped.set()
+            self.executor.stop()
+            end = time.monotonic() + _STOP_SECONDS
+            for thread, _ in started:
+                thread.join(max(0.0, end - time.monotonic()))
+            raise
+
+    def _start(self, task: Task) -> tuple[Thread, Future[None]]:
+        future: Future[None] = Future()
+
+        def run() -> None:
+            try:
+                self._run_task(task)
+            except BaseException as error:  # noqa: BLE001 - raised again in the waiting thread
+                future.set_exception(error)
+            else:
+                future.set_result(None)
+
+        # Unlike a pool's thread, a daemon thread cannot keep the program from exiting.
+        thread = Thread(target=run, name=task.name, daemon=True)
+        thread.start()
+        return thread, future
+
+    def _run_task(self, task: Task) -> None:
+        arguments = {name: self.resolve(value) for name, value in task.arguments.items()}
+        key = self.cache.build_key(task.name, self.executor.describe(task), arguments)
+        if task.is_cached and (known := self.cache.find(key)) is not None:
+            self.outputs[task.name] = known
+            self.log.change(task.name, StepState.REUSED)
+            return
+        call = StepCall(step=task.step, arguments=arguments, folder=self.folder / task.name)
+        self.outputs[task.name] = self._run_attempts(task, call)
+        if task.is_cached:
+            self.cache.store(key, self.outputs[task.name])
+        self.log.change(task.name, StepState.DONE)
+
+    def _run_attempts(self, task: Task, call: StepCall) -> Values:
+        pauses = iter(self.executor.list_pauses(task))
+        while True:
+            self.log.change(task.name, StepState.RUNNING)
+            result = self.executor.run(task, call, partial(self.log.show, task.name))
+            if not isinstance(result, StepFailure):
+                return result
+            if self.stopped.is_set():
+                raise CancelledError
+            self.log.change(task.name, StepState.FAILED)
+            pause = None if result.is_permanent else next(pauses, None)
+            if pause is None:
+                log = str(self.log_path)
+                raise PipelineFailedError(task.name, result.message, log, code=result.code)
+            note = f"{result.message}; retrying in {pause:g} s"
+            self.log.change(task.name, StepState.WAITING, note)
+            if self.stopped.wait(pause):
+                raise CancelledError
