@@ -19,10 +19,7 @@ TASKS = {
 """The sections of `sluice --help`, and the commands in each."""
 _SOURCE_FLAGS = ("--from", "--query")
 """Other options keep their last value, because scripts override their defaults that way."""
-_SEVERAL_TABLES = (
-    "to combine tables, use a folder or a glob pattern for more rows, and `joins` in sluice.yaml or"
-    " --query for more columns"
-)
+_SEVERAL_TABLES = "to combine files, use a folder or a glob pattern"
 
 
 class Group(TyperGroup):

@@ -9,9 +9,10 @@ from typer.testing import CliRunner
 @pytest.mark.parametrize(
     ("line", "name"),
     [
-        ("init churn --from a.csv --from=b.csv", "joins"),
+        ("package --from m.pkl --data a.csv --data=b.csv", "pattern"),
         ("init churn --from a.csv --source sheet=1 --source sheet=2", "sheet"),
         ("init churn --from a.csv --source path=b.csv", "path"),
+        ("init churn --from a.db --from b.db --query a", "views"),
         ("init churn --from a.db --query a --source query=b", "query"),
     ],
 )

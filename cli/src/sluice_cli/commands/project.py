@@ -23,12 +23,13 @@ from sluice_cli.options import (
 def init(  # noqa: PLR0913, PLR0917 - each is an option of the command
     name: Annotated[str, typer.Argument(help="name of the model")],
     file: ProjectOption = Path("sluice.yaml"),
-    table: Annotated[
-        str | None,
+    tables: Annotated[
+        list[str] | None,
         typer.Option(
             "--from",
             metavar="TABLE",
-            help="infer the project from this file, folder, glob pattern or URL",
+            help="infer the project from this file, folder, glob pattern or URL; repeat it for"
+            " tables that add features to the first",
             show_default=False,
         ),
     ] = None,
@@ -60,15 +61,19 @@ def init(  # noqa: PLR0913, PLR0917 - each is an option of the command
         ),
     ] = None,
 ) -> None:
-    """Create a commented sluice.yaml, from a template or inferred from a table."""
+    """Create a commented sluice.yaml, from a template or inferred from tables."""
     from sluice_cli.output import console
 
-    if table is not None:
+    if tables:
         from sluice.services.project import write_draft
 
         stated = dict(_split_pair(pair) for pair in source or ())
-        found = {"path": table, **stated, **({"query": query} if query else {})}
-        for finding in write_draft(name, file, found, target):
+        if query and len(set(tables)) > 1:
+            raise typer.BadParameter(
+                "--query applies to a single --from; add other tables under `views` in the file"
+            )
+        found = {"path": tables[0], **stated, **({"query": query} if query else {})}
+        for finding in write_draft(name, file, found, target, tables[1:]):
             console.print(finding, markup=False, soft_wrap=True)
         console.print(f"created {file}; run `sluice train`, or edit it first", markup=False)
         return

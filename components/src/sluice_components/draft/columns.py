@@ -43,6 +43,7 @@ class Use(StrEnum):
     DATE = "date"
     TEXT = "text"
     ID = "id"
+    KEY = "key"
     OWNER = "owner"
     TIME = "time"
     TARGET = "target"
@@ -58,6 +59,8 @@ class Role:
     use: Use
     reason: str = ""
     """Why the column is left out."""
+    is_added: bool = False
+    """Whether the column comes from another table."""
 
 
 def assign_roles(
@@ -76,11 +79,7 @@ def assign_roles(
     """
     settled = {column.name: Role(column=column, use=Use.OWNER) for column in owner}
     settled[target.name] = Role(column=target, use=Use.TARGET)
-    dates = {
-        column.name: _find_date_flaw(sample, column, now)
-        for column in sample.profile.columns
-        if column.type is ColumnType.TIMESTAMP and column is not target and not _find_flaw(column)
-    }
+    dates = _find_date_flaws(sample, target.name, now)
     time = next((name for name, flaw in dates.items() if not flaw), None)
     telling = frozenset(find_giveaways(sample, target, owner))
     reasons = dict.fromkeys(telling, f"reveals {target.name} (target leakage)")
@@ -101,6 +100,20 @@ def assign_roles(
     return [_mark_personal(role, sample.profile) for role in roles]
 
 
+def find_time(sample: Sample, target: str | None, now: datetime | None) -> ColumnProfile | None:
+    """Return the column that `assign_roles` makes the time column."""
+    dates = _find_date_flaws(sample, target, now)
+    return next((one for one in sample.profile.columns if dates.get(one.name) == ""), None)
+
+
+def _find_date_flaws(sample: Sample, target: str | None, now: datetime | None) -> dict[str, str]:
+    return {
+        column.name: find_date_flaw(sample, column, now)
+        for column in sample.profile.columns
+        if column.type is ColumnType.TIMESTAMP and column.name != target and not find_flaw(column)
+    }
+
+
 def _find_dates_and_texts(
     sample: Sample, dates: Collection[str], time: str | None, telling: Collection[str]
 ) -> dict[str, Role]:
@@ -108,7 +121,7 @@ def _find_dates_and_texts(
     columns = {column.name: column for column in sample.profile.columns}
     found = {}
     for name, column in columns.items():
-        if name in telling or name == time or _find_flaw(column):
+        if name in telling or name == time or find_flaw(column):
             continue
         if name in dates and is_known_before(sample, column, columns.get(time or "")):
             found[name] = Role(column=column, use=Use.DATE)
@@ -119,7 +132,7 @@ def _find_dates_and_texts(
 
 def _mark_personal(role: Role, profile: TableProfile) -> Role:
     """Mark a column that appears to identify a person as personal, so it is not a feature."""
-    is_taken = role.use in {Use.TARGET, Use.TIME, Use.OWNER} or _find_flaw(role.column)
+    is_taken = role.use in {Use.TARGET, Use.TIME, Use.OWNER} or find_flaw(role.column)
     if is_taken or not looks_personal(profile, role.column):
         return role
     return Role(column=role.column, use=Use.PERSONAL)
@@ -128,7 +141,7 @@ def _mark_personal(role: Role, profile: TableProfile) -> Role:
 def _assign(column: ColumnProfile, reason: str) -> Role:
     """Return the role of a column judged in isolation. A non-empty `reason` excludes it."""
     is_id = _is_id(column)
-    reason = _find_flaw(column) or _find_cut_id(column) or reason
+    reason = find_flaw(column) or _find_cut_id(column) or reason
     is_text = column.type is ColumnType.STRING
     if not reason and not is_id:
         reason = _find_text_flaw(column) if is_text else _find_repeated_id(column)
@@ -140,7 +153,8 @@ def _assign(column: ColumnProfile, reason: str) -> Role:
     return Role(column=column, use=Use.CATEGORY if is_text or is_code else Use.NUMBER)
 
 
-def _find_flaw(column: ColumnProfile) -> str:
+def find_flaw(column: ColumnProfile) -> str:
+    """Return why a column is of no use in any role, or "" if it may be useful."""
     if column.flaw or column.missing == column.rows:
         return column.flaw or "empty"
     if column.distinct <= 1:
@@ -197,7 +211,7 @@ def _has_too_many_values(column: ColumnProfile) -> bool:
     return column.distinct > min(_MOST_CATEGORIES, max(_FREE_TEXT, cells / 20))
 
 
-def _find_date_flaw(sample: Sample, column: ColumnProfile, now: datetime | None) -> str:
+def find_date_flaw(sample: Sample, column: ColumnProfile, now: datetime | None) -> str:
     """Return why a date column cannot be the time column, or "" if it can."""
     if unborn := _count_unborn(sample, column, now):
         return (

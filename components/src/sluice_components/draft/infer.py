@@ -1,13 +1,16 @@
 """Reads a source and drafts a project for it."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
 from sluice_package.schema import ColumnType
 
+from sluice_components.draft.links import Table, name_tables
 from sluice_components.draft.project import Draft, draft_project
+from sluice_components.draft.related import link_tables
+from sluice_components.draft.target import find_target
 from sluice_components.ingest.open_source import open_files
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.project.config import Source
@@ -17,8 +20,14 @@ from sluice_components.table.read import choose_type
 from sluice_components.table.workbook import check_error_cells
 
 
-def infer_project(
-    name: str, source: Source, base: Path | str, target: str | None, *, keep_classes: bool = False
+def infer_project(  # noqa: PLR0913 - the last two are optional
+    name: str,
+    source: Source,
+    base: Path | str,
+    target: str | None,
+    *,
+    others: Sequence[Source] = (),
+    keep_classes: bool = False,
 ) -> Draft:
     """Return the project file for a table, and the findings to show to the user.
 
@@ -27,22 +36,37 @@ def infer_project(
         source: The location of the table.
         base: The location that a relative path starts at.
         target: The column to predict, or None to guess it.
+        others: Further tables, which become joins and views.
         keep_classes: Whether a target with text such as Yes and No stays text instead of Boolean.
 
     Raises:
         DataError: The table cannot be read, or has nothing to predict.
     """
+    now, related = datetime.now(UTC), None
     with keep_snapshots():
-        files = open_files(base, source)
-        profile = profile_table(files, source)
-        books = (one for one in files if choose_type(one, source) is FileType.EXCEL)
+        main, *linked = tables = _profile_tables([source, *others], base)
+        files = ((file, table.source) for table in tables for file in table.files)
+        books = (file for file, stated in files if choose_type(file, stated) is FileType.EXCEL)
         warnings = [warning for book in books for warning in check_error_cells(book)]
-    if isinstance(source.location, dict):  # not a file, so there is no file format to state
-        profile = replace(profile, format=profile.format.model_copy(update={"format": None}))
+        if linked:
+            goal = target or find_target(main.profile, None).name
+            related = link_tables(main, linked, goal.strip(), base, now)
+    profile = (related.main if related else main).profile
     if keep_classes:
         profile = replace(profile, columns=tuple(_keep_text(profile, target)))
-    draft = draft_project(name, source, profile, target, datetime.now(UTC))
+    draft = draft_project(name, source, profile, target, now, related=related)
     return replace(draft, findings=(*draft.findings, *warnings))
+
+
+def _profile_tables(sources: Sequence[Source], base: Path | str) -> list[Table]:
+    tables = []
+    for name, source in zip(name_tables(sources), sources, strict=True):
+        files = open_files(base, source)
+        profile = profile_table(files, source)
+        if isinstance(source.location, dict):  # not a file, so there is no file format to state
+            profile = replace(profile, format=profile.format.model_copy(update={"format": None}))
+        tables.append(Table(name=name, source=source, files=files, profile=profile))
+    return tables
 
 
 def _keep_text(profile: TableProfile, target: str | None) -> Iterator[ColumnProfile]:

@@ -1,8 +1,6 @@
 """Generation of the project file's text from the findings, with explanatory comments."""
 
-import json
 import math
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -14,18 +12,18 @@ from sluice_components.draft.columns import Role, Use, assign_roles
 from sluice_components.draft.estimator import prefers_trees, write_estimator
 from sluice_components.draft.giveaways import find_hints
 from sluice_components.draft.owner import find_owner
+from sluice_components.draft.related import RelatedTables
+from sluice_components.draft.related_text import adjust_roles, tell_related, write_related
 from sluice_components.draft.rows import describe_rows
 from sluice_components.draft.sample import Sample
 from sluice_components.draft.target import Goal, find_target, set_goal
+from sluice_components.draft.yaml_text import list_source_keys, quote, write_comment, write_value
 from sluice_components.draft.years import find_year_hint, use_year_as_time
 from sluice_components.errors import TargetError
 from sluice_components.plural import format_count
 from sluice_components.project.config import DEFAULT_COVERAGE, Source
-from sluice_components.table.format import MISSING_WORDS, FileType, TableFormat
 from sluice_components.table.profile import ColumnProfile, TableProfile
 
-_PLAIN: Final = re.compile(r"[A-Za-z_][\w.%/()+ -]*(?<! )")
-_WORDS: Final = frozenset({"true", "false", "null"})
 _NUMBERS: Final = frozenset({ColumnType.INTEGER, ColumnType.FLOAT})
 _FEATURES: Final = {
     Use.NUMBER: "numbers",
@@ -53,12 +51,14 @@ class Draft:
     findings: tuple[str, ...]
 
 
-def draft_project(
+def draft_project(  # noqa: PLR0913 - the last two are optional
     name: str,
     source: Source,
     profile: TableProfile,
     target: str | None,
     now: datetime | None = None,
+    *,
+    related: RelatedTables | None = None,
 ) -> Draft:
     """Draft a project that predicts the target from all usable columns.
 
@@ -68,12 +68,17 @@ def draft_project(
         profile: Profile of the table.
         target: Name of the target column, or None to guess it.
         now: The current time in UTC, used to detect future dates. None skips this check.
+        related: The other tables, whose features `profile` already includes.
 
     Raises:
         TargetError: There is no usable target or no usable feature.
     """
-    goal, sample = set_goal(find_target(profile, target)), Sample(profile)
+    goal, sample = (
+        set_goal(find_target(profile, related.target if related else target)),
+        Sample(profile),
+    )
     roles = _assign_roles(sample, goal, now)
+    roles = adjust_roles(roles, related) if related else roles
     personal = {role.column.name for role in roles if role.use is Use.PERSONAL}
     doubts = tuple(doubt for doubt in profile.doubts if doubt.column not in personal)
     profile = replace(profile, doubts=doubts)
@@ -103,6 +108,7 @@ def draft_project(
         f"# Created from {source.title}. See docs/guides/project-file.md for more settings.",
         f"name: {name}",
         *_write_source(source, profile),
+        *(write_related(related, roles) if related else ()),
         *_write_schema(roles, goal, profile),
         _write_target(goal),
         *_write_features(roles, hints, learns_time=learns_time),
@@ -118,6 +124,7 @@ def draft_project(
         f"target: {goal.column.name}, {_tell_goal(goal)}"
         + ("" if target else " (guessed; choose another with --target)"),
         *_tell_columns(roles, learns_time=learns_time),
+        *(tell_related(related, roles) if related else ()),
         *hints,
         *map(str, profile.doubts),
     )
@@ -133,54 +140,23 @@ def _assign_roles(sample: Sample, goal: Goal, now: datetime | None) -> list[Role
     return assign_roles(sample, goal.column, now, owner) if owner else roles
 
 
-def quote(text: str) -> str:
-    """Quote a string if needed so that YAML reads it back unchanged, also in flow style."""
-    is_plain = _PLAIN.fullmatch(text) and text.lower() not in _WORDS
-    return text if is_plain else json.dumps(text, ensure_ascii=False)
-
-
-def _comment(text: str) -> str:
-    """Format a single-line comment, even if a column name contains line breaks."""
-    return f"# {' '.join(text.split())}"
-
-
 def _write_source(source: Source, profile: TableProfile) -> Iterator[str]:
-    where = source.location if isinstance(source.location, dict) else {"path": source.path}
-    keys = {**where, **_stated_keys(profile.format)}
+    keys = list_source_keys(source, profile.format)
     body = "\n".join(f"  {key}: {write_value(value)}" for key, value in keys.items())
-    doubts = "".join(f"\n  {_comment(str(doubt))}" for doubt in profile.doubts)
+    doubts = "".join(f"\n  {write_comment(str(doubt))}" for doubt in profile.doubts)
     yield f"source:\n{body}{doubts}"
-
-
-def _stated_keys(written: TableFormat) -> Mapping[str, Any]:
-    """Return the format settings that differ from those of a plain CSV file."""
-    usual = {"format": FileType.CSV, "encoding": "utf-8", "separator": ",", "skip": 0}
-    stated = written.model_dump(mode="json", exclude_none=True)
-    if written.missing == MISSING_WORDS:
-        del stated["missing"]
-    return {key: value for key, value in stated.items() if usual.get(key) != value}
-
-
-def write_value(value: Any) -> str:
-    """Format a plain value as YAML on one line."""
-    if isinstance(value, list | tuple):
-        return f"[{', '.join(map(write_value, value))}]"
-    if isinstance(value, dict):
-        pairs = (f"{quote(key)}: {write_value(inner)}" for key, inner in value.items())
-        return f"{{{', '.join(pairs)}}}"
-    return quote(value) if isinstance(value, str) else json.dumps(value)
 
 
 def _write_schema(roles: Sequence[Role], goal: Goal, profile: TableProfile) -> Iterator[str]:
     lines = ["schema:"]
     for role in roles:
         if role.use is Use.NONE:
-            lines.append(_comment(f"{quote(role.column.name)} is not used: {role.reason}"))
+            lines.append(write_comment(f"{quote(role.column.name)} is not used: {role.reason}"))
         else:
             keys = {key: write_value(value) for key, value in _describe(role, goal)}
             lines.append(f"- {{{', '.join(f'{key}: {value}' for key, value in keys.items())}}}")
     lines += [
-        _comment(f"{quote(name)} is not used: {reason}")
+        write_comment(f"{quote(name)} is not used: {reason}")
         for name, reason in _list_incomplete(profile)
     ]
     yield "\n".join(lines)
@@ -201,7 +177,11 @@ def _describe(role: Role, goal: Goal) -> Iterator[tuple[str, Any]]:
         yield from (("type", "string"), ("nullable", True), ("personal", True))
         return
     yield "type", column.type.value
-    if column.missing:
+    if role.is_added and role.use is not Use.TARGET:
+        # A sample gives no safe limits, and callers cannot correct a value that is looked up.
+        yield "nullable", True
+        return
+    if column.missing or role.is_added:
         yield "nullable", True
         yield "max_missing", min(1.0, round(1.5 * column.missing / column.rows + 0.05, 2))
     if role.use is Use.NUMBER and column.type in _NUMBERS:
@@ -266,7 +246,7 @@ def _write_features(
         yield f"entity: [{names[Use.ID]}]"
     if names[Use.TIME]:
         yield f"time: {names[Use.TIME]}"
-    lines = [*map(_comment, hints), "features:"]
+    lines = [*map(write_comment, hints), "features:"]
     if names[Use.NUMBER]:
         lines.append(f"  numeric: [{names[Use.NUMBER]}]")
     if names[Use.CATEGORY]:
@@ -287,7 +267,7 @@ def _write_split(roles: Sequence[Role], goal: Goal) -> str:
         )
     if names[Use.OWNER]:
         owner = names[Use.OWNER]
-        why = _comment(
+        why = write_comment(
             f"rows with the same {owner} are similar, so each group is held out as a whole"
         )
         other = (
@@ -346,7 +326,7 @@ def _tell_columns(roles: Sequence[Role], *, learns_time: bool) -> Iterator[str]:
             yield (
                 f"{role.column.name}: the time column, and a feature; the latest rows are held out"
             )
-        elif role.use in {Use.ID, Use.OWNER, Use.TIME, Use.PERSONAL, Use.NONE}:
+        elif role.use in {Use.ID, Use.KEY, Use.OWNER, Use.TIME, Use.PERSONAL, Use.NONE}:
             yield f"{role.column.name}: {_tell_use(role)}"
         if role.column.odd and role.use not in {Use.NONE, Use.PERSONAL}:
             cell, count = role.column.odd[0]
@@ -385,6 +365,7 @@ def _tell_use(role: Role) -> str:
         return f"not used, {role.reason}"
     return {
         Use.ID: "an ID, not a feature",
+        Use.KEY: "links another table, not a feature",
         Use.OWNER: "identifies groups of similar rows; each group is held out as a whole",
         Use.TIME: "the time column; the latest rows are held out",
         Use.PERSONAL: "looks like personal data, not a feature; `personal: true` hides it",

@@ -2,7 +2,7 @@
 
 import json
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -55,7 +55,9 @@ _TEXTS: Final = frozenset({"path", "query"})
 """Keys whose values are used verbatim instead of being parsed as YAML."""
 
 
-def write_draft(name: str, file: Path, source: Mapping[str, str], target: str | None) -> list[str]:
+def write_draft(
+    name: str, file: Path, source: Mapping[str, str], target: str | None, others: Sequence[str] = ()
+) -> list[str]:
     """Write a project file inferred from a table, and return the findings.
 
     Args:
@@ -64,6 +66,7 @@ def write_draft(name: str, file: Path, source: Mapping[str, str], target: str | 
         source: The keys of the `source` section, with YAML values. `path` is a URL, or a file,
             folder or glob pattern relative to the working directory.
         target: The column to predict, or None to guess it.
+        others: The paths of further tables, which are read with the same keys.
 
     Raises:
         ProjectError: The name or a key is invalid, or the file exists.
@@ -73,7 +76,9 @@ def write_draft(name: str, file: Path, source: Mapping[str, str], target: str | 
     from sluice_components.project.load import load_project  # noqa: PLC0415 - slow to import
 
     require_name(name)
-    draft = infer_project(name, parse_source(source, file.parent), file.parent, target)
+    paths = dict.fromkeys([source["path"], *others])
+    main, *linked = (parse_source({**source, "path": path}, file.parent) for path in paths)
+    draft = infer_project(name, main, file.parent, target, others=linked)
     write_project_file(file, draft.text)
     load_project(file)
     return list(draft.findings)

@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from sluice_components.draft.infer import infer_project
-from sluice_components.draft.project import Draft, write_value
+from sluice_components.draft.project import Draft
+from sluice_components.draft.yaml_text import write_value
 from sluice_components.errors import ProjectError
 from sluice_components.project.config import Project
 from sluice_components.project.load import build_project

@@ -1,0 +1,161 @@
+"""Detection of the key that links another table to the main table, from names and values."""
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from sluice_package.schema import ColumnType
+
+from sluice_components.credentials import strip_login
+from sluice_components.draft.owner import is_name
+from sluice_components.project.config import Source
+from sluice_components.table.convert import convert_column
+from sluice_components.table.file import TableFile
+from sluice_components.table.profile import ColumnProfile, TableProfile
+from sluice_components.table.read import iter_table
+
+_ID_WORDS: Final = frozenset({"id", "key", "no", "nr", "num", "number", "code", "uuid"})
+_KEY_TYPES: Final = frozenset({ColumnType.INTEGER, ColumnType.STRING})
+_LEAST_UNNAMED_SHARE: Final = 0.5
+"""The share of rows that must match if the names of two columns are unrelated."""
+_LEAST_UNNAMED_VALUES: Final = 3
+_LONGEST_NAME: Final = 40
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Table:
+    """A profiled table."""
+
+    name: str
+    """A short name, such as `payments` for `raw/Payments.csv`."""
+    source: Source
+    files: Sequence[TableFile]
+    profile: TableProfile
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Link:
+    """A column of the main table, and the column of another table that it refers to."""
+
+    main: ColumnProfile
+    other: ColumnProfile
+    share: float
+    """The share of the main table's sampled rows that have a match."""
+
+    @property
+    def type(self) -> ColumnType:
+        """The type in which the keys are compared."""
+        return self.main.type if self.main.type is self.other.type else ColumnType.STRING
+
+
+def name_tables(sources: Sequence[Source]) -> list[str]:
+    """Return a distinct view name for each source, without the words that all of them share."""
+    found = []
+    for source in sources:
+        parts = strip_login(source.path).partition("?")[0].split("/")
+        plain = next((part for part in reversed(parts) if part and "*" not in part), "")
+        found.append([word for word in split_words(plain.partition(".")[0]) if word.isascii()])
+    shared = set(found[0]).intersection(*found)
+    names = list[str]()
+    for words in found:
+        name = "_".join([word for word in words if word not in shared] or words)[:_LONGEST_NAME]
+        names.append(name if name and name not in names else f"{name or 'table'}_{len(names) + 1}")
+    return names
+
+
+def find_link(main: Table, other: Table, target: str | None) -> Link | None:
+    """Return the most specific key with matching values, preferring columns with related names."""
+    ranks = {
+        (left, right): rank
+        for left in _iter_keys(main, target)
+        for right in _iter_keys(other, target)
+        if (rank := _rank_names(main, left, other, right))
+    }
+    links = [
+        link
+        for link in _measure_links(main, other, list(ranks))
+        if link.share > (0 if ranks[link.main, link.other] > 1 else _LEAST_UNNAMED_SHARE)
+    ]
+    return max(
+        links, key=lambda link: (ranks[link.main, link.other], link.main.distinct), default=None
+    )
+
+
+def split_words(name: str) -> list[str]:
+    """Return the lower-case words of a name such as `customerID` or `customer_id`."""
+    return re.findall(r"[^\W_]+", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name).lower())
+
+
+def is_id_name(name: str) -> bool:
+    """Return whether a name ends like that of an identifier."""
+    return bool(_ID_WORDS.intersection(split_words(name)[-1:]))
+
+
+def is_own_id(table: Table, column: ColumnProfile) -> bool:
+    """Return whether a column is named like the ID of its table's rows: `id` or `payment_id`."""
+    return is_id_name(column.name) and bool(_list_subjects(table, column) & _name_rows(table))
+
+
+def _iter_keys(table: Table, target: str | None) -> Iterator[ColumnProfile]:
+    for column in table.profile.columns:
+        is_usable = column.type in _KEY_TYPES and not column.flaw and column.distinct > 1
+        if is_usable and column.name != target:
+            yield column
+
+
+def _rank_names(main: Table, left: ColumnProfile, other: Table, right: ColumnProfile) -> int:
+    """Return 0 if two columns cannot be a key, 1 if their values must prove it, and more if not."""
+    is_text = left.type is right.type is ColumnType.STRING
+    is_id = is_id_name(left.name) or is_id_name(right.name)
+    subjects = _list_subjects(main, left) & _list_subjects(other, right)
+    if subjects and (is_id or right.is_unique or subjects & _name_rows(other)):
+        return 3
+    if subjects and (is_text or is_name(left)):
+        return 2
+    # Row numbers overlap by chance, unless the tables are two halves of one.
+    is_half = left.name == right.name and left.is_unique and left.rows == right.rows
+    is_varied = is_text and left.distinct >= _LEAST_UNNAMED_VALUES
+    return int(right.is_unique and (is_half or is_varied))
+
+
+def _list_subjects(table: Table, column: ColumnProfile) -> set[str]:
+    """Return what a column may identify: `customer` for `customer_id`, or for `id` in customers."""
+    words = split_words(column.name)
+    subject = "".join(words[:-1] if is_id_name(column.name) else words)
+    return {subject} if subject else _name_rows(table)
+
+
+def _name_rows(table: Table) -> set[str]:
+    words = split_words(table.name)
+    endings = (("", ""), ("s", ""), ("es", ""), ("ies", "y"))
+    names = (*words, "".join(words))
+    return {name.removesuffix(old) + new for name in names for old, new in endings}
+
+
+def _measure_links(
+    main: Table, other: Table, pairs: Sequence[tuple[ColumnProfile, ColumnProfile]]
+) -> Iterator[Link]:
+    """Compare the main table's sample with all rows of the other table, in one pass."""
+    wanted = {left: _read_keys(main, main.profile.sample, left) for left, _ in pairs}
+    missing = {(left, right): wanted[left].unique().drop_null() for left, right in pairs}
+    for piece in _iter_rows(other) if pairs else ():
+        seen = {right: _read_keys(other, piece, right).unique() for _, right in pairs}
+        for (left, right), values in missing.items():
+            missing[left, right] = values.filter(pc.invert(pc.is_in(values, seen[right])))
+    for (left, right), values in missing.items():
+        unmatched = pc.sum(pc.is_in(wanted[left], values)).as_py() + wanted[left].null_count
+        yield Link(main=left, other=right, share=1 - unmatched / len(wanted[left]))
+
+
+def _iter_rows(table: Table) -> Iterator[pa.Table]:
+    if table.profile.sample.num_rows == table.profile.rows:
+        return iter([table.profile.sample])
+    return (piece for _, piece in iter_table(table.files, table.profile.format))
+
+
+def _read_keys(table: Table, rows: pa.Table, column: ColumnProfile) -> pa.ChunkedArray:
+    found = convert_column(rows[column.name], column.type, column.name, table.profile.format)
+    return found.values.cast(pa.large_string())

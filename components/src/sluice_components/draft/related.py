@@ -1,0 +1,205 @@
+"""Adds the features of other tables to the main table's profile, and writes their sections.
+
+The features are computed for the sample, so that they pass the same checks as other columns.
+"""
+
+import io
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+from pathlib import Path
+from typing import Any, Final
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+from sluice_package.schema import ColumnType
+
+from sluice_components.draft.columns import find_time
+from sluice_components.draft.links import Link, Table, find_link
+from sluice_components.draft.sample import Sample
+from sluice_components.draft.views import Feature, Proposal, propose_view
+from sluice_components.errors import JoinError
+from sluice_components.project.views import View
+from sluice_components.table.convert import convert_column
+from sluice_components.table.file import TableFile
+from sluice_components.table.format import FileType, TableFormat
+from sluice_components.table.profile import ColumnProfile, TableProfile, profile_table
+
+_SAME_ROWS: Final = 1.2
+"""A table with a unique key and at most this many rows per main row describes the same things."""
+
+
+@dataclass(slots=True, kw_only=True)
+class RelatedTables:
+    """The main table with the features of the tables that are linked to it."""
+
+    main: Table
+    target: str
+    proposals: list[Proposal] = field(default_factory=list)
+    unlinked: list[Table] = field(default_factory=list)
+
+    @property
+    def keys(self) -> dict[str, ColumnType]:
+        """The type of each column that links a table."""
+        return {one.link.main.name: one.link.type for one in self.proposals}
+
+    @property
+    def added(self) -> set[str]:
+        """The names of all proposed features."""
+        return {feature.name for one in self.proposals for feature in one.features}
+
+    def divide(self, proposal: Proposal, used: Collection[str]) -> tuple[list[Feature], ...]:
+        """Return the used features that are joined, and those that come from a view.
+
+        Callers send joined columns. These are the keys of further tables, and the columns of a
+        table with one row per example, which no store would have for a new example.
+        """
+        features = [feature for feature in proposal.features if feature.name in used]
+        is_join = _has_same_rows(proposal) and (
+            "time" not in proposal.settings or self.target in {one.name for one in features}
+        )
+        joined = [one for one in features if is_join or one.name in {self.target, *self.keys}]
+        return joined, [feature for feature in features if feature not in joined]
+
+
+def link_tables(
+    main: Table, others: Sequence[Table], target: str, base: Path | str, now: datetime | None
+) -> RelatedTables:
+    """Link each table to the main table, directly or through a table with a unique key.
+
+    Raises:
+        JoinError: A table has the main table's columns, or no table can be linked.
+        DataError: A table cannot be read.
+    """
+    for other in others:
+        _require_other_columns(main, other)
+    related = RelatedTables(main=main, target=target, unlinked=list(others))
+    time = find_time(Sample(main.profile), target, now)
+    keys = main.profile.columns
+    while keys and related.unlinked:
+        known = len(related.proposals)
+        for other in tuple(related.unlinked):
+            _add_table(related, other, _Round(keys=keys, time=time, base=base, now=now))
+        bridges = {
+            feature.name
+            for one in related.proposals[known:]
+            for feature in one.features
+            if one.link.other.is_unique
+        }
+        keys = tuple(one for one in related.main.profile.columns if one.name in bridges)
+    if not related.proposals:
+        raise JoinError(describe_unlinked(main, others[0]), code="NoJoinKey")
+    return related
+
+
+def describe_unlinked(main: Table, other: Table) -> str:
+    """Explain that no key was found for a table."""
+    return (
+        f"{other.source.title}: no column has the name and the values of a key of "
+        f"{main.source.title}; add it under `views` with `key: {{MAIN_COLUMN: ITS_COLUMN}}`"
+    )
+
+
+def build_view(proposal: Proposal, features: Sequence[Feature]) -> dict[str, Any]:
+    """Return the keys of a view with some of the proposed features, except for its source."""
+    latest = [feature for feature in features if feature.column]
+    keys = {
+        "name": proposal.table.name,
+        "key": format_key(proposal.link),
+        **proposal.settings,
+        "latest": [feature.column for feature in latest],
+        "rename": {one.column: one.name for one in latest if one.name != one.column},
+        "max_age": proposal.max_age if latest else "",
+        "aggregates": [feature.aggregate for feature in features if feature.aggregate],
+    }
+    return {key: value for key, value in keys.items() if value}
+
+
+def format_key(link: Link) -> list[str] | dict[str, str]:
+    """Return the value of a view's `key` or a join's `on`."""
+    main, other = link.main.name, link.other.name
+    return [main] if main == other else {main: other}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Round:
+    keys: Sequence[ColumnProfile]
+    """The columns that may link a table in this round."""
+    time: ColumnProfile | None
+    base: Path | str
+    now: datetime | None
+
+
+def _require_other_columns(main: Table, other: Table) -> None:
+    first, second = ({one.name for one in table.profile.columns} for table in (main, other))
+    if second <= first and len(second) >= len(first) - 1:
+        raise JoinError(
+            f"{other.source.title} has the columns of {main.source.title}; to use the rows of "
+            "both, pass their folder or a pattern such as 'days/*.csv' to a single --from",
+            code="SameColumns",
+        )
+
+
+def _has_same_rows(proposal: Proposal) -> bool:
+    main, other = proposal.link.main, proposal.link.other
+    return main.is_unique and other.is_unique and other.rows <= _SAME_ROWS * main.rows
+
+
+def _add_table(related: RelatedTables, other: Table, turn: _Round) -> None:
+    main = related.main
+    if (link := find_link(_select_columns(main, turn.keys), other, related.target)) is None:
+        return
+    taken = {column.name for column in main.profile.columns}
+    # The target is known only afterwards, so its table is not joined by time.
+    has_target = related.target in {one.name for one in other.profile.columns} - taken
+    has_time = turn.time is not None and not has_target
+    related.unlinked.remove(other)
+    if not has_target:  # earlier outcomes leak, unless the user states when they became known
+        other = _select_columns(
+            other, (c for c in other.profile.columns if c.name != related.target)
+        )
+    proposal = propose_view(other, link, taken, turn.now, has_time=has_time)
+    related.proposals.append(proposal)
+    if proposal.features:
+        values = _compute_for_sample(main.profile, proposal, turn)
+        related.main = replace(main, profile=_extend(main.profile, proposal, values))
+
+
+def _select_columns(table: Table, columns: Iterable[ColumnProfile]) -> Table:
+    return replace(table, profile=replace(table.profile, columns=tuple(columns)))
+
+
+def _compute_for_sample(profile: TableProfile, proposal: Proposal, turn: _Round) -> pa.Table:
+    from sluice_components.ingest.views.history import compute_features  # noqa: PLC0415 - slow to import
+
+    table, link = proposal.table, proposal.link
+    source = table.source.model_copy(update=dict(table.profile.format))
+    view = View.model_validate({**build_view(proposal, proposal.features), "source": source})
+    time = turn.time.name if turn.time else None
+    given = {link.main.name: link.type, **({time: ColumnType.TIMESTAMP} if time else {})}
+    rows = {
+        name: convert_column(profile.sample[name], kind, name, profile.format).values
+        for name, kind in given.items()
+    }
+    spec = view.build_spec(given | {one.name: one.type for one in proposal.features})
+    found = compute_features([source], [spec], pa.table(rows), time, turn.base)
+    return found.select([feature.name for feature in proposal.features])
+
+
+def _extend(profile: TableProfile, proposal: Proposal, values: pa.Table) -> TableProfile:
+    stream = io.BytesIO()
+    pq.write_table(values, stream)
+    content = stream.getvalue()
+    file = TableFile(name=proposal.table.name, open=lambda: io.BytesIO(content), size=len(content))
+    found = profile_table([file], TableFormat(format=FileType.PARQUET))
+    sample = profile.sample
+    for name in values.column_names:
+        sample = sample.append_column(name, values[name])
+    columns = (*profile.columns, *_restore_types(found.columns, proposal))
+    return replace(profile, columns=columns, sample=sample)
+
+
+def _restore_types(columns: Sequence[ColumnProfile], proposal: Proposal) -> Iterator[ColumnProfile]:
+    """A sample's types can be narrower than those of the whole table."""
+    for column, feature in zip(columns, proposal.features, strict=True):
+        yield replace(column, type=feature.type)

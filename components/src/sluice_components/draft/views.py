@@ -1,0 +1,177 @@
+"""Proposal of the features that a linked table can add: its columns, and windows of its events."""
+
+import re
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Any, Final
+
+from sluice_package.schema import ColumnType
+
+from sluice_components.draft.columns import find_date_flaw, find_flaw
+from sluice_components.draft.links import Link, Table, is_id_name, is_own_id
+from sluice_components.draft.personal import looks_personal
+from sluice_components.draft.sample import Sample
+from sluice_components.project.field_types import parse_duration
+from sluice_components.table.profile import ColumnProfile
+
+_WINDOWS: Final = ("1h", "6h", "1d", "7d", "30d", "90d", "365d")
+_LEAST_EVENTS: Final = 3
+"""The number of events that a typical key should have in the short window."""
+_MOST_SUMMARIZED: Final = 4
+"""The number of numeric columns that get aggregates. The others get only their latest value."""
+_MOST_COUNTED: Final = 4
+"""The number of values up to which each value of a category is counted."""
+_MOSTLY_DISTINCT: Final = 0.9
+_ARRIVAL: Final = re.compile(r"arriv|ingest|load|known|receiv|record|insert|publish", re.IGNORECASE)
+_CALENDAR: Final = frozenset({"year", "month", "day", "hour", "minute"})
+_NUMBERS: Final = frozenset({ColumnType.INTEGER, ColumnType.FLOAT})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Feature:
+    """A proposed feature."""
+
+    name: str
+    type: ColumnType
+    column: str = ""
+    """The column whose latest value is used. Empty for an aggregate."""
+    aggregate: dict[str, Any] | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Proposal:
+    """A linked table, and the features that it could add."""
+
+    table: Table
+    link: Link
+    settings: dict[str, Any]
+    """The view's `time`, `known_at` and `id`, if the table has such columns."""
+    max_age: str = ""
+    features: tuple[Feature, ...]
+    warnings: tuple[str, ...]
+
+
+def propose_view(
+    table: Table, link: Link, taken: Collection[str], now: datetime | None, *, has_time: bool
+) -> Proposal:
+    """Propose the columns of a table with a unique key, or summaries of a table of events.
+
+    Args:
+        table: The linked table.
+        link: Its key.
+        taken: The names that other columns already have.
+        now: The current time in UTC.
+        has_time: Whether the main table has a time column.
+    """
+    sample = Sample(table.profile)
+    dates = [one for one in table.profile.columns if one.type is ColumnType.TIMESTAMP]
+    usable = [one for one in dates if not find_flaw(one) and not find_date_flaw(sample, one, now)]
+    times = _choose_times(usable) if has_time else {}
+    columns = [
+        column
+        for column in table.profile.columns
+        if column is not link.other and column not in times.values() and not find_flaw(column)
+        if has_time or column not in dates  # it would be mistaken for the time of the row
+    ]
+    settings = {key: column.name for key, column in times.items()}
+    warnings = tuple(_iter_warnings(table, link, dates, times))
+    if link.other.is_unique:
+        features = [_copy(table, one, prefixed=one.name in taken) for one in columns]
+        max_age = ""
+    else:
+        windows = _choose_windows(sample, link, times["time"]) if times else ("", "")
+        features = [*_propose_summaries(table, columns, windows)]
+        settings |= _find_event_id(table, link)
+        max_age = windows[-1]
+    return Proposal(
+        table=table,
+        link=link,
+        settings=settings,
+        max_age=max_age,
+        features=tuple({one.name: one for one in features if one.name not in taken}.values()),
+        warnings=warnings,
+    )
+
+
+def _choose_times(dates: Sequence[ColumnProfile]) -> dict[str, ColumnProfile]:
+    ordered = sorted(dates, key=lambda column: bool(_ARRIVAL.search(column.name)))
+    arrivals = [column for column in ordered[1:] if _ARRIVAL.search(column.name)]
+    return dict(zip(("time", "known_at"), (*ordered[:1], *arrivals), strict=False))
+
+
+def _iter_warnings(
+    table: Table, link: Link, dates: Sequence[ColumnProfile], times: dict[str, ColumnProfile]
+) -> Iterator[str]:
+    title = table.source.title
+    others = [column.name for column in dates if column not in times.values()]
+    if not times and not link.other.is_unique:
+        yield (
+            f"{title}: all of its rows are used, because it or the main table has no time column; "
+            "rows that were added after the outcome leak it"
+        )
+    elif times and others:
+        yield (
+            f"{title}: a row counts as known at {[*times.values()][-1].name}; if it is complete "
+            f"only at {' or '.join(others)}, set `known_at` to that column"
+        )
+
+
+def _find_event_id(table: Table, link: Link) -> dict[str, str]:
+    """Return the `id` setting if some events appear to be delivered more than once."""
+    for column in table.profile.columns:
+        is_repeated = not column.is_unique and column.distinct >= _MOSTLY_DISTINCT * column.rows
+        if column is not link.other and is_repeated and is_own_id(table, column):
+            return {"id": column.name}
+    return {}
+
+
+def _choose_windows(sample: Sample, link: Link, time: ColumnProfile) -> tuple[str, str]:
+    """Return a window that usually contains a few events of a key, and a longer one."""
+    times: Any = sample.read(time)
+    span: timedelta = times.quantile(0.99) - times.quantile(0.01)
+    needed = span / (link.other.rows / link.other.distinct) * _LEAST_EVENTS
+    fitting = [one for one in _WINDOWS if parse_duration(one) <= span] or [_WINDOWS[0]]
+    short = next((n for n, one in enumerate(fitting) if parse_duration(one) >= needed), None)
+    short = max(0, len(fitting) - 3) if short is None else min(short, max(0, len(fitting) - 2))
+    return fitting[short], fitting[min(short + 2, len(fitting) - 1)]
+
+
+def _propose_summaries(
+    table: Table, columns: Sequence[ColumnProfile], windows: tuple[str, str]
+) -> Iterator[Feature]:
+    """Yield counts, statistics and latest values. An empty window stands for all rows."""
+    short, long = windows
+    measured = [
+        column
+        for column in columns
+        if column.name.lower() not in _CALENDAR and not is_id_name(column.name)
+        if not looks_personal(table.profile, column)
+    ]
+    for window in windows:
+        yield _aggregate(table.name, "count", "*", window)
+    numbers = [one for one in measured if one.type in _NUMBERS and not one.is_category]
+    for column in numbers[:_MOST_SUMMARIZED]:
+        for function, window in (("mean", short), ("min", long), ("max", long)):
+            yield _aggregate(f"{table.name}_{column.name}", function, column.name, window)
+    for column in measured:
+        if column.type is ColumnType.STRING and column.distinct <= _MOST_COUNTED:
+            for value, _ in column.values[1:]:
+                name = f"{table.name}_{column.name}_{value}"
+                yield _aggregate(name, "count", "*", long, where={column.name: value})
+        if long and column.type is not ColumnType.TIMESTAMP:
+            yield _copy(table, column, prefixed=True)
+
+
+def _aggregate(subject: str, function: str, column: str, window: str, **more: Any) -> Feature:
+    name = re.sub(r"\s+", "_", f"{subject} {function} {window}".strip())
+    return Feature(
+        name=name,
+        type=ColumnType.INTEGER if function == "count" else ColumnType.FLOAT,
+        aggregate={"name": name, function: column, **({"over": window} if window else {}), **more},
+    )
+
+
+def _copy(table: Table, column: ColumnProfile, *, prefixed: bool) -> Feature:
+    name = f"{table.name}_{column.name}" if prefixed else column.name
+    return Feature(name=name, type=column.type, column=column.name)

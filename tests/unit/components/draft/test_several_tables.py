@@ -1,0 +1,144 @@
+"""`sluice init` links several tables, and the drafted project reads them."""
+
+from datetime import datetime, timedelta
+from random import Random
+
+import pandas as pd
+import pyarrow as pa
+import pytest
+from sluice_components.draft.infer import infer_project
+from sluice_components.errors import JoinError
+from sluice_components.ingest.views.history import compute_features
+from sluice_components.project.config import Source
+from sluice_components.project.load import load_project
+
+START = datetime(2024, 1, 1)  # noqa: DTZ001 - tables have naive times
+
+
+def make_tables():
+    dice = Random(3)
+
+    def draw_time():
+        return START + timedelta(minutes=dice.randrange(300_000))
+
+    customers = [
+        {"id": n, "age": dice.randint(18, 80), "region_id": dice.randrange(5), "amount": n % 7}
+        for n in range(100)
+    ]
+    orders = [
+        {
+            "id": n,
+            "CustomerID": dice.randrange(110),
+            "ordered_at": draw_time(),
+            "amount": dice.randint(5, 200),
+            "returned": dice.choice(["yes", "no"]),
+        }
+        for n in range(400)
+    ]
+    payments = [
+        {
+            "payment_id": n,
+            "arrived_at": (paid := draw_time()) + timedelta(hours=dice.randrange(48)),
+            "paid_at": paid,
+            "customer": dice.randrange(100),
+            "amount": dice.randint(1, 90) + 0.5,
+            "status": dice.choice(["paid", "paid", "it's: failed"]),
+            "returned": dice.choice(["yes", "no"]),
+        }
+        for n in range(2000)
+    ]
+    return {
+        "orders": orders,
+        "customers": customers,
+        "payments": payments + payments[:20],
+        "regions": [{"id": n, "density": 10.5 * n} for n in range(5)],
+        "items": [{"order_id": n // 2, "price": dice.random()} for n in range(700)],
+        "shipping": [{"order_id": n, "weight": dice.random()} for n in range(400)],
+        "recipes": [{"id": n, "minutes": dice.random()} for n in range(50)],
+    }
+
+
+TABLES = {name: pd.DataFrame(rows) for name, rows in make_tables().items()}
+
+
+def draft(folder, tables, target="returned"):
+    for name, table in tables.items():
+        table.to_csv(folder / f"shop_{name}.csv", index=False)
+    main, *others = (Source(path=f"shop_{name}.csv") for name in tables)
+    found = infer_project("shop", main, folder, target, others=others)
+    (folder / "sluice.yaml").write_text(found.text)
+    return load_project(folder / "sluice.yaml"), found.findings
+
+
+@pytest.fixture(scope="module")
+def shop(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("shop")
+    return *draft(folder, TABLES), folder
+
+
+def test_keys_are_found_under_other_names_and_through_other_tables(shop):
+    project, _, _ = shop
+    assert {view.name: view.keys for view in project.views} == {
+        "customers": {"CustomerID": "id"},
+        "payments": {"CustomerID": "customer"},
+        "items": {"id": "order_id"},
+        "regions": {"region_id": "id"},
+    }
+    assert [(join.keys, join.names) for join in project.joins] == [
+        ({"CustomerID": "id"}, ("region_id",)),
+        ({"id": "order_id"}, ("weight",)),
+    ]
+    assert {"amount", "customers_amount", "age", "density"} <= {*project.features.numeric}
+    assert not {"id", "CustomerID", "region_id"} & {*project.features.names}
+
+
+def test_events_count_once_and_only_after_they_arrived(shop):
+    project, _, folder = shop
+    view, spec = project.views[1], project.view_specs[1]
+    assert (view.time, view.known_at, view.id) == ("paid_at", "arrived_at", "payment_id")
+    orders, payments = TABLES["orders"], TABLES["payments"].drop_duplicates()
+    found = compute_features([view.source], [spec], pa.table(orders), "ordered_at", folder)
+    failed = next(one for one in view.aggregates if one.where)
+    pairs = orders.merge(payments, left_on="CustomerID", right_on="customer")
+    seen = pairs[(pairs.arrived_at < pairs.ordered_at) & (pairs.status != "paid")]
+    counts = seen[seen.paid_at >= seen.ordered_at - failed.over].groupby("id").size()
+    assert found[failed.name].to_pylist() == counts.reindex(orders.id, fill_value=0).tolist()
+
+
+def test_earlier_outcomes_are_not_proposed(shop):
+    assert not [name for name in shop[0].features.names if "returned" in name]
+
+
+def test_findings_name_the_tables_that_are_unused_or_may_leak(shop):
+    _, findings, _ = shop
+    assert [line for line in findings if line.startswith("shop_recipes.csv: no column")]
+    assert [line for line in findings if line.startswith("shop_items.csv") and "leak" in line]
+
+
+def test_the_target_can_be_in_another_table(tmp_path):
+    orders = TABLES["orders"]
+    tables = {"values": orders.drop(columns="returned"), "labels": orders[["id", "returned"]]}
+    project, _ = draft(tmp_path, tables)
+    assert ([join.names for join in project.joins], project.views) == ([("returned",)], ())
+
+
+def test_a_copy_of_the_target_in_another_table_is_left_out(tmp_path):
+    orders = TABLES["orders"]
+    refunds = TABLES["shipping"].assign(refund=orders.returned.map({"yes": 1.5, "no": 0.0}))
+    project, findings = draft(tmp_path, {"orders": orders, "refunds": refunds})
+    assert project.joins[0].names == ("weight",)
+    assert [line for line in findings if line.startswith("refund:") and "leakage" in line]
+
+
+@pytest.mark.parametrize(
+    ("other", "code"),
+    [
+        (TABLES["orders"].tail(50), "SameColumns"),
+        (TABLES["recipes"], "NoJoinKey"),
+        (TABLES["payments"].assign(customer=lambda rows: rows.customer + 500), "NoJoinKey"),
+    ],
+)
+def test_a_table_that_adds_no_columns_is_refused(tmp_path, other, code):
+    with pytest.raises(JoinError, match=r"shop_other\.csv") as raised:
+        draft(tmp_path, {"orders": TABLES["orders"], "other": other})
+    assert raised.value.code == code
