@@ -1,0 +1,178 @@
+"""Export of feature views as a Feast repository: one Parquet file per view, and its definition."""
+
+import json
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+from sluice_features.definition import ValueType, ViewSpec
+from sluice_features.sql.changes import build_change_times, build_changes
+from sluice_features.sql.duckdb_session import DuckDbSession
+
+from sluice_components.errors import ExportError
+from sluice_components.ingest.views.errors import convert_feature_errors
+from sluice_components.ingest.views.events import ARROW_TYPES, load_events
+from sluice_components.ingest.views.history import open_session
+from sluice_components.materialize.views import OnlineView
+
+TIME: Final = "event_timestamp"
+DEFINITIONS: Final = "sluice_views.py"
+_SETTINGS: Final = "feature_store.yaml"
+_UTC: Final = pa.timestamp("us", "UTC")
+_FIELD_TYPES: Final[dict[ValueType, str]] = {
+    "integer": "Int64",
+    "float": "Float64",
+    "string": "String",
+    "boolean": "Bool",
+    "timestamp": "UnixTimestamp",
+}
+_HEADER: Final = '''"""Written by `sluice features export`, which overwrites this file."""
+
+from pathlib import Path
+
+from feast import Entity, FeatureView, Field, FileSource, types
+from feast.data_format import ParquetFormat
+
+DATA = Path(__file__).resolve().parent / "data"
+'''
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ExportedView:
+    """A view in a Feast repository."""
+
+    name: str
+    """The name in Feast."""
+    digest: str
+    features: tuple[str, ...]
+    rows: int
+    file: str
+
+
+def export_views(views: Sequence[OnlineView], folder: Path) -> list[ExportedView]:
+    """Write the views to a new or existing Feast repository, replacing an earlier export.
+
+    Raises:
+        ExportError: Feast cannot represent the names, or a file that is not ours is in the way.
+        DataError: A source cannot be read.
+    """
+    _require_feast_names([view.spec for view in views])
+    _require_free_files(views, folder)
+    (folder / "data").mkdir(parents=True, exist_ok=True)
+    with TemporaryDirectory(prefix=".export-", dir=folder) as scratch, open_session() as session:
+        found = [_write_view(session, view.locate(), Path(scratch), folder) for view in views]
+        for one in found:  # only now, so that a failure leaves the earlier export whole
+            (Path(scratch) / f"{one.name}.parquet").replace(one.file)
+    (folder / DEFINITIONS).write_text("\n".join(_iter_definitions(views)), encoding="utf-8")
+    if not (folder / _SETTINGS).exists():
+        (folder / _SETTINGS).write_text(
+            "project: sluice\nprovider: local\nregistry: data/registry.db\n"
+            "offline_store: {type: duckdb}\nonline_store: {type: sqlite, path: data/online.db}\n"
+            "entity_key_serialization_version: 3\n"
+        )
+    return found
+
+
+def _name_view(spec: ViewSpec) -> str:
+    """Feast separates view and feature with `__`, and its SQLite store cannot handle `-`."""
+    return re.sub(r"[-_]+", "_", spec.name)
+
+
+def _require_feast_names(specs: Sequence[ViewSpec]) -> None:
+    names = [_name_view(spec).lower() for spec in specs]
+    for spec, name in zip(specs, names, strict=True):
+        columns = [*(key.name for key in spec.keys), *spec.features]
+        if odd := [one for one in columns if one == TIME or re.search("[:@]", one)]:
+            raise ExportError(
+                f"view {spec.name!r}: Feast cannot use the column name {odd[0]!r}; rename it",
+                code="UnsupportedName",
+            )
+        if names.count(name) > 1:
+            raise ExportError(
+                f"several views would be named {name!r} in Feast; rename one of them",
+                code="UnsupportedName",
+            )
+
+
+def _require_free_files(views: Sequence[OnlineView], folder: Path) -> None:
+    script = folder / DEFINITIONS
+    earlier = script.read_text(encoding="utf-8", errors="replace") if script.is_file() else ""
+    names = (f"{_name_view(view.spec)}.parquet" for view in views)
+    taken = [folder / "data" / name for name in names if _quote(name) not in earlier]
+    taken += [] if earlier.startswith(_HEADER.partition("\n")[0]) else [script]
+    for file in taken:
+        if file.exists():
+            raise ExportError(
+                f"{file} exists and is not from an earlier export; move it, or choose another "
+                "folder with --to",
+                code="FileExists",
+            )
+
+
+def _write_view(
+    session: DuckDbSession, view: OnlineView, scratch: Path, folder: Path
+) -> ExportedView:
+    spec, name = view.spec, _name_view(view.spec)
+    types = {key.name: spec.types[key.column] for key in spec.keys} | {TIME: "timestamp"}
+    schema = pa.schema(
+        (column, _UTC if kind == "timestamp" else ARROW_TYPES[kind])
+        for column, kind in (types | spec.features).items()
+    )
+    events, file = load_events(session, view.source, spec, view.base), scratch / f"{name}.parquet"
+    with convert_feature_errors(f"view {spec.name!r}"), pq.ParquetWriter(file, schema) as writer:
+        times = session.write(build_change_times(spec, events, TIME), str(scratch / name))
+        session.add_files("change_times", times)
+        for batch in session.read(build_changes(spec, "change_times", events, TIME)):
+            writer.write_batch(batch.cast(schema))
+    return ExportedView(
+        name=name,
+        digest=spec.digest,
+        features=tuple(spec.features),
+        rows=pq.read_metadata(file).num_rows,
+        file=str(folder / "data" / file.name),
+    )
+
+
+def _iter_definitions(views: Sequence[OnlineView]) -> Iterator[str]:
+    yield _HEADER
+    keys = {key.name: view.spec.types[key.column] for view in views for key in view.spec.keys}
+    entities = {name: f"entity_{place}" for place, name in enumerate(keys, 1)}
+    for name, kind in keys.items():
+        yield (
+            f"{entities[name]} = Entity(name={_quote(name)}, join_keys=[{_quote(name)}], "
+            f"value_type=types.{_FIELD_TYPES[kind]}.to_value_type())"
+        )
+    for view in views:
+        spec, name = view.spec, _name_view(view.spec)
+        fields = {key.name: keys[key.name] for key in spec.keys} | spec.features
+        yield from (
+            f"\nview_{name} = FeatureView(",
+            f"    name={_quote(name)},",
+            f"    entities=[{', '.join(entities[key.name] for key in spec.keys)}],",
+            "    schema=[",
+            *(
+                f"        Field(name={_quote(column)}, dtype=types.{_FIELD_TYPES[kind]}),"
+                for column, kind in fields.items()
+            ),
+            "    ],",
+            "    source=FileSource(",
+            f"        name={_quote(f'{name}_source')},",
+            f"        path=str(DATA / {_quote(f'{name}.parquet')}),",
+            "        file_format=ParquetFormat(),",
+            f"        timestamp_field={_quote(TIME)},",
+            "    ),",
+            f"    owner={_quote(view.owner or '')},",
+            f'    tags={{"sluice_digest": {_quote(spec.digest)}}},',
+            ")",
+        )
+    yield ""
+
+
+def _quote(text: str) -> str:
+    """Return a Python string literal."""
+    return json.dumps(text, ensure_ascii=False)
