@@ -11,11 +11,11 @@ spec:
 apiVersion: pipelines.kubeflow.org/v2beta1
 kind: PipelineVersion
 metadata:
-  name: train-flights-late-c850acbf8712
+  name: train-flights-late-88d7cb1659bb
   namespace: kubeflow
 spec:
   description: Trains flights-late
-  displayName: train-flights-late-c850acbf8712
+  displayName: train-flights-late-88d7cb1659bb
   pipelineName: train-flights-late
   pipelineSpec:
     components:
@@ -1093,13 +1093,14 @@ spec:
               \ import read_metadata\n\n    paths = {\n        \"model\": model.path,\n        \"train\"\
               : train.path,\n        \"evaluation\": evaluation.path,\n        \"package\": package.path,\n\
               \    }\n    if holdout is not None:\n        paths[\"holdout\"] = holdout.path\n    origin\
-              \ = {\"raw_digest\": raw.metadata[\"digest\"], \"commit\": commit}\n    if quarantine is\
-              \ not None:\n        counts = read_metadata(quarantine)\n        origin |= {\n         \
-              \   \"source_rows\": int(counts[\"rows\"]),\n            \"quarantined\": {name: int(n)\
-              \ for name, n in counts[\"reasons\"].items()},\n            \"quarantined_rows\": int(counts[\"\
-              quarantined\"]),\n        }\n    facts = read_metadata(model)\n    warnings, chosen = facts[\"\
-              warnings\"], facts.get(\"estimator\")\n    package.metadata.update(package_plain(paths,\
-              \ project, origin, warnings, chosen))\n    return str(package.metadata[\"digest\"])\n\n"
+              \ = {\"raw_digest\": raw.metadata[\"digest\"], \"commit\": commit}\n    origin[\"versions\"\
+              ] = dict(raw.metadata.get(\"versions\", {}))\n    if quarantine is not None:\n        counts\
+              \ = read_metadata(quarantine)\n        origin |= {\n            \"source_rows\": int(counts[\"\
+              rows\"]),\n            \"quarantined\": {name: int(n) for name, n in counts[\"reasons\"\
+              ].items()},\n            \"quarantined_rows\": int(counts[\"quarantined\"]),\n        }\n\
+              \    facts = read_metadata(model)\n    warnings, chosen = facts[\"warnings\"], facts.get(\"\
+              estimator\")\n    package.metadata.update(package_plain(paths, project, origin, warnings,\
+              \ chosen))\n    return str(package.metadata[\"digest\"])\n\n"
             env:
             - name: HOME
               value: /tmp

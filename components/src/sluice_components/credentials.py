@@ -28,7 +28,9 @@ IN_FILES: Final = (
     "SLUICE_WEBHOOK_URL",
 )
 """Variables whose value may be read from the file that `<NAME>_FILE` points to."""
-_WITHOUT_USERS: Final = ("s3://", "http://", "https://")
+_WITHOUT_USERS: Final = ("s3://", "gs://", "http://", "https://")
+_AZURE_CONTAINER: Final = re.compile(r"abfss?://[a-z0-9-]+@[a-z0-9.]+(/|$)")
+"""Azure puts the name of a container where other URLs have the user."""
 
 
 def read_secret_files() -> None:
@@ -66,10 +68,18 @@ def fill_variables(text: str, *, in_address: bool = False) -> str:
     return VARIABLE.sub(read, text)
 
 
-def _read_variable(name: str) -> str:
+def find_secret(name: str) -> str:
+    """Return the content of the file in `NAME_FILE`, or else the variable, which may be empty.
+
+    Raises:
+        SecretError: The file cannot be read.
+    """
     path = os.environ.get(f"{name}_FILE")
-    value = _content(path, name) if path else os.environ.get(name)
-    if not value:
+    return _content(path, name) if path else os.environ.get(name, "")
+
+
+def _read_variable(name: str) -> str:
+    if not (value := find_secret(name)):
         raise SecretError(
             f"the environment variable {name} is not set, but a data source needs it; set it, or "
             f"set {name}_FILE to a file that contains the value; in a cluster, add it to the "
@@ -109,7 +119,8 @@ def hide_passwords(text: str) -> str:
 
 def strip_login(address: str) -> str:
     """Return the URL without its user information, and with `***` for each literal key."""
-    return hide_parameters(remove_logins(address))
+    is_container = _AZURE_CONTAINER.match(address)
+    return hide_parameters(address if is_container else remove_logins(address))
 
 
 def has_password(text: str) -> bool:

@@ -24,6 +24,7 @@ from sluice_components.dataset import read_frame
 from sluice_components.errors import ComponentError
 from sluice_components.evaluate.champion import load_champion
 from sluice_components.evaluate.stage import evaluate_plain
+from sluice_components.ingest.source_kind import pin_versions
 from sluice_components.ingest.stage import ingest_plain
 from sluice_components.model_inputs import select_inputs
 from sluice_components.package.stage import package_plain
@@ -108,10 +109,11 @@ class _Remake:
         self.has_refit = self._project.refit
 
     def ingest(self) -> Iterator[str]:
-        """Read the sources."""
-        asked = self._arguments.ingest
-        found = ingest_plain(str(self._base), **asked, raw=self._path("raw"))
-        self._origin["raw_digest"] = found["digest"]
+        """Read the sources, at the recorded versions if they have versions."""
+        asked, versions = self._arguments.ingest, self._data.get("versions", {})
+        with pin_versions(str(self._base), self._project.sources, versions):
+            found = ingest_plain(str(self._base), **asked, raw=self._path("raw"))
+        self._origin |= {"raw_digest": found["digest"], "versions": versions}
         if self._is_other("raw", found["digest"]):
             titles = ", ".join(source.title for source in self._project.sources)
             what = "is now parsed differently, or has changed" if self.changes else "has changed"

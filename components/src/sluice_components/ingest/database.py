@@ -17,6 +17,7 @@ from sluice_components.errors import SourceError, StoreUnavailableError
 from sluice_components.ingest.pieces import write_pieces
 from sluice_components.ingest.query_columns import build_chunk, keep_server_texts
 from sluice_components.ingest.source_file import find_files
+from sluice_components.ingest.stores import is_in_store
 from sluice_components.project.source import Source
 
 ROWS: Final = 50_000
@@ -52,7 +53,7 @@ def save_query(source: Source, address: str, to: Path) -> None:
         SourceError: The database rejects the login or the query, or there are no rows.
         StoreUnavailableError: The database does not respond.
     """
-    if "://" in address and not address.startswith("s3://"):
+    if not is_in_store(address):
         if source.query is None and not _knows_dialect(address):
             find_files(address)  # raises an error that lists the supported schemes
         pieces = iter_query(address, source.query)

@@ -2,6 +2,7 @@
 
 The output of `ingest` is cached under that digest, so `ingest` checks that the files are unchanged.
 It receives each source's digest after the fingerprint or, locally, in the snapshot folder.
+The digest of a table with versions ends with `@` and the version, which `ingest` then reads.
 """
 
 from collections.abc import Iterator, Sequence
@@ -12,10 +13,11 @@ from uuid import uuid4
 
 from sluice_components.environment import digest_json, environment, source_digest
 from sluice_components.errors import ComponentError, SourceError
-from sluice_components.ingest.open_source import digest_files, is_stored, open_files, watch_files
+from sluice_components.ingest.open_source import digest_files, watch_files
 from sluice_components.ingest.snapshot import keep_note, keep_snapshots, read_note
+from sluice_components.ingest.source_kind import find_kind, find_versions, list_source
 from sluice_components.parameter import unpack
-from sluice_components.project.source import Source
+from sluice_components.project.source import Source, SourceKind
 
 _UNREADABLE: Final = "unreadable:"
 
@@ -54,7 +56,9 @@ def fingerprint_plain(base: str, sources: list[Any]) -> str:
 
 
 @contextmanager
-def require_unchanged(base: Path | str, sources: Sequence[Source], content: str) -> Iterator[None]:
+def require_unchanged(
+    base: Path | str, sources: Sequence[Source], content: str
+) -> Iterator[dict[str, str]]:
     """Require the source files to match their recorded digests until the block ends.
 
     Databases and HTTP servers are not checked, because live ones never return the same data twice.
@@ -64,30 +68,41 @@ def require_unchanged(base: Path | str, sources: Sequence[Source], content: str)
         sources: The sources, in the order in which `fingerprint_plain` received them.
         content: The result of `fingerprint_plain`, if it has run.
 
+    Yields:
+        The version at which each source that has versions is read, by its title.
+
     Raises:
         SourceError: The files have changed.
     """
     with keep_snapshots(), ExitStack() as watched:
         digests = content.split(",")[1:] or [read_note(_name_source(one)) for one in sources]
         for source, digest in zip(sources, digests, strict=True):
-            if not digest or digest.startswith(_UNREADABLE) or not is_stored(base, source):
+            expected, _, version = digest.partition("@")
+            if not digest or digest.startswith(_UNREADABLE):
                 continue
-            if digest_files(watched.enter_context(watch_files(base, source))) != digest:
+            if version:
+                list_source(base, source, version)
+            elif find_kind(base, source) in {SourceKind.DATABASE, SourceKind.HTTP}:
+                continue
+            if digest_files(watched.enter_context(watch_files(base, source))) != expected:
                 raise SourceError(
                     f"{source.title}: the data changed after this run started; wait until it is "
                     "completely written, and train again",
                     code="SourceChanged",
                 )
-        yield
+        yield find_versions(base, sources)
 
 
 def _name_source(source: Source) -> str:
+    if source.version is not None or source.is_named_elsewhere:
+        return source.title
     return " ".join(filter(None, (source.path, source.query)))
 
 
 def _digest_source(base: Path | str, source: Source) -> str:
     try:
-        return digest_files(open_files(base, source))
+        listing = list_source(base, source)
+        return "@".join(filter(None, (digest_files(listing.files), listing.version)))
     except (OSError, ComponentError):
         # `ingest` reports the error in terms of the project file.
         return f"{_UNREADABLE}{uuid4()}"

@@ -1,25 +1,28 @@
-"""Cache database and HTTP responses in local files while they are needed.
+"""Keep database and HTTP responses and table versions in local files while they are needed.
 
 A response may take minutes and differ the next time. It is therefore fetched once, by the first
 caller. Each thread has its own snapshots, and a local pipeline shares them with its steps.
 """
 
 import os
+import pickle
 import shutil
 import weakref
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory, mkdtemp
-from typing import Any, Final
+from typing import Any, Final, TypeVar, cast
 
 from sluice_components.environment import digest_json
-from sluice_components.table.file import TableFile
+from sluice_components.table.file import LEAST_LIMIT, TableFile
 
 _FOLDER: Final = "SLUICE_SNAPSHOTS"
 """The environment variable that holds the snapshot folder for child processes."""
 _PREFIX: Final = "snapshots-"
+_Value = TypeVar("_Value")
 _folder: Final[ContextVar[str]] = ContextVar("snapshots", default="")
 
 
@@ -79,20 +82,44 @@ def share_snapshots(parent: Path) -> Iterator[None]:
                 del os.environ[_FOLDER]
 
 
-def open_snapshot(name: str, asked: Any, write: Callable[[Path], None]) -> TableFile:
+def open_snapshot(
+    name: str, asked: Any, write: Callable[[Path], None], limit: int | None = None
+) -> TableFile:
     """Return the snapshot for a request, calling `write` to create it if it is missing.
 
     Args:
         name: The source's name for messages.
         asked: A plain value with everything that determines the response.
         write: Writes the response to a file.
+        limit: The source's `max_unpacked`, which can only raise the limit for reading the file.
     """
     path = _find_path(asked)
     if not path.exists():
         part = path.with_suffix(f".{os.getpid()}")
         write(part)
         part.replace(path)  # so that an interrupted write never looks complete
-    return TableFile(name=name, open=lambda: path.open("rb"), size=path.stat().st_size)
+    return TableFile(
+        name=name,
+        open=partial(path.open, "rb"),
+        size=path.stat().st_size,
+        limit=limit if (limit or 0) > LEAST_LIMIT else None,
+    )
+
+
+def keep_value(asked: Any, compute: Callable[[], _Value]) -> _Value:
+    """Return the value kept for a request, calling `compute` if there is none yet."""
+    file = open_snapshot("", asked, lambda path: _write_value(path, compute()))
+    with file.open() as stream:
+        return cast("_Value", pickle.load(stream))  # noqa: S301 - from this run's private folder
+
+
+def make_folder() -> Path:
+    """Create a folder that lasts as long as the snapshots."""
+    return Path(mkdtemp(dir=_find_path("").parent))
+
+
+def _write_value(path: Path, value: Any) -> None:
+    path.write_bytes(pickle.dumps(value))
 
 
 def keep_note(about: str, text: str) -> None:
@@ -113,4 +140,4 @@ def _find_folder() -> str:
 def _find_path(key: Any) -> Path:
     if not (folder := _find_folder()):
         raise RuntimeError("snapshots exist only inside `keep_snapshots`")
-    return Path(folder) / digest_json(key).removeprefix("sha256:")
+    return Path(folder).absolute() / digest_json(key).removeprefix("sha256:")

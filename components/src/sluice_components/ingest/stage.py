@@ -76,12 +76,16 @@ def ingest_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
     sources = [main, *(join.source for join in joined), *(view.source for view in views.views)]
     columns = [Column.model_validate(column) for column in unpack(schema)]
 
+    versions = dict[str, str]()
+
     def attempt() -> TableSummary:
-        with require_unchanged(base, sources, content):
+        with require_unchanged(base, sources, content) as pinned:
+            versions.update(pinned)
             return ingest(main, joined, columns, base=base, raw=Path(raw), views=views)
 
     summary = retry(attempt, StoreUnavailableError)
-    return {**summary.as_dict(), "columns": shorten_names(list(summary.columns))}
+    found = {**summary.as_dict(), "columns": shorten_names(list(summary.columns))}
+    return found | ({"versions": versions} if versions else {})
 
 
 def parse_joins(entries: Sequence[Plain]) -> tuple[list[Join], ViewJoin]:

@@ -48,7 +48,7 @@ def find_table_log(tree: FolderTree, root: str, files: Collection[str]) -> tuple
     folders = list_folders(root, files)
     if any(_TABLE_FILE.search(file) for file in files):
         folders += _iter_parents(whole)
-    logs = ((_name_format(tree, folder), folder) for folder in folders)
+    logs = ((name_format(tree, folder), folder) for folder in folders)
     return next(((name, folder) for name, folder in logs if name), None)
 
 
@@ -94,7 +94,8 @@ def _iter_parents(path: str) -> Iterator[str]:
         yield path
 
 
-def _name_format(tree: FolderTree, folder: str) -> str:
+def name_format(tree: FolderTree, folder: str) -> str:
+    """Return the format of the table whose log is in a folder, or an empty string."""
     for name, log, entry in _LOGS:
         path = posixpath.join(folder, log)
         with suppress(OSError):  # access may be limited to the source's own folder

@@ -136,6 +136,10 @@ def _training(project: Project, data: Mapping[str, Any]) -> str:
         rows = f"{format_code(project.time)} {span}"
     return _bullets(
         f"Sources: {', '.join(map(format_code, sources))}",
+        *(
+            f"Version of {format_code(title)}: {format_code(version)}"
+            for title, version in data.get("versions", {}).items()
+        ),
         *_source_rows(project, data),
         *_data_rules(project),
         f"Window: {rows}",

@@ -17,6 +17,8 @@ class Origin:
     raw_digest: str
     """Content digest of the table that `ingest` wrote."""
     training_rows: int
+    versions: Mapping[str, str] = field(default_factory=dict)
+    """The version that was read of each Delta, Iceberg or DVC source, by the source's title."""
     commit: str = ""
     """The git commit of the project directory, with `-dirty` if it had uncommitted changes."""
     source_rows: int | None = None
@@ -36,6 +38,7 @@ def build_lineage(
     return {
         "data": {
             "raw": origin.raw_digest,
+            **({"versions": dict(sorted(origin.versions.items()))} if origin.versions else {}),
             "training": found.training_digest,
             "training_rows": origin.training_rows,
             "holdout": found.holdout_digest,

@@ -29,6 +29,7 @@ def package(
     if holdout is not None:
         paths["holdout"] = holdout.path
     origin = {"raw_digest": raw.metadata["digest"], "commit": commit}
+    origin["versions"] = dict(raw.metadata.get("versions", {}))
     if quarantine is not None:
         counts = read_metadata(quarantine)
         origin |= {

@@ -1,9 +1,11 @@
 """The `source` section: where a table is, and which kind of source reads it."""
 
 import re
-from typing import Any, Final
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Annotated, Any, Final, Self
 
-from pydantic import Field, field_validator
+from pydantic import Field, StrictInt, field_validator, model_validator
 
 from sluice_components.credentials import find_variables, shows_secret, strip_login
 from sluice_components.errors import InvalidValueError
@@ -11,6 +13,58 @@ from sluice_components.project.field_types import ByteCount, Section
 from sluice_components.table.format import TableFormat
 
 _SECRET_HEADER: Final = re.compile(r"auth|key|token|secret|cookie|password", re.IGNORECASE)
+
+
+class SourceKind(StrEnum):
+    """The kind of a source. The module of the same name in `ingest/kinds` reads it."""
+
+    FILES = "files"
+    DATABASE = "database"
+    HTTP = "http"
+    DELTA = "delta"
+    DVC = "dvc"
+
+    @property
+    def has_versions(self) -> bool:
+        """Whether earlier states of the table can be read again."""
+        return "version" in _VARIANTS[self].keys
+
+    @classmethod
+    def from_path(cls, path: str) -> "SourceKind | None":
+        """Return the kind that the form of a path implies, if any."""
+        found = (kind for kind, one in _VARIANTS.items() if one.path and re.search(one.path, path))
+        return next(found, None)
+
+    @classmethod
+    def from_log(cls, name: str) -> "SourceKind | None":
+        """Return the kind that reads a table format, if any."""
+        return next((kind for kind, one in _VARIANTS.items() if name and one.log == name), None)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Variant:
+    keys: tuple[str, ...]
+    """The kind's keys, in addition to those that all kinds accept."""
+    path: str = ""
+    """A pattern of the paths that imply the kind."""
+    log: str = ""
+    """The table format that implies the kind, as `ingest/table_log.py` names it."""
+
+
+_LAYOUT: Final = ("format", "encoding", "separator", "skip", "header", "sheet")
+_VARIANTS: Final = {
+    SourceKind.FILES: _Variant(keys=_LAYOUT, path="^sample://"),
+    SourceKind.DATABASE: _Variant(keys=("query",)),
+    SourceKind.HTTP: _Variant(keys=("http_headers", "rows", "pages", *_LAYOUT), path="^https?://"),
+    SourceKind.DELTA: _Variant(keys=("version",), log="Delta Lake"),
+    SourceKind.DVC: _Variant(keys=("version", "repo", *_LAYOUT)),
+}
+NAMING_KEYS: Final = {"repo": SourceKind.DVC}
+"""The keys that name where `path` is looked up, and the kind that each implies."""
+
+
+def _is_none(value: object) -> bool:
+    return value is None
 
 
 class Pages(Section):
@@ -33,14 +87,26 @@ class Pages(Section):
 
 
 class _Located(Section):
+    kind: SourceKind | None = Field(default=None, exclude_if=_is_none)
+    """The kind of source. If omitted, it is inferred from the other keys and the data at `path`."""
     path: str = Field(min_length=1)
     """Location of the data: a file relative to the project file, or `s3://bucket/key`.
 
-    A directory or a pattern such as `days/*.csv` is read as one table. You can also use a file or
-    an API at `https://…`, or a database: `postgresql://reader:$SHOP_PASSWORD@host/shop`.
+    A directory, a pattern such as `days/*.csv`, or a Delta or Iceberg table is read as one table.
+    `gs://`, `abfs://` and `hdfs://` work like `s3://`. You can also use a file or an API at
+    `https://…`, or a database: `postgresql://reader:$SHOP_PASSWORD@host/shop`.
     `$SHOP_PASSWORD` is read from that environment variable, or from the file named by
     `SHOP_PASSWORD_FILE`. `sample://breast-cancer` and `sample://diabetes` are built-in tables.
     """
+    version: Annotated[StrictInt, Field(ge=0)] | Annotated[str, Field(min_length=1)] | None = Field(
+        default=None, exclude_if=_is_none
+    )
+    """A Delta version, an Iceberg snapshot ID, tag or branch, or a Git revision for DVC.
+
+    Defaults to the latest version when the run starts. The model's lineage records it.
+    """
+    repo: str | None = Field(default=None, min_length=1, exclude_if=_is_none)
+    """URL of the Git repository in which DVC tracks `path`. Defaults to the enclosing one."""
     query: str | None = Field(default=None, min_length=1)
     """Table name or SELECT statement to read from a database or an SQLite file."""
     http_headers: dict[str, str] | None = None
@@ -52,7 +118,7 @@ class _Located(Section):
 
 
 class Source(TableFormat, _Located):
-    """A table in files, a database or an API. Omitted settings are detected from the data."""
+    """A table in files, a lake, a database or an API. Omitted settings are detected."""
 
     max_unpacked: ByteCount | None = None
     """Maximum size of a decompressed source, or of the rows from a database or an API.
@@ -93,6 +159,41 @@ class Source(TableFormat, _Located):
                 )
         return value
 
+    @field_validator("repo")
+    @classmethod
+    def _has_no_token(cls, value: str | None) -> str | None:
+        if value is not None and shows_secret(value):
+            raise InvalidValueError(
+                "contains credentials, which would be visible in the pipeline and the model card; "
+                "use an SSH key or a credential helper of Git",
+                code="InlineCredentials",
+            )
+        return value
+
+    @model_validator(mode="after")
+    def _keys_fit_kind(self) -> Self:
+        """Reject the keys of other kinds. A source without a kind may have any of them."""
+        if (kind := self.stated_kind) is None:
+            return self
+        others = {key for one in _VARIANTS.values() for key in one.keys} - {*_VARIANTS[kind].keys}
+        if found := sorted(key for key in others if getattr(self, key) is not None):
+            raise InvalidValueError(
+                f"`{found[0]}` does not apply to `kind: {kind}`; remove it, or change `kind`",
+                code="ConflictingFields",
+            )
+        return self
+
+    @property
+    def stated_kind(self) -> SourceKind | None:
+        """The kind, if `kind` or another key determines it."""
+        implied = (kind for key, kind in NAMING_KEYS.items() if getattr(self, key) is not None)
+        return self.kind or next(implied, None)
+
+    @property
+    def is_named_elsewhere(self) -> bool:
+        """Whether `path` is a name in a catalog or a repository, not a location."""
+        return any(getattr(self, key) is not None for key in NAMING_KEYS)
+
     @property
     def variables(self) -> tuple[str, ...]:
         """The environment variables that hold the credentials for this source."""
@@ -108,10 +209,14 @@ class Source(TableFormat, _Located):
     @property
     def is_local(self) -> bool:
         """Whether the path is a file path rather than an address."""
-        return "://" not in self.path
+        return "://" not in self.path and not self.is_named_elsewhere
 
     @property
     def title(self) -> str:
         """The display name of the source, without credentials."""
         address = strip_login(self.path)
+        if self.repo is not None:
+            address = f"{address} in {strip_login(self.repo)}"
+        if self.version is not None:
+            address = f"{address}@{self.version}"
         return address if self.query is None else f"{address}: {' '.join(self.query.split())}"

@@ -13,12 +13,13 @@ from numpy.typing import NDArray
 from sluice_components.errors import SourceError
 from sluice_components.table.arrow_types import to_text
 from sluice_components.table.cells import EXACT_FLOAT
-from sluice_components.table.declared import INVALID_TEXT, find_declared
+from sluice_components.table.declared import INVALID_TEXT, find_declared, has_varying_type
 from sluice_components.table.delimited import iter_delimited, iter_line_numbers
 from sluice_components.table.duplicates import remove_marks
 from sluice_components.table.fields import FieldCollector
 from sluice_components.table.file import TableFile
 from sluice_components.table.format import FileType, TableFormat
+from sluice_components.table.lake_file import LakeFile, number_rows
 from sluice_components.table.parquet import iter_parquet
 from sluice_components.table.partition import add_partition, find_stored
 from sluice_components.table.read import (
@@ -52,7 +53,8 @@ def iter_batches(
         SourceError: A file is empty or corrupt, or a column is missing or duplicated.
     """
     names = tuple(file.name for file in files)
-    mixed = _find_mixed(files, stated, columns) if len(files) > 1 else set()
+    has_one_schema = len(files) == 1 or isinstance(files[0], LakeFile)
+    mixed = set() if has_one_schema else _find_mixed(files, stated, columns)
     for place, file in enumerate(files):
         for table, lines in _iter_file(file, stated, columns):
             _require_valid_text(file, table)
@@ -96,7 +98,7 @@ def _iter_file(
     elif opened.table is not None:
         chunks = iter([read_places(opened, stated, places)])
     else:
-        chunks = _number_rows(iter_parquet(file, opened.names, places, rows), stated)
+        chunks = _iter_parquet(opened, stated, places, rows)
     is_empty = True
     for table, lines in chunks:
         if len(lines):
@@ -107,11 +109,18 @@ def _iter_file(
         raise refuse_no_rows(file)
 
 
-def _number_rows(tables: Iterable[pa.Table], stated: TableFormat) -> Iterator[_Chunk]:
-    first = 1
-    for table in tables:
-        yield clean_table(table, stated), np.arange(first, first + len(table))
-        first += len(table)
+def _iter_parquet(
+    opened: OpenedFile, stated: TableFormat, places: list[int], rows: int
+) -> Iterator[_Chunk]:
+    start, fields = 0, list[pa.Field]()
+    for raw in iter_parquet(opened.file, opened.names, places, rows):
+        table = clean_table(raw, stated)
+        if any(map(has_varying_type, raw.schema)):
+            whole = iter_parquet(opened.file, opened.names, places, BATCH_ROWS)
+            fields = fields or _find_fields(clean_table(part, stated) for part in whole)
+            table = _fit_fields(table, fields, len(table))
+        yield table, number_rows(opened.file, start, len(table))
+        start += len(table)
 
 
 def _iter_text(opened: OpenedFile, stated: TableFormat, places: list[int]) -> Iterator[_Chunk]:
@@ -147,22 +156,26 @@ def _iter_raw_records(file: TableFile, stated: TableFormat) -> Iterator[_Chunk]:
 
 
 def _scan_records(file: TableFile, stated: TableFormat) -> tuple[OpenedFile, list[pa.Field]]:
-    """Find the fields of all records, and a type for each that holds all of its values."""
+    fields = _find_fields(table for table, _ in _iter_raw_records(file, stated))
+    if not fields:
+        raise refuse_no_rows(file)
+    return OpenedFile(file=file, names=tuple(remove_marks(one.name) for one in fields)), fields
+
+
+def _find_fields(tables: Iterable[pa.Table]) -> list[pa.Field]:
+    """Return the columns of all tables, each with a type that holds all of its values."""
     types, inexact = dict[str, set[pa.DataType]](), set[str]()
-    for table, _ in _iter_raw_records(file, stated):
+    for table in tables:
         for name, column in zip(table.column_names, table.columns, strict=True):
             found = types.setdefault(name, set())
             if column.null_count < len(column):
                 found.add(column.type)
             if column.type == pa.int64() and exceeds_floats(column):
                 inexact.add(name)
-    if not types:
-        raise refuse_no_rows(file)
-    fields = [
+    return [
         pa.field(name, _join_types(found, is_exact=name not in inexact))
         for name, found in types.items()
     ]
-    return OpenedFile(file=file, names=tuple(map(remove_marks, types))), fields
 
 
 def exceeds_floats(integers: pa.ChunkedArray) -> bool:
@@ -180,8 +193,12 @@ def _iter_records(
     file: TableFile, stated: TableFormat, fields: Sequence[pa.Field]
 ) -> Iterator[_Chunk]:
     for table, lines in _iter_raw_records(file, stated):
-        cells = [_fit_field(table, field, len(lines)) for field in fields]
-        yield pa.Table.from_arrays(cells, names=[field.name for field in fields]), lines
+        yield _fit_fields(table, fields, len(lines)), lines
+
+
+def _fit_fields(table: pa.Table, fields: Sequence[pa.Field], rows: int) -> pa.Table:
+    cells = [_fit_field(table, field, rows) for field in fields]
+    return pa.Table.from_arrays(cells, names=[field.name for field in fields])
 
 
 def _fit_field(table: pa.Table, field: pa.Field, rows: int) -> pa.ChunkedArray:

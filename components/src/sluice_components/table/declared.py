@@ -91,6 +91,11 @@ def build_decimals(values: Sequence[Decimal | None]) -> pa.ChunkedArray:
     return pa.chunked_array([[None if one is None else f"{one:f}" for one in values]], pa.string())
 
 
+def has_varying_type(field: pa.Field) -> bool:
+    """Return whether the type that `to_input` gives a column depends on its values."""
+    return find_declared(field).startswith(("numeric", JSON_NUMBER))
+
+
 def to_input(column: pa.ChunkedArray, declared: str) -> pa.ChunkedArray:
     """Reduce a column with a declared type to what models read: numbers, and times in UTC."""
     if declared == INVALID_TEXT:  # no model reads bytes

@@ -13,8 +13,9 @@ import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, ClassVar, Final
 
 import pyarrow as pa
 from typing_extensions import override
@@ -91,6 +92,8 @@ _NO_TABLES: Final = {
 class TableFile:
     """A local or remote file."""
 
+    known_type: ClassVar[FileType | None] = None
+    """The type of all files of a subclass, which is then not detected."""
     name: str
     """The name used in messages."""
     open: Callable[[], Any]
@@ -113,7 +116,7 @@ class TableFile:
         facts = path.stat()
         return cls(
             name=str(path),
-            open=lambda: path.open("rb"),
+            open=partial(path.absolute().open, "rb"),
             size=facts.st_size,
             modified=facts.st_mtime_ns,
         )
@@ -292,6 +295,8 @@ def find_type(file: TableFile) -> FileType:
     Raises:
         SourceError: The file is empty or is not a table.
     """
+    if file.known_type is not None:
+        return file.known_type
     head = read_head(file, _TYPE_BYTES)
     for magic, found in _MAGIC.items():
         if head.startswith(magic):

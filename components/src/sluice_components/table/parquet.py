@@ -14,6 +14,7 @@ from sluice_components.errors import SourceError
 from sluice_components.table.arrow_types import simplify_type
 from sluice_components.table.declared import CATEGORY, INVALID_TEXT, declare_field, find_declared
 from sluice_components.table.file import TableFile
+from sluice_components.table.lake_file import LakeFile
 from sluice_components.table.nested import convert_leaves, has_leaf
 from sluice_components.table.pandas_types import (
     find_range_index,
@@ -39,6 +40,8 @@ def read_header(file: TableFile) -> tuple[tuple[str, ...], frozenset[str]]:
     Raises:
         SourceError: The file is corrupt.
     """
+    if isinstance(file, LakeFile):
+        return tuple(name for name, _ in _iter_leaves(file.schema)), frozenset()
     with _open(file) as stream:
         reader = pq.ParquetFile(stream)
         schema = reader.schema_arrow
@@ -52,6 +55,10 @@ def read_parquet(file: TableFile, header: Sequence[str], places: Sequence[int]) 
     Raises:
         SourceError: The file is corrupt, or the columns exceed the size limit.
     """
+    if isinstance(file, LakeFile):
+        file.require_size(file.rows * len(places) * _CELL_BYTES)
+        parts = _iter_lake_file(file, places, _MEASURED_ROWS, file.largest)
+        return pa.concat_tables(_match_invalid_text(list(parts)))
     with _open(file) as stream:
         reader = pq.ParquetFile(stream, coerce_int96_timestamp_unit=_INT96_UNIT)
         names = _list_stored(reader.schema_arrow, places)
@@ -65,6 +72,10 @@ def iter_parquet(
     file: TableFile, header: Sequence[str], places: Sequence[int], rows: int
 ) -> Iterator[pa.Table]:
     """Yield the columns in batches of `rows`, regardless of the row group size."""
+    if isinstance(file, LakeFile):
+        streamed = file.rows * _LARGEST_BATCH // rows
+        yield from _iter_lake_file(file, places, rows, max(file.largest, streamed))
+        return
     with _open(file) as stream:
         reader = _open_buffered(stream)
         names = _list_stored(reader.schema_arrow, places)
@@ -74,6 +85,28 @@ def iter_parquet(
         for batch in reader.iter_batches(rows, columns=names, use_threads=False):
             yield _select_leaves(_add_index(pa.table(batch), index, start), header, places)
             start += batch.num_rows
+
+
+def _iter_lake_file(
+    file: LakeFile, places: Sequence[int], rows: int, largest: int
+) -> Iterator[pa.Table]:
+    leaves = [(name, field) for field in file.schema for name, _ in _iter_leaves([field])]
+    fields = list({leaves[place][1].name: leaves[place][1] for place in places}.values())
+    header, start = [name for name, _ in leaves], 0
+    with _open(file) as stream:
+        reader = _open_buffered(stream)
+        names = file.list_stored(fields, reader.schema_arrow)
+        _require_room(file, stream, names, largest)
+        for batch in reader.iter_batches(rows, columns=names, use_threads=False):
+            yield _select_leaves(file.project(batch, fields, start), header, places)
+            start += batch.num_rows
+    file.require_rows(start)
+
+
+def _match_invalid_text(parts: list[pa.Table]) -> list[pa.Table]:
+    """Put first a part that marks invalid text, without rows, so that the mark is kept."""
+    marked = (part for part in parts if INVALID_TEXT in map(find_declared, part.schema))
+    return [next(marked, parts[0]).slice(0, 0), *parts]
 
 
 def _find_index(reader: pq.ParquetFile) -> dict[str, range]:

@@ -24,6 +24,7 @@ from sluice_components.table.delimited import iter_delimited, read_delimited
 from sluice_components.table.duplicates import refuse_duplicate
 from sluice_components.table.file import TableFile, find_type
 from sluice_components.table.format import FileType, TableFormat
+from sluice_components.table.lake_file import number_rows
 from sluice_components.table.layout import Layout, find_layout
 from sluice_components.table.pandas_types import is_unnamed_index
 from sluice_components.table.parquet import read_header, read_parquet
@@ -202,7 +203,7 @@ def read_places(
     if opened.table is not None:
         return clean_table(opened.table.select(places), stated), np.asarray(opened.lines, np.int64)
     table = clean_table(read_parquet(opened.file, opened.names, places), stated)
-    return table, np.arange(1, table.num_rows + 1)
+    return table, number_rows(opened.file, 0, table.num_rows)
 
 
 def _read_text(

@@ -2,16 +2,17 @@
 
 import json
 import os
+import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 from sluice_components.errors import ProjectError
 from sluice_components.problem import format_path
-from sluice_components.project.config import Source
 from sluice_components.project.field_types import require_dns_label
 from sluice_components.project.json_schema import project_json_schema
 from sluice_components.project.parse import parse_sections
+from sluice_components.project.source import NAMING_KEYS, Source
 from sluice_components.project.template import SCHEMA_FILE, commented_template
 from sluice_components.project.yaml_document import parse_value
 
@@ -51,7 +52,7 @@ def write_project_file(file: Path, text: str) -> None:
     schema.write_text(json.dumps(project_json_schema(), indent=2) + "\n")
 
 
-_TEXTS: Final = frozenset({"path", "query"})
+_TEXTS: Final = frozenset({"path", "query", "version", "repo"})
 """Keys whose values are used verbatim instead of being parsed as YAML."""
 
 
@@ -104,7 +105,9 @@ def parse_source(given: Mapping[str, str], folder: Path) -> Source:
     values: dict[str, Any] = {
         key: text if key in _TEXTS else parse_value(text) for key, text in given.items()
     }
-    if "://" not in values["path"]:
+    if re.fullmatch(r"0|[1-9][0-9]*", values.get("version", "")):
+        values["version"] = int(values["version"])
+    if "://" not in values["path"] and values.keys().isdisjoint(NAMING_KEYS):
         values["path"] = os.path.relpath(values["path"], folder)
     found = parse_sections({"source": values})
     if problems := [problem for problem in found.problems if problem.path[0] == "source"]:

@@ -137,7 +137,7 @@ def test_a_folder_is_not_read_twice_through_a_link(tmp_path):
 
 def test_a_delta_table_is_refused_from_inside_and_from_above(lake):
     base = lake({"all/t/_delta_log/0.json": b"{}", "all/t/day=1/a.parquet": parquet(1)})
-    for path in ("all", "all/t", "all/t/day=1", "all/t/day=1/*.parquet", "all/*/*/*.parquet"):
+    for path in ("all", "all/t/day=1", "all/t/day=1/*.parquet", "all/*/*/*.parquet"):
         with pytest.raises(SourceError, match="Delta Lake") as error:
             read(base, path, "age")
         assert error.value.code == "UnsupportedTableFormat"

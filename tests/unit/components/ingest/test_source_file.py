@@ -108,8 +108,8 @@ def test_an_unavailable_store_is_reported(store, monkeypatch):
 
 
 def test_an_unsupported_url_scheme_is_refused(tmp_path):
-    with raises(SourceError, "UnsupportedScheme", "gs://raw/week.csv: ", "s3://"):
-        column_names(tmp_path, Source(path="gs://raw/week.csv"))
+    with raises(SourceError, "UnsupportedScheme", "nosuch://raw/week.csv: ", "s3://"):
+        column_names(tmp_path, Source(path="nosuch://raw/week.csv"))
 
 
 def test_the_same_bytes_have_the_same_digest_in_any_location(store, tmp_path):
