@@ -63,6 +63,7 @@ class PredictOptions:
     host: str
     image: str
     probabilities: bool = False
+    engine: str = ""
 
     def __post_init__(self) -> None:
         ways = (self.pipeline, self.pods, self.cluster, self.schedule, self.compile_to)
@@ -110,6 +111,7 @@ class PredictOptions:
             record=not self.no_record,
             base=self.base,
             ledger=self.ledger or "",
+            engine=self.engine,
         )
 
 

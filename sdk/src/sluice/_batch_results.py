@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 ARGUMENTS: Final = {
     **{f"--{name}": name for name in ("table", "query", "keep", "prefix", "probabilities")},
     **{f"--{name}": name for name in ("base", "registry", "ledger", "workspace", "namespace")},
-    **{f"--{name}": name for name in ("settings", "host", "image")},
+    **{f"--{name}": name for name in ("settings", "host", "image", "engine")},
     "--source": "source_options",
     "--no-record": "record=False",
 }

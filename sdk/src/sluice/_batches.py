@@ -42,9 +42,10 @@ class Batches(Models):
         base: PathLike = "",
         registry: str = "",
         ledger: str = "",
+        engine: str = "",
         progress: bool = False,
     ) -> BatchResult:
-        """Predict a table of any size in this process, and check it for drift.
+        """Predict a table of any size in this process or on Spark, and check it for drift.
 
         The output has one row per source row, with the prediction or the reason why there is none.
         It is replaced only after all rows are written. A `SluiceWarning` reports rejected rows.
@@ -65,6 +66,8 @@ class Batches(Models):
             base: The project folder, if the model joins other tables.
             registry: The URI of an MLflow registry to use instead of the client's.
             ledger: The URL of a ledger to use instead of the client's.
+            engine: `local`, or the address of a Spark Connect server. The default is `local` for
+                an in-memory table, and otherwise the `engine` of the project file in `base`.
             progress: Whether to print the number of rows to standard error every few seconds.
 
         Raises:
@@ -100,6 +103,7 @@ class Batches(Models):
                 record=record,
                 base=to_location(base, "base") if base else "",
                 ledger=ledger,
+                engine=engine or ("" if frame is None else "local"),
             )
             outcome = predict_here(settings, _log_rows)
             if frame is not None:
@@ -125,6 +129,7 @@ class Batches(Models):
         prefix: str = "",
         probabilities: bool = False,
         record: bool = True,
+        engine: str = "",
         settings: PathLike | None = None,
         host: str = "",
         image: str = "",
@@ -142,6 +147,8 @@ class Batches(Models):
             prefix: A prefix for the names of the added columns.
             probabilities: Whether to add a column with the probability of each class.
             record: Whether to record a deployment's batch for its monitor.
+            engine: `local` for one Pod, or the address of a Spark Connect server. Defaults to the
+                `engine` of the project file in the working directory.
             settings: A cluster.yaml. Defaults to the one in the working directory, if there is one.
                 The installation of a cluster client provides the settings that it lacks.
             host: The URL of the Kubeflow Pipelines API.
@@ -166,6 +173,7 @@ class Batches(Models):
             prefix=prefix,
             probabilities=probabilities,
             record=record,
+            engine=engine,
         )
         file = None if settings is None else make_absolute(settings)
         return RemoteBatch(

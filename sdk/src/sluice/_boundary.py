@@ -58,6 +58,8 @@ _CODES: Final[dict[str, type[errors.SluiceError]]] = {
     "AllRowsRejected": errors.InvalidInputError,
     "InvalidModelUri": errors.InvalidInputError,
     "ObjectStoreUnavailable": errors.UnavailableError,
+    **dict.fromkeys(("SparkUnavailable", "NoSparkWorkers"), errors.UnavailableError),
+    "SparkAccessDenied": errors.AccessError,
     **dict.fromkeys(
         ("MissingOption", "AllPartsSkipped", "PartNotInBackup", "SharedDatabase"),
         errors.InvalidInputError,

@@ -21,9 +21,7 @@ from support.eventually import eventually
 from support.spark import tasks
 from support.spark.cluster import shared_cluster
 from support.spark.relay import Relay
-
-PRIVATE = "/proc/self/cwd"
-"""Each process has its own folder here, as if the client and the workers were on other machines."""
+from support.spark.tasks import PRIVATE
 
 
 def select_all(table: str) -> exp.Select:

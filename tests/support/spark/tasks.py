@@ -4,8 +4,12 @@ import os
 from pathlib import Path
 
 from sluice_components.errors import SourceError
+from sluice_components.table.file import TableFile
 
 from support.eventually import eventually
+
+PRIVATE = "/proc/self/cwd"
+"""Each process has its own folder here, as if the client and the workers were on other machines."""
 
 
 def find_executor(_item: object) -> int:
@@ -32,6 +36,11 @@ def die_once(marker: Path) -> str:
         marker.touch()
         os._exit(9)
     return "second attempt"
+
+
+def read_file(file: TableFile) -> bytes:
+    with file.open() as stream:
+        return bytes(stream.read())
 
 
 def read_text(path: str) -> str:

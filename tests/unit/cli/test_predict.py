@@ -178,3 +178,27 @@ def test_invalid_arguments_are_reported(run, words, status, code, names):
     else:
         assert_line(said, *names)
     assert "sesame" not in said
+
+
+def test_the_engine_comes_from_the_project_unless_an_option_overrides_it(run, tmp_path):
+    def compile_job(options=""):
+        run(f"predict s3://b/model s3://b/in.csv -o s3://b/out.csv --compile p.yaml {options}")
+        return (tmp_path / "p.yaml").read_text()
+
+    spark = {"address": "sc://spark/;token=$SPARK_TOKEN", "staging": "/mnt/staging"}
+    (tmp_path / "sluice.yaml").write_text(yaml.safe_dump({"engine": {"spark": spark}}))
+    assert "secretKey: SPARK_TOKEN" in compile_job()
+    assert "sc://" not in compile_job("--engine local")
+    overridden = compile_job("--engine sc://other")
+    assert "sc://other" in overridden
+    assert "/mnt/staging" in overridden
+
+
+def test_a_token_in_the_spark_address_is_rejected_and_not_printed(run, tmp_path):
+    line, address = "predict model in.csv -o out.csv", "sc://127.0.0.1/;token=s3cr3t"
+    typed = run(f"{line} --engine '{address}'", status=1)
+    (tmp_path / "sluice.yaml").write_text(f"engine:\n  spark: {address}\n")
+    stored = run(line, status=1)
+    assert_error(typed, "InlineCredentials", "--engine")
+    assert_error(stored, "InlineCredentials", "sluice.yaml:2")
+    assert "s3cr3t" not in typed + stored

@@ -42,9 +42,9 @@ def test_invalid_settings_are_rejected(value, message):
 
 def test_the_missing_extra_is_named(monkeypatch):
     monkeypatch.setitem(sys.modules, "pyspark", None)
-    with pytest.raises(SparkError, match="extra `spark`") as raised:
+    with pytest.raises(SparkError, match=r"sluice\[spark\]") as raised:
         SparkSession(SETTINGS)
-    assert raised.value.code == "SparkNotInstalled"
+    assert raised.value.code == "MissingExtra"
 
 
 def test_a_worker_without_sluice_reports_its_python(monkeypatch, tmp_path):

@@ -71,6 +71,15 @@ def predict(  # noqa: PLR0913 - each is an option of the command
             "--base", help="project folder, for joined tables; defaults to the current one"
         ),
     ] = "",
+    engine: Annotated[
+        str,
+        typer.Option(
+            "--engine",
+            metavar="local|sc://HOST:PORT",
+            help="predict in one process or on Spark; defaults to `engine` in the project file",
+            autocompletion=lambda: ["local", "sc://"],
+        ),
+    ] = "",
     workspace: WorkspaceOption = DEFAULT_WORKSPACE,
     registry: Annotated[
         str,

@@ -1,6 +1,7 @@
 """The interface against which the stages process a table in parts."""
 
 from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
 from typing import Protocol, TypeVar
 
 from sluice_features.sql.session import SqlSession
@@ -18,7 +19,7 @@ class Engine(SqlSession, Protocol):
         The function, items and results must be small and picklable. A call may run more than once.
         """
 
-    def scratch(self) -> str:
+    def scratch(self) -> Path:
         """Return a new, empty folder that every call of `map` can use. `close` deletes it."""
 
     def share(self, paths: Sequence[str]) -> list[str]:

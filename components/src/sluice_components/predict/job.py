@@ -11,6 +11,7 @@ from sluice_package.summary import Summary
 from sluice_components.credentials import find_variables, strip_login
 from sluice_components.predict.errors import BatchError
 from sluice_components.project.config import Source
+from sluice_components.project.spark import Spark
 
 LEDGER_URL: Final = "SLUICE_LEDGER_URL"
 LEDGER_NAMESPACE: Final = "SLUICE_LEDGER_NAMESPACE"
@@ -55,11 +56,14 @@ class BatchJob(_Value):
     """Whether to add a column with the probability of each class."""
     record: bool = True
     """Whether to record a deployment's batch in the ledger."""
+    spark: Spark | None = Field(default=None, exclude_if=not_)
+    """The cluster that reads and predicts the rows. If None, this process does."""
 
     @property
     def variables(self) -> tuple[str, ...]:
-        """The environment variables that hold the credentials of the source and target."""
-        return (*self.source.variables, *find_variables(self.target))
+        """The environment variables that hold the credentials of the source, target and engine."""
+        engine = self.spark.variables if self.spark else ()
+        return (*self.source.variables, *find_variables(self.target), *engine)
 
     @property
     def target_title(self) -> str:

@@ -6,6 +6,7 @@ All IDs are derived from the content, so a repeated batch is counted once.
 import math
 from collections.abc import Callable
 from contextlib import closing
+from dataclasses import dataclass
 from typing import Any, Final
 
 import numpy as np
@@ -25,7 +26,7 @@ from sluice_ledger.url import open_ledger
 from sluice_ledger.validation import MAX_CLASSES
 from sluice_package.reference import CONFIDENCE, PREDICTION
 from sluice_package.review_policy import REASONS, ReviewPolicy, ReviewSelector
-from sluice_package.segments import read_segments
+from sluice_package.segments import SegmentColumn, read_segments
 from sluice_package.summary import Summary
 
 from sluice_components.environment import digest_json
@@ -42,6 +43,31 @@ _ID_DIGITS: Final = 16
 _INPUTS: Final = "inputs"
 
 
+@dataclass(frozen=True, slots=True)
+class RowTagger:
+    """Assigns request IDs and segments to the rows of a batch. It can be sent to a worker."""
+
+    batch_id: str
+    revision: str
+    segments: tuple[SegmentColumn, ...]
+
+    def name_request(self, number: int) -> str:
+        """Return the request ID of a row. Rows are numbered from 1."""
+        return f"batch-{self.batch_id}-{number}"
+
+    def tag(
+        self, piece: pa.Table, answers: Answers, rows_before: int
+    ) -> tuple[pa.Array, pa.Table | None]:
+        """Return the request IDs of a chunk's predicted rows, and their records if it has any."""
+        numbers = (answers.inputs.index + rows_before + 1).tolist()
+        ids = pa.array([self.name_request(number) for number in numbers], pa.string())
+        if not numbers:
+            return ids, None
+        inputs = pa.Table.from_pandas(answers.inputs, preserve_index=False).to_struct_array()
+        table = answers.outputs.append_column(REQUEST_ID, ids).append_column(_INPUTS, inputs)
+        return ids, append_segments(table, self.segments, self.revision, answers.inputs, piece)
+
+
 class BatchRecorder:
     """Spools predictions on disk until they can be recorded."""
 
@@ -52,24 +78,13 @@ class BatchRecorder:
         self._choice = choice
         self._model = model
         self._spool = spool
-        self._segments = read_segments(model.package)
         self._revision = name_batch_revision(choice.revision)
         self._id = digest_json([choice.revision, choice.digest, content])[-_ID_DIGITS:]
+        self.tagger = RowTagger(self._id, choice.revision, tuple(read_segments(model.package)))
 
-    def name_request(self, number: int) -> str:
-        """Return the request ID of a row. Rows are numbered from 1."""
-        return f"batch-{self._id}-{number}"
-
-    def add(self, piece: pa.Table, answers: Answers, rows_before: int) -> pa.Array:
-        """Spool the predicted rows of a chunk, and return their request IDs."""
-        numbers = (answers.inputs.index + rows_before + 1).tolist()
-        ids = pa.array([self.name_request(number) for number in numbers], pa.string())
-        if numbers:
-            inputs = pa.Table.from_pandas(answers.inputs, preserve_index=False).to_struct_array()
-            table = answers.outputs.append_column(REQUEST_ID, ids).append_column(_INPUTS, inputs)
-            revision = self._choice.revision
-            self._spool.add(append_segments(table, self._segments, revision, answers.inputs, piece))
-        return ids
+    def add(self, records: pa.Table) -> None:
+        """Spool the rows that the tagger has built for a chunk."""
+        self._spool.add(records)
 
     def record(self, url: str, summary: Summary, on_rows: Callable[[int], None]) -> None:
         """Write the reference, the predictions, the rows for review and finally the summary.

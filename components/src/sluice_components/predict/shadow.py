@@ -109,7 +109,7 @@ class Shadow:
         sides = {"stable": self._job.model, "candidate": self._candidate}
         return [
             Prediction(
-                request_id=self._recorder.name_request(pair["number"]),
+                request_id=self._recorder.tagger.name_request(pair["number"]),
                 row=0,
                 deployment=self._job.model.deployment,
                 revision=choice.revision,

@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from difflib import get_close_matches
-from typing import Final
+from typing import Final, NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -14,7 +14,9 @@ from sluice_components.errors import SourceError
 from sluice_components.ingest.open_source import watch_files
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.predict.job import BatchJob
+from sluice_components.predict.pieces import AddPiece, Pieces
 from sluice_components.predict.training_source import TrainingSource
+from sluice_components.project.source import Source
 from sluice_components.table.arrow_types import has_text, join_types, to_text
 from sluice_components.table.batches import exceeds_floats
 from sluice_components.table.declared import INVALID_TEXT, JSON_NUMBER, declare_field, find_declared
@@ -24,7 +26,6 @@ from sluice_components.table.nested import convert_leaves
 from sluice_components.table.partition import find_stored
 from sluice_components.table.read import NOT_IN_TABLE, choose_type
 from sluice_components.table.records import format_cell
-from sluice_components.table.spool import TableSpool
 from sluice_components.table.stream import iter_pieces
 from sluice_components.table.times import (
     drop_far_times,
@@ -44,7 +45,7 @@ _ANY_SIZE: Final = 2**62
 class SourceRows:
     """All rows of a source, before type conversion."""
 
-    pieces: TableSpool
+    pieces: Pieces
     schema: pa.Schema
     """Every column of any chunk, with a type that fits all of its cells."""
     title: str
@@ -72,10 +73,10 @@ def read_rows(
     job: BatchJob,
     training: TrainingSource,
     inputs: Sequence[str],
-    spool: TableSpool,
+    pieces: Pieces,
     on_rows: Callable[[int], None],
 ) -> SourceRows:
-    """Copy the kept columns and the model's inputs into the spool.
+    """Copy the kept columns and the model's inputs into `pieces`.
 
     Raises:
         SourceError: The source is missing, corrupt or empty, changes while it is read, or lacks an
@@ -88,26 +89,22 @@ def read_rows(
     keys = [key for join in training.joins for key in join.on]
     needed = [name for name in inputs if name not in joined]
     others = None if job.keep is None else [*job.keep, *joined, *keys]
-    warnings = list[str]()
+    warnings, contents = list[str](), list[str]()
     with watch_files("", source) as files:
-        for file in files:
-            layout, rows_before = training.inherit_layout(source, file, needed), spool.rows
-            stored = set[str]()
-            for piece in iter_pieces(file, layout, needed, others):
-                stored.update(piece.column_names)
-                spool.add(piece)
-                types.add(piece)
-                on_rows(spool.rows)
-            if spool.rows == rows_before:
-                warnings.append(
-                    f"{file.name}: the file has no rows; check the program that writes it"
-                )
-            elif len(files) > 1:
-                _require_some_input(file, stored, needed)
-            warnings += _check_workbook(file, layout, needed)
-        contents = [file.digest() for file in files] if job.model.deployment else []
+        reader = _FileReader(
+            source=source,
+            training=training,
+            needed=needed,
+            others=others,
+            has_several=len(files) > 1,
+            needs_digests=bool(job.model.deployment),
+        )
+        for reading in pieces.fill(files, reader.read, on_rows):
+            types.merge(reading.types)
+            warnings += reading.warnings
+            contents += reading.digests
     if not types.has_values:
-        lacking = "only empty rows" if spool.rows else "no rows"
+        lacking = "only empty rows" if pieces.rows else "no rows"
         raise SourceError(
             f"{source.title}: the source has {lacking}, so {job.target_title} was not written; "
             "check the program that writes the source",
@@ -121,7 +118,7 @@ def read_rows(
     stated = source.model_dump(mode="json", include=set(TableFormat.model_fields))
     digest = digest_json([contents, stated]) if contents else ""
     rows = SourceRows(
-        pieces=spool,
+        pieces=pieces,
         schema=types.unify(),
         title=source.title,
         digest=digest,
@@ -129,6 +126,43 @@ def read_rows(
     )
     rows.require_columns(needed, "which the model needs")
     return rows
+
+
+class _Reading(NamedTuple):
+    types: "_ColumnTypes"
+    warnings: list[str]
+    digests: list[str]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _FileReader:
+    """Reads some of the source's files, in this process or on a Spark worker."""
+
+    source: Source
+    training: TrainingSource
+    needed: Sequence[str]
+    others: Sequence[str] | None
+    has_several: bool
+    needs_digests: bool
+
+    def read(self, files: Sequence[TableFile], add: AddPiece) -> _Reading:
+        types, warnings = _ColumnTypes(), list[str]()
+        for file in files:
+            layout = self.training.inherit_layout(self.source, file, self.needed)
+            stored, rows = set[str](), 0
+            for piece in iter_pieces(file, layout, self.needed, self.others):
+                stored.update(piece.column_names)
+                types.add(piece)
+                add(piece)
+                rows += len(piece)
+            if not rows:
+                warnings.append(
+                    f"{file.name}: the file has no rows; check the program that writes it"
+                )
+            elif self.has_several:
+                _require_some_input(file, stored, self.needed)
+            warnings += _check_workbook(file, layout, self.needed)
+        return _Reading(types, warnings, [file.digest() for file in files if self.needs_digests])
 
 
 def _require_some_input(file: TableFile, names: set[str], needed: Sequence[str]) -> None:
@@ -192,39 +226,47 @@ class _ColumnTypes:
     """Tracks the types of each column across chunks."""
 
     def __init__(self) -> None:
-        self._first = dict[str, pa.Field]()
-        self._declared = dict[str, set[str]]()
-        self._filled = dict[str, set[pa.DataType]]()
-        self._beyond_floats = set[str]()
+        self.first = dict[str, pa.Field]()
+        self.declared = dict[str, set[str]]()
+        self.filled = dict[str, set[pa.DataType]]()
+        self.beyond_floats = set[str]()
 
     def add(self, piece: pa.Table) -> None:
         for field, column in zip(piece.schema, piece.columns, strict=True):
             name = field.name
-            self._first.setdefault(name, field)
+            self.first.setdefault(name, field)
             if column.null_count == len(column):
                 continue
-            self._filled.setdefault(name, set()).add(column.type)
-            self._declared.setdefault(name, set()).add(find_declared(field))
+            self.filled.setdefault(name, set()).add(column.type)
+            self.declared.setdefault(name, set()).add(find_declared(field))
             if pa.types.is_integer(column.type) and exceeds_floats(column):
-                self._beyond_floats.add(name)
+                self.beyond_floats.add(name)
+
+    def merge(self, later: "_ColumnTypes") -> None:
+        for name, field in later.first.items():
+            self.first.setdefault(name, field)
+        for name, kinds in later.filled.items():
+            self.filled.setdefault(name, set()).update(kinds)
+            self.declared.setdefault(name, set()).update(later.declared[name])
+        self.beyond_floats |= later.beyond_floats
 
     @property
     def has_values(self) -> bool:
-        return bool(self._filled)
+        return bool(self.filled)
 
     def list_invalid(self) -> list[str]:
-        return [name for name, declared in self._declared.items() if INVALID_TEXT in declared]
+        return [name for name, declared in self.declared.items() if INVALID_TEXT in declared]
 
     def unify(self) -> pa.Schema:
-        return pa.schema(map(self._build_field, self._first))
+        return pa.schema(map(self._build_field, self.first))
 
     def _build_field(self, name: str) -> pa.Field:
-        if name not in self._filled:
-            return self._first[name]
-        found, declared = self._filled[name], self._declared[name] - {INVALID_TEXT}
+        if name not in self.filled:
+            return self.first[name]
+        found, declared = self.filled[name], self.declared[name] - {INVALID_TEXT}
         kind = join_types(found)
         others = {one for one in found if not pa.types.is_integer(one)}
-        if others == {pa.float64()} and name not in self._beyond_floats:
+        if others == {pa.float64()} and name not in self.beyond_floats:
             kind = pa.float64()
         if JSON_NUMBER in declared and all(map(_is_number, found)):
             declared = {JSON_NUMBER}  # also if some chunks had no long numbers

@@ -21,12 +21,14 @@ from sluice_package.summary import Summary
 from sluice_components.errors import DataError, StoreUnavailableError
 from sluice_components.parameter import unpack
 from sluice_components.personal import HIDDEN, find_personal
-from sluice_components.predict.answers import BatchModel
+from sluice_components.predict.answers import Answers, BatchModel
 from sluice_components.predict.full_disk import name_full_disk
-from sluice_components.predict.inputs import InputReader
+from sluice_components.predict.inputs import Cells, InputReader
 from sluice_components.predict.job import LEDGER_URL, BatchJob, BatchReport, Locations
 from sluice_components.predict.model import open_model
 from sluice_components.predict.output import OutputTable
+from sluice_components.predict.piece_predictor import PiecePredictor, stage_model
+from sluice_components.predict.pieces import LocalPieces, Pieces, StagedPieces
 from sluice_components.predict.progress import OnRows, ProgressLog
 from sluice_components.predict.recorder import BatchRecorder
 from sluice_components.predict.shadow import Shadow
@@ -51,6 +53,7 @@ def predict(
         PackageError: The package is corrupt or cannot run here.
         DataError: The source is missing, corrupt or empty, or lacks a column.
         OutputError: The target cannot be written.
+        SparkError: The job has Spark settings, and Spark is unavailable or fails.
     """
     job = job.fill_date(datetime.fromtimestamp(clock(), UTC).date())
     check_target(job)
@@ -106,21 +109,34 @@ class _Batch:
 
     def write(self, training: TrainingSource, stack: ExitStack) -> None:
         job, columns = self.job, self.model.columns
-        spool = stack.enter_context(open_spool())
         with open_target(job) as write:
+            pieces, answer = self._open_engine(stack)
             names = [column.name for column in columns]
-            rows = read_rows(job, training, names, spool, lambda n: self.on_rows("read", n, None))
+            rows = read_rows(job, training, names, pieces, lambda n: self.on_rows("read", n, None))
             reader = InputReader(rows, job.source, training, columns, self.locations.base)
             for address in () if job.table else reader.joined:
                 require_apart(job, address)
             self._start_recorder([rows.digest, *reader.joined.values()], stack)
             output = OutputTable(job, rows, self.model.outputs, has_ids=self.recorder is not None)
             self.warnings += [*rows.warnings, *reader.warnings, *output.warnings]
-            self.warnings += write(output.schema, self._answer(rows, reader, output))
+            tagger = self.recorder.tagger if self.recorder else None
+            predictor = PiecePredictor(answer=answer, reader=reader, output=output, tagger=tagger)
+            self.warnings += write(output.schema, self._answer(rows, predictor))
         if self.recorder and job.model.candidate:
             self.shadow = Shadow(
                 job, rows, lambda piece: self.model.answer(reader.convert(piece)), self.recorder
             )
+
+    def _open_engine(self, stack: ExitStack) -> tuple[Pieces, Callable[[Cells], Answers]]:
+        """Return the store for the source's rows, and the function that predicts them there."""
+        if self.job.spark is None:
+            return LocalPieces(stack.enter_context(open_spool())), self.model.answer
+        from sluice_components.spark.session import SparkSession  # noqa: PLC0415 - slow to import
+
+        session = stack.enter_context(SparkSession(self.job.spark))
+        package, probabilities = self.model.package, self.job.probabilities
+        answer = stage_model(package, session.scratch(), probabilities=probabilities)
+        return StagedPieces(session), answer
 
     def _start_recorder(self, digests: list[str], stack: ExitStack) -> None:
         choice = self.job.model
@@ -136,17 +152,15 @@ class _Batch:
                 f"pass --ledger, or set {LEDGER_URL}"
             )
 
-    def _answer(
-        self, rows: SourceRows, reader: InputReader, output: OutputTable
-    ) -> Iterator[pa.Table]:
-        for piece in rows.pieces:
-            answers = self.model.answer(reader.convert(piece))
-            ids = self.recorder.add(piece, answers, self.rows) if self.recorder else None
-            yield output.build(piece, answers, ids)
-            self.rows += len(piece)
-            self.summary = self.summary.merge(answers.summary)
-            self.reasons += answers.refusals.by_reason
-            self.hints = answers.refusals.hints | self.hints
+    def _answer(self, rows: SourceRows, predictor: PiecePredictor) -> Iterator[pa.Table]:
+        for done in rows.pieces.map(predictor.predict):
+            if self.recorder and done.records is not None:
+                self.recorder.add(done.records)
+            yield done.output
+            self.rows += len(done.output)
+            self.summary = self.summary.merge(done.summary)
+            self.reasons += done.reasons
+            self.hints = {**done.hints, **self.hints}
             self.on_rows("predicted", self.rows, rows.pieces.rows)
 
     def record(self, now: float) -> BatchReport:

@@ -21,8 +21,8 @@ _START_TIMEOUT: Final = timedelta(minutes=5)
 def _require_address(address: str) -> str:
     if shows_secret(address):
         raise InvalidValueError(
-            "the address contains credentials; put the token in an environment variable and "
-            "reference it: sc://spark:15002/;use_ssl=true;token=$SPARK_TOKEN",
+            "the address contains credentials; put the token in an environment variable, and "
+            "replace it in the address with a reference such as $SPARK_TOKEN",
             code="InlineCredentials",
         )
     found = _ADDRESS.fullmatch(address)

@@ -53,9 +53,9 @@ def connect(settings: SparkSettings) -> "RemoteSession":
     """
     if find_spec("pyspark") is None:
         raise SparkError(
-            "the Spark engine needs the Spark Connect client, which is not installed; install "
-            "Sluice with the extra `spark`",
-            code="SparkNotInstalled",
+            "the Spark engine requires the package pyspark-client; install it with "
+            "`pip install 'sluice[spark]'`",
+            code="MissingExtra",
         )
     warnings.filterwarnings("ignore", _NEEDLESS_WARNINGS)
     from pyspark.logger import PySparkLogger  # noqa: PLC0415 - optional
@@ -92,8 +92,8 @@ def _explain(server: str, message: str) -> SparkError:
     cause = (details[1] if details else _find_cause(message))[:_LONGEST_CAUSE]
     if re.search(r"UNAUTHENTICATED|PERMISSION_DENIED", message):
         return SparkError(
-            f"{server}: the server rejected the credentials ({cause}); add a valid token to the "
-            "address, as in sc://spark:443/;use_ssl=true;token=$SPARK_TOKEN",
+            f"{server}: the server rejected the credentials ({cause}); check the parameter "
+            "`token` of the address, and the variable that it references",
             code="SparkAccessDenied",
         )
     if re.search(r"StatusCode\.(UNAVAILABLE|CANCELLED)|RETRIES_EXCEEDED|INVALID_HANDLE", message):

@@ -66,9 +66,12 @@ class SparkSession:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def scratch(self) -> str:
+    def scratch(self) -> Path:
         """Return a new, empty folder that the workers share. `close` deletes it."""
-        return str(self._create_folder())
+        assert self._staging is not None
+        folder = self._staging / str(next(self._numbers))
+        folder.mkdir()
+        return folder
 
     def share(self, paths: Sequence[str]) -> list[str]:
         """Return a path for each local file that the workers can read, copying it if necessary."""
@@ -81,9 +84,7 @@ class SparkSession:
             ours = worker.identify_files(absolute)
             for path, here, there in zip(outside, ours, theirs, strict=True):
                 if there is None or there != here:
-                    shared[path] = str(
-                        shutil.copyfile(path, self._create_folder() / Path(path).name)
-                    )
+                    shared[path] = str(shutil.copyfile(path, self.scratch() / Path(path).name))
         return [shared[path] for path in paths]
 
     def map(self, function: Callable[[Item], Result], items: Iterable[Item]) -> Iterator[Result]:
@@ -92,7 +93,7 @@ class SparkSession:
         The function, the items and the results are pickled. A task may run more than once. The
         first error in the order of the items is raised unchanged.
         """
-        folder, tasks = self._create_folder(), 0
+        folder, tasks = self.scratch(), 0
         for item in items:
             _dump(item, folder / str(tasks))
             tasks += 1
@@ -106,13 +107,13 @@ class SparkSession:
 
     def add_batches(self, name: str, batches: pa.RecordBatchReader) -> None:
         """Store rows of any size in staging, as a table."""
-        folder = self._create_folder()
+        folder = self.scratch()
         path = worker.write_part(folder, batches.schema, batches)
         self.add_files(name, [path or _write_empty(batches.schema, folder)])
 
     def add_files(self, name: str, files: Sequence[str]) -> None:
         """Make Parquet files with one schema available to queries, as one table."""
-        folder = self._create_folder()
+        folder = self.scratch()
         # Spark treats names as glob patterns, and skips those that start with `_` or a dot.
         for number, path in enumerate(self.share(files)):
             (folder / f"{number:06}.parquet").symlink_to(path)
@@ -132,7 +133,7 @@ class SparkSession:
 
     def read(self, query: exp.Query) -> pa.RecordBatchReader:
         """Run a query and stream its rows. They pass through staging, not the server's memory."""
-        folder = self._create_folder()
+        folder = self.scratch()
         files = self._write_parts(query, folder)
 
         def iter_batches() -> Iterator[pa.RecordBatch]:
@@ -145,7 +146,7 @@ class SparkSession:
 
     def write(self, query: exp.Query, folder: str) -> list[str]:
         """Write a query's rows to a new folder, and return its Parquet files in row order."""
-        parts = self._write_parts(query, self._create_folder())
+        parts = self._write_parts(query, self.scratch())
         Path(folder).mkdir(parents=True, exist_ok=True)
         return [
             str(shutil.move(part, Path(folder, f"part-{number:05}.parquet")))
@@ -158,12 +159,6 @@ class SparkSession:
         self._remote.stop()
         if self._staging is not None:
             shutil.rmtree(self._staging, ignore_errors=True)
-
-    def _create_folder(self) -> Path:
-        assert self._staging is not None
-        folder = self._staging / str(next(self._numbers))
-        folder.mkdir()
-        return folder
 
     def _write_parts(self, query: exp.Query, folder: Path) -> list[str]:
         """Write one file per partition, and at least one.
@@ -183,7 +178,7 @@ class SparkSession:
 
     def _run(self, rows: "DataFrame", function: Callable[[worker.Batches], Any]) -> Iterator[Any]:
         """Call a function with the Arrow batches of each partition, and yield the results."""
-        job = self._create_folder() / "job"
+        job = self.scratch() / "job"
         _dump(function, job)
         task = worker.build_task(job, worker.describe_environment())
         try:

@@ -72,7 +72,8 @@ def run_job(job: Path, batches: Batches) -> bytes:
         # The session has written this file to its private folder.
         return pickle.dumps((pickle.loads(_read_job(job))(batches), None))  # noqa: S301
     except Exception as error:  # noqa: BLE001 - the client raises it
-        error.add_note(f"On the Spark worker {socket.gethostname()}:\n{traceback.format_exc()}")
+        if not hasattr(error, "code"):  # only an unexpected error needs its traceback
+            error.add_note(f"On the Spark worker {socket.gethostname()}:\n{traceback.format_exc()}")
         return _pickle_error(error)
 
 

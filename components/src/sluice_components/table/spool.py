@@ -7,7 +7,7 @@ from typing import IO, Final
 
 import pyarrow as pa
 
-_COMPRESSED: Final = pa.ipc.IpcWriteOptions(compression="lz4", use_threads=False)
+COMPRESSED: Final = pa.ipc.IpcWriteOptions(compression="lz4", use_threads=False)
 
 
 class TableSpool:
@@ -25,7 +25,7 @@ class TableSpool:
             OSError: The folder for temporary files is full.
         """
         content = pa.BufferOutputStream()
-        with pa.ipc.new_stream(content, piece.schema, options=_COMPRESSED) as writer:
+        with pa.ipc.new_stream(content, piece.schema, options=COMPRESSED) as writer:
             writer.write_table(piece)
         self._sizes.append(self._file.write(content.getvalue()))
         self.rows += piece.num_rows

@@ -15,6 +15,7 @@ from sluice_components.predict.inputs import InputReader
 from sluice_components.predict.job import BatchJob, ModelChoice
 from sluice_components.predict.model import open_model
 from sluice_components.predict.output import REASON, VERSION, OutputTable
+from sluice_components.predict.pieces import LocalPieces
 from sluice_components.predict.source import read_rows
 from sluice_components.predict.training_source import TrainingSource
 from sluice_components.project.config import Source
@@ -105,7 +106,7 @@ class LoadedModel:
         job = _build_job(ModelChoice(), file).model_copy(update={"keep": (_POSITION,)})
         with open_spool() as spool:
             names = [column.name for column in model.columns]
-            rows = read_rows(job, training, names, spool, lambda _: None)
+            rows = read_rows(job, training, names, LocalPieces(spool), lambda _: None)
             reader = InputReader(rows, job.source, training, model.columns, self._base)
             output = OutputTable(job, rows, model.outputs, has_ids=False)
             parts = [output.build(one, model.answer(reader.convert(one)), None) for one in spool]

@@ -8,6 +8,7 @@ from sluice_components.predict.job import BatchJob, ModelChoice
 from sluice_components.predict.target import check_target
 from sluice_package.digest import MANIFEST
 
+from sluice.services.predict.engine import choose_spark
 from sluice.services.project import parse_source
 from sluice.services.target import Target
 
@@ -46,12 +47,13 @@ class BatchSettings:
     record: bool
     base: str = ""
     ledger: str = ""
+    engine: str = ""
 
     def build_job(self) -> BatchJob:
         """Build the batch job.
 
         Raises:
-            ComponentError: The source or target is invalid.
+            ComponentError: The source, target or engine is invalid.
         """
         source, path = parse_source(self.source, Path()), self.source["path"]
         job = BatchJob(
@@ -65,4 +67,5 @@ class BatchSettings:
             record=self.record,
         )
         check_target(job)
-        return job
+        spark = choose_spark(self.engine, self.base)
+        return job.model_copy(update={"spark": spark}) if spark else job
