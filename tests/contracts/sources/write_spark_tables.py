@@ -1,8 +1,8 @@
-"""Write `spark-tables.zip`: Delta and Iceberg tables, and the rows that Spark reads from them.
+"""Write `spark-tables/`: Delta and Iceberg tables, and the rows that Spark reads from them.
 
 Python's writers produce neither deletion vectors nor position deletes. Run this with pyspark 4.0.1,
 and pass a folder with the jars of delta-spark and delta-storage 4.0.0 and of
-iceberg-spark-runtime-4.0 1.10.0.
+iceberg-spark-runtime-4.0 1.10.0. Further arguments select tables.
 """
 
 import json
@@ -60,6 +60,7 @@ def start_spark(jars: Path) -> SparkSession:
         "spark.jars": ",".join(str(jar) for jar in jars.glob("[di]*.jar")),
         "spark.driver.host": "127.0.0.1",
         "spark.ui.enabled": "false",
+        "spark.sql.codegen.wholeStage": "false",
         "spark.sql.shuffle.partitions": "1",
         "spark.databricks.delta.snapshotPartitions": "1",
         "spark.sql.session.timeZone": "UTC",
@@ -92,15 +93,18 @@ def write_table(spark: SparkSession, name: str) -> list[dict]:
     return states
 
 
+def save_table(name: str, states: list[dict]) -> None:
+    target = Path(__file__).with_name("spark-tables") / f"{name}.zip"
+    with zipfile.ZipFile(target, "w", zipfile.ZIP_DEFLATED) as archive:
+        archive.writestr("expected.json", json.dumps(states))
+        for file in sorted((ROOT / name).rglob("*")):
+            if file.is_file() and file.suffix != ".crc":
+                archive.write(file, "t" / file.relative_to(ROOT / name))
+
+
 if __name__ == "__main__":
     shutil.rmtree(ROOT, ignore_errors=True)
     session = start_spark(Path(sys.argv[1]))
-    expected = {name: write_table(session, name) for name in TABLES}
-    with zipfile.ZipFile(
-        Path(__file__).with_name("spark-tables.zip"), "w", zipfile.ZIP_DEFLATED
-    ) as archive:
-        archive.writestr("expected.json", json.dumps(expected))
-        for file in sorted(ROOT.rglob("*")):
-            if file.is_file() and file.suffix != ".crc":
-                archive.write(file, file.relative_to(ROOT))
+    for chosen in sys.argv[2:] or TABLES:
+        save_table(chosen, write_table(session, chosen))
     shutil.rmtree(ROOT)
