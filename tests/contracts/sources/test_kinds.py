@@ -36,6 +36,9 @@ KINDS = {
     "http": lakes.write_csv,
     "delta": lakes.write_delta,
     "delta-s3": lakes.write_delta,
+    "iceberg": lakes.write_iceberg,
+    "iceberg-s3": lakes.write_iceberg,
+    "iceberg-catalog": lakes.write_iceberg_in_catalog,
     "dvc": write_dvc,
 }
 CASES = [

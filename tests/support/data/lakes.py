@@ -9,6 +9,7 @@ import pyarrow as pa
 import pyarrow.csv as pacsv
 import pyarrow.parquet as pq
 from deltalake import write_deltalake
+from pyiceberg.catalog.sql import SqlCatalog
 
 
 def write_csv(folder: Path, rows: pa.Table) -> dict:
@@ -37,6 +38,25 @@ def write_delta(folder: Path, rows: pa.Table) -> dict:
     partitions = ["shop"] if "shop" in rows.column_names else None
     write_deltalake(folder / "t", rows, mode="overwrite", partition_by=partitions)
     return {"path": "t"}
+
+
+def open_catalog(folder: Path) -> SqlCatalog:
+    return SqlCatalog("lake", uri=f"sqlite:///{folder}/catalog.db", warehouse=f"file://{folder}")
+
+
+def write_iceberg(folder: Path, rows: pa.Table) -> dict:
+    with open_catalog(folder) as catalog:
+        catalog.create_namespace_if_not_exists("shop")
+        if catalog.table_exists("shop.t"):
+            catalog.load_table("shop.t").overwrite(rows)
+        else:
+            catalog.create_table("shop.t", rows.schema).append(rows)
+    return {"path": "shop/t"}
+
+
+def write_iceberg_in_catalog(folder: Path, rows: pa.Table) -> dict:
+    write_iceberg(folder, rows)
+    return {"path": "shop.t", "catalog": {"name": "lake", "uri": f"sqlite:///{folder}/catalog.db"}}
 
 
 def append_delta_commit(table: Path, *actions: dict) -> None:

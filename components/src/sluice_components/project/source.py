@@ -12,6 +12,9 @@ from sluice_components.errors import InvalidValueError
 from sluice_components.project.field_types import ByteCount, Section
 from sluice_components.table.format import TableFormat
 
+_SECRET_PROPERTY: Final = re.compile(
+    r"(token|credential|secret|password|key|authorization)$", re.IGNORECASE
+)
 _SECRET_HEADER: Final = re.compile(r"auth|key|token|secret|cookie|password", re.IGNORECASE)
 
 
@@ -22,6 +25,7 @@ class SourceKind(StrEnum):
     DATABASE = "database"
     HTTP = "http"
     DELTA = "delta"
+    ICEBERG = "iceberg"
     DVC = "dvc"
 
     @property
@@ -57,9 +61,14 @@ _VARIANTS: Final = {
     SourceKind.DATABASE: _Variant(keys=("query",)),
     SourceKind.HTTP: _Variant(keys=("http_headers", "rows", "pages", *_LAYOUT), path="^https?://"),
     SourceKind.DELTA: _Variant(keys=("version",), log="Delta Lake"),
+    SourceKind.ICEBERG: _Variant(
+        keys=("version", "catalog"),
+        path=r"(^|/)(v\d+|\d+-[0-9a-f-]{36})(\.gz)?\.metadata\.json(\.gz)?$",
+        log="Apache Iceberg",
+    ),
     SourceKind.DVC: _Variant(keys=("version", "repo", *_LAYOUT)),
 }
-NAMING_KEYS: Final = {"repo": SourceKind.DVC}
+NAMING_KEYS: Final = {"catalog": SourceKind.ICEBERG, "repo": SourceKind.DVC}
 """The keys that name where `path` is looked up, and the kind that each implies."""
 
 
@@ -104,6 +113,14 @@ class _Located(Section):
     """A Delta version, an Iceberg snapshot ID, tag or branch, or a Git revision for DVC.
 
     Defaults to the latest version when the run starts. The model's lineage records it.
+    """
+    catalog: Annotated[str, Field(min_length=1)] | dict[str, str] | None = Field(
+        default=None, exclude_if=_is_none
+    )
+    """The Iceberg catalog in which `path` names a table, such as `shop.orders`.
+
+    Either its name in the configuration of PyIceberg, or its properties:
+    `{uri: "https://catalog.example.org", warehouse: lake, token: $CATALOG_TOKEN}`.
     """
     repo: str | None = Field(default=None, min_length=1, exclude_if=_is_none)
     """URL of the Git repository in which DVC tracks `path`. Defaults to the enclosing one."""
@@ -170,6 +187,23 @@ class Source(TableFormat, _Located):
             )
         return value
 
+    @field_validator("catalog")
+    @classmethod
+    def _has_plain_properties(cls, value: str | dict[str, str] | None) -> Any:
+        for name, text in (value if isinstance(value, dict) else {"name": value or ""}).items():
+            if shows_secret(text) or (_SECRET_PROPERTY.search(name) and not find_variables(text)):
+                raise InvalidValueError(
+                    f"{name} contains a secret, which would be visible in the pipeline; put it in "
+                    "an environment variable and reference it, as in `token: $CATALOG_TOKEN`",
+                    code="InlineCredentials",
+                )
+            if name.endswith("impl"):
+                raise InvalidValueError(
+                    f"{name} would import code; set it in the configuration of PyIceberg instead",
+                    code="UnsupportedCatalogProperty",
+                )
+        return value
+
     @model_validator(mode="after")
     def _keys_fit_kind(self) -> Self:
         """Reject the keys of other kinds. A source without a kind may have any of them."""
@@ -197,7 +231,9 @@ class Source(TableFormat, _Located):
     @property
     def variables(self) -> tuple[str, ...]:
         """The environment variables that hold the credentials for this source."""
-        return find_variables(" ".join([self.path, *(self.http_headers or {}).values()]))
+        properties = self.catalog if isinstance(self.catalog, dict) else {}
+        texts = [self.path, *(self.http_headers or {}).values(), *properties.values()]
+        return find_variables(" ".join(texts))
 
     @property
     def location(self) -> str | dict[str, Any]:
@@ -215,8 +251,13 @@ class Source(TableFormat, _Located):
     def title(self) -> str:
         """The display name of the source, without credentials."""
         address = strip_login(self.path)
-        if self.repo is not None:
-            address = f"{address} in {strip_login(self.repo)}"
+        catalog = self.catalog
+        if isinstance(catalog, dict):
+            catalog = " ".join(
+                catalog[key] for key in ("name", "uri", "warehouse") if key in catalog
+            )
+        if place := catalog or self.repo:
+            address = f"{address} in {strip_login(place)}"
         if self.version is not None:
             address = f"{address}@{self.version}"
         return address if self.query is None else f"{address}: {' '.join(self.query.split())}"
