@@ -58,7 +58,7 @@ lint: init ## Check style, imports and types
 	$(RUN) shellcheck --external-sources --check-sourced tools/node/node tools/bootstrap.sh tools/timed.sh .ci/run \
 	  tools/images/build tools/images/lock tools/images/sync tests/images/stand-ins/build helm/kind/*.sh tools/stack-up.sh \
 		helm/postgresql/files/prepare.sh helm/object-store/files/users.sh helm/kfp/files/databases.sh \
-		helm/sluice/files/postgresql-clients.sh tools/release/push tools/release/package-chart
+		helm/sluice/files/postgresql-clients.sh helm/valkey/files/valkey.sh tools/valkey.sh tools/release/push tools/release/package-chart
 	$(SUBMAKE) type
 
 type: init ## Check the types of the workspace, in one run of mypy

@@ -15,4 +15,5 @@ dependencies:
   - {name: grafana-dashboards, version: 0.1.0, repository: "file://../grafana-dashboards", condition: grafana-dashboards.enabled}
   - {name: seldon, version: 0.1.0, repository: "file://../seldon", condition: seldon.enabled}
   - {name: kfp, version: 0.1.0, repository: "file://../kfp", condition: kfp.enabled}
+  - {name: valkey, version: 0.1.0, repository: "file://../valkey", condition: valkey.enabled}
   - {name: common, version: 0.1.0, repository: "file://../common"}

@@ -114,6 +114,73 @@ kfp:
     credentials:
       # Name of the Secret.
       name: '{{ .Release.Name }}-object-store'
+# The online store for feature views. Also set `seldon.featureStore.existingSecret`.
+valkey:
+  # Install this chart. Only the umbrella chart reads this value.
+  enabled: false
+# The scheduled fill of the online store.
+featureFill:
+  # Create the CronJob RELEASE-feature-fill, if `seldon.featureStore` names a store.
+  enabled: true
+  # Cron schedule, in UTC. The interval plus a fill's duration must be below each `max_lag`.
+  schedule: '*/5 * * * *'
+  # Timeout in seconds. A fill that takes longer is stopped and counts as failed.
+  deadlineSeconds: 3600
+  # Where relative source paths start. Defaults to `training.settings.base`, or else to the base of
+  # the view's previous fill.
+  base: ''
+  # Image that contains the `sluice` command.
+  image:
+    # Image registry. Leave empty for the default registry.
+    registry: ''
+    # Image repository.
+    repository: sluice-components
+    # Image tag. Defaults to the chart's appVersion. `latest` is rejected.
+    tag: ''
+    # Image digest. If set, it is used instead of the tag.
+    digest: ''
+    # Image pull policy.
+    pullPolicy: IfNotPresent
+  # Resources of a fill. DuckDB spills to the node's disk to stay below the memory limit.
+  resources:
+    # Resource requests.
+    requests:
+      # CPU, in cores.
+      cpu: 250m
+      # Memory, in bytes.
+      memory: 512Mi
+    # Resource limits.
+    limits:
+      # CPU, in cores.
+      cpu: '2'
+      # Memory, in bytes.
+      memory: 2Gi
+  # ServiceAccount of the Jobs. It lists the ModelDeployments of its namespace.
+  serviceAccount:
+    # Create the ServiceAccount. If false, the one in `name` must exist.
+    create: true
+    # Name of the ServiceAccount. Defaults to the name of the chart's objects.
+    name: ''
+    # Annotations of the ServiceAccount, for example to bind it to a cloud IAM role.
+    annotations: {}
+  # Pod scheduling, metadata and user ID.
+  pod:
+    # User and group ID of the processes, and group ID of the volumes.
+    runAsUser: 65532
+    # Additional Pod annotations.
+    annotations: {}
+    # Additional Pod labels.
+    labels: {}
+    # Node selector of the Pods.
+    nodeSelector: {}
+    # Tolerations of the Pods.
+    tolerations: []
+    # Affinity of the Pods. Replaces the chart's default affinity, if it has one.
+    affinity: {}
+    # Topology spread constraints of the Pods.
+    topologySpreadConstraints: []
+    # PriorityClass of the Pods.
+    priorityClassName: ''
 # Defaults for `sluice train --namespace`.
 training:
   # Where local sources are uploaded, as `s3://BUCKET/FOLDER`. Defaults to `sources` in MLflow's

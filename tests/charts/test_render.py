@@ -17,6 +17,7 @@ from support.charts.helm import (
     eks,
     helm,
     pods,
+    profile,
     rendered,
     run,
 )
@@ -32,6 +33,7 @@ MORE = (
     alone("seldon", "server.replicas=2", "podMonitor.enabled=true"),
     alone("object-store", 'pipelineSecret="sluice-pipeline"'),
     alone("kfp", 'database.host="mysql.data"', 'database.existingSecret="pw"', "ui=false"),
+    profile("test", "valkey.enabled=true", 'seldon.featureStore.existingSecret="sluice-valkey"'),
     eks("irsa", "kubeflow"),
     eks("irsa"),
 )

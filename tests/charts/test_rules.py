@@ -224,7 +224,8 @@ def mirrored() -> str:
     mirror = f'global.imageRegistry="{MIRROR}"'
     newer = 'seldon.runtime.release="2.10.2"'
     more = ("seldon.serverConfig.install=true", newer, f"prometheus.{ALERTMANAGER}")
-    objects = rendered(profile("kind", mirror, *more))
+    store = ("valkey.enabled=true", 'seldon.featureStore.existingSecret="sluice-valkey"')
+    objects = rendered(profile("kind", mirror, *more, *store))
     return yaml.safe_dump_all(objects, width=1_000_000)
 
 

@@ -29,6 +29,7 @@ WRONG = (
     ("postgresql", 'databases=[{"name":"a","password":"b"}]', "password"),
     ("postgresql", 'password="mine"', "password"),
     ("postgresql", 'persistence.size="big"', "/persistence/size"),
+    ("valkey", 'maxMemory="1Gi"', "/maxMemory"),
     ("object-store", 'buckets.names=["My_Bucket"]', "/buckets/names/0"),
     ("object-store", "volumeSizeLimitMb=1", "/volumeSizeLimitMb"),
     ("ledger", "settings.retentionDays=0", "/settings/retentionDays"),
@@ -104,6 +105,7 @@ def test_every_value_is_documented_in_the_readme(chart: str) -> None:
     assert stated <= told
     assert told <= stated | {
         "grafana-dashboards.enabled",
+        "featureFill.enabled",
         "backup.enabled",
         "backup.persistence.enabled",
     }

@@ -12,6 +12,7 @@ from tools.chart.data_values import (
     ObjectStoreValues,
     PostgresqlValues,
 )
+from tools.chart.feature_values import ValkeyValues
 from tools.chart.kfp_values import KfpValues
 from tools.chart.operator_values import LedgerToken
 from tools.chart.operator_values import Values as OperatorValues
@@ -190,6 +191,7 @@ PARTS: Mapping[str, type[Chart]] = MappingProxyType(
         "grafana-dashboards": DashboardsValues,
         "seldon": SeldonValues,
         "kfp": KfpValues,
+        "valkey": ValkeyValues,
     }
 )
 """The subcharts of the umbrella chart, in documentation order."""

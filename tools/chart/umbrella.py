@@ -11,6 +11,7 @@ from tools.chart.data_values import (
     PostgresqlValues,
     Server,
 )
+from tools.chart.feature_values import FeatureFillValues, ValkeyValues
 from tools.chart.front_values import FrontValues
 from tools.chart.kfp_values import KfpArtifacts, KfpValues
 from tools.chart.operator_values import LedgerToken, OperatorSettings
@@ -84,6 +85,10 @@ class Umbrella(Part):
         artifacts=KfpArtifacts(host=f"{RELEASE}-object-store", credentials=STORE)
     )
     """A minimal Kubeflow Pipelines."""
+    valkey: ValkeyValues = ValkeyValues()
+    """The online store for feature views. Also set `seldon.featureStore.existingSecret`."""
+    feature_fill: FeatureFillValues = FeatureFillValues()
+    """The scheduled fill of the online store."""
     training: TrainingValues = TrainingValues()
     """Defaults for `sluice train --namespace`."""
     backup: BackupValues = BackupValues()

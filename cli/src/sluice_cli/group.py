@@ -10,7 +10,7 @@ from typer.core import TyperGroup
 
 TASKS = {
     "Commands": ("demo", "init", "train"),  # scripts that read the help look for this heading
-    "Manage models": ("runs", "verify", "package", "pipeline", "impact"),
+    "Manage models": ("runs", "verify", "package", "pipeline", "impact", "features"),
     "Deploy and roll out": ("up", "down", "apply", "delete", "rollout", "rehearse"),
     "Predict and label": ("ask", "predict", "ledger", "review"),
     "Monitor and retrain": ("monitor", "incidents", "retrain"),

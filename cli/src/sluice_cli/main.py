@@ -12,6 +12,7 @@ from sluice_cli.commands import (
     backup,
     demo,
     doctor,
+    features,
     impact,
     incidents,
     ledger,
@@ -72,6 +73,7 @@ for command in (
     app.command()(command)
 app.command("open")(open_ui.open_components)
 app.add_typer(rollout.app, name="rollout", cls=Group)
+app.add_typer(features.app, name="features", cls=Group)
 app.add_typer(incidents.app, name="incidents", cls=Group)
 app.add_typer(review.app, name="review", cls=Group)
 app.add_typer(pipeline.app, name="pipeline", cls=Group)

@@ -1,7 +1,7 @@
 {{- /* sluice.claimClasses $: maps each claim that this release causes to its StorageClass, which is empty for the default. */ -}}
 {{- define "sluice.claimClasses" -}}
 {{- $volumes := dict }}
-{{- range $name := list "postgresql" "object-store" "prometheus" }}
+{{- range $name := list "postgresql" "object-store" "prometheus" "valkey" }}
 {{- with index $.Subcharts $name }}
 {{- if or (ne $name "prometheus") .Values.server }}{{ $_ := set $volumes (include "sluice.fullname" .) .Values.persistence }}{{ end }}
 {{- end }}

@@ -60,6 +60,16 @@
 {{- end }}
 {{- end }}
 {{- end }}
+{{- $featureStore := default dict .Values.seldon.featureStore }}
+{{- with .Subcharts.valkey }}
+{{- if not (or $featureStore.existingSecret $featureStore.url) }}
+{{- $problems = append $problems (printf "seldon.featureStore.existingSecret must be set to %s, so that model servers and fills use the bundled Valkey" (tpl (default (include "sluice.fullname" .) .Values.existingSecret) .)) }}
+{{- end }}
+{{- else }}
+{{- if eq (tpl (default "" $featureStore.existingSecret) $) (printf "%s-valkey" $name) }}
+{{- $problems = append $problems (printf "seldon.featureStore.existingSecret must be set to the Secret with the URL of your online store, because this release does not create %s-valkey without valkey.enabled" $name) }}
+{{- end }}
+{{- end }}
 {{- if and .Values.operator.enabled (not $prometheus) (not .Values.operator.settings.prometheusUrl) }}
 {{- $problems = append $problems "operator.settings.prometheusUrl must be set to the URL of your Prometheus, because gates need metrics and this release runs no Prometheus" }}
 {{- end }}

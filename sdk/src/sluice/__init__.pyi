@@ -43,4 +43,6 @@ from .errors import SluiceWarning as SluiceWarning
 from .errors import TrainingError as TrainingError
 from .errors import UnavailableError as UnavailableError
 from .errors import WaitTimeoutError as WaitTimeoutError
+from .services.features.results import FeatureValues as FeatureValues
+from .services.features.results import FeatureView as FeatureView
 from .services.model_version import ModelVersion as ModelVersion

@@ -57,9 +57,15 @@ _CODES: Final[dict[str, type[errors.SluiceError]]] = {
     "BatchNotRecorded": errors.UnavailableError,
     "AllRowsRejected": errors.InvalidInputError,
     "InvalidModelUri": errors.InvalidInputError,
-    "ObjectStoreUnavailable": errors.UnavailableError,
     **dict.fromkeys(("SparkUnavailable", "NoSparkWorkers"), errors.UnavailableError),
     "SparkAccessDenied": errors.AccessError,
+    "StoreUnavailable": errors.UnavailableError,
+    "StoreAccessDenied": errors.AccessError,
+    "ViewNotFilled": errors.NotFoundError,
+    **dict.fromkeys(
+        ("InvalidStoreUrl", "ViewSourceChanged", "FillTimeInFuture", "NewerCopyExists"),
+        errors.InvalidInputError,
+    ),
     **dict.fromkeys(
         ("MissingOption", "AllPartsSkipped", "PartNotInBackup", "SharedDatabase"),
         errors.InvalidInputError,

@@ -2,6 +2,7 @@
 
 from sluice._batches import Batches
 from sluice._deployments import Deployments
+from sluice._features import Features
 from sluice._monitoring import Monitoring
 from sluice._operations import Operations
 from sluice._predictions import Predictions
@@ -10,7 +11,9 @@ from sluice._tokens import Tokens
 from sluice._training import Training
 
 
-class Client(Training, Batches, Deployments, Predictions, Monitoring, Reviews, Tokens, Operations):
+class Client(
+    Training, Features, Batches, Deployments, Predictions, Monitoring, Reviews, Tokens, Operations
+):
     """A client for one installation of Sluice: local mode, or a namespace of a cluster.
 
     Without `namespace`, `context` and `kubeconfig`, the client uses local mode. Creating a client

@@ -122,7 +122,8 @@ def test_an_erased_entity_leaves_every_view_and_later_fills(store, name):
     write_values(store, BY_SHOP, pairs)
     assert store.forget(name, "01") == {PLANS.digest: 1, BY_SHOP.digest: 2}
     assert store.read(BY_SHOP, pairs, 0).found == [False, False, True]
-    assert (read(store), store.status(PLANS).keys) == (([None, 7], 10), 1)
+    status = store.status(BY_SHOP)
+    assert (read(store), status.keys, status.erased_keys) == (([None, 7], 10), 1, 2)
 
     assert write(store, 8, as_of=20).erased_keys == 1
     assert read(store) == ([None, 8], 20)

@@ -27,6 +27,7 @@ PARTS = (
     "grafana-dashboards",
     "seldon",
     "kfp",
+    "valkey",
 )
 PROFILES = ("kind", "dev", "test", "staging", "prod")
 WORKLOADS = ("Deployment", "StatefulSet", "Job")

@@ -4,13 +4,12 @@ import os
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
 from sluice_features.errors import FeatureError
 from sluice_features.online import STORE_VARIABLE, OnlineStore, StoreError, ViewStatus, open_store
 from sluice_features.online.fill import fill_store
 from sluice_features.online.keys import to_datetime
-from sluice_features.online.status import shorten_digest
 from sluice_features.online.writer import check_source, read_clock
 from sluice_features.sql.duckdb_session import DuckDbSession
 
@@ -97,14 +96,14 @@ def fill_views(
             yield FillResult(view=view, status=status)
 
 
-def require_success(results: Sequence[FillResult]) -> None:
-    """Raise the error of the view that failed, or one that lists several.
+def require_success(results: Sequence[FillResult], others: Sequence[FeatureError] = ()) -> None:
+    """Raise the only error among the results and `others`, or one that lists several.
 
     Raises:
         ComponentError: A source cannot be read.
         FeatureError: The store failed, or several views did.
     """
-    errors = {str(one.error): one.error for one in results if one.error}
+    errors = {str(error): error for error in (*(one.error for one in results), *others) if error}
     if len(errors) == 1:
         raise next(iter(errors.values()))
     if errors:
@@ -113,8 +112,8 @@ def require_success(results: Sequence[FillResult]) -> None:
         )
 
 
-def materialize_plain(models: Sequence[str], base: str, tracking_uri: str) -> dict[str, Any]:
-    """Fill the store in `SLUICE_FEATURE_STORE` for some models, and return the keys per view."""
+def materialize_plain(models: Sequence[str], base: str, tracking_uri: str) -> int:
+    """Fill the store in `SLUICE_FEATURE_STORE` for some models, and return the number of keys."""
     from sluice_components.predict.job import ModelChoice  # noqa: PLC0415 - slow to import
     from sluice_components.predict.model import open_model  # noqa: PLC0415 - slow to import
 
@@ -125,11 +124,7 @@ def materialize_plain(models: Sequence[str], base: str, tracking_uri: str) -> di
                 views += list_package_views(package, base)
         results = list(fill_views(store, views))
     require_success(results)
-    return {
-        f"{one.view.spec.name}@{shorten_digest(one.view.spec.digest)}": one.status.keys
-        for one in results
-        if one.status
-    }
+    return sum(one.status.keys for one in results if one.status)
 
 
 def _load(session: DuckDbSession, view: OnlineView) -> tuple[str, str]:

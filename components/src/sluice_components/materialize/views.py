@@ -93,6 +93,7 @@ def drop_repeats(views: Iterable[OnlineView]) -> list[OnlineView]:
         first = found.setdefault(view.spec.digest, view)
         found[view.spec.digest] = replace(
             first,
+            owner=first.owner or view.owner,
             max_lag=min(filter(None, (first.max_lag, view.max_lag)), default=None),
             is_personal=first.is_personal or view.is_personal,
         )

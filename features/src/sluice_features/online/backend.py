@@ -50,6 +50,9 @@ class Backend(Protocol):
         It happens only if `staged` has `size` fields, and each table in `expected` has that status.
         """
 
+    def swap_status(self, table: str, old: bytes, new: bytes) -> bool:
+        """Change a table's status if it is still `old`, and return whether it was."""
+
     def find_risks(self) -> list[str]:
         """Describe the settings of the database that can lose data."""
 

@@ -111,6 +111,12 @@ class SqliteBackend:
             connection.execute("UPDATE tables SET name = ? WHERE name = ?", (table, staged))
         return True
 
+    def swap_status(self, table: str, old: bytes, new: bytes) -> bool:
+        """Change a table's status if it is still `old`."""
+        query = f"UPDATE entries SET value = ? WHERE {_IN_TABLE} AND field = ? AND value = ?"
+        with self._write() as connection:
+            return connection.execute(query, (new, table, STATUS, old)).rowcount > 0
+
     def find_risks(self) -> list[str]:
         """Return nothing, because SQLite never evicts rows."""
         return []

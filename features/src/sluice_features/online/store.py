@@ -107,6 +107,7 @@ class OnlineStore:
             spec = status.spec
             if any(name in {key.name, key.column} for key in spec.keys):
                 deleted[spec.digest] = self._erase(VIEW_PREFIX + spec.digest, spec, erasure, text)
+                self._count_erased(VIEW_PREFIX + spec.digest)
         return deleted
 
     def allow(self, name: str, text: str) -> bool:
@@ -119,12 +120,17 @@ class OnlineStore:
         kind = spec.types[spec.keys[0].column]
         return self.backend.delete(table, [encode_part(kind, parse_part(kind, text))])
 
+    def _count_erased(self, table: str) -> None:
+        """Move the keys that a table no longer has from its `keys` to its `erased_keys`."""
+        while stored := self.backend.get([(table, [STATUS])])[0][0]:
+            status, keys = unpack_status(stored), self.backend.count(table) - 1
+            counts = {"keys": keys, "erased_keys": status.erased_keys + status.keys - keys}
+            if self.backend.swap_status(table, stored, status.model_copy(update=counts).pack()):
+                return
+
     def _read_status(self, table: str) -> ViewStatus | None:
         ((stored,),) = self.backend.get([(table, [STATUS])])
-        if stored is None:
-            return None
-        keys = max(self.backend.count(table) - 1, 0)  # an erasure lowers the fill's count
-        return unpack_status(stored).model_copy(update={"keys": keys})
+        return None if stored is None else unpack_status(stored)
 
     def _build_reading(
         self, spec: ViewSpec, reply: list[bytes | None], at: int | Sequence[int]

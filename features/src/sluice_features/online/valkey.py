@@ -24,6 +24,11 @@ redis.call('UNLINK', KEYS[1])
 redis.call('RENAME', KEYS[2], KEYS[1])
 return 1
 """
+_SWAP_STATUS = rb"""
+if redis.call('HGET', KEYS[1], '\255') ~= ARGV[1] then return 0 end
+redis.call('HSET', KEYS[1], '\255', ARGV[2])
+return 1
+"""
 
 
 class ValkeyBackend:
@@ -77,6 +82,10 @@ class ValkeyBackend:
         keys = [_name(name) for name in (table, staged, *expected)]
         arguments = [b"%d" % size, *(status or b"" for status in expected.values())]
         return bool(self._run([b"EVAL", _REPLACE, b"%d" % len(keys), *keys, *arguments])[0])
+
+    def swap_status(self, table: str, old: bytes, new: bytes) -> bool:
+        """Change a hash's status if it is still `old`."""
+        return bool(self._run([b"EVAL", _SWAP_STATUS, b"1", _name(table), old, new])[0])
 
     def find_risks(self) -> list[str]:
         """Report an eviction policy that can delete views."""

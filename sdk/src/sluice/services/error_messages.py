@@ -6,6 +6,7 @@ import shutil
 
 from sluice_components.errors import ComponentError
 from sluice_core.text import hide_passwords
+from sluice_features.errors import FeatureError
 from sluice_kube.errors import SluiceError
 from sluice_ledger.errors import LedgerError
 from sluice_package.errors import PackageError
@@ -16,6 +17,7 @@ from sluice import errors
 KNOWN_ERRORS = (
     SluiceError,
     ComponentError,
+    FeatureError,
     PipelineError,
     LedgerError,
     PackageError,

@@ -54,6 +54,9 @@ _CALLS: Final = {
     "retrain": "client.retrain({})",
     "retrain --force": "client.retrain({}, force=True)",
     "retrain --list": "client.retrainings({})",
+    "features fill": "client.fill_features()",
+    "features fill --replace-source": "client.fill_features(replace_source=True)",
+    "features prune": "client.prune_features()",
     "token create": "client.create_token({})",
     "token list": "client.tokens({})",
     "backup list": "client.backups()",
@@ -61,7 +64,7 @@ _CALLS: Final = {
 }
 """The call for each command with its flags. `{}` stands for the command's arguments."""
 _GROUPS: Final = frozenset(
-    ("rollout", "pipeline", "ledger", "review", "incidents", "token", "backup")
+    ("rollout", "pipeline", "ledger", "review", "incidents", "token", "backup", "features")
 )
 _CLIENT_FLAGS: Final = frozenset(("-n", "-w", "--home", "--context", "--kubeconfig"))
 """The flags whose values the caller has already given to the client."""

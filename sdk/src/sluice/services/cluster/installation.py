@@ -35,6 +35,8 @@ OPTIONS: Final = ClientOptions(
 """Under the operator's field manager, the operator's next apply would remove the user's spec."""
 PIPELINE: Final = "sluice-pipeline"
 """The ConfigMap with the URLs that pipeline steps use, and the Secret with their credentials."""
+FEATURE_STORE: Final = "sluice-feature-store"
+"""The ConfigMap with the online store's URL, or with the Secret that holds it."""
 SELECTOR: Final = "app.kubernetes.io/part-of=sluice"
 STORE_ENDPOINTS: Final = ("AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "MLFLOW_S3_ENDPOINT_URL")
 GATEWAY_CONFIG: Final = "sluice-gateway-config"
@@ -230,6 +232,21 @@ class ClusterInstallation:
         if all(key in stored for key in _STORE_KEYS):
             self._set_variables(dict.fromkeys(_OTHER_STORE_LOGINS))
             self._set_variables({key: stored[key] for key in _STORE_KEYS})
+
+    def open_feature_store(self) -> str:
+        """Return the URL, with its password, of the online store that the model servers read."""
+        found = self.read_config_map(FEATURE_STORE)
+        url = found.get("url", "")
+        if secret := found.get("secret"):
+            url = self._read_secret(secret, "SLUICE_FEATURE_STORE").get(found["key"], "")
+        if not url:
+            raise self._lacks("online store")
+        parts = urlsplit(url)
+        if parts.scheme not in {"valkey", "redis"}:  # a certificate would not match a local port
+            return url
+        netloc = parts.netloc if parts.port else f"{parts.netloc}:6379"
+        forwarded = self.open_url(parts._replace(scheme="http", netloc=netloc).geturl())
+        return parts.scheme + forwarded.removeprefix("http")
 
     def open_service(self, name: str, port: int, local_port: int = 0) -> str:
         """Return the URL of a Service in the namespace."""

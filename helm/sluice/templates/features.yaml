@@ -1,0 +1,112 @@
+{{- /* Exists if the model servers have an online store: where commands find it, and the CronJob that fills it. */ -}}
+{{- $store := default dict .Values.seldon.featureStore }}
+{{- $secret := tpl (default "" $store.existingSecret) . }}
+{{- $url := tpl (default "" $store.url) . }}
+{{- if or $secret $url }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: sluice-feature-store
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "sluice.labels" . | nindent 4 }}
+data: {{ empty $secret | ternary (dict "url" $url) (dict "secret" $secret "key" $store.key) | toJson }}
+{{- if (.Values.featureFill).enabled }}
+{{- $values := merge (dict "global" .Values.global "imagePullSecrets" list) .Values.featureFill }}
+{{- $about := dict "Name" "feature-fill" "Version" .Chart.Version "AppVersion" .Chart.AppVersion }}
+{{- $chart := dict "Values" $values "Release" .Release "Chart" $about }}
+{{- $name := include "sluice.fullname" $chart }}
+{{- $labels := include "sluice.labels" $chart }}
+{{- $steps := .Values.training.settings }}
+{{- $claims := default dict $steps.claims }}
+{{- $registry := tpl .Values.operator.settings.mlflowUrl . | replace "{namespace}" .Release.Namespace }}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- $labels | nindent 4 }}
+spec:
+  schedule: {{ quote $values.schedule }}
+  timeZone: Etc/UTC
+  concurrencyPolicy: Forbid
+  startingDeadlineSeconds: 3600
+  successfulJobsHistoryLimit: 1
+  jobTemplate:
+    metadata:
+      labels: {{- $labels | nindent 8 }}
+    spec:
+      # The next scheduled fill is the retry.
+      backoffLimit: 0
+      activeDeadlineSeconds: {{ int $values.deadlineSeconds }}
+      template:
+        metadata:
+          labels: {{- include "sluice.podLabels" $chart | nindent 12 }}
+          annotations: {{- toYaml $values.pod.annotations | nindent 12 }}
+        spec:
+          {{- include "sluice.pod" (list $chart (include "sluice.account" $chart) 0) | nindent 10 }}
+          restartPolicy: Never
+          containers:
+            - name: fill
+              image: {{ include "sluice.image" (list $chart $values.image) }}
+              imagePullPolicy: {{ $values.image.pullPolicy }}
+              command: [sluice, features, fill]
+              args:
+                - --namespace={{ .Release.Namespace }}
+                {{- /* Without a registry, deployments name their packages by URL, and nothing opens this one. */}}
+                - {{ printf "--registry=%s" (default "sqlite:////tmp/mlflow.db" $registry) | quote }}
+                {{- with default $steps.base $values.base }}
+                - {{ printf "--base=%s" . | quote }}
+                {{- end }}
+              envFrom:
+                - configMapRef: {name: {{ default "sluice-pipeline" $steps.config_map }}, optional: true}
+                - secretRef: {name: {{ default "sluice-pipeline" $steps.secret }}, optional: true}
+              env:
+                - name: SLUICE_FEATURE_STORE
+                  {{- if $secret }}
+                  valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: {{ quote $store.key }}}}
+                  {{- else }}
+                  value: {{ quote $url }}
+                  {{- end }}
+              terminationMessagePolicy: FallbackToLogsOnError
+              resources: {{- toYaml $values.resources | nindent 16 }}
+              securityContext: {{- include "sluice.containerSecurity" $chart | nindent 16 }}
+              volumeMounts:
+                - {name: api-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+                - {name: tmp, mountPath: /tmp}
+                {{- range $path, $claim := $claims }}
+                - {name: claim-{{ sha256sum $claim | trunc 8 }}, mountPath: {{ quote $path }}, readOnly: true}
+                {{- end }}
+          volumes:
+            {{- include "sluice.apiToken" $chart | nindent 12 }}
+            - name: tmp
+              emptyDir: {}
+            {{- range values $claims | uniq | sortAlpha }}
+            - name: claim-{{ sha256sum . | trunc 8 }}
+              persistentVolumeClaim: {claimName: {{ . }}}
+            {{- end }}
+---
+{{- include "sluice.serviceAccount" $chart }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- $labels | nindent 4 }}
+rules:
+  - apiGroups: [sluice.dev]
+    resources: [modeldeployments]
+    verbs: [list]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- $labels | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
+subjects:
+  - {kind: ServiceAccount, name: {{ include "sluice.account" $chart }}, namespace: {{ .Release.Namespace }}}
+{{- end }}
+{{- end }}

@@ -1,0 +1,1 @@
+{{- include "sluice.claim" (list . (include "sluice.fullname" .) .Values.persistence) }}

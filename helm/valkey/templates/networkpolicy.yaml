@@ -1,0 +1,1 @@
+{{- include "sluice.networkPolicy" (list . (list 6379)) }}

@@ -1,0 +1,1 @@
+{{- include "sluice.service" (list . (dict "valkey" 6379)) }}

@@ -1,0 +1,1 @@
+"""Lists, fills and maintains the feature views in the online store."""

@@ -1,0 +1,152 @@
+"""Reads and erases the features of one entity. Only the store is needed."""
+
+from collections.abc import Mapping
+from datetime import datetime
+from typing import Any
+
+from sluice_features.definition import ViewSpec
+from sluice_features.online import OnlineStore, ViewStatus
+from sluice_features.online.keys import parse_part, to_datetime
+from sluice_features.online.writer import read_clock
+
+from sluice.errors import InvalidInputError, NotFoundError
+from sluice.services.features.arguments import parse_moment
+from sluice.services.features.results import FeatureValues, describe_view
+from sluice.services.features.store_access import open_target_store
+from sluice.services.monitor.objects import suggest_names
+from sluice.services.notices import warn
+from sluice.services.target import Target
+
+
+def get_features(
+    target: Target,
+    url: str,
+    key: Mapping[str, Any],
+    view: str = "",
+    at: datetime | str | None = None,
+) -> list[FeatureValues]:
+    """Return an entity's features in each stored view whose key columns are all given.
+
+    Raises:
+        NotFoundError: The store has no such view.
+        InvalidInputError: A value is not valid for the type of its key.
+    """
+    now, moment = read_clock(), parse_moment(at)
+    with open_target_store(target, url) as store:
+        stored = _list_filled(store)
+        if view and view not in (names := {status.spec.name for status in stored}):
+            raise NotFoundError(
+                f"the online store has no view {view!r}; {suggest_names(view, names)}",
+                code="ViewNotFound",
+            )
+        stored = [status for status in stored if view in {"", status.spec.name}]
+        found = [
+            _read(store, status, columns, now if moment is None else moment, now)
+            for status in stored
+            if (columns := _match_key(status.spec, key))
+        ]
+    if not found:
+        raise _build_key_error(", ".join(key), stored)
+    if moment is not None and any(one.at > to_datetime(moment) for one in found):
+        warn("the store has no history, so a time before a view's fill gets the values at the fill")
+    return found
+
+
+def forget_entity(target: Target, url: str, name: str, value: Any) -> dict[str, int]:
+    """Erase an entity from every view, and return the number of deleted keys for each view name.
+
+    Raises:
+        NotFoundError: No stored view has a key of this name.
+        InvalidInputError: The value is not valid for the type of that key.
+    """
+    text = _to_text(value)
+    with open_target_store(target, url) as store:
+        stored = _list_filled(store)
+        kinds = {
+            status.spec.types[key.column]
+            for status in stored
+            for key in status.spec.keys
+            if name in {key.name, key.column}
+        }
+        if not kinds:
+            raise _build_key_error(name, stored)
+        if all(parse_part(kind, text) is None for kind in kinds):
+            raise _build_type_error(name, min(kinds))
+        counts = store.forget(name, text)
+    deleted: dict[str, int] = {}
+    for spec in (status.spec for status in stored if status.spec.digest in counts):
+        deleted[spec.name] = deleted.get(spec.name, 0) + counts[spec.digest]
+    return deleted
+
+
+def allow_entity(target: Target, url: str, name: str, value: Any) -> None:
+    """Let the next fill store an erased entity again.
+
+    Raises:
+        NotFoundError: The entity was not erased.
+    """
+    with open_target_store(target, url) as store:
+        if not store.allow(name, _to_text(value)):
+            raise NotFoundError(
+                f"this {name} was not erased from {store.address}; use the same key name and value "
+                "as for the erasure",
+                code="ErasureNotFound",
+            )
+
+
+def _list_filled(store: OnlineStore) -> list[ViewStatus]:
+    if stored := store.list_views():
+        return stored
+    raise NotFoundError(
+        f"the online store {store.address} is empty; run `sluice features fill`, or add -n "
+        "NAMESPACE for a cluster",
+        code="ViewNotFound",
+    )
+
+
+def _match_key(spec: ViewSpec, given: Mapping[str, Any]) -> dict[str, list[Any]] | None:
+    columns = {}
+    for key in spec.keys:
+        name, kind = key.name if key.name in given else key.column, spec.types[key.column]
+        if name not in given:
+            return None
+        if (value := parse_part(kind, _to_text(given[name]))) is None:
+            raise _build_type_error(name, kind)
+        columns[key.name] = [value]
+    return columns
+
+
+def _read(
+    store: OnlineStore, status: ViewStatus, columns: Mapping[str, list[Any]], at: int, now: int
+) -> FeatureValues:
+    spec = status.spec
+    reading = store.read(spec, columns, at)
+    values = {name: cell for name, (cell,) in reading.columns.items()}
+    for name, kind in spec.features.items():
+        if kind == "timestamp" and values[name] is not None:
+            values[name] = to_datetime(values[name])
+    return FeatureValues(
+        view=describe_view(spec, reading.status, now),
+        found=reading.found[0],
+        at=to_datetime(reading.times[0]),
+        values=values,
+    )
+
+
+def _to_text(value: Any) -> str:
+    """Return a value as it would be typed. In pandas, integers with gaps are floats."""
+    return str(int(value) if isinstance(value, float) and value.is_integer() else value)
+
+
+def _build_key_error(given: str, stored: list[ViewStatus]) -> NotFoundError:
+    keys = sorted({" and ".join(key.name for key in status.spec.keys) for status in stored})
+    return NotFoundError(
+        f"no view in the online store has the key {given}; the keys are: {', '.join(keys)}",
+        code="ViewKeyNotFound",
+    )
+
+
+def _build_type_error(name: str, kind: str) -> InvalidInputError:
+    return InvalidInputError(
+        f"the key {name} has the type {kind}; specify a value of that type", code="KeyTypeMismatch"
+    )

@@ -1,0 +1,150 @@
+"""Fills the online store with the views of the project and of the deployed models."""
+
+import time
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from typing import Final
+
+from sluice_components.materialize.stage import FillResult, fill_views, require_success
+from sluice_components.materialize.views import OnlineView
+from sluice_features.errors import FeatureError
+from sluice_features.online import OnlineStore
+from sluice_features.online.writer import read_clock
+from sluice_operator.laptop.home import Home
+
+from sluice.errors import InvalidInputError, NotFoundError
+from sluice.services.error_messages import KNOWN_ERRORS, format_error
+from sluice.services.features.arguments import parse_length, parse_moment
+from sluice.services.features.inventory import (
+    Inventory,
+    Scope,
+    open_scope_registry,
+    take_inventory,
+)
+from sluice.services.features.results import FeatureView, describe_view
+from sluice.services.features.store_access import open_target_store
+from sluice.services.home import report_new_home
+from sluice.services.monitor.objects import suggest_names
+from sluice.services.notices import warn
+
+LARGE_VALUE_BYTES: Final = 2**20
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FillRequest:
+    """The views to fill. `sluice features fill --help` describes each field."""
+
+    names: Sequence[str] = ()
+    models: Sequence[str] = ()
+    at: datetime | str | None = None
+    replace_source: bool = False
+
+
+def fill_features(scope: Scope, request: FillRequest) -> Iterator[FeatureView]:
+    """Fill the views one by one, and yield each new copy. Errors are raised after the last view.
+
+    Raises:
+        ComponentError: A source cannot be read.
+        FeatureError: The store failed, or the project or a running model cannot be read.
+    """
+    at, results = parse_moment(request.at), []
+    with (
+        open_scope_registry(scope) as registry,
+        open_target_store(scope.target, scope.store) as store,
+    ):
+        found = take_inventory(scope, registry, request.models)
+        for gap in found.gaps:
+            if not gap.is_required:
+                warn(gap.message)
+        if views := _select(found, request.names):
+            _prepare(scope, store)
+        for result in fill_views(store, views, at, replace_source=request.replace_source):
+            results.append(result if at is None else _require_replay(result))
+            if result.status:
+                _warn_about(result)
+                view = describe_view(result.view.spec, result.status, read_clock())
+                yield replace(view, used_by=tuple(found.users[view.digest]))
+            elif not results[-1].error:
+                warn(f"view {result.view.spec.name}: the store has a more recent copy, which stays")
+    unknown = (FeatureError(gap.message, code=gap.code) for gap in found.gaps if gap.is_required)
+    require_success(results, list(unknown))
+    if not views:
+        warn("neither the project nor a deployed model has feature views, so nothing was filled")
+
+
+def fill_repeatedly(
+    scope: Scope,
+    request: FillRequest,
+    every: timedelta | str,
+    sleep: Callable[[float], None] = time.sleep,
+) -> Iterator[FeatureView]:
+    """Start a fill at every interval, forever. A failed fill causes a warning.
+
+    Raises:
+        InvalidInputError: The interval is invalid, or the request has a fixed time.
+    """
+    seconds = parse_length(every) / 1e6
+    if request.at is not None or seconds <= 0:
+        raise InvalidInputError(
+            "--every needs a duration of at least 1s, and cannot be combined with --at",
+            code="ConflictingArguments",
+        )
+    while True:
+        began = time.monotonic()
+        try:
+            yield from fill_features(scope, request)
+        except KNOWN_ERRORS as error:
+            warn(format_error(error))
+        request = replace(request, replace_source=False)
+        sleep(max(began + seconds - time.monotonic(), 0))
+
+
+def _select(found: Inventory, names: Sequence[str]) -> list[OnlineView]:
+    known = {view.spec.name for view in found.views}
+    for name in names:
+        if name not in known and not any(gap.is_required for gap in found.gaps):
+            raise NotFoundError(
+                f"there is no view {name!r}; {suggest_names(name, known)}", code="ViewNotFound"
+            )
+    return [view for view in found.views if not names or view.spec.name in names]
+
+
+def _prepare(scope: Scope, store: OnlineStore) -> None:
+    if store.address.startswith(f"sqlite:///{scope.target.home.absolute()}/"):
+        with report_new_home(scope.target):
+            Home(root=scope.target.home).create()
+    for risk in store.backend.find_risks():
+        warn(risk)
+
+
+def _require_replay(result: FillResult) -> FillResult:
+    if result.status or result.error:
+        return result
+    message = (
+        f"view {result.view.spec.name}: the store has a copy from a later time, which an earlier "
+        "one never replaces; to replay history, specify a new store with --store"
+    )
+    return replace(result, error=FeatureError(message, code="NewerCopyExists"))
+
+
+def _warn_about(result: FillResult) -> None:
+    assert result.status
+    status, view = result.status, f"view {result.view.spec.name}"
+    if status.erased_keys:
+        warn(
+            f"{view}: left out {status.erased_keys:,} of its keys because they were erased; delete "
+            f"their rows from {status.source} too"
+        )
+    if status.largest_value > LARGE_VALUE_BYTES:
+        warn(
+            f"{view}: one key takes {status.largest_value / 2**20:.0f} MiB, which slows down its "
+            "predictions; set `tile` on the view, for example to 1h"
+        )
+    if status.late_events and not status.spec.known_at:
+        warn(
+            f"{view}: {status.late_events:,} of its events arrived after the fill that should have "
+            "had them; set `known_at`, so that training does not use events before they are known"
+        )
+    if getattr(result.view.source, "version", None) is not None and status.spec.time:
+        warn(f"{view}: its source sets `version`, so the store does not receive newer events")

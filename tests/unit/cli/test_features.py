@@ -1,0 +1,157 @@
+"""`sluice features` and its Python API, from a project file to the local store."""
+
+import json
+from datetime import UTC, datetime, timedelta
+from itertools import islice
+
+import pytest
+import sluice as api
+from sluice.services.features.filling import FillRequest, fill_repeatedly
+from sluice.services.features.inventory import Scope
+from sluice.services.features.store_access import complete_views
+from sluice.services.target import Target
+from sluice_components.project.load import load_project
+from sluice_kube.resources import MODEL_DEPLOYMENT
+from sluice_operator.laptop.home import NAMESPACE, Home
+from support.cli.command_line import sluice
+from support.features.projects import PROJECT, build_deployment, write_package, write_project
+
+NOON = "2024-01-02T12:00:00Z"
+
+
+@pytest.fixture
+def shop(tmp_path, monkeypatch):
+    monkeypatch.chdir(write_project(tmp_path / "shop"))
+    return tmp_path / "shop"
+
+
+def run(folder, *words):
+    done = sluice(folder, "features", *words, "-o", "json")
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout)
+
+
+def fail(folder, *words):
+    done = sluice(folder, "features", *words)
+    assert done.returncode, done.stdout
+    return done.stderr
+
+
+def deploy(folder, stable):
+    home = Home(root=folder / ".sluice")
+    home.create()
+    body = build_deployment(NAMESPACE, str(stable))
+    stored = home.objects.put(MODEL_DEPLOYMENT, body)
+    home.objects.replace_status(MODEL_DEPLOYMENT, stored | {"status": body["status"]})
+
+
+def test_views_are_listed_filled_and_read(shop):
+    assert [(one["name"], one["state"]) for one in run(shop)] == [
+        ("profile", "missing"),
+        ("spending", "missing"),
+    ]
+    assert not (shop / ".sluice").exists()
+
+    done = sluice(shop, "features", "fill", "--at", NOON)
+    assert f"as of {NOON}: 2 keys from 3 rows" in done.stdout
+    (row,) = (line for line in sluice(shop, "features").stdout.splitlines() if "spending" in line)
+    assert row.split()[2:4] == ["payments-team", "stale"]
+    assert row.split()[-4:] == ["2024-01-02T10:00:00Z", "2", "0", "sluice.yaml"]
+
+    profile, spending = run(shop, "get", "customer=1", "--at", NOON)
+    assert (profile["values"], spending["values"]) == ({"plan": "gold"}, {"spent_7d": 15.0})
+    assert "plan  (missing)" in sluice(shop, "features", "get", "customer=1").stdout
+    assert "unknown entity" in sluice(shop, "features", "get", "customer_id=9").stdout
+    assert complete_views(Target(), "", "s") == ["spending"]
+    assert "--store [NewerCopyExists]" in fail(shop, "fill", "spending", "--at", "2024-01-01")
+    assert [one["state"] for one in run(shop, "fill", "spending")] == ["ok"]
+
+
+def test_a_deployed_model_keeps_its_views_after_the_project_changes(shop, tmp_path):
+    before = write_package(tmp_path / "before", load_project(shop / "sluice.yaml"))
+    (shop / "sluice.yaml").write_text(PROJECT.replace("over: 7d", "over: 3d"))
+    deploy(shop, stable=before)
+    users = [one["used_by"] for one in run(shop, "fill", "spending")]
+    assert users == [["sluice.yaml"], ["fraud (stable)"]]
+
+    # a package has only relative paths, which start where the previous fill's did
+    elsewhere = ("--home", shop / ".sluice")
+    assert run(tmp_path, "fill", "spending", *elsewhere)[0]["owner"] is None
+    assert run(tmp_path, "prune", *elsewhere) == []
+    assert len(run(tmp_path, "prune", "--unused-for", "0s", "--dry-run", *elsewhere)) == 1
+    assert run(shop, "prune", "--unused-for", "0s") == []
+
+    deploy(shop, stable=tmp_path / "gone")
+    assert "nothing was deleted" in fail(shop, "prune", "--unused-for", "0s")
+    assert "fraud (stable): " in fail(shop, "fill", "spending")
+    (shop / "sluice.yaml").write_text(PROJECT)
+    deploy(shop, stable=before)
+    assert "Deleted spending" in sluice(shop, "features", "prune", "--unused-for", "0s").stdout
+    assert [one["used_by"] for one in run(shop)] == [["sluice.yaml", "fraud (stable)"]] * 2
+
+
+def test_another_project_cannot_overwrite_a_view_with_its_own_file(shop, tmp_path):
+    other, store = write_project(tmp_path / "other"), f"--store=sqlite:///{tmp_path}/shared.db"
+    run(shop, "fill", "profile", store)
+    assert f"from the source {shop}/profiles.csv" in fail(other, "fill", "profile", store)
+    (moved,) = run(other, "fill", "profile", "--replace-source", store)
+    assert moved["source"] == f"{other}/profiles.csv"
+
+
+def test_a_broken_source_fails_only_its_view_and_quotes_no_personal_value(shop):
+    with (shop / "payments.csv").open("a") as file:
+        file.write("lovelace,2024-01-02T10:00:00,1\n")
+    message = fail(shop, "fill")
+    assert ("view 'spending' (payments.csv)" in message, "lovelace" in message) == (True, False)
+    assert [one["state"] for one in run(shop)] == ["ok", "missing"]
+
+
+def test_a_repeated_fill_survives_a_failure_and_reports_late_events(shop, capsys):
+    file, waits = shop / "payments.csv", []
+    rows = file.read_text()
+    changes = [file.unlink, lambda: file.write_text(rows + "3,2024-01-01T00:00:00,1\n")]
+
+    def sleep(seconds):
+        waits.append(seconds)
+        changes.pop(0)()
+
+    scope = Scope(target=Target(is_home_given=True))
+    fills = islice(fill_repeatedly(scope, FillRequest(names=["spending"]), "1h", sleep), 2)
+    assert [(one.keys, one.late_events) for one in fills] == [(2, 0), (3, 1)]
+    assert all(0 < wait <= 3600 for wait in waits)
+    failure, late = capsys.readouterr().err.splitlines()
+    assert ("view spending: " in failure, "set `known_at`" in late) == (True, True)
+
+
+def test_the_python_api_reads_and_erases_an_entity(shop, capsys):
+    client, noon = api.Client(), datetime(2024, 1, 2, 12, tzinfo=UTC)
+    with pytest.raises(api.NotFoundError, match=r"call `client.fill_features\(\)`"):
+        client.get_features({"customer": 1})
+    (view,) = client.fill_features("spending", at=noon)
+    assert (view.as_of, view.max_lag, view.keys) == (noon, timedelta(hours=2), 2)
+    (found,) = client.get_features({"customer": 2.0}, at=noon + timedelta(days=1))
+    assert (found.values, "7.5" in repr(found)) == ({"spent_7d": 7.5}, False)
+
+    assert client.forget_features("customer", 2) == {"spending": 1}
+    client.fill_features(["spending"])
+    assert "left out 1 of its keys" in capsys.readouterr().err
+    assert not client.get_features({"customer": 2})[0].found
+    assert run(shop, "forget", "customer=2", "--undo") == {"erased": False, "keys": {}}
+    assert [one.keys for one in client.features()] == [None, 1]
+    assert client.prune_features(unused_for=timedelta(0)) == []
+
+    for words, expected in {
+        ("forget", "custmer=2"): "the keys are: customer",
+        ("forget", "customer=two"): "has the type integer",
+        ("forget", "customer=2", "--undo"): "was not erased",
+        ("get", "2"): "KEY=VALUE",
+        ("get", "customer=2", "--view", "spend"): "did you mean spending",
+        ("fill", "spend"): "did you mean spending",
+        ("fill", "--at", "yesterday"): "ISO 8601",
+        ("fill", "--at", "2999-01-01"): "is in the future",
+        ("fill", "--every", "5"): "not a duration",
+        ("fill", "--every", "5m", "--at", NOON): "cannot be combined",
+        ("fill", "-f", "missing.yaml"): "missing.yaml",
+        ("--home", "other", "fill"): "put the options after `fill`",
+    }.items():
+        assert expected in fail(shop, *words)

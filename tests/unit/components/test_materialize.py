@@ -1,0 +1,28 @@
+"""The component that fills the online store."""
+
+import runpy
+
+from kfp import compiler
+from sluice_components.materialize.step import materialize
+from sluice_components.project.load import load_project
+from sluice_features.online import STORE_VARIABLE, open_store
+from support.features.projects import write_package, write_project
+from support.house import ROOT, snippets
+
+
+def test_the_step_fills_the_views_of_a_package(tmp_path, monkeypatch):
+    project = load_project(write_project(tmp_path / "shop") / "sluice.yaml")
+    package, url = write_package(tmp_path / "package", project), f"sqlite:///{tmp_path}/store.db"
+    monkeypatch.setenv(STORE_VARIABLE, url)
+    assert materialize([str(package)] * 2, base=str(tmp_path / "shop")) == 3
+    with open_store(url) as store:
+        assert [store.status(spec).keys for spec in project.view_specs] == [2, 1]
+
+
+def test_the_documented_pipeline_compiles(tmp_path):
+    page = ROOT / "docs" / "guides" / "online-store.md"
+    (example,) = (one for one in snippets("python") if one.page == page)
+    (tmp_path / "example.py").write_text(example.text)
+    pipeline = runpy.run_path(str(tmp_path / "example.py"))["fill_features"]
+    compiler.Compiler().compile(pipeline, str(tmp_path / "pipeline.yaml"))
+    assert STORE_VARIABLE in (tmp_path / "pipeline.yaml").read_text()
