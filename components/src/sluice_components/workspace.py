@@ -1,17 +1,20 @@
 """The workspace directory, which holds all outputs of local training."""
 
 import fcntl
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from urllib.parse import quote
 
+from sluice_package.atomic_write import write_atomically
 from sluice_package.private_folder import OWNER_ONLY, make_private
 
 from sluice_components.errors import ProjectError
 
 HOLDS = (
     *("mlflow.db*", "artifacts", "outputs", "cache", "logs", "reports", "run.lock"),
-    *("snapshots-*", "data"),
+    *("snapshots-*", "data", "projects"),
 )
 """Glob patterns for everything that a workspace contains."""
 
@@ -23,6 +26,23 @@ def make_workspace(root: Path) -> None:
         OSError: The directory cannot be created.
     """
     make_private(root, HOLDS)
+
+
+def record_project_folder(root: Path, project: str, folder: Path) -> None:
+    """Record where a project's relative paths start, which its packages do not contain."""
+    write_atomically(_locate_record(root, project), os.fsencode(folder.resolve()))
+
+
+def find_project_folder(root: Path, project: str) -> Path | None:
+    """Return the folder of a project's last run, or None if it never ran in this workspace."""
+    try:
+        return Path(os.fsdecode(_locate_record(root, project).read_bytes()))
+    except FileNotFoundError:
+        return None
+
+
+def _locate_record(root: Path, project: str) -> Path:
+    return root / "projects" / f"{quote(project, safe='')}.path"
 
 
 @contextmanager

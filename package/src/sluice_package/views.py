@@ -38,6 +38,17 @@ class PackagedViews(BaseModel):
     time: Column | None = None
     """The project's time column."""
 
+    @property
+    def lookup_columns(self) -> tuple[Column, ...]:
+        """The keys and the optional time, with the rules that apply if they are not inputs.
+
+        A key accepts any value of its type, because an entity that is new since training is valid.
+        """
+        unlimited = dict.fromkeys(("minimum", "maximum", "categories"))
+        keys = tuple(key.model_copy(update=unlimited) for key in self.keys)
+        time = self.time and self.time.model_copy(update=unlimited | {"nullable": True})
+        return (*keys, time) if time else keys
+
     @cached_property
     def features(self) -> frozenset[str]:
         """The inputs of the model that are looked up."""
@@ -45,15 +56,10 @@ class PackagedViews(BaseModel):
 
 
 def build_request_contract(contract: Contract, views: PackagedViews | None) -> Contract:
-    """Return the contract for clients: the keys, then the inputs that no view supplies.
-
-    A key that is not an input of the model accepts any value of its type, because an entity that
-    did not exist in training is valid.
-    """
+    """Return the contract for clients: the keys, then the inputs that no view supplies."""
     if views is None:
         return contract
     sent = [column for column in contract.input.columns if column.name not in views.features]
     names = {column.name for column in sent}
-    unlimited = dict.fromkeys(("minimum", "maximum", "categories"))
-    keys = [key.model_copy(update=unlimited) for key in views.keys if key.name not in names]
+    keys = [key for key in views.lookup_columns[: len(views.keys)] if key.name not in names]
     return contract.model_copy(update={"input": Schema(columns=(*keys, *sent))})

@@ -17,7 +17,7 @@ from sluice_components.ingest.snapshot import share_snapshots
 from sluice_components.project.config import Project
 from sluice_components.quarantine import format_reasons, write_spreadsheet_of
 from sluice_components.serving_report import ServingReport
-from sluice_components.workspace import lock_workspace, make_workspace
+from sluice_components.workspace import lock_workspace, make_workspace, record_project_folder
 
 from sluice_pipelines.cache import content_key
 from sluice_pipelines.child_processes import stop_children_on_interrupt
@@ -120,6 +120,8 @@ def run_local(  # noqa: PLR0913 - all but the project are keyword-only, and half
     make_workspace(place.root)
     remote = settings or ClusterSettings()
     with lock_workspace(place.root), share_snapshots(place.root):
+        if project.views and not remote.base:
+            record_project_folder(place.root, project.name, base)
         graph = training_graph(project, content_key=content_key(project, remote.base or base))
         parameters = {
             "base": remote.base or str(base.absolute()),

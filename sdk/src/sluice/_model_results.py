@@ -90,9 +90,8 @@ class Model:
         return drop_reasons(result) if errors == "raise" else result
 
     def _list_inputs(self) -> list[list[Any]]:
-        columns = (
-            one.model_dump(mode="json") for one in self._loaded.package.contract.input.columns
-        )
+        contract = self._loaded.package.request_contract
+        columns = (one.model_dump(mode="json") for one in contract.input.columns)
         return [[column[name] for name in _INPUT_FIELDS] for column in columns]
 
     def _repr_html_(self) -> str:

@@ -57,8 +57,8 @@ class Models(ClientBase):
             model: A version such as `run.model`, a URI such as `models:/churn@champion`, a package
                 folder, or the name of a deployment for its stable model.
             registry: The URI of an MLflow registry to use instead of the client's.
-            base: The project folder, if the model joins other tables. Defaults to the working
-                directory.
+            base: The project folder, if the model has joins or feature views. Defaults to the
+                working directory.
 
         Raises:
             NotFoundError: The model does not exist.

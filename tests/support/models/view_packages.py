@@ -20,14 +20,27 @@ DEBTS = ViewSpec(
     time="at",
     aggregates=(Aggregate(name="amount", function=Function.MAX, column="owed", over=24 * HOUR),),
 )
+DEBT_EVENTS = """\
+customer_id,at,owed
+1,2024-01-01T00:00:00,9000
+1,2024-01-03T00:00:00,100
+2,2024-01-03T00:00:00,-5
+"""
 
 
-def debt_package(folder: Path, contract: Contract = LOAN_CONTRACT) -> str:
+def change_window(hours: int) -> ViewSpec:
+    """Return the view with another window for the same feature."""
+    fields = DEBTS.model_dump()
+    fields["aggregates"][0]["over"] = hours * HOUR
+    return ViewSpec.model_validate(fields)
+
+
+def debt_package(folder: Path, contract: Contract = LOAN_CONTRACT, spec: ViewSpec = DEBTS) -> str:
     """Seal the package and return its digest. Its view has a `max_lag` of two hours."""
     view = PackagedView(
-        name=DEBTS.name,
-        digest=DEBTS.digest,
-        spec=DEBTS.model_dump(mode="json"),
+        name=spec.name,
+        digest=spec.digest,
+        spec=spec.model_dump(mode="json"),
         source={"path": "debts.csv"},
         features=("amount",),
         max_lag=2 * HOUR,

@@ -68,7 +68,7 @@ def predict(  # noqa: PLR0913 - each is an option of the command
     base: Annotated[
         str,
         typer.Option(
-            "--base", help="project folder, for joined tables; defaults to the current one"
+            "--base", help="project folder, for joins and views; defaults to the current one"
         ),
     ] = "",
     engine: Annotated[

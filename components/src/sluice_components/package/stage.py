@@ -21,7 +21,8 @@ from pydantic import TypeAdapter
 from sluice_package.atomic_write import write_atomically
 from sluice_package.compiled import Compilation
 from sluice_package.contract import Contract, PredictionInterval
-from sluice_package.layout import COMPILED, ROW_HASHES, SEGMENTS, VARIATION
+from sluice_package.digest import canonical_json
+from sluice_package.layout import COMPILED, ROW_HASHES, SEGMENTS, VARIATION, VIEWS
 from sluice_package.portable.output_rule import NO_RULE, OutputRule
 from sluice_package.profile import profile_frame
 from sluice_package.reference import Reference
@@ -40,6 +41,7 @@ from sluice_components.package.baseline import check_baseline
 from sluice_components.package.card import build_card
 from sluice_components.package.lineage import Origin, build_lineage
 from sluice_components.package.variation import measure_variation
+from sluice_components.package.views import describe_views
 from sluice_components.parameter import shorten_names, unpack
 from sluice_components.project.config import Project
 from sluice_components.reviewed_rows import REPORT_KEY, drop_reviewed, read_review_report
@@ -87,6 +89,8 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
     write_atomically(to / VARIATION, variation.model_dump_json().encode())
     if segments := inputs.found.segments:
         write_atomically(to / SEGMENTS, Segments(columns=segments).model_dump_json().encode())
+    if views := describe_views(seen):
+        write_atomically(to / VIEWS, canonical_json(views.model_dump(mode="json")))
     if inputs.found.refit and (hashes := dump_row_hashes(seen, inputs.train)):
         write_atomically(to / ROW_HASHES, hashes)
     compared = train if inputs.holdout is None else inputs.holdout

@@ -58,6 +58,9 @@ class BatchModel:
         """
         self.package = package
         self.columns = package.contract.input.columns
+        names, views = {column.name for column in self.columns}, package.views
+        lookup = views.lookup_columns if views else ()
+        self._lookup_columns = [column for column in lookup if column.name not in names]
         learned = find_learned_texts(package.contract, package.profile)
         self._spellings = {
             column.name: Spellings(column.categories or learned.get(column.name) or ())
@@ -85,7 +88,9 @@ class BatchModel:
     def answer(self, cells: Mapping[str, Converted]) -> Answers:
         """Predict or reject each row, and summarize the results."""
         restored = {name: one.restore(cells[name]) for name, one in self._spellings.items()}
-        sound, refusals = check_rows({**cells, **restored}, self.columns)
+        lookup = [column for column in self._lookup_columns if column.name in cells]
+        sound, refusals = check_rows({**cells, **restored}, [*lookup, *self.columns])
+        sound = sound.drop(columns=[column.name for column in lookup]) if lookup else sound
         summary = Summary(refused=len(refusals.by_row), refused_columns=refusals.by_column)
         outputs = pa.concat_tables([self.outputs.empty_table(), *self._predict(sound, refusals)])
         inputs = sound.drop(index=list(refusals.by_row), errors="ignore")

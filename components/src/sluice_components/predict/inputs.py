@@ -16,7 +16,7 @@ from sluice_components.predict.source import SourceRows
 from sluice_components.predict.training_source import TrainingSource
 from sluice_components.project.config import Join, Source
 from sluice_components.table.cells import clean_text
-from sluice_components.table.convert import Converted, convert_without_doubt
+from sluice_components.table.convert import Converted, SettledFormat, convert_without_doubt
 from sluice_components.table.declared import find_declared, to_input
 from sluice_components.table.settle import ColumnEvidence, count_evidence
 
@@ -45,6 +45,18 @@ class InputReader:
         }
         types |= {column.name: column.type for column in (*training.columns, *inputs)}
         needed, self._lookups = {column.name for column in inputs}, list[_Lookup]()
+        self._features = dict[str, tuple[str, ColumnType]]()
+        if views := training.packaged_views:
+            types |= {column.name: column.type for column in views.lookup_columns}
+            self._features = {
+                name: (training.name_feature_column(name), types[name])
+                for name in needed & views.features
+            }
+            needed = (needed - views.features) | {key.name for key in views.keys}
+            if views.time and views.time.name in {*rows.schema.names, *training.list_joined()}:
+                needed.add(views.time.name)
+        self.names = frozenset(needed | self._features.keys())
+        """The columns that `convert` returns, apart from join keys."""
         for join in reversed(training.joins):
             if lacking := needed.intersection(join.names).difference(rows.schema.names):
                 self._lookups.insert(0, _Lookup(join, sorted(lacking), types, base))
@@ -67,6 +79,8 @@ class InputReader:
         cells = {name: self._convert_column(piece, name) for name in self._types}
         for lookup in self._lookups:
             cells |= lookup.find(cells)
+        for name, (stored, kind) in self._features.items():
+            cells[name] = convert_without_doubt(piece[stored], kind, name, SettledFormat())
         return cells
 
     def _convert_column(self, piece: pa.Table, name: str) -> Converted:

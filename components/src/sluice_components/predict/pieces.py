@@ -1,7 +1,8 @@
 """The chunks of a batch's source, in this process or in the staging folder of an engine."""
 
 import pickle
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -13,7 +14,7 @@ import pyarrow as pa
 from sluice_components.engine.protocol import Engine
 from sluice_components.engine.source_files import assign_files
 from sluice_components.table.file import TableFile
-from sluice_components.table.spool import COMPRESSED, TableSpool
+from sluice_components.table.spool import COMPRESSED, TableSpool, open_spool
 
 Result = TypeVar("Result")
 AddPiece = Callable[[pa.Table], None]
@@ -35,6 +36,9 @@ class Pieces(Protocol):
 
     def map(self, function: Callable[[pa.Table, int], Result]) -> Iterator[Result]:
         """Yield the result for each chunk and the number of rows before it, in order."""
+
+    def derive(self, pieces: Iterable[pa.Table], stack: ExitStack, /) -> "Pieces":
+        """Store other chunks in the same kind of place, until the stack is closed."""
 
     def __iter__(self) -> Iterator[pa.Table]: ...
 
@@ -64,6 +68,12 @@ class LocalPieces:
         for piece in self._spool:
             yield function(piece, before)
             before += len(piece)
+
+    def derive(self, pieces: Iterable[pa.Table], stack: ExitStack) -> "LocalPieces":
+        """Store the chunks in another temporary file."""
+        derived = LocalPieces(stack.enter_context(open_spool()))
+        derived.fill((), partial(_add_all, pieces), lambda _: None)
+        return derived
 
     def __iter__(self) -> Iterator[pa.Table]:
         return iter(self._spool)
@@ -107,8 +117,20 @@ class StagedPieces:
             path.unlink()
             yield result
 
+    def derive(self, pieces: Iterable[pa.Table], _: ExitStack, /) -> "StagedPieces":
+        """Write the chunks to the staging folder from this process."""
+        derived = StagedPieces(self._engine)
+        derived._stored = _read_group(partial(_add_all, pieces), derived._folder, ())[1]
+        derived.rows = sum(one.rows for one in derived._stored)
+        return derived
+
     def __iter__(self) -> Iterator[pa.Table]:
         return (_read_piece(one.path) for one in self._stored)
+
+
+def _add_all(pieces: Iterable[pa.Table], _: Sequence[TableFile], add: AddPiece) -> None:
+    for piece in pieces:
+        add(piece)
 
 
 def _read_group(

@@ -5,7 +5,7 @@ and the monitor does not count them again.
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 
 import pyarrow as pa
 from sluice_ledger.errors import LedgerError
@@ -26,6 +26,7 @@ from sluice_components.predict.recorder import WRITE_ROWS, BatchRecorder
 from sluice_components.predict.segments import SEGMENTS, append_segments
 from sluice_components.predict.source import SourceRows
 from sluice_components.predict.training_source import TrainingSource
+from sluice_components.predict.views import add_view_features
 from sluice_components.table.spool import open_spool
 
 Answer = Callable[[pa.Table], Answers]
@@ -50,11 +51,12 @@ class Shadow:
         with (
             open_model(self._candidate, locations.tracking_uri) as (_, package),
             open_spool() as spool,
+            ExitStack() as stack,
         ):
             model, training = BatchModel(package), TrainingSource.from_package(package)
-            joined = {name for join in training.joins for name in join.names}
-            needed = [column.name for column in model.columns if column.name not in joined]
+            needed = training.list_required([column.name for column in model.columns])
             self._rows.require_columns(needed, "which the candidate needs")
+            self._rows = add_view_features(self._rows, self._job, training, locations.base, stack)
             reader = InputReader(
                 self._rows, self._job.source, training, model.columns, locations.base
             )

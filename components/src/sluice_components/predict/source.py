@@ -85,10 +85,8 @@ def read_rows(
     source, types = job.source, _ColumnTypes()
     if source.query is not None and source.max_unpacked is None:
         source = source.model_copy(update={"max_unpacked": _ANY_SIZE})
-    joined = [name for join in training.joins for name in join.names]
-    keys = [key for join in training.joins for key in join.on]
-    needed = [name for name in inputs if name not in joined]
-    others = None if job.keep is None else [*job.keep, *joined, *keys]
+    needed = training.list_required(inputs)
+    others = None if job.keep is None else [*job.keep, *training.list_optional()]
     warnings, contents = list[str](), list[str]()
     with watch_files("", source) as files:
         reader = _FileReader(

@@ -35,6 +35,7 @@ from sluice_components.predict.shadow import Shadow
 from sluice_components.predict.source import SourceRows, read_rows
 from sluice_components.predict.target import check_target, open_target, require_apart
 from sluice_components.predict.training_source import TrainingSource
+from sluice_components.predict.views import add_view_features
 from sluice_components.retry import retry
 from sluice_components.step_failure import report_permanent_failure
 from sluice_components.table.spool import open_spool
@@ -113,6 +114,7 @@ class _Batch:
             pieces, answer = self._open_engine(stack)
             names = [column.name for column in columns]
             rows = read_rows(job, training, names, pieces, lambda n: self.on_rows("read", n, None))
+            rows = add_view_features(rows, job, training, self.locations.base, stack)
             reader = InputReader(rows, job.source, training, columns, self.locations.base)
             for address in () if job.table else reader.joined:
                 require_apart(job, address)

@@ -8,6 +8,7 @@ from typing import Any, Final, Self
 from pydantic import BaseModel, ConfigDict, Field
 from sluice_package.package import ModelPackage
 from sluice_package.schema import Column
+from sluice_package.views import PackagedViews
 
 from sluice_components.errors import SourceError
 from sluice_components.project.config import Join, Source, Target
@@ -33,6 +34,9 @@ class TrainingSource(BaseModel):
     joins: tuple[Join, ...] = ()
     columns: tuple[Column, ...] = Field(default=(), alias="schema")
     target: Target | None = None
+    packaged_views: PackagedViews | None = None
+    digest: str = ""
+    """The digest of the package."""
 
     @classmethod
     def from_package(cls, package: ModelPackage) -> Self:
@@ -40,7 +44,31 @@ class TrainingSource(BaseModel):
         if package.is_imported:
             return cls(source=Source(path=".", **package.lineage["import"]["table"]))
         recorded = package.lineage.get("parameters")
-        return cls.model_validate(recorded.get("values", {}) if isinstance(recorded, dict) else {})
+        values = recorded.get("values", {}) if isinstance(recorded, dict) else {}
+        return cls.model_validate(
+            {**values, "packaged_views": package.views, "digest": package.digest}
+        )
+
+    def list_joined(self) -> list[str]:
+        """Return the columns that the joins add."""
+        return [name for join in self.joins for name in join.names]
+
+    def list_required(self, inputs: Sequence[str]) -> list[str]:
+        """Return the columns that a source must have, which no join or view can supply."""
+        views = self.packaged_views
+        supplied = {*self.list_joined(), *(views.features if views else ())}
+        keys = [key.name for key in views.keys] if views else []
+        return [name for name in dict.fromkeys([*keys, *inputs]) if name not in supplied]
+
+    def list_optional(self) -> list[str]:
+        """Return the other columns that joins and views use if the source has them."""
+        views = self.packaged_views
+        keys = [key for join in self.joins for key in join.on]
+        return [*self.list_joined(), *keys, *([views.time.name] if views and views.time else [])]
+
+    def name_feature_column(self, feature: str) -> str:
+        """Return a computed feature's name in a chunk, which a candidate's feature cannot have."""
+        return f"sluice:{self.digest}:{feature}"
 
     def inherit_cells(self, source: Source) -> Source:
         """Return the source with training's options for numbers, dates and missing values."""

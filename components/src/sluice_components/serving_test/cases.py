@@ -47,7 +47,7 @@ class Case:
 
 def build_cases(package: ModelPackage, holdout: pd.DataFrame, load: ServingTest) -> list[Case]:
     """Build requests from a fixed shuffle of the hold-out, using all rows before repeating any."""
-    columns, size = package.contract.input.columns, load.rows_per_request
+    columns, size = package.request_contract.input.columns, load.rows_per_request
     count = max(1, min(load.requests, MAX_VALUES // (size * len(columns))))
     rows = holdout.iloc[np.resize(np.random.default_rng(0).permutation(len(holdout)), count * size)]
     inputs = [(column, _list_values(rows[column.name], column)) for column in columns]

@@ -15,6 +15,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 import urllib3
+from sluice_features.online import STORE_VARIABLE
 from sluice_package.package import ModelPackage
 
 from sluice_components.errors import ModelServerError
@@ -40,7 +41,7 @@ class ModelServer:
 
 
 @contextmanager
-def serve_package(package: ModelPackage) -> Iterator[ModelServer]:
+def serve_package(package: ModelPackage, feature_store: str = "") -> Iterator[ModelServer]:
     """Start a server, then stop it and remove its files when the block ends.
 
     Raises:
@@ -48,6 +49,7 @@ def serve_package(package: ModelPackage) -> Iterator[ModelServer]:
     """
     command: list[str | Path] = [find_serving_python(), "-P", _LAUNCHER, "start", "."]
     variables = {k: v for k, v in os.environ.items() if not k.startswith(_FOREIGN_VARIABLES)}
+    variables[STORE_VARIABLE] = feature_store
     with TemporaryDirectory(prefix="sluice-serving-test-") as folder, _reserve_port() as port:
         _write_settings(Path(folder), package, port)
         log, url = Path(folder) / "server.log", f"http://{_LOOPBACK}:{port}/v2/models/{_NAME}"

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from http import HTTPStatus
 from itertools import cycle
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 import numpy as np
@@ -22,6 +23,7 @@ from sluice_components.project.config import PERCENTILES, Acceptance, ServingMet
 from sluice_components.project.field_types import Section
 from sluice_components.serving_report import ServingReport
 from sluice_components.serving_test.cases import Case, build_cases
+from sluice_components.serving_test.features import locate_store, store_features
 from sluice_components.serving_test.load import Response, send_load
 from sluice_components.serving_test.server import serve_package
 from sluice_components.step_failure import report_permanent_failure
@@ -45,9 +47,12 @@ def run_serving_test(
     Raises:
         ModelServerError: The runtime is not installed, does not start, or refuses the package.
     """
-    cases = build_cases(package, holdout, demands.serving_test)
-    with serve_package(package) as server:
-        responses = send_load(server.url, [case.body for case in cases], demands.serving_test)
+    with TemporaryDirectory(prefix="sluice-features-") as folder:
+        if package.views is not None:
+            holdout = store_features(package.views, holdout, Path(folder))
+        cases = build_cases(package, holdout, demands.serving_test)
+        with serve_package(package, locate_store(Path(folder))) as server:
+            responses = send_load(server.url, [case.body for case in cases], demands.serving_test)
     return build_report(package, cases, responses, demands, server.engine)
 
 
@@ -107,7 +112,8 @@ def _check_answers(wrong: Sequence[str]) -> RuleResult:
 
 def _describe(response: Response, package: ModelPackage) -> str:
     """Describe a failed response, omitting the body if it might quote personal data."""
-    is_personal = any(column.personal for column in package.contract.input.columns)
+    columns = (*package.contract.input.columns, *package.request_contract.input.columns)
+    is_personal = any(column.personal for column in columns)
     message = "" if is_personal else response.body[:_QUOTED_BYTES].decode(errors="replace")
     return response.failure or f"HTTP {response.status} {message}".strip()
 

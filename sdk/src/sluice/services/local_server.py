@@ -52,6 +52,7 @@ from sluice_package.atomic_write import write_text_atomically
 
 from sluice.services.error_messages import KNOWN_ERRORS, format_error
 from sluice.services.local_labels import run_label_server
+from sluice.services.local_views import fill_on_resolve
 from sluice.services.model_registry import WorkspaceRegistry, build_resolver, tracking_uri
 
 PROMETHEUS_SECONDS = 2.0
@@ -89,10 +90,12 @@ def serve(
         place = LocalEngineConfig(
             folder=home.root, port=port, ledger=home.ledger_url, feature_store=store, host=host
         )
-        runtime = MlServerRuntime(python=find_serving_python())
+        runtime, resolve = MlServerRuntime(python=find_serving_python()), build_resolver(uri)
+        if store:  # another store may be shared, so only `sluice features fill` writes to it
+            resolve = fill_on_resolve(resolve, store, workspace)
         with (
             run_label_server(home, exposed=place.is_exposed) as labels,
-            LocalEngine(replace(place, label_port=labels), runtime, build_resolver(uri)) as engine,
+            LocalEngine(replace(place, label_port=labels), runtime, resolve) as engine,
             _run_monitor(home, workspace, metrics_port),
         ):
             clients = _build_clients(engine, home)

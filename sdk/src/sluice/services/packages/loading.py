@@ -18,6 +18,7 @@ from sluice_components.predict.output import REASON, VERSION, OutputTable
 from sluice_components.predict.pieces import LocalPieces
 from sluice_components.predict.source import read_rows
 from sluice_components.predict.training_source import TrainingSource
+from sluice_components.predict.views import add_view_features
 from sluice_components.project.config import Source
 from sluice_components.table.spool import open_spool
 from sluice_core.errors import SpecError
@@ -61,7 +62,7 @@ class LoadedModel:
     """A model that converts and validates rows as a batch does. Threads can share it."""
 
     def __init__(self, settings: ModelSettings, base: str) -> None:
-        """Load the model. `base` is the folder of the tables that its project joins."""
+        """Load the model. `base` is the folder of the tables that its joins and views read."""
         with ExitStack() as downloads:
             self.uri, self.package = downloads.enter_context(open_package(settings))
             self._base, self._training = base, TrainingSource.from_package(self.package)
@@ -104,12 +105,15 @@ class LoadedModel:
     def _predict_file(self, file: Path) -> tuple[pa.Table, list[str]]:
         model, training = self._model, self._training
         job = _build_job(ModelChoice(), file).model_copy(update={"keep": (_POSITION,)})
-        with open_spool() as spool:
+        with open_spool() as spool, ExitStack() as stack:
             names = [column.name for column in model.columns]
             rows = read_rows(job, training, names, LocalPieces(spool), lambda _: None)
+            rows = add_view_features(rows, job, training, self._base, stack)
             reader = InputReader(rows, job.source, training, model.columns, self._base)
             output = OutputTable(job, rows, model.outputs, has_ids=False)
-            parts = [output.build(one, model.answer(reader.convert(one)), None) for one in spool]
+            parts = [
+                output.build(one, model.answer(reader.convert(one)), None) for one in rows.pieces
+            ]
         return pa.concat_tables(parts), [*rows.warnings, *reader.warnings]
 
 
