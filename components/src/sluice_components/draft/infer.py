@@ -13,6 +13,7 @@ from sluice_components.draft.related import link_tables
 from sluice_components.draft.target import find_target
 from sluice_components.ingest.open_source import open_files
 from sluice_components.ingest.snapshot import keep_snapshots
+from sluice_components.ingest.source_kind import state_kind
 from sluice_components.project.config import Source
 from sluice_components.table.format import FileType
 from sluice_components.table.profile import ColumnProfile, TableProfile, profile_table
@@ -43,6 +44,7 @@ def infer_project(  # noqa: PLR0913 - the last two are optional
         DataError: The table cannot be read, or has nothing to predict.
     """
     now, related = datetime.now(UTC), None
+    source, *others = (state_kind(base, one) for one in (source, *others))
     with keep_snapshots():
         main, *linked = tables = _profile_tables([source, *others], base)
         files = ((file, table.source) for table in tables for file in table.files)

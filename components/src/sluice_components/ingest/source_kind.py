@@ -34,6 +34,12 @@ def find_kind(base: Path | str, source: Source) -> SourceKind:
     return _inspect_folder(address)
 
 
+def state_kind(base: Path | str, source: Source) -> Source:
+    """Return the source with its `kind` if it has versions, for a new project file."""
+    kind = find_kind(base, source)
+    return source.model_copy(update={"kind": kind}) if kind.has_versions else source
+
+
 def list_source(base: Path | str, source: Source, version: str = "") -> Listing:
     """Return a source's files. The first call in a `keep_snapshots` block pins its version.
 
@@ -49,7 +55,7 @@ def list_source(base: Path | str, source: Source, version: str = "") -> Listing:
     kind, address = find_kind(base, source), _locate(base, source)
     if kind.has_versions:
         pinned = source.model_copy(update={"version": version}) if version else source
-        asked = [kind, address, source.title, source.max_unpacked]
+        asked = [kind, address, source.location, source.max_unpacked]
         return keep_value(asked, partial(_list_files, kind, address, pinned))
     if not version and source.version is None:
         return _list_files(kind, address, source)
