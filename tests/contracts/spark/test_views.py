@@ -1,0 +1,19 @@
+"""Feature views on Spark against the plain Python oracle."""
+
+import pyarrow.parquet as pq
+from sluice_components.ingest.views.events import load_events
+from sluice_components.ingest.views.history import add_rows, read_features
+from sluice_components.project.source import Source
+from support.features import oracle
+
+
+def test_features_equal_those_of_the_oracle(session, tmp_path):
+    case = oracle.generate(1, events=1500, rows=600, keys=12, start=-2 * oracle.DAY)
+    spec = oracle.make_spec()
+    events = oracle.to_table(case.events, oracle.EVENT_TYPES)
+    for start in (0, 500, 1000):
+        pq.write_table(events[start : start + 500], tmp_path / f"{start}.parquet")
+    table = load_events(session, Source(path="."), spec, tmp_path)
+    rows = add_rows(session, [spec], oracle.to_table(case.rows, oracle.ROW_TYPES), "at")
+    found = oracle.to_records(read_features(session, [spec], rows, [table], "at"))
+    assert oracle.find_differences(oracle.compute(spec, *case), found)[:5] == []
