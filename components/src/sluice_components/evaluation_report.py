@@ -16,6 +16,7 @@ from sluice_package.portable.output_rule import OutputRule
 from sluice_package.segments import SegmentColumn
 
 from sluice_components.parameter import pack, unpack
+from sluice_components.row_sample import RowSample
 
 NOT_MEASURED: Final = "\N{EN DASH}"
 """The placeholder for a missing value in tables."""
@@ -307,11 +308,12 @@ class Refit(ReportModel):
     mean_predictions: tuple[float, ...] = ()
     """That fit's mean prediction on the hold-out, or its mean probability of each class."""
 
-    def describe(self) -> str:
+    def describe(self, *, may_be_sampled: bool = False) -> str:
         """Return a note that explains which fit the metrics describe."""
+        sample = ", or on a sample if they exceed the limit" if may_be_sampled else ""
         return (
             f"All metrics are those of the evaluated fit on {self.evaluated_rows:,} training "
-            "rows. The packaged model was refitted on all rows, including the hold-out."
+            f"rows. The packaged model was refitted on all rows, including the hold-out{sample}."
         )
 
 
@@ -359,14 +361,17 @@ class Evaluation(ReportModel):
     """The limits or threshold under which every figure was measured."""
     refit: Refit | None = Field(default=None, exclude_if=_is_absent)
     """None if the evaluated model is the one that is packaged."""
+    sample: RowSample | None = Field(default=None, exclude_if=_is_absent)
+    """The rows of the evaluated fit. None if the table was split in memory."""
     segments: tuple[SegmentColumn, ...] = Field(default=(), exclude_if=lambda value: not value)
     """The groups of `slices` and `protected`, in the form in which servers assign rows to them."""
 
     @property
     def notes(self) -> tuple[str, ...]:
         """Sentences that are needed to interpret the figures."""
-        refit = [self.refit.describe()] if self.refit else []
-        return (*refit, *_describe_rule(self.output_rule, self.classes))
+        refit = [self.refit.describe(may_be_sampled=bool(self.sample))] if self.refit else []
+        sample = [self.sample.explain(self.rows)] if self.sample and self.sample.is_partial else []
+        return (*sample, *refit, *_describe_rule(self.output_rule, self.classes))
 
     @property
     def accepted(self) -> bool:

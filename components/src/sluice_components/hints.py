@@ -1,11 +1,13 @@
 """Detects likely mistakes in a project from its data, even though training succeeded."""
 
 import reprlib
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import pyarrow.compute as pc
+import pyarrow.dataset as ds
 import pyarrow.parquet as pq
 from sluice_package.schema import ColumnType
 
@@ -49,22 +51,21 @@ def find_hints(project: Project, train: Path) -> Iterator[str]:
 def find_unseen_categories(project: Project, train: Path, holdout: Path) -> Iterator[str]:
     """Yield a warning for each feature with categories that only the hold-out has."""
     names = list(project.features.categorical)
-    learned, held = (pq.read_table(path, columns=names) for path in (train, holdout))
+    learned, held = pq.read_table(train, columns=names), ds.dataset(holdout)
     personal = {column.name for column in project.columns if column.personal}
     for name in names:
         known = {None, *pc.unique(learned[name]).to_pylist()}
-        counts = {
-            one["values"]: one["counts"]
-            for one in pc.value_counts(held[name]).to_pylist()
-            if one["values"] not in known
-        }
+        counts = Counter[Any]()
+        for batch in held.to_batches(columns={"cells": ds.field(name)}):
+            found = pc.value_counts(batch["cells"]).to_pylist()
+            counts.update({o["values"]: o["counts"] for o in found if o["values"] not in known})
         if max(counts.values(), default=0) < _LEAST_UNSEEN_ROWS:
             continue
         commonest = sorted(counts, key=counts.__getitem__, reverse=True)[:_MOST_NAMED]
         named = ", ".join(map(reprlib.repr, commonest))
         named += " and others" if len(counts) > _MOST_NAMED else ""
         yield (
-            f"{name!r}: {sum(counts.values()):,} of {held.num_rows:,} hold-out rows have a "
+            f"{name!r}: {sum(counts.values()):,} of {held.count_rows():,} hold-out rows have a "
             "category that is not in the training "
             f"data{'' if name in personal else f' ({named})'}; the model treats it as unknown, "
             "and requests with it may count as drift; add such rows to the training data, use a "

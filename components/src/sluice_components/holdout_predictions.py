@@ -1,8 +1,8 @@
 """A model's hold-out predictions with the true targets. All metrics are computed from these."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, TypeVar
 
 import numpy as np
 import pandas as pd
@@ -109,6 +109,21 @@ class RegressionPredictions:
 
 
 AnyPredictions: TypeAlias = Predictions | RegressionPredictions
+
+
+Batch = TypeVar("Batch", Predictions, RegressionPredictions)
+
+
+def join_predictions(batches: Iterable[Batch]) -> Batch:
+    """Concatenate a model's predictions for consecutive batches of rows."""
+    first, *others = batches
+    arrays: dict[str, Any] = {}
+    for name in ("truth", "predicted", "probability", "ranking") if others else ():
+        if name == "ranking" and "probability" in arrays:
+            arrays[name] = arrays["probability"]
+        elif getattr(first, name, None) is not None:
+            arrays[name] = np.concatenate([getattr(batch, name) for batch in (first, *others)])
+    return replace(first, **arrays)
 
 
 def class_texts(values: NDArray[Any]) -> NDArray[Any]:

@@ -5,10 +5,10 @@ or NaT. Training, evaluation and serving must agree on this, or encoders would s
 than they were fitted on.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import numpy as np
 import pandas as pd
@@ -16,8 +16,12 @@ import pyarrow.parquet as pq
 from numpy.typing import NDArray
 from sklearn.base import is_regressor
 
-from sluice_components.dataset import read_frame, summarize_table
+from sluice_components.dataset import Dataset, read_frame, summarize_table
 from sluice_components.personal import keep_marks
+from sluice_components.row_sample import spread_positions
+
+EXAMPLE_ROWS: Final = 100_000
+"""The rows of a large hold-out that are enough for analyses other than the metrics."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -26,11 +30,30 @@ class LabelledRows:
 
     frame: pd.DataFrame
     digest: str
+    dataset: Dataset | None = None
+    """The parts of a large table. Then `frame` has all rows, but only some columns."""
+
+    @property
+    def columns(self) -> Sequence[str]:
+        """The names of all columns."""
+        return list(self.frame.columns if self.dataset is None else self.dataset.schema.names)
+
+    def iter_frames(self) -> Iterator[pd.DataFrame]:
+        """Yield all columns of all rows, in batches if the table is large."""
+        return iter([self.frame]) if self.dataset is None else self.dataset.iter_frames()
 
 
 def read_labelled_rows(path: Path | str) -> LabelledRows:
     """Read a table from `split`, recomputing its digest instead of trusting metadata."""
     return LabelledRows(frame=read_frame(path), digest=summarize_table(pq.read_table(path)).digest)
+
+
+def read_some_rows(path: Path | str, size: int) -> pd.DataFrame:
+    """Read a file in full, or at most `size` evenly spread rows of a table of parts."""
+    dataset = Dataset.open(path)
+    if dataset.engine is None:
+        return read_frame(path)
+    return dataset.read(rows=spread_positions(dataset.rows, size, np.random.default_rng(0)))
 
 
 def select_inputs(frame: pd.DataFrame, names: Sequence[str]) -> pd.DataFrame:

@@ -21,16 +21,22 @@ _NUMBER: Final = re.compile(r"[+-]?[\d.,]+(?:[eE][+-]?\d+)?")
 
 def write_spreadsheet(rows: "pd.DataFrame", file: Path) -> None:
     """Write a CSV file that Excel opens in the right encoding, with formulas escaped."""
-    named = rows.rename(columns=_keep_text)
-    texts = named.select_dtypes(exclude="number").map(_keep_text)
-    named.assign(**texts).to_csv(file, index=False, encoding="utf-8-sig")
+    _escape(rows).to_csv(file, index=False, encoding="utf-8-sig")
 
 
 def write_spreadsheet_of(table: Path | str, file: Path) -> None:
-    """Convert a Parquet file with `write_spreadsheet`."""
-    import pandas as pd  # noqa: PLC0415
+    """Convert a Parquet file of any size like `write_spreadsheet`."""
+    from sluice_components.dataset import Dataset  # noqa: PLC0415 - imports pandas
 
-    write_spreadsheet(pd.read_parquet(table), file)
+    dataset = Dataset.open(table)
+    write_spreadsheet(dataset.schema.empty_table().to_pandas(), file)
+    for rows in dataset.iter_frames():
+        _escape(rows).to_csv(file, mode="a", header=False, index=False, encoding="utf-8")
+
+
+def _escape(rows: "pd.DataFrame") -> "pd.DataFrame":
+    named = rows.rename(columns=_keep_text)
+    return named.assign(**named.select_dtypes(exclude="number").map(_keep_text))
 
 
 def _keep_text(cell: Any) -> Any:

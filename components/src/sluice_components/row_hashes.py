@@ -4,7 +4,7 @@ A hash has 32 bits and covers the inputs and the time, but not the target. A cor
 therefore does not make a row new.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 import numpy as np
@@ -30,13 +30,16 @@ def dump_row_hashes(project: Project, rows: pd.DataFrame) -> bytes | None:
     return np.unique(_hash_rows(rows, project.features.names, project.time)).tobytes()
 
 
-def find_seen_rows(package: ModelPackage, rows: pd.DataFrame) -> NDArray[np.bool_]:
+def find_seen_rows(package: ModelPackage, batches: Iterable[pd.DataFrame]) -> NDArray[np.bool_]:
     """Return which rows the model may have been trained on. Without hashes, that is all of them."""
     time = package.lineage.get("parameters", {}).get("values", {}).get("time")
-    if ROW_HASHES not in package.manifest.files or (time and time not in rows):
-        return np.ones(len(rows), dtype=bool)
     names = [column.name for column in package.contract.input.columns]
-    return np.isin(_hash_rows(rows, names, time), np.frombuffer(package.read(ROW_HASHES), "<u4"))
+    hashes, batches = [], iter(batches)
+    for rows in batches:
+        if ROW_HASHES not in package.manifest.files or (time and time not in rows):
+            return np.ones(len(rows) + sum(map(len, batches)), dtype=bool)
+        hashes.append(_hash_rows(rows, names, time))
+    return np.isin(np.concatenate(hashes), np.frombuffer(package.read(ROW_HASHES), "<u4"))
 
 
 def _hash_rows(rows: pd.DataFrame, features: Sequence[str], time: str | None) -> NDArray[Any]:

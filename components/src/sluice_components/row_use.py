@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from sluice_components.project.config import Project, TemporalSplit
 from sluice_components.reviewed_rows import REPORT_KEY, ReviewReport
+from sluice_components.row_sample import count_training_rows, read_sample
 
 ROWS_TAG: Final = "sluice.rows"
 """The tag of a registered version that holds the result of `summarize_rows`."""
@@ -29,14 +30,18 @@ def describe_row_use(project: Project, *, kept: int, train: int, holdout: int) -
 def summarize_rows(data: Mapping[str, Any]) -> str:
     """Summarize the row counts in a lineage's `data`, without cell values or reviewer names."""
     counts = dict(data)
+    if "training_rows" in data:
+        counts["training_rows"] = count_training_rows(data)
+    if (sample := read_sample(data)) and sample.is_partial:
+        counts["sampled"] = sample.rows
     if REPORT_KEY in data:
         reviewed = ReviewReport.model_validate(data[REPORT_KEY])
-        counts["training_rows"] -= reviewed.rows
         counts |= {"added": reviewed.rows, "left_out": sum(reviewed.left_out.values())}
     words = {
         "source_rows": "rows read",
         "quarantined_rows": "quarantined",
         "training_rows": "for training",
+        "sampled": "of them sampled for the fit",
         "holdout_rows": "held out",
         "added": "reviewed rows added",
         "left_out": "excluded",

@@ -38,10 +38,14 @@ def build_arguments(project: Project) -> TaskArguments:
     """Return the arguments of each task."""
     whole = as_parameter(project)
     target = project.target.name
+    # Only `split` receives the sample size, so that a change does not read the sources again.
+    limits = dict(whole.get("engine", {}))
+    sample = {"sample": limits.pop("sample")} if "sample" in limits else {}
+    engine = [{"engine": limits}] if "engine" in whole else []
     return TaskArguments(
         ingest={
             "source": pack(whole["source"]),
-            "joins": pack([*whole["joins"], *_list_views(whole)]),
+            "joins": pack([*whole["joins"], *_list_views(whole), *engine]),
             "schema": pack(whole["schema"]),
         },
         validate={
@@ -51,6 +55,7 @@ def build_arguments(project: Project) -> TaskArguments:
         plan=pack(
             _select_sections(whole, "split", "time", "window", "seed")
             | {"target": whole["target"] | {"task": project.task.value}}
+            | sample
         ),
         train=pack(
             _select_sections(whole, "features", "estimator", "seed")

@@ -1,12 +1,17 @@
 """Format training results for the terminal and for retraining logs."""
 
+import json
+
+import pyarrow.dataset as ds
 import pyarrow.parquet as pq
 from sluice_components.evaluation_report import format_value
 from sluice_components.hints import find_unseen_categories
 from sluice_components.project.config import Project
 from sluice_components.reviewed_rows import ReviewReport, read_review_report
+from sluice_components.row_sample import REFIT_SAMPLE_KEY, RowSample, read_sample
 from sluice_components.row_use import describe_row_use
 from sluice_components.serving_report import ServingReport
+from sluice_package.layout import LINEAGE
 
 from sluice_pipelines.runner import TrainingResult
 
@@ -39,22 +44,40 @@ def format_rows(
     result: TrainingResult, project: Project | None, reviewed: ReviewReport | None
 ) -> str:
     """Format how the rows were used, and the paths of the reports."""
-    rows = result.rows
+    rows, (sample, refit) = result.rows, read_samples(result)
     lines = [f"{rows.read:,} rows read, {rows.kept:,} kept, {rows.quarantined:,} quarantined"]
     if rows.quarantined:
         lines = [f"{lines[0]}: {rows.reasons}", str(result.quarantine)]
     if project is not None:
-        sides = {
-            side: pq.read_metadata(result.artifacts[side]).num_rows for side in ("train", "holdout")
-        }
-        sides["train"] -= reviewed.rows if reviewed else 0
+        sides = _count_sides(result, reviewed, sample)
         lines.insert(1, describe_row_use(project, kept=rows.kept, **sides))
     if reviewed is not None:
         where = "; if you have labelled some, set `reviewed.deployment` and `reviewed.ledger`"
         lines.append(reviewed.describe() + ("" if reviewed.keys else where))
+    if sample is not None and sample.is_partial:
+        lines.append(sample.explain(_count_sides(result, reviewed, sample)["holdout"]))
     if result.refit_rows is not None:
+        used = f"all {result.refit_rows:,} rows"
+        if refit is not None and refit.is_partial:
+            used = refit.describe("labelled rows")
         lines.append(
-            f"The registered model was refitted on all {result.refit_rows:,} rows. The metrics are"
-            " from the earlier fit, which did not see the hold-out."
+            f"The registered model was refitted on {used}. The metrics are from the earlier fit, "
+            "which did not see the hold-out."
         )
     return "\n".join([*lines, str(result.report)])
+
+
+def read_samples(result: TrainingResult) -> tuple[RowSample | None, RowSample | None]:
+    """Return the rows of the evaluated fit and of the refit, if an engine selected them."""
+    if result.built is None or not result.artifacts["holdout"].is_dir():
+        return None, None
+    data = json.loads((result.built / LINEAGE).read_bytes())["data"]
+    return read_sample(data), read_sample(data, REFIT_SAMPLE_KEY)
+
+
+def _count_sides(
+    result: TrainingResult, reviewed: ReviewReport | None, sample: RowSample | None
+) -> dict[str, int]:
+    train, holdout = (ds.dataset(result.artifacts[n]).count_rows() for n in ("train", "holdout"))
+    train -= reviewed.rows if reviewed else 0
+    return {"train": train if sample is None else sample.available, "holdout": holdout}

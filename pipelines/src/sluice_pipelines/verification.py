@@ -20,7 +20,7 @@ from typing import Any, Final
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
-from sluice_components.dataset import read_frame
+from sluice_components.dataset import Dataset
 from sluice_components.errors import ComponentError
 from sluice_components.evaluate.champion import load_champion
 from sluice_components.evaluate.stage import evaluate_plain
@@ -30,10 +30,12 @@ from sluice_components.model_inputs import select_inputs
 from sluice_components.package.stage import package_plain
 from sluice_components.parameter import unpack
 from sluice_components.project.config import Project, as_parameter
+from sluice_components.project.engine import EngineSettings
 from sluice_components.refit.stage import refit_plain
 from sluice_components.reviewed_rows import REPORT_KEY, ReviewReport
 from sluice_components.reviews.plan import ReviewPlan, plan_reviews
 from sluice_components.reviews.stage import add_reviews_plain
+from sluice_components.row_sample import REFIT_SAMPLE_KEY, SAMPLE_KEY, read_sample
 from sluice_components.split.stage import split_plain
 from sluice_components.train.stage import train_plain
 from sluice_components.validate.stage import validate_plain
@@ -98,8 +100,8 @@ class _Remake:
     def __init__(self, recorded: ModelPackage, base: Path, folder: Path) -> None:
         self._recorded, self._base, self._folder = recorded, base.absolute(), folder
         self._project = read_project(recorded)
-        self._arguments = _build_arguments(self._project)
         self._data: Mapping[str, Any] = recorded.lineage.get("data", {})
+        self._arguments = _build_arguments(self._project, is_large=SAMPLE_KEY in self._data)
         self._commit: str = recorded.lineage.get("code", {}).get("commit", "")
         self._origin: dict[str, Any] = {"commit": self._commit}
         self._facts: dict[str, Any] = {}
@@ -112,7 +114,7 @@ class _Remake:
         """Read the sources, at the recorded versions if they have versions."""
         asked, versions = self._arguments.ingest, self._data.get("versions", {})
         with pin_versions(str(self._base), self._project.sources, versions):
-            found = ingest_plain(str(self._base), **asked, raw=self._path("raw"))
+            found = ingest_plain(str(self._base), **asked, raw=self._path("raw"), may_switch=False)
         self._origin |= {"raw_digest": found["digest"], "versions": versions}
         if self._is_other("raw", found["digest"]):
             titles = ", ".join(source.title for source in self._project.sources)
@@ -148,11 +150,13 @@ class _Remake:
     def split(self) -> Iterator[str]:
         """Split off the hold-out."""
         train, holdout = self._path("train"), self._path("holdout")
-        found = split_plain(self._path("clean"), self._arguments.plan, train, holdout)
+        found = split_plain(self._path("clean"), self._plan_split(SAMPLE_KEY), train, holdout)
         if plan := plan_reviews(self._project):
             yield from self._add_reviews(plan)
         elif self._is_other("training", found["train_digest"]):
-            counts = _format_counts(self._data.get("training_rows"), found["train"])
+            counts = _format_counts(
+                self._data.get("training_rows"), found["sampled"] or found["train"]
+            )
             yield f"the training rows differ{counts}"
         if self._is_other("holdout", found["holdout_digest"]):
             counts = _format_counts(self._data.get("holdout_rows"), found["holdout"])
@@ -197,7 +201,8 @@ class _Remake:
         """Fit the estimator on all rows, replacing the evaluated model and its rows."""
         paths = {name: self._path(name) for name in ("clean", "train", "model")}
         paths["rows"] = paths["train"]
-        self._facts = refit_plain(paths, self._arguments.plan, self._arguments.train, self._facts)
+        split = self._plan_split(REFIT_SAMPLE_KEY)
+        self._facts = refit_plain(paths, split, self._arguments.train, self._facts)
         if self._is_other("refit", self._facts["training_digest"]):
             counts = _format_counts(self._data.get("refit_rows"), self._facts["rows"])
             yield f"the final fit uses different rows{counts}"
@@ -219,7 +224,12 @@ class _Remake:
 
     def _compare_model(self) -> Iterator[str]:
         made = pickle.loads(Path(self._path("model")).read_bytes())  # noqa: S301 - written above
-        yield from _compare_answers(self._recorded, made, read_frame(self._path("holdout")))
+        yield from _compare_answers(self._recorded, made, Dataset.open(self._path("holdout")))
+
+    def _plan_split(self, key: str) -> dict[str, Any]:
+        """Return the plan with the recorded sample size, which may have depended on the memory."""
+        sample = read_sample(self._data, key)
+        return unpack(self._arguments.plan) | ({"sample": sample.rows} if sample else {})
 
     def _add_reviews(self, plan: ReviewPlan) -> Iterator[str]:
         """Add the originally reviewed rows, with their current values from the ledger."""
@@ -286,28 +296,31 @@ def _make_step(remake: _Remake, step: Callable[[_Remake], Iterator[str]]) -> tup
         return (f"the step now fails: {error}",)
 
 
-def _build_arguments(project: Project) -> TaskArguments:
-    """Return the arguments of the steps, without the data freshness rule."""
+def _build_arguments(project: Project, *, is_large: bool) -> TaskArguments:
+    """Return the arguments of the steps, with the recorded engine and no data freshness rule."""
+    if is_large and project.engine is None:
+        project = project.model_copy(update={"engine": EngineSettings()})
     if project.quality is None:
         return build_arguments(project)
     quality = project.quality.model_copy(update={"freshness": None})
     return build_arguments(project.model_copy(update={"quality": quality}))
 
 
-def _compare_answers(recorded: ModelPackage, made: Any, holdout: pd.DataFrame) -> Iterator[str]:
+def _compare_answers(recorded: ModelPackage, made: Any, holdout: Dataset) -> Iterator[str]:
     """Compare the predictions of both models on the hold-out."""
     try:
         known = load_champion(recorded.folder, recorded.digest)
-        inputs = select_inputs(holdout, known.features)
-        then, now = _ask(known.model, inputs), _ask(made, inputs)
+        others = holdout.rows
+        for frame in holdout.iter_frames(known.features):
+            inputs = select_inputs(frame, known.features)
+            others -= _count_equal_rows(_ask(known.model, inputs), _ask(made, inputs))
     except (ValueError, TypeError, AttributeError, ImportError) as error:
         yield f"the recorded model does not work with the installed libraries: {error}"
         return
-    others = len(then) - _count_equal_rows(then, now)
     if others:
         yield (
             f"training on the same rows gives a different model: predictions differ for {others:,}"
-            f" of {len(then):,} hold-out rows"
+            f" of {holdout.rows:,} hold-out rows"
         )
 
 

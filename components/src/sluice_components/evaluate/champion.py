@@ -8,6 +8,7 @@ import math
 import pickle
 import shlex
 import warnings
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
@@ -22,16 +23,19 @@ from sluice_package.model_loader import load_model
 from sluice_package.package import ModelPackage
 from sluice_package.portable.output_rule import NO_RULE, OutputRule
 
+from sluice_components.dataset import Dataset
 from sluice_components.evaluate.confidence_interval import Interval, paired_interval
 from sluice_components.evaluate.metrics import LESS_IS_BETTER, measure
 from sluice_components.evaluation_report import ChampionResult, Comparison
 from sluice_components.holdout_predictions import (
     AnyPredictions,
     find_classes,
+    join_predictions,
     predict_holdout,
     predict_numbers,
 )
 from sluice_components.model_inputs import select_inputs, select_truth
+from sluice_components.progress import report_progress
 from sluice_components.project.config import Champion, Rejection
 from sluice_components.row_hashes import find_seen_rows
 
@@ -99,6 +103,36 @@ class Challenger:
     rule: OutputRule = NO_RULE
     history: History | None = None
     """Without it, the champion is assumed not to have seen the hold-out."""
+    dataset: Dataset | None = None
+    """The parts of a large hold-out. Then `frame` and `inputs` hold only a part of it."""
+
+    def predict(
+        self, classes: Sequence[str], champion: ChampionModel | None = None
+    ) -> AnyPredictions:
+        """Predict all held-out rows with the new model, or with the champion if one is given."""
+        one, batches = champion or self, self._iter_inputs(champion)
+        if self.is_regression:
+            return join_predictions(
+                predict_numbers(one.model, inputs, truth, one.interval, one.rule)
+                for inputs, truth in batches
+            )
+        return join_predictions(
+            predict_holdout(one.model, inputs, truth, classes, one.rule)
+            for inputs, truth in batches
+        )
+
+    def _iter_inputs(
+        self, champion: ChampionModel | None
+    ) -> Iterator[tuple[pd.DataFrame, NDArray[Any]]]:
+        names = list(self.inputs.columns if champion is None else champion.features)
+        if self.dataset is None:
+            yield self.inputs if champion is None else select_inputs(self.frame, names), self.truth
+            return
+        done = 0
+        for frame in self.dataset.iter_frames(names):
+            yield select_inputs(frame, names), self.truth[done : done + len(frame)]
+            done += len(frame)
+            report_progress(f"predicting: {done:,} of {len(self.truth):,} rows")
 
     @property
     def is_regression(self) -> bool:
@@ -170,7 +204,8 @@ def _find_seen(package: ModelPackage, rule: Champion, challenger: Challenger) ->
         return none
     data = package.lineage.get("data", {})
     if "refit" in data:
-        return find_seen_rows(package, challenger.frame)
+        frames = challenger.dataset.iter_frames() if challenger.dataset else [challenger.frame]
+        return find_seen_rows(package, frames)
     split = package.lineage.get("parameters", {}).get("values", {}).get("split", {})
     is_unseen = data.get("holdout") == history.holdout_digest or (
         history.has_time and split.get("method") == "temporal"
@@ -217,7 +252,8 @@ def _find_obstacle(challenger: Challenger, champion: ChampionModel) -> str:
         return (
             f"the champion is {kinds[0]}, but {kinds[1]}; register the new model under another name"
         )
-    absent = [name for name in champion.features if name not in challenger.frame.columns]
+    known = challenger.dataset.schema.names if challenger.dataset else challenger.frame.columns
+    absent = [name for name in champion.features if name not in known]
     if absent:
         return f"the champion needs the column {absent[0]!r}, which is not in `schema`; add it"
     return ""
@@ -256,19 +292,11 @@ load_opponent = load_champion
 def _predict_both(
     challenger: Challenger, champion: ChampionModel
 ) -> tuple[AnyPredictions, AnyPredictions]:
-    ours, truth = challenger.inputs, challenger.truth
-    theirs = select_inputs(challenger.frame, champion.features)
-    if challenger.is_regression:
-        return (
-            predict_numbers(challenger.model, ours, truth, challenger.interval, challenger.rule),
-            predict_numbers(champion.model, theirs, truth, champion.interval, champion.rule),
-        )
-    both = np.append(truth, find_classes(champion.model, truth))
-    classes = find_classes(challenger.model, both, challenger.rule.positive)
-    return (
-        predict_holdout(challenger.model, ours, truth, classes, challenger.rule),
-        predict_holdout(champion.model, theirs, truth, classes, champion.rule),
-    )
+    classes: tuple[str, ...] = ()
+    if not challenger.is_regression:
+        both = np.append(challenger.truth, find_classes(champion.model, challenger.truth))
+        classes = find_classes(challenger.model, both, challenger.rule.positive)
+    return challenger.predict(classes), challenger.predict(classes, champion)
 
 
 def _compare(

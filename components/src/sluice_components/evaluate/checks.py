@@ -21,7 +21,9 @@ class ExaminedModel:
 
     model: Any
     inputs: pd.DataFrame
-    """The inputs of the hold-out."""
+    """The inputs of the hold-out, or of a sample if it is large."""
+    answered: AnyPredictions
+    """The predictions for `inputs`."""
     learned: pd.DataFrame
     """The inputs of a sample of training rows."""
     said: AnyPredictions
@@ -40,8 +42,8 @@ def run_checks(one: ExaminedModel, wanted: Checks) -> tuple[CheckResult, ...]:
         None
         if one.constant is None
         else check_baseline(one.said, one.constant, one.metrics, wanted.baseline),
-        check_stability(one.model, one.inputs, one.numeric, one.said, wanted.stability),
+        check_stability(one.model, one.inputs, one.numeric, one.answered, wanted.stability),
         None if wanted.fairness is None else check_fairness(one.groups, one.said, wanted.fairness),
-        check_leakage(one.model, one.inputs, one.said, one.importances, wanted.leakage),
+        check_leakage(one.model, one.inputs, one.answered, one.importances, wanted.leakage),
     ]
     return tuple(result for result in found if result is not None)

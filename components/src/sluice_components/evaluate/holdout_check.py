@@ -4,11 +4,11 @@
 metrics on training rows are meaningless.
 """
 
-import numpy as np
 import pandas as pd
 
 from sluice_components.errors import LeakageError
 from sluice_components.model_inputs import LabelledRows
+from sluice_components.owners import identify_owners
 from sluice_components.personal import describe_row
 
 
@@ -30,22 +30,16 @@ def require_unseen_rows(train: LabelledRows, holdout: LabelledRows, trained_on: 
             f"on ({trained_on[:19]}…); pass that table, or train again",
             code="TrainingDataMismatch",
         )
-    seen = _find_shared_rows(train.frame, holdout.frame)
-    if seen.any():
+    columns = sorted(set(train.columns) & set(holdout.columns))
+    known = pd.Index(pd.unique(identify_owners(train.frame[columns])))
+    shared, first = 0, None
+    for frame in holdout.iter_frames():
+        seen = known.get_indexer(pd.Index(identify_owners(frame[columns]))) >= 0
+        shared += int(seen.sum())
+        first = first or (describe_row(frame[seen]) if seen.any() else None)
+    if shared:
         raise LeakageError(
-            f"data leakage: {int(seen.sum())} of {len(seen)} hold-out rows were used for training "
-            f"(first: {describe_row(holdout.frame[seen])}); evaluate on the hold-out of the same "
-            "split",
+            f"data leakage: {shared} of {len(holdout.frame)} hold-out rows were used for training "
+            f"(first: {first}); evaluate on the hold-out of the same split",
             code="HoldoutOverlap",
         )
-
-
-def _find_shared_rows(
-    train: pd.DataFrame, holdout: pd.DataFrame
-) -> "np.ndarray[tuple[int], np.dtype[np.bool_]]":
-    columns = sorted(set(train.columns) & set(holdout.columns))
-    known, held = (
-        pd.util.hash_pandas_object(part[columns], index=False).to_numpy()
-        for part in (train, holdout)
-    )
-    return np.isin(held, known)

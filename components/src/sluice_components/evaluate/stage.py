@@ -25,6 +25,7 @@ from sluice_components.evaluate.champion import (
 from sluice_components.evaluate.checks import ExaminedModel, run_checks
 from sluice_components.evaluate.curves import calibration, class_reports, count_points, roc_curves
 from sluice_components.evaluate.holdout_check import require_unseen_rows
+from sluice_components.evaluate.holdout_rows import read_holdout, select_examples
 from sluice_components.evaluate.importance import importance_metric, importances
 from sluice_components.evaluate.metrics import confusion_table, measure_all
 from sluice_components.evaluate.performance import measure_performance
@@ -45,8 +46,6 @@ from sluice_components.holdout_predictions import (
     RegressionPredictions,
     class_texts,
     find_classes,
-    predict_holdout,
-    predict_numbers,
 )
 from sluice_components.model_inputs import (
     LabelledRows,
@@ -58,6 +57,7 @@ from sluice_components.parameter import unpack
 from sluice_components.personal import hide_groups
 from sluice_components.project.config import Acceptance, Champion, Checks
 from sluice_components.registry import Reference, folder_at
+from sluice_components.row_sample import read_sample
 from sluice_components.step_failure import report_permanent_failure
 
 Plain = dict[str, Any]
@@ -111,8 +111,8 @@ def evaluate(
         ModelError: The model cannot predict the hold-out.
     """
     frame = holdout.frame
-    _require_columns(frame, config)
-    inputs, model = select_inputs(frame, config.features), remember_texts(model)
+    _require_columns(holdout, config)
+    (inputs, examples), model = select_examples(holdout, config.features), remember_texts(model)
     challenger = Challenger(
         model=model,
         frame=frame,
@@ -120,6 +120,7 @@ def evaluate(
         truth=_read_truth(frame, config.target, model),
         interval=config.interval,
         rule=config.output_rule,
+        dataset=holdout.dataset,
         history=History(
             train=train.frame,
             target=config.target,
@@ -132,14 +133,16 @@ def evaluate(
     metrics = _put_first(ruled, measure_all(predictions, ruled))
     constant = build_constant(_read_truth(train.frame, config.target, model), predictions)
     refit = Refit(evaluated_rows=len(train.frame), mean_predictions=predictions.means)
+    answered = predictions if examples is None else predictions.at(examples)
     examined = ExaminedModel(
         model=model,
         inputs=inputs,
         learned=_select_some(train, config.features),
+        answered=answered,
         said=predictions,
         metrics=metrics,
         constant=constant,
-        importances=importances(model, inputs, predictions, config.seed, train.frame),
+        importances=importances(model, inputs, answered, config.seed, train.frame),
         numeric=config.numeric,
         groups={name: hide_groups(frame, name) for name in config.protected},
     )
@@ -166,6 +169,7 @@ def evaluate(
         checks=run_checks(examined, config.checks),
         answers=predictions.answers,
         refit=refit if config.refit else None,
+        sample=read_sample(train.frame.attrs),
         output_rule=None if config.output_rule == NO_RULE else config.output_rule,
         performance=performance,
         segments=tuple(measure_segments(one, frame, predictions, performance) for one in segments),
@@ -239,10 +243,12 @@ def evaluate_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
         search: The search trials as packed by `tune`, if any.
         selection: The feature selection as packed by `train`, if any.
     """
-    train, holdout = read_labelled_rows(paths["train"]), read_labelled_rows(paths["holdout"])
-    require_unseen_rows(train, holdout, trained_on)
-    model = pickle.loads(Path(paths["model"]).read_bytes())  # noqa: S301 - made by `train`
     config = TypeAdapter(EvaluationConfig).validate_python(unpack(demands))
+    model = pickle.loads(Path(paths["model"]).read_bytes())  # noqa: S301 - made by `train`
+    train = read_labelled_rows(paths["train"])
+    reported = (config.target, config.time, *config.slices, *config.protected)
+    holdout = read_holdout(paths["holdout"], reported, len(getattr(model, "classes_", ())))
+    require_unseen_rows(train, holdout, trained_on)
     if interval:
         config = replace(config, interval=PredictionInterval.model_validate(interval))
     chosen = unpack_report(FeatureSelection, selection)
@@ -279,20 +285,9 @@ def _find_champion(champion: str) -> ChampionPackage:
 def _predict(challenger: Challenger) -> AnyPredictions:
     try:
         if challenger.is_regression:
-            return predict_numbers(
-                challenger.model,
-                challenger.inputs,
-                challenger.truth,
-                challenger.interval,
-                challenger.rule,
-            )
-        return predict_holdout(
-            challenger.model,
-            challenger.inputs,
-            challenger.truth,
-            find_classes(challenger.model, challenger.truth, challenger.rule.positive),
-            challenger.rule,
-        )
+            return challenger.predict(classes=())
+        classes = find_classes(challenger.model, challenger.truth, challenger.rule.positive)
+        return challenger.predict(classes)
     except ValueError as error:
         raise ModelError(
             f"the model cannot predict the hold-out: {error}; if the hold-out has categories that "
@@ -301,11 +296,11 @@ def _predict(challenger: Challenger) -> AnyPredictions:
         ) from error
 
 
-def _require_columns(frame: pd.DataFrame, config: EvaluationConfig) -> None:
-    if frame.empty:
+def _require_columns(holdout: LabelledRows, config: EvaluationConfig) -> None:
+    if holdout.frame.empty:
         raise SourceError("the hold-out has no rows; change `split` or `window`", code="NoRows")
     wanted = (*config.features, config.target, *config.slices, *config.protected)
-    absent = [name for name in wanted if name not in frame.columns]
+    absent = [name for name in wanted if name not in holdout.columns]
     if absent:
         raise SourceError(
             f"the hold-out has no column {absent[0]!r}; add it to `schema` and to the source, or "

@@ -22,17 +22,19 @@ def left_join(
     complete = right.dropna(subset=names)
     repeated = complete.duplicated(names)
     if repeated.any():
-        raise _build_error(complete, repeated, keys, where)
+        raise refuse_repeated_key(
+            complete.loc[repeated, names].iloc[0], int(repeated.sum()), keys, where
+        )
     return left.merge(complete, how="left", on=names)
 
 
-def _build_error(
-    right: pd.DataFrame, repeated: pd.Series, keys: Mapping[str, str], where: str
+def refuse_repeated_key(
+    first: pd.Series, count: int, keys: Mapping[str, str], where: str
 ) -> JoinError:
-    first = right.loc[repeated, list(keys)].iloc[0]
+    """Return the error for `count` rows that repeat a key, given the key of the first."""
     key = ", ".join(f"{keys[str(name)]}={value}" for name, value in first.items())
     fault = (
-        f"occurs in more than one row ({format_count(int(repeated.sum()), 'duplicate row')}), so "
+        f"occurs in more than one row ({format_count(count, 'duplicate row')}), so "
         "the join would multiply rows; remove the duplicates, or add more key columns to `on`"
     )
     return JoinError(

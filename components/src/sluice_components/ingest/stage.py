@@ -1,43 +1,43 @@
 """The ingest step: check headers, read the required columns, convert, join and write."""
 
-import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
-import numpy as np
 import pandas as pd
 import pyarrow as pa
-from sluice_package.schema import Column, ColumnType
+from sluice_package.schema import Column
 
-from sluice_components.credentials import strip_login
 from sluice_components.dataset import TableSummary, find_dtype, write_frame
 from sluice_components.errors import DataError, JoinError, StoreUnavailableError
+from sluice_components.ingest.columns import (
+    Columns,
+    Contract,
+    convert_columns,
+    name_source,
+    to_series,
+)
 from sluice_components.ingest.fingerprint import require_unchanged
 from sluice_components.ingest.join import left_join
-from sluice_components.ingest.memory import require_memory
+from sluice_components.ingest.memory import fits_in_memory, require_memory
 from sluice_components.ingest.open_source import open_files
 from sluice_components.ingest.reader import column_names, read_source
 from sluice_components.ingest.snapshot import keep_snapshots
-from sluice_components.ingest.source_file import join_address
 from sluice_components.parameter import shorten_names, unpack
 from sluice_components.personal import find_personal
 from sluice_components.project.config import UNREADABLE, Join, Source
+from sluice_components.project.engine import EngineSettings
 from sluice_components.project.views import NO_VIEWS, View, ViewJoin
 from sluice_components.retry import retry
 from sluice_components.step_failure import report_permanent_failure
-from sluice_components.table.convert import convert_without_doubt
 from sluice_components.table.origin import save_origin
 from sluice_components.table.read import LoadedTable
 
-Contract = Mapping[str, Column]
-Columns = dict[str, pa.ChunkedArray]
 Plain = dict[str, Any]
 
-_QUOTED: Final = re.compile(r'^"(.+)"$')
 
-
+@keep_snapshots()
 def ingest(  # noqa: PLR0913 - the sections of a project, and two locations
     source: Source,
     joins: Sequence[Join],
@@ -46,11 +46,16 @@ def ingest(  # noqa: PLR0913 - the sections of a project, and two locations
     base: Path | str,
     raw: Path,
     views: ViewJoin = NO_VIEWS,
+    engine: EngineSettings | None = None,
+    may_switch: bool = True,
 ) -> TableSummary:
     """Write a Parquet table with the contract's columns and every row of the source.
 
     A cell that cannot be converted becomes null. Its text is kept in a separate column, whose name
     is the original name with the prefix `UNREADABLE`.
+
+    With an `engine`, the table is written in parts, and the later stages use that engine too.
+    Without one, a table that does not fit in memory switches to DuckDB if `may_switch` allows it.
 
     Raises:
         SourceError: A file is missing, empty or corrupt, or lacks a column.
@@ -58,7 +63,16 @@ def ingest(  # noqa: PLR0913 - the sections of a project, and two locations
         ContractError: No value of a column has the column's type.
     """
     try:
-        return write_frame(build_table(source, joins, columns, base=base, views=views), raw)
+        contract = {column.name: column for column in columns}
+        needed = _needed_columns(contract, joins, views.views)
+        if engine is None and (not may_switch or _fits(source, joins, views, needed, base)):
+            return write_frame(build_table(source, joins, columns, base=base, views=views), raw)
+        if joins or views.views:
+            _require_free_names(column_names(base, source), source, joins, views.views)
+        from sluice_components.ingest.parts import Tables, write_parts  # noqa: PLC0415 - slow import
+
+        tables = Tables(source=source, needed=needed, joins=joins, views=views)
+        return write_parts(tables, contract, base, raw, engine or EngineSettings()).summarize()
     except DataError as error:
         if not find_personal(columns):
             raise
@@ -68,10 +82,19 @@ def ingest(  # noqa: PLR0913 - the sections of a project, and two locations
 
 @report_permanent_failure()
 def ingest_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
-    base: str, source: Plain, joins: list[Plain], schema: list[Plain], raw: str, content: str = ""
+    base: str,
+    source: Plain,
+    joins: list[Plain],
+    schema: list[Plain],
+    raw: str,
+    content: str = "",
+    *,
+    may_switch: bool = True,
 ) -> dict[str, Any]:
     """Run `ingest` with plain pipeline arguments, and return the summary as plain values."""
     main = Source.model_validate(unpack(source))
+    engine = next((entry["engine"] for entry in unpack(joins) if "engine" in entry), None)
+    settings = None if engine is None else EngineSettings.model_validate(engine)
     joined, views = parse_joins(unpack(joins))
     sources = [main, *(join.source for join in joined), *(view.source for view in views.views)]
     columns = [Column.model_validate(column) for column in unpack(schema)]
@@ -81,7 +104,16 @@ def ingest_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
     def attempt() -> TableSummary:
         with require_unchanged(base, sources, content) as pinned:
             versions.update(pinned)
-            return ingest(main, joined, columns, base=base, raw=Path(raw), views=views)
+            return ingest(
+                main,
+                joined,
+                columns,
+                base=base,
+                raw=Path(raw),
+                views=views,
+                engine=settings,
+                may_switch=may_switch,
+            )
 
     summary = retry(attempt, StoreUnavailableError)
     found = {**summary.as_dict(), "columns": shorten_names(list(summary.columns))}
@@ -89,9 +121,9 @@ def ingest_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
 
 
 def parse_joins(entries: Sequence[Plain]) -> tuple[list[Join], ViewJoin]:
-    """Parse the argument `joins`, whose last entry holds the views if the project has any."""
+    """Parse the argument `joins`, which ends with entries for the views and the engine, if any."""
     views = (ViewJoin.model_validate(entry) for entry in entries if "views" in entry)
-    joins = [Join.model_validate(entry) for entry in entries if "views" not in entry]
+    joins = [Join.model_validate(entry) for entry in entries if "source" in entry]
     return joins, next(views, NO_VIEWS)
 
 
@@ -111,13 +143,26 @@ def build_table(
     needed = _needed_columns(contract, joins, views.views)
     require_memory(open_files(base, source), len(needed))
     origin, cells = _part(read_source(base, source, needed))
-    frame = _convert_columns(cells, contract, source, base)
+    frame = convert_columns(
+        cells, contract, name_source(source, base), dict.fromkeys(cells, source)
+    )
     for join in joins:
         frame = _join_source(frame, join, contract, base)
     if views.views:
         frame = _add_features(frame, views, contract, base)
     extra = [name for name in frame.columns if name.startswith(UNREADABLE)]
     return save_origin(frame[[*contract, *extra]], origin)
+
+
+def _fits(
+    source: Source, joins: Sequence[Join], views: ViewJoin, needed: Sequence[str], base: Path | str
+) -> bool:
+    """Return whether the result and the joined tables fit in memory. Events are never held."""
+    width = (
+        len(needed) + sum(len(one.names) for one in joins) + sum(len(v.names) for v in views.views)
+    )
+    others = [(open_files(base, one.source), len(one.keys) + len(one.columns)) for one in joins]
+    return fits_in_memory([(open_files(base, source), width), *others])
 
 
 def _part(loaded: LoadedTable) -> tuple[LoadedTable, Columns]:
@@ -159,10 +204,10 @@ def _join_source(
 ) -> pd.DataFrame:
     there = join.keys | dict(zip(join.names, join.columns, strict=True))
     _, columns = _part(read_source(base, join.source, list(dict.fromkeys(there.values()))))
-    where = _name_source(join.source, base)
+    where = name_source(join.source, base)
     renamed = {new: columns[old] for new, old in there.items()}
     columns.clear()
-    right = _convert_columns(renamed, contract, join.source, base)
+    right = convert_columns(renamed, contract, where, dict.fromkeys(renamed, join.source))
     strays = [f"{UNREADABLE}{key}" for key in join.on]
     return left_join(frame, right.drop(columns=strays, errors="ignore"), join.keys, where)
 
@@ -176,57 +221,7 @@ def _add_features(
     rows = pa.table({name: pa.array(frame[name]) for name in contract if name in read})
     features = join_views(views, contract.values(), rows, base)
     series = {
-        name: _to_series(features[name], find_dtype(contract[name], nullable=True))
+        name: to_series(features[name], find_dtype(contract[name], nullable=True))
         for name in features.column_names
     }
     return pd.concat([frame, pd.DataFrame(series, copy=False)], axis="columns")
-
-
-def _convert_columns(
-    columns: Columns, contract: Contract, source: Source, base: Path | str
-) -> pd.DataFrame:
-    """Convert columns to the contract's types. Other columns, such as join keys, become text.
-
-    Each column is removed from `columns` as it is converted, to avoid holding two copies.
-    """
-    where = _name_source(source, base)
-    series = dict[str, "pd.Series[Any]"]()
-    for name in tuple(columns):
-        column = contract.get(name) or Column(name=name, type=ColumnType.STRING)
-        found = convert_without_doubt(
-            columns.pop(name), column.type, f"{where}: the column {name!r}", source
-        )
-        values = _to_series(found.values, find_dtype(column, nullable=True))
-        padded = find_padded_categories(column)
-        series[name] = values.replace(padded) if padded else values
-        if found.unreadable.null_count < len(found.unreadable):
-            series[f"{UNREADABLE}{name}"] = _to_series(found.unreadable, "str")
-    return pd.DataFrame(series, copy=False)
-
-
-def find_padded_categories(column: Column) -> dict[str, str]:
-    """Map trimmed text to the contract's categories that have surrounding spaces or quotes.
-
-    Files with a space after each comma contain such categories, and clients send them that way.
-    """
-    stated = column.categories or ()
-    read = {_QUOTED.sub(r"\1", text.strip()): text for text in stated}
-    return {text: padded for text, padded in read.items() if text not in stated}
-
-
-def _name_source(source: Source, base: Path | str) -> str:
-    return strip_login(join_address(base, source.path))
-
-
-def _to_series(values: pa.ChunkedArray, dtype: str) -> "pd.Series[Any]":
-    series: pd.Series[Any] = values.to_pandas(types_mapper=_PANDAS_TYPES.get)
-    return series.astype(pd.api.types.pandas_dtype(dtype))
-
-
-_TEXT = pd.StringDtype(na_value=np.nan)
-_PANDAS_TYPES = {
-    pa.int64(): pd.Int64Dtype(),
-    pa.bool_(): pd.BooleanDtype(),
-    pa.string(): _TEXT,
-    pa.large_string(): _TEXT,
-}

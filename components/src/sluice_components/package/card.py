@@ -26,6 +26,7 @@ from sluice_components.project.config import (
 )
 from sluice_components.quarantine import format_reasons
 from sluice_components.reviewed_rows import REPORT_KEY, ReviewReport
+from sluice_components.row_sample import REFIT_SAMPLE_KEY, count_training_rows, read_sample
 from sluice_components.row_use import describe_row_use
 
 
@@ -154,6 +155,8 @@ def _fitted_rows(data: Mapping[str, Any]) -> Iterator[str]:
         return
     yield f"Rows of the evaluated fit: {rows}"
     yield f"Rows of the packaged fit: {data['refit_rows']:,}, content digest `{data['refit']}`"
+    if (sample := read_sample(data, REFIT_SAMPLE_KEY)) and sample.is_partial:
+        yield f"The packaged model was fitted on {sample.describe('labelled rows')}"
 
 
 def _data_rules(project: Project) -> Iterator[str]:
@@ -172,7 +175,7 @@ def _source_rows(project: Project, data: Mapping[str, Any]) -> Iterator[str]:
     kept = f"{data['source_rows'] - lost:,} of {data['source_rows']:,} rows of the source kept"
     yield kept + (f"; {lost:,} quarantined: {escape_markdown(reasons)}" if lost else "")
     reviewed = ReviewReport.model_validate(data.get(REPORT_KEY, {}))
-    sides = {"train": data["training_rows"] - reviewed.rows, "holdout": data["holdout_rows"]}
+    sides = {"train": count_training_rows(data), "holdout": data["holdout_rows"]}
     yield escape_markdown(describe_row_use(project, kept=data["source_rows"] - lost, **sides))
     if REPORT_KEY in data:
         yield escape_markdown(reviewed.describe())

@@ -8,6 +8,7 @@ from sluice_components.dataset import TableSummary
 from sluice_components.environment import digest_json, environment, source_digest
 from sluice_components.evaluation_report import Evaluation
 from sluice_components.project.config import Project, as_parameter
+from sluice_components.row_sample import REFIT_SAMPLE_KEY, SAMPLE_KEY, RowSample
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -28,6 +29,8 @@ class Origin:
     """Quarantined row counts by reason, most frequent first."""
     refit: TableSummary | None = None
     """The rows of the final fit, if the packaged model is not the evaluated one."""
+    refit_sample: RowSample | None = None
+    """How those rows were selected from a large table."""
 
 
 def build_lineage(
@@ -35,6 +38,7 @@ def build_lineage(
 ) -> dict[str, Any]:
     """Return the lineage of a model. The result is deterministic."""
     parameters = as_parameter(project)
+    samples = {SAMPLE_KEY: found.sample, REFIT_SAMPLE_KEY: origin.refit_sample}
     return {
         "data": {
             "raw": origin.raw_digest,
@@ -45,6 +49,7 @@ def build_lineage(
             "holdout_rows": found.rows,
             **_count_source(origin),
             **_describe_refit(origin.refit),
+            **{key: sample.model_dump() for key, sample in samples.items() if sample},
         },
         "code": {"digest": source_digest(), "commit": origin.commit},
         "parameters": {"digest": digest_json(parameters), "values": parameters},

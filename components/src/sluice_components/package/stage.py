@@ -36,7 +36,7 @@ from sluice_components.environment import pinned_requirements
 from sluice_components.errors import ModelError
 from sluice_components.evaluation_report import Evaluation
 from sluice_components.model_file import find_code
-from sluice_components.model_inputs import class_text
+from sluice_components.model_inputs import EXAMPLE_ROWS, class_text, read_some_rows
 from sluice_components.package.baseline import check_baseline
 from sluice_components.package.card import build_card
 from sluice_components.package.lineage import Origin, build_lineage
@@ -46,6 +46,7 @@ from sluice_components.parameter import shorten_names, unpack
 from sluice_components.project.config import Project
 from sluice_components.reviewed_rows import REPORT_KEY, drop_reviewed, read_review_report
 from sluice_components.row_hashes import dump_row_hashes
+from sluice_components.row_sample import read_sample
 from sluice_components.step_failure import report_permanent_failure
 
 Plain = dict[str, Any]
@@ -230,14 +231,14 @@ def package_plain(
     wanted = Project.model_validate({**unpack(project), **chosen})
     train = read_frame(paths["train"])
     found = Evaluation.model_validate_json(Path(paths["evaluation"]).read_bytes())
-    counts = _count_rows(paths["train"], len(train), found)
+    counts = _count_rows(paths["train"], train, found)
     inputs = PackageInputs(
         model=pickle.loads(Path(paths["model"]).read_bytes()),  # noqa: S301 - made by `train`
         train=train,
         found=found,
         origin=TypeAdapter(Origin).validate_python(origin | counts),
         warnings=tuple(warnings),
-        holdout=read_frame(paths["holdout"]) if "holdout" in paths else None,
+        holdout=_read_holdout(paths["holdout"], train, found) if "holdout" in paths else None,
     )
     digest = package(inputs, wanted, Path(paths["package"]))
     compilation = Compilation.model_validate_json(Path(paths["package"], COMPILED).read_bytes())
@@ -251,10 +252,21 @@ def package_plain(
     }
 
 
-def _count_rows(table: str, rows: int, found: Evaluation) -> Plain:
+def _read_holdout(path: str, train: pd.DataFrame, found: Evaluation) -> pd.DataFrame:
+    """Read the hold-out, or a sample of a large one."""
+    sample, size = read_sample(train.attrs), EXAMPLE_ROWS
+    if found.refit and sample:  # `check_baseline` needs the share that it has in the final fit
+        size = -(-found.rows * sample.rows // sample.available)
+    return read_some_rows(path, size)
+
+
+def _count_rows(table: str, train: pd.DataFrame, found: Evaluation) -> Plain:
     """Return the fields of `Origin` that describe the rows of each fit."""
+    sample, rows = read_sample(train.attrs), len(train)
     if found.refit is None:
         return {"training_rows": rows}
+    if sample is not None:
+        rows += sample.available - sample.rows
     if rows < found.refit.evaluated_rows + found.rows:
         raise ModelError(
             "the project has `refit: true`, but the training rows do not include the hold-out; pass"
@@ -262,7 +274,7 @@ def _count_rows(table: str, rows: int, found: Evaluation) -> Plain:
             code="MissingRefit",
         )
     summary = summarize_table(pq.read_table(table))
-    return {"training_rows": found.refit.evaluated_rows, "refit": summary}
+    return {"training_rows": found.refit.evaluated_rows, "refit": summary, "refit_sample": sample}
 
 
 def _require_empty_folder(folder: Path) -> None:

@@ -11,7 +11,7 @@ import pyarrow.compute as pc
 from numpy.typing import NDArray
 from sluice_package.schema import Column, ColumnType
 
-from sluice_components.ingest.stage import find_padded_categories
+from sluice_components.ingest.columns import find_padded_categories
 from sluice_components.personal import HIDDEN
 from sluice_components.table.convert import Converted, find_deciding_key
 

@@ -3,19 +3,23 @@
 Nothing is chosen or measured here. Features and parameters are those of the evaluated fit.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
 import pandas as pd
 
-from sluice_components.dataset import read_frame, write_frame
+from sluice_components.dataset import Dataset, read_frame, write_frame
 from sluice_components.evaluation_report import FeatureSelection, unpack_report
 from sluice_components.model_file import dump_model
 from sluice_components.parameter import unpack
 from sluice_components.project.config import Estimator, Features
+from sluice_components.project.engine import EngineSettings
 from sluice_components.reviewed_rows import REVIEWED_BY
-from sluice_components.split.stage import parse_plan, select_labelled
+from sluice_components.split.plan import SplitPlan, parse_plan, select_window
+from sluice_components.split.sample import draw_sample
+from sluice_components.split.stage import select_labelled
+from sluice_components.split.target import derive_target
 from sluice_components.step_failure import report_permanent_failure
 from sluice_components.train.stage import train
 
@@ -39,8 +43,7 @@ def refit_plain(paths: Mapping[str, str], split: Plain, plan: Plain, evaluated: 
         TrainingError: The fit failed.
     """
     plan = unpack(plan)
-    labelled = select_labelled(read_frame(paths["clean"]), parse_plan(split))
-    rows = _add_reviewed(labelled, read_frame(paths["train"]))
+    rows = _add_reviewed(_select_rows(paths["clean"], parse_plan(split)), paths["train"])
     digest = write_frame(rows, paths["rows"]).digest
     features = Features.model_validate(plan["features"])
     if selection := unpack_report(FeatureSelection, evaluated.get("selection")):
@@ -58,10 +61,25 @@ def refit_plain(paths: Mapping[str, str], split: Plain, plan: Plain, evaluated: 
     return fitted.facts() | chosen | {"training_digest": digest}
 
 
-def _add_reviewed(labelled: pd.DataFrame, training: pd.DataFrame) -> pd.DataFrame:
+def _select_rows(clean: str, plan: SplitPlan) -> pd.DataFrame:
+    """Return all labelled rows, or a sample of a table of parts if they do not fit."""
+    dataset = Dataset.open(clean)
+    if dataset.engine is None:
+        return select_labelled(read_frame(clean), plan)
+
+    def read() -> Iterator[pd.DataFrame]:
+        return (
+            derive_target(select_window(one, plan), plan.target) for one in dataset.iter_frames()
+        )
+
+    return draw_sample(read, plan, EngineSettings.model_validate(dataset.engine))
+
+
+def _add_reviewed(labelled: pd.DataFrame, train: str) -> pd.DataFrame:
     """Append the reviewed rows of the training table, which the source does not have."""
-    if REVIEWED_BY not in training:
+    if REVIEWED_BY not in Dataset.open(train).schema.names:
         return labelled.reset_index(drop=True)
+    training = read_frame(train)
     rows = pd.concat([labelled, training[training[REVIEWED_BY].notna()]], ignore_index=True)
-    rows.attrs = training.attrs
+    rows.attrs = {**training.attrs, **labelled.attrs}
     return rows

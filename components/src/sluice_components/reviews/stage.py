@@ -9,7 +9,7 @@ import pandas as pd
 from numpy.typing import NDArray
 from sluice_ledger.monitoring import ReviewRow
 
-from sluice_components.dataset import read_frame, write_frame
+from sluice_components.dataset import Dataset, read_frame, write_frame
 from sluice_components.model_inputs import select_inputs
 from sluice_components.owners import identify_owners
 from sluice_components.parameter import unpack
@@ -23,7 +23,10 @@ _NULLABLE: Final = {"int64": "Int64", "bool": "boolean"}
 
 
 def add_reviews(
-    train: pd.DataFrame, holdout: pd.DataFrame, rows: Mapping[str, ReviewRow], plan: ReviewPlan
+    train: pd.DataFrame,
+    holdout: pd.DataFrame | Dataset,
+    rows: Mapping[str, ReviewRow],
+    plan: ReviewPlan,
 ) -> tuple[pd.DataFrame, ReviewReport]:
     """Append the reviewed rows to the training rows, and report those that are excluded."""
     parser = RowParser(plan.features, train[plan.target], plan.number)
@@ -76,7 +79,7 @@ def add_reviews_plain(
     rows = read_reviews(base, wanted.reviewed) if keys is None or keys else {}
     if keys is not None:
         rows = {key: rows[key] for key in keys if key in rows}
-    train, holdout = read_frame(paths["rows"]), read_frame(paths["holdout"])
+    train, holdout = read_frame(paths["rows"]), Dataset.open(paths["holdout"])
     whole, report = add_reviews(train, holdout, rows, wanted)
     return {"digest": write_frame(whole, paths["train"]).digest, "reviewed": report.rows}
 
@@ -88,14 +91,16 @@ def _allow_missing(train: pd.DataFrame, target: str) -> pd.DataFrame:
 
 
 def _is_held_out(
-    part: pd.DataFrame, train: pd.DataFrame, holdout: pd.DataFrame, names: Sequence[str]
+    part: pd.DataFrame, train: pd.DataFrame, holdout: pd.DataFrame | Dataset, names: Sequence[str]
 ) -> NDArray[np.bool_]:
     """Return a mask of the rows that are in the hold-out, as past requests often are.
 
     Values that also occur in training do not identify a row, as in a table with few categories.
     """
-    asked, learned, held = (_hash_inputs(frame, names) for frame in (part, train, holdout))
-    return np.isin(asked, held) & ~np.isin(asked, learned)
+    asked, is_held = _hash_inputs(part, names), np.zeros(len(part), dtype=bool)
+    for frame in holdout.iter_frames(names) if isinstance(holdout, Dataset) else [holdout]:
+        is_held |= np.isin(asked, _hash_inputs(frame, names))
+    return is_held & ~np.isin(asked, _hash_inputs(train, names))
 
 
 def _hash_inputs(frame: pd.DataFrame, names: Sequence[str]) -> NDArray[np.uint64]:

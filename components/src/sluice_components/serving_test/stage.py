@@ -14,9 +14,9 @@ import numpy as np
 import pandas as pd
 from sluice_package.package import ModelPackage
 
-from sluice_components.dataset import read_frame
 from sluice_components.evaluate.acceptance import check_rule
 from sluice_components.evaluation_report import RuleResult
+from sluice_components.model_inputs import EXAMPLE_ROWS, read_some_rows
 from sluice_components.parameter import unpack
 from sluice_components.plural import format_count
 from sluice_components.project.config import PERCENTILES, Acceptance, ServingMetric, ServingTest
@@ -132,6 +132,6 @@ def serving_test_plain(
         file.write_text("null", encoding="utf-8")
         return {}
     wanted = ServingDemands.model_validate(unpack(demands))
-    found = run_serving_test(opened, read_frame(holdout), wanted)
+    found = run_serving_test(opened, read_some_rows(holdout, EXAMPLE_ROWS), wanted)
     file.write_text(found.model_dump_json(), encoding="utf-8")
     return found.metrics

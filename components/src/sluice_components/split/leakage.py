@@ -29,7 +29,7 @@ def check_leakage(
     if by:
         _check_shared_owners(train, holdout, list(by))
     if time is not None:
-        _check_time_order(train[time], holdout[time], gap)
+        check_time_order(train[time], holdout[time], gap)
 
 
 def _check_shared_rows(train: pd.DataFrame, holdout: pd.DataFrame) -> None:
@@ -60,9 +60,10 @@ def _check_shared_owners(train: pd.DataFrame, holdout: pd.DataFrame, by: list[st
         )
 
 
-def _check_time_order(
+def check_time_order(
     train: "pd.Series[pd.Timestamp]", holdout: "pd.Series[pd.Timestamp]", gap: timedelta
 ) -> None:
+    """Require all training times to be earlier than the first held-out time minus the gap."""
     last, first = train.max(), holdout.min()
     if last >= first - gap:
         late = int((train >= first - gap).sum())

@@ -1,26 +1,25 @@
 """The split step: apply the window, derive the target, split, check for leakage and write."""
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
 import pandas as pd
-from pydantic import TypeAdapter
 
-from sluice_components.dataset import TableSummary, read_frame, write_frame
-from sluice_components.errors import SourceError
-from sluice_components.parameter import unpack
+from sluice_components.dataset import Dataset, TableSummary, read_frame, write_frame
 from sluice_components.project.config import (
     GroupedSplit,
     RandomSplit,
-    Split,
-    Target,
-    Task,
     TemporalSplit,
-    Window,
 )
 from sluice_components.split.leakage import check_leakage
+from sluice_components.split.plan import (
+    SplitPlan,
+    SplitReport,
+    parse_plan,
+    refuse_empty_window,
+    select_window,
+)
 from sluice_components.split.strategies import (
     RowSplit,
     split_by_owner,
@@ -33,50 +32,20 @@ from sluice_components.step_failure import report_permanent_failure
 Plain = dict[str, Any]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SplitPlan:
-    """A project's settings for row selection, the target and the hold-out."""
-
-    split: Split
-    target: Target
-    time: str | None = None
-    window: Window | None = None
-    seed: int = 0
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SplitReport:
-    """Row counts for the split of the clean table. Every row is counted once."""
-
-    rows: int
-    outside_window: int
-    without_target: int
-    in_gap: int
-    train: int
-    holdout: int
-    classes: Mapping[str, tuple[int, int]]
-    """The training and hold-out row counts of each class. Empty for regression."""
-    train_digest: str
-    holdout_digest: str
-
-    def __post_init__(self) -> None:
-        parts = self.outside_window + self.without_target + self.in_gap + self.train + self.holdout
-        assert self.rows == parts, "the split changed the number of rows"
-
-    def as_dict(self) -> dict[str, Any]:
-        """Return the report as plain values, for JSON and for artifact metadata."""
-        return asdict(self)
-
-
 def split(clean: Path, plan: SplitPlan, *, train: Path, holdout: Path) -> SplitReport:
     """Write the training rows and the hold-out with the target column, keeping row order.
 
-    Deterministic: the same table and plan give the same digests.
+    Deterministic: the same table and plan give the same digests. A table of parts is split by the
+    engine that wrote it, and its training rows are reduced to a sample if they do not fit.
 
     Raises:
         TargetError: The target is missing, or has a single class in one of the parts.
         LeakageError: The parts overlap, or one of them is empty.
     """
+    if Dataset.open(clean).engine is not None:
+        from sluice_components.split.parts import split_parts  # noqa: PLC0415 - slow
+
+        return split_parts(clean, plan, train=train, holdout=holdout)
     frame = read_frame(clean)
     inside = _select_window(frame, plan)
     labelled = add_target(inside, plan.target)
@@ -84,7 +53,7 @@ def split(clean: Path, plan: SplitPlan, *, train: Path, holdout: Path) -> SplitR
     row_split = _choose_rows(labelled, plan)
     parts = _split_frame(labelled, row_split, plan)
     summaries = write_frame(parts[0], train), write_frame(parts[1], holdout)
-    classes = {} if _is_regression(plan) else _count_classes(parts, plan.target.name)
+    classes = {} if plan.class_column is None else _count_classes(parts, plan.target.name)
     return _build_report((frame, inside, labelled), parts, summaries, classes)
 
 
@@ -95,55 +64,28 @@ def split_plain(clean: str, plan: Plain, train: str, holdout: str) -> dict[str, 
     return found.as_dict()
 
 
-def parse_plan(plan: Plain) -> SplitPlan:
-    """Read the plan from its pipeline parameter."""
-    plan = unpack(plan)
-    return SplitPlan(
-        split=TypeAdapter[Split](Split).validate_python(plan["split"]),
-        target=Target.model_validate(plan["target"]),
-        time=plan.get("time") or None,
-        window=Window.model_validate(plan["window"]) if plan.get("window") else None,
-        seed=int(plan.get("seed", 0)),
-    )
-
-
 def select_labelled(frame: pd.DataFrame, plan: SplitPlan) -> pd.DataFrame:
     """Return the rows in the window that have a target, with the target column added."""
     return add_target(_select_window(frame, plan), plan.target)
 
 
 def _select_window(frame: pd.DataFrame, plan: SplitPlan) -> pd.DataFrame:
-    if plan.window is None or plan.time is None:
-        return frame
-    times, window = frame[plan.time], plan.window
-    inside = pd.Series(data=True, index=frame.index)
-    if window.start is not None:
-        inside &= times >= window.start
-    if window.end is not None:
-        inside &= times < window.end
-    if not inside.any():
-        raise SourceError(
-            f"no rows are in the window from {window.start} to {window.end}: the column "
-            f"{plan.time!r} ranges from {times.min()} to {times.max()}; change `window`",
-            code="EmptyWindow",
-        )
-    return frame[inside]
+    inside = select_window(frame, plan)
+    if inside.empty and plan.window is not None and plan.time is not None:
+        raise refuse_empty_window(plan, frame[plan.time])
+    return inside
 
 
 def _choose_rows(frame: pd.DataFrame, plan: SplitPlan) -> RowSplit:
     if isinstance(plan.split, TemporalSplit):
         assert plan.time is not None, "a project with a temporal split has a time column"
         return split_by_time(frame[plan.time], plan.split)
-    classes = None if _is_regression(plan) else plan.target.name
+    classes = plan.class_column
     if isinstance(plan.split, GroupedSplit):
         return split_by_owner(frame, classes, plan.split, plan.seed)
     if isinstance(plan.split, RandomSplit):
         classes = None
     return split_stratified(frame, classes, plan.split, plan.seed)
-
-
-def _is_regression(plan: SplitPlan) -> bool:
-    return plan.target.task is Task.REGRESSION
 
 
 def _split_frame(
@@ -155,8 +97,8 @@ def _split_frame(
     else:
         by = plan.split.by if isinstance(plan.split, GroupedSplit) else ()
         check_leakage(train, holdout, by=by)
-    require_two_classes(train, plan.target, "training data")
-    require_two_classes(holdout, plan.target, "hold-out")
+    for side, where in ((train, "training data"), (holdout, "hold-out")):
+        require_two_classes(side[plan.target.name].unique(), len(side), plan.target, where)
     return train, holdout
 
 

@@ -42,14 +42,22 @@ def split_by_time(times: "pd.Series[pd.Timestamp]", split: TemporalSplit) -> Row
         train=(times < first - split.gap).to_numpy(), holdout=(times >= first).to_numpy()
     )
     if not row_split.train.any() or not row_split.holdout.any():
-        raise LeakageError(
-            f"one side of the split is empty: a hold-out that starts at {first} leaves "
-            f"{format_count(row_split.train.sum(), 'row')} for training and "
-            f"{row_split.holdout.sum()} held out (times range from {times.min()} to "
-            f"{times.max()}, and the gap is {split.gap}); change `split` or `window`",
-            code="EmptySplit",
+        raise refuse_empty_side(
+            split, first, (row_split.train.sum(), row_split.holdout.sum()), times
         )
     return row_split
+
+
+def refuse_empty_side(
+    split: TemporalSplit, first: pd.Timestamp, rows: tuple[int, int], times: "pd.Series[Any]"
+) -> LeakageError:
+    """Return the error for a hold-out from `first` that leaves these training and held-out rows."""
+    return LeakageError(
+        f"one side of the split is empty: a hold-out that starts at {first} leaves "
+        f"{format_count(rows[0], 'row')} for training and {rows[1]} held out (times range from "
+        f"{times.min()} to {times.max()}, and the gap is {split.gap}); change `split` or `window`",
+        code="EmptySplit",
+    )
 
 
 def _find_holdout_start(times: "pd.Series[pd.Timestamp]", split: TemporalSplit) -> pd.Timestamp:
@@ -134,9 +142,13 @@ def _draw_owners(
 def _require_two_rows_per_class(classes: NDArray[np.object_], target: str) -> None:
     values, counts = np.unique(classes, return_counts=True)
     if counts.min() == 1:
-        lonely = values[counts.argmin()]
-        raise TargetError(
-            f"the class {lonely} of the target {target!r} has only one distinct row, but a "
-            "stratified split needs at least two; add rows, or remove the class",
-            code="ClassTooSmall",
-        )
+        raise refuse_small_class(values[counts.argmin()], target)
+
+
+def refuse_small_class(name: object, target: str) -> TargetError:
+    """Return the error for a class that cannot be on both sides of a stratified split."""
+    return TargetError(
+        f"the class {name} of the target {target!r} has only one distinct row, but a "
+        "stratified split needs at least two; add rows, or remove the class",
+        code="ClassTooSmall",
+    )

@@ -1,5 +1,8 @@
 """Derive the target column, and reject a target that cannot be learned."""
 
+from collections.abc import Collection
+from typing import Any
+
 import pandas as pd
 from sluice_package.portable.problems import format_names
 
@@ -17,13 +20,24 @@ def add_target(frame: pd.DataFrame, target: Target) -> pd.DataFrame:
     Raises:
         TargetError: No row has a target.
     """
+    labelled = derive_target(frame, target)
+    if labelled.empty:
+        raise refuse_empty_target(target, len(frame))
+    return labelled
+
+
+def refuse_empty_target(target: Target, rows: int) -> TargetError:
+    """Return the error for a target that is missing in all rows."""
+    return TargetError(
+        f"the target {target.column!r} is missing in all {rows:,} rows; choose another "
+        "`target.column`, or a `window` in which the outcome is known",
+        code="EmptyTarget",
+    )
+
+
+def derive_target(frame: pd.DataFrame, target: Target) -> pd.DataFrame:
+    """Return the result of `add_target`, even if it has no rows."""
     known = frame[frame[target.column].notna()]
-    if known.empty:
-        raise TargetError(
-            f"the target {target.column!r} is missing in all {len(frame):,} rows; choose another "
-            "`target.column`, or a `window` in which the outcome is known",
-            code="EmptyTarget",
-        )
     values = known[target.column]
     if target.above is not None:
         values = (values > target.above).astype("int64")
@@ -57,21 +71,20 @@ def require_positive_class(frame: pd.DataFrame, target: Target) -> None:
         )
 
 
-def require_two_classes(part: pd.DataFrame, target: Target, where: str) -> None:
-    """Require at least two distinct classes or values in a part of the split.
+def require_two_classes(classes: Collection[Any], rows: int, target: Target, where: str) -> None:
+    """Require at least two distinct classes or values in one side of the split.
 
     Raises:
-        TargetError: All rows of the part have the same target.
+        TargetError: All its rows have the same target.
     """
-    classes = part[target.name].unique()
     if len(classes) == 1:
         limit = (
             "" if target.above is None else f" (column {target.column!r} above {target.above:.15g})"
         )
         what = "value" if target.task is Task.REGRESSION else "class"
         raise TargetError(
-            f"the target {target.name!r}{limit} has only the {what} {classes[0]} in the "
-            f"{format_count(len(part), 'row')} of the {where}; change `target`, `window` or "
+            f"the target {target.name!r}{limit} has only the {what} {next(iter(classes))} in the "
+            f"{format_count(rows, 'row')} of the {where}; change `target`, `window` or "
             "`split`",
             code="SingleClass",
         )

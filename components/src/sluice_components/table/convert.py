@@ -160,16 +160,20 @@ def _require_some_of_type(
 ) -> None:
     count = len(unreadable) - unreadable.null_count
     if count and values.null_count == len(values):
-        first = unreadable.drop_null()[0].as_py()
-        fault = f"{where} is not of type {wanted}: no value could be parsed ({count:,} tried)"
-        remedy = "correct the file, or the type in the schema"
-        if wanted is ColumnType.BOOLEAN:
-            remedy = f"write booleans as {_BOOLEAN_WORDS}, or correct the type in the schema"
-        raise ContractError(
-            f"{fault}, for example {first!r}; {find_deciding_key(first, wanted) or remedy}",
-            without_data=f"{fault}; {remedy}",
-            code="ColumnTypeMismatch",
-        )
+        raise refuse_type(count, unreadable.drop_null()[0].as_py(), wanted, where)
+
+
+def refuse_type(count: int, first: str, wanted: ColumnType, where: str) -> ContractError:
+    """Return the error for a column whose `count` cells are all unreadable."""
+    fault = f"{where} is not of type {wanted}: no value could be parsed ({count:,} tried)"
+    remedy = "correct the file, or the type in the schema"
+    if wanted is ColumnType.BOOLEAN:
+        remedy = f"write booleans as {_BOOLEAN_WORDS}, or correct the type in the schema"
+    return ContractError(
+        f"{fault}, for example {first!r}; {find_deciding_key(first, wanted) or remedy}",
+        without_data=f"{fault}; {remedy}",
+        code="ColumnTypeMismatch",
+    )
 
 
 def find_deciding_key(cell: str, wanted: ColumnType) -> str:

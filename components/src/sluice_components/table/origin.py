@@ -13,12 +13,12 @@ from numpy.typing import NDArray
 
 from sluice_components.table.read import LoadedTable
 
-_KEY: Final = "source"
+ORIGIN_KEY: Final = "source"
 
 
 def save_origin(frame: pd.DataFrame, loaded: LoadedTable) -> pd.DataFrame:
     """Attach the table's files and line numbers to a frame with the same rows, and return it."""
-    frame.attrs[_KEY] = {
+    frame.attrs[ORIGIN_KEY] = {
         "files": list(loaded.names),
         "file": _pack(loaded.file),
         "line": _pack(loaded.line),
@@ -26,17 +26,17 @@ def save_origin(frame: pd.DataFrame, loaded: LoadedTable) -> pd.DataFrame:
     return frame
 
 
-def read_origin(frame: pd.DataFrame) -> "pd.Series[str] | None":
-    """Return each row's origin, such as `customers.csv:57`, or None if none was saved."""
-    kept = frame.attrs.get(_KEY)
+def read_origin(frame: pd.DataFrame, rows: Any = slice(None)) -> "pd.Series[str] | None":
+    """Return the origin of the rows at some positions, such as `customers.csv:57`, if saved."""
+    kept = frame.attrs.get(ORIGIN_KEY)
     if not kept:
         return None
     start = kept["files"][0].rfind("/") + 1
     while not all(name.startswith(kept["files"][0][:start]) for name in kept["files"]):
         start = kept["files"][0].rfind("/", 0, start - 1) + 1  # keep the names of subfolders
     names = np.array([name[start:] for name in kept["files"]], dtype=object)
-    lines: pd.Series[Any] = pd.Series(_unpack(kept["line"])).astype("str")
-    files = pd.Series(names[_unpack(kept["file"])])
+    lines: pd.Series[Any] = pd.Series(_unpack(kept["line"])[rows]).astype("str")
+    files = pd.Series(names[_unpack(kept["file"])[rows]], dtype="str")
     return files.where(lines == "0", files + ":" + lines).astype("str")
 
 

@@ -4,7 +4,7 @@ The `0,5` that resolves the meaning of `1,234` may be a million rows further dow
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -19,8 +19,12 @@ from sluice_components.table.format import NumberStyle, TableFormat
 class ColumnEvidence:
     """The evidence about a column's number and date formats from all of its cells."""
 
-    numbers: NumberEvidence
-    dates: DateEvidence
+    numbers: NumberEvidence = field(default_factory=NumberEvidence)
+    dates: DateEvidence = field(default_factory=DateEvidence)
+
+    def __add__(self, other: "ColumnEvidence") -> "ColumnEvidence":
+        """Combine the evidence from two parts of a column."""
+        return ColumnEvidence(self.numbers + other.numbers, self.dates + other.dates)
 
     def settle(self, stated: TableFormat) -> SettledFormat:
         """Return the format that the cells indicate, falling back to the specified one."""
@@ -40,25 +44,41 @@ def count_evidence(
     pieces: Iterable[pa.Table], types: Mapping[str, ColumnType], stated: TableFormat
 ) -> dict[str, ColumnEvidence]:
     """Return each column's evidence. This reads the chunks twice and skips plain numbers."""
-    found = {name: ColumnEvidence(NumberEvidence(), DateEvidence()) for name in types}
-    texts = _iter_texts(pieces, list(types))
-    doubtful = {name for name, text in texts if _needs_evidence(text, types[name], stated)}
-    for name, text in _iter_texts(pieces if doubtful else (), list(doubtful)):
-        counted = clean_text(text, stated.missing).drop_null().value_counts()
-        cells, counts = (pa.chunked_array([field]) for field in counted.flatten())
-        if types[name] is ColumnType.TIMESTAMP:
-            found[name].dates += DateEvidence.count(cells, counts)
-        else:
-            found[name].numbers += NumberEvidence.count(cells, counts)
+    found = {name: ColumnEvidence() for name in types}
+    doubtful = {name: types[name] for one in pieces for name in find_doubtful(one, types, stated)}
+    for piece in pieces if doubtful else ():
+        found |= {
+            name: found[name] + more for name, more in count_piece(piece, doubtful, stated).items()
+        }
     return found
 
 
-def _iter_texts(
-    pieces: Iterable[pa.Table], names: list[str]
-) -> Iterator[tuple[str, pa.ChunkedArray]]:
-    for piece in pieces:
-        texts = {field.name for field in piece.schema if pa.types.is_string(field.type)}
-        yield from ((name, piece[name]) for name in names if name in texts)
+def find_doubtful(
+    piece: pa.Table, types: Mapping[str, ColumnType], stated: TableFormat
+) -> set[str]:
+    """Return the columns with a cell whose meaning may depend on the rest of its column."""
+    texts = _iter_texts(piece, types)
+    return {name for name, text in texts if _needs_evidence(text, types[name], stated)}
+
+
+def count_piece(
+    piece: pa.Table, types: Mapping[str, ColumnType], stated: TableFormat
+) -> dict[str, ColumnEvidence]:
+    """Return the evidence of one chunk about the columns in `types` that hold text."""
+    found = {}
+    for name, text in _iter_texts(piece, types):
+        counted = clean_text(text, stated.missing).drop_null().value_counts()
+        cells, counts = (pa.chunked_array([values]) for values in counted.flatten())
+        if types[name] is ColumnType.TIMESTAMP:
+            found[name] = ColumnEvidence(dates=DateEvidence.count(cells, counts))
+        else:
+            found[name] = ColumnEvidence(numbers=NumberEvidence.count(cells, counts))
+    return found
+
+
+def _iter_texts(piece: pa.Table, names: Iterable[str]) -> Iterator[tuple[str, pa.ChunkedArray]]:
+    texts = {column.name for column in piece.schema if pa.types.is_string(column.type)}
+    return ((name, piece[name]) for name in names if name in texts)
 
 
 def _needs_evidence(text: pa.ChunkedArray, wanted: ColumnType, stated: TableFormat) -> bool:

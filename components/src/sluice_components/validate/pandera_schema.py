@@ -1,17 +1,25 @@
 """Convert the contract to a pandera schema, and pandera's failures to rule violations."""
 
+import sys
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
 import pandas as pd
-import pandera.pandas as pandera
 from numpy.typing import NDArray
-from pandera.errors import SchemaErrorReason, SchemaErrors
 from sluice_package.schema import Column, ColumnType, Schema
 
 from sluice_components.dataset import find_dtype
+
+# pandera imports `pyspark.pandas` if Spark's client is installed. That is slow, warns and patches
+# pandas, so the module is made unavailable while pandera loads.
+_spark_pandas: object = sys.modules.setdefault("pyspark.pandas", None)  # type: ignore[arg-type]
+import pandera.pandas as pandera  # noqa: E402
+from pandera.errors import SchemaErrorReason, SchemaErrors  # noqa: E402
+
+if _spark_pandas is None:
+    del sys.modules["pyspark.pandas"]
 
 # Stored identifier: do not reword. `sluice verify` compares it with a model's lineage.
 MISSING = "missing"
@@ -53,7 +61,7 @@ def validate_table(frame: pd.DataFrame, schema: Schema) -> ValidationErrors:
         build_pandera_schema(schema).validate(frame, lazy=True)
     except SchemaErrors as error:
         return ValidationErrors(
-            violations=tuple(_find_violations(error.failure_cases)),
+            violations=tuple(_find_violations(error.failure_cases, frame)),
             column_errors=tuple(_find_column_errors(error)),
         )
     return ValidationErrors(violations=(), column_errors=())
@@ -103,15 +111,17 @@ def _checks(column: Column) -> Iterator[pandera.Check]:
         yield pandera.Check.isin(column.categories, error="not one of the categories")
 
 
-def _find_violations(cases: pd.DataFrame) -> Iterator[RuleViolation]:
+def _find_violations(cases: pd.DataFrame, frame: pd.DataFrame) -> Iterator[RuleViolation]:
     single = cases[cases["index"].notna()]
     for (column, check), group in single.groupby(["column", "check"], sort=False):
         missing = check == "not_nullable"
-        cells = group["failure_case"].astype(str).to_numpy(dtype=object)
+        rows = group["index"].to_numpy(dtype=np.int64)
+        # The type of pandera's `failure_case` depends on the failures in other columns.
+        cells = frame[str(column)].iloc[rows].astype(str).to_numpy(dtype=object)
         yield RuleViolation(
             column=str(column),
             rule=MISSING if missing else str(check),
-            rows=group["index"].to_numpy(dtype=np.int64),
+            rows=rows,
             cells=np.full(len(group), None, dtype=object) if missing else cells,
         )
 

@@ -7,7 +7,7 @@ from typing import Any
 from sluice_components.dataset import TableSummary
 from sluice_components.markdown import format_table
 from sluice_components.plural import format_count
-from sluice_components.validate.pandera_schema import RuleViolation
+from sluice_components.validate.rows import Findings
 from sluice_components.validate.table_rules import TableFigure
 
 
@@ -38,22 +38,19 @@ class ValidationReport:
 
 
 def build_report(
-    rows: int,
+    found: Findings,
     summaries: tuple[TableSummary, TableSummary],
-    violations: Sequence[RuleViolation],
     missing: Mapping[str, float],
     figures: tuple[TableFigure, ...] = (),
 ) -> ValidationReport:
     """Build the report from the summaries of the clean and quarantined rows."""
     clean, quarantine = summaries
-    reasons = {one.name: len(one.rows) for one in violations if len(one.rows)}
-    first = {one.name: one.cells[0] for one in violations if len(one.cells)}
     return ValidationReport(
-        rows=rows,
+        rows=found.rows,
         clean=clean.rows,
         quarantined=quarantine.rows,
-        reasons=dict(sorted(reasons.items(), key=lambda item: (-item[1], item[0]))),
-        examples={name: str(cell) for name, cell in first.items() if cell is not None},
+        reasons=dict(sorted(found.reasons.items(), key=lambda item: (-item[1], item[0]))),
+        examples={name: str(cell) for name, cell in found.examples.items() if cell is not None},
         missing=missing,
         clean_digest=clean.digest,
         quarantine_digest=quarantine.digest,

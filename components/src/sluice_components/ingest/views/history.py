@@ -13,10 +13,10 @@ from sluice_features.sql.history import ROW, build_history
 from sluice_features.sql.session import SqlSession
 from sluice_package.schema import Column
 
-from sluice_components.ingest.memory import find_free_memory
 from sluice_components.ingest.views.coverage import require_matches
 from sluice_components.ingest.views.errors import convert_feature_errors
 from sluice_components.ingest.views.events import ARROW_TYPES, load_events
+from sluice_components.memory import find_free_memory
 from sluice_components.project.source import Source
 from sluice_components.project.views import ViewJoin
 

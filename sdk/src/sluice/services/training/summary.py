@@ -10,7 +10,13 @@ from sluice_components.evaluation_report import NOT_MEASURED, format_value
 from sluice_components.hints import find_hints
 from sluice_components.project.config import Project
 from sluice_components.reviewed_rows import ReviewReport
-from sluice_pipelines.result_text import format_rows, format_serving, list_warnings, read_reviewed
+from sluice_pipelines.result_text import (
+    format_rows,
+    format_serving,
+    list_warnings,
+    read_reviewed,
+    read_samples,
+)
 from sluice_pipelines.runner import TrainingResult
 
 from sluice.services.target import DEFAULT_WORKSPACE
@@ -59,6 +65,7 @@ def _list_hints(project: Project, result: TrainingResult) -> list[str]:
 def _to_dict(
     result: TrainingResult, warnings: list[str], reviewed: ReviewReport | None
 ) -> dict[str, Any]:
+    sample, refit = ({"sample": one.model_dump()} if one else {} for one in read_samples(result))
     return {
         "model": f"models:/{result.model_name}/{result.version}",
         "digest": result.digest,
@@ -77,7 +84,8 @@ def _to_dict(
             "quarantined": result.rows.quarantined,
         },
         **({"reviewed": reviewed.model_dump(exclude={"keys"})} if reviewed else {}),
-        **({"refit": {"rows": result.refit_rows}} if result.refit_rows else {}),
+        **sample,
+        **({"refit": {"rows": result.refit_rows, **refit}} if result.refit_rows else {}),
         "report": str(result.report),
         "quarantine": str(result.quarantine),
         "artifacts": {name: str(path) for name, path in result.artifacts.items()},

@@ -1,12 +1,18 @@
-"""A table that cannot fit in memory is refused before it is read."""
+"""The memory decides, before a table is read, whether it is processed in parts."""
 
 import resource
+from functools import partial
 from pathlib import Path
 
+import numpy as np
+import pandas as pd
 import psutil
 import pytest
+from sluice_components import memory
+from sluice_components.dataset import Dataset
+from sluice_components.engine import open_engine
 from sluice_components.errors import SourceError
-from sluice_components.ingest import memory
+from sluice_components.ingest import memory as estimate
 from sluice_components.ingest.stage import ingest
 from sluice_components.project.config import Source
 from support.data.tables import contract, csv_file
@@ -15,14 +21,48 @@ from support.messages import raises
 VERSION_1 = ("memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file")
 
 
-def test_a_table_too_large_for_memory_is_refused_immediately(tmp_path, monkeypatch):
+@pytest.mark.parametrize("name", ["in.csv", "in.csv.gz", "in.parquet", "in.jsonl"])
+def test_only_a_table_that_does_not_fit_switches_to_parts(tmp_path, monkeypatch, name):
+    rows = pd.DataFrame({"age": np.random.default_rng(0).integers(0, 10**6, 2000), "left": "yes"})
+    rows.to_csv(tmp_path / "in.csv", index=False)
+    rows.to_csv(tmp_path / "in.csv.gz", index=False)
+    rows.to_parquet(tmp_path / "in.parquet")
+    rows.to_json(tmp_path / "in.jsonl", orient="records", lines=True)
+    columns, raw = contract(age="integer", left="boolean").columns, tmp_path / "raw"
+    read = partial(ingest, Source(path=name), [], columns, base=tmp_path, raw=raw)
+    small = read()
+    assert Dataset.open(raw).engine is None
+
+    monkeypatch.setattr(memory, "find_memory_budget", lambda: 500_000)
+    monkeypatch.setattr(open_engine, "find_memory_budget", lambda: 2**30)
+
+    assert read() == small
+    assert Dataset.open(raw).engine == {}
+
+
+@pytest.mark.parametrize(("free", "budget"), [(1000, 1000), (610, 1000), (590, 500), (100, 125)])
+def test_the_budget_changes_only_if_much_of_the_memory_is_in_use(monkeypatch, free, budget):
+    limits = [memory.Memory(1000, 1000), memory.Memory(8000, free)]
+    monkeypatch.setattr(memory, "_iter_limits", lambda: limits)
+
+    assert memory.find_memory_budget() == budget
+
+
+def test_a_table_that_must_stay_in_memory_is_refused_immediately(tmp_path, monkeypatch):
     csv_file(tmp_path, "in.csv", "age,left", *["31,yes"] * 2000)
     columns = contract(age="integer", left="boolean").columns
-    monkeypatch.setattr(memory, "find_free_memory", lambda: 100_000)
+    monkeypatch.setattr(estimate, "find_free_memory", lambda: 100_000)
 
     names = ("2,001", " 2", "156 KiB", "97.7 KiB", "`schema`")
     with raises(SourceError, "InsufficientMemory", *names):
-        ingest(Source(path="in.csv"), [], columns, base=tmp_path, raw=tmp_path / "raw")
+        ingest(
+            Source(path="in.csv"),
+            [],
+            columns,
+            base=tmp_path,
+            raw=tmp_path / "raw",
+            may_switch=False,
+        )
 
     assert not (tmp_path / "raw").exists()
 
@@ -60,11 +100,11 @@ def test_the_cgroup_memory_limit_is_respected(tmp_path, groups, folder, files):
     (group / used).write_text("600\n")
     (group / "memory.stat").write_text(f"anon 500\n{cached} 100\n")
 
-    assert list(memory.iter_group_room(groups, tmp_path)) == [500]
+    assert list(memory.iter_group_limits(groups, tmp_path)) == [(1000, 500)]
 
 
 def test_a_cgroup_without_a_limit_is_ignored(tmp_path):
     for name, text in {"memory.max": "max", "memory.current": "6", "memory.stat": ""}.items():
         (tmp_path / name).write_text(text)
 
-    assert not list(memory.iter_group_room("0::/\n", tmp_path))
+    assert not list(memory.iter_group_limits("0::/\n", tmp_path))

@@ -1,0 +1,1 @@
+"""This is a package so that its fixtures end after its last test."""
