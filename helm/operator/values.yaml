@@ -250,6 +250,8 @@ monitor:
     pollSeconds: 30.0
     # Maximum number of concurrent training runs across all deployments.
     maxRuns: 2
+    # Prefixes of the sources of feature views that skew checks may read, or `*` for all.
+    featureSources: ['s3://', 'gs://', 'abfs://', 'hdfs://']
     # URL of your copy of the runbook, for deployments without `spec.monitor.runbook`.
     runbookUrl: docs/operations/runbook.md
   # The monitor's ledger token.

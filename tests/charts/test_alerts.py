@@ -256,7 +256,8 @@ def test_every_alert_links_to_the_configured_runbook(kind: str, tmp_path: Path) 
         for rule in group["rules"]
         if "alert" in rule
     }
-    of_monitor = {links.pop(name) for name in ("SluiceIncident", "SluiceRetrainingExhausted")}
+    with_own_link = ("SluiceIncident", "SluiceRetrainingExhausted", "SluiceSkewUnchecked")
+    of_monitor = {links.pop(name) for name in with_own_link}
     assert links == {name: f"{url}#{name.lower()}" for name in links}
     expected = {
         f"{RUNBOOK}#decay": f"{url}#decay",

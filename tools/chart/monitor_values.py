@@ -10,7 +10,8 @@ from tools.chart.process import settings_part
 MonitorSettings: Any = settings_part(
     "MonitorSettings",
     Settings,
-    without=Settings.model_fields.keys() - {"poll_seconds", "max_runs", "runbook_url"},
+    without=Settings.model_fields.keys()
+    - {"poll_seconds", "max_runs", "feature_sources", "runbook_url"},
     instead={},
 )
 

@@ -129,3 +129,15 @@ def _render_status(status: MonitorStatus, *, is_outdated: bool) -> Iterator[Rend
         yield render_table(wording.SEGMENT_HEAD, segments)
         if (rest := status.segment_count - len(segments)) > 0:
             yield Text(f"segments not shown: {rest}", "dim")
+    yield from _render_skew(status)
+
+
+def _render_skew(status: MonitorStatus) -> Iterator[RenderableType]:
+    for head, rows in (
+        (wording.SKEW_HEAD, wording.format_skew(status)),
+        (wording.SKEW_EXAMPLE_HEAD, wording.format_skew_examples(status)),
+    ):
+        if rows:
+            yield ""
+            yield render_table(head, rows)
+    yield from (Text(note, "yellow") for note in wording.list_skew_notes(status))

@@ -8,7 +8,7 @@ groups:
           (max by (installation) (timestamp(sluice_monitor_last_pass_seconds))
             unless max by (installation) (timestamp(sluice_monitor_last_pass_seconds)) < sluice:monitor_seen:seconds)
             or sluice:monitor_seen:seconds > time() - 86400
-      # The next two rules keep their last value while no replica reports, so that a restart or leader change neither
+      # The next three rules keep their last value while no replica reports, so that a restart or leader change neither
       # resolves nor repeats an alert. Only the newest report counts, because that of a Pod which terminated during a
       # Prometheus outage stays visible for five minutes.
       - record: sluice:monitor_incident:held
@@ -25,6 +25,14 @@ groups:
             max by (installation, namespace, deployment, owner, summary, runbook, flags) (
               sluice_monitor_retraining_exhausted
                 or (sluice:monitor_retraining_exhausted:held
+                  unless on (installation) (max by (installation) (timestamp(sluice_monitor_last_pass_seconds)) >= sluice:monitor_seen:seconds)
+                  and on (installation) sluice:monitor_seen:seconds)))
+      - record: sluice:monitor_skew_unchecked:held
+        expr: |-
+          topk by (installation, namespace, deployment) (1,
+            max by (installation, namespace, deployment, owner, runbook, flags) (
+              sluice_monitor_skew_unchecked
+                or (sluice:monitor_skew_unchecked:held
                   unless on (installation) (max by (installation) (timestamp(sluice_monitor_last_pass_seconds)) >= sluice:monitor_seen:seconds)
                   and on (installation) sluice:monitor_seen:seconds)))
       - alert: SluiceIncident
@@ -57,6 +65,16 @@ groups:
           description: >-
             {{ $labels.summary }}
             (`sluice monitor {{ $labels.deployment }}{{ with $labels.flags }} {{ . }}{{ end }}`)
+          runbook_url: "{{ $labels.runbook }}"
+      - alert: SluiceSkewUnchecked
+        expr: sluice:monitor_skew_unchecked:held
+        for: 10m
+        labels: {severity: warning, runbook: "", flags: ""}
+        annotations:
+          summary: The served features of {{ $labels.namespace }}/{{ $labels.deployment }} cannot be checked for skew
+          description: >-
+            Wrong features would raise no alarm and cause no rollback. For the cause, run
+            `sluice monitor {{ $labels.deployment }}{{ with $labels.flags }} {{ . }}{{ end }}`.
           runbook_url: "{{ $labels.runbook }}"
       - alert: SluiceMonitorAbsent
         # No monitor is expected for an operator without a ledger.

@@ -7,7 +7,7 @@ from typing import Final, Protocol
 
 from sluice_ledger.batch import digest_user
 
-SERVED_DAYS: Final = 7
+SERVED_DAYS: Final = 3
 MAX_WAITING_SERVED: Final = 50_000
 """Maximum unchecked rows per revision. The oldest rows are deleted first."""
 DIGEST_LENGTH: Final = 32
@@ -56,7 +56,10 @@ class SkewVerdict(StrEnum):
     EQUAL = "equal"
     LAG = "lag"
     """It equals the offline value without the events that the online store did not have yet."""
+    UNCHECKED = "unchecked"
+    """It was not compared, for a reason that does not depend on it. Gates ignore such rows."""
     UNKNOWN = "unknown"
+    """It differs, and a change in the source may be the cause."""
     WRONG = "wrong"
 
 

@@ -10,6 +10,7 @@ from sluice_core.api.modelmonitor import (
     FigureStatus,
     MonitoredSegment,
     Signal,
+    SkewStatus,
 )
 from sluice_core.api.monitor import Monitor
 from sluice_core.api.scalars import format_duration
@@ -42,6 +43,7 @@ class Assessment:
     performance: FigureStatus | None = None
     segments: tuple[MonitoredSegment, ...] = ()
     kpis: tuple[FigureStatus, ...] = ()
+    skew: tuple[SkewStatus, ...] = ()
 
     @property
     def verdicts(self) -> dict[Signal, tuple[bool | None, bool]]:

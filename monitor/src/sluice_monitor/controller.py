@@ -2,6 +2,7 @@
 
 import logging
 import threading
+import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -26,11 +27,13 @@ from sluice_ledger.interface import Ledger
 from sluice_monitor.deployment import list_ledger_revisions
 from sluice_monitor.reconciler import Reconciler, Watched
 from sluice_monitor.retraining.retrainer import Retrainer
+from sluice_monitor.skew.skew_watcher import SkewResources
 from sluice_monitor.watcher import Poll
 
 __all__ = ["ControllerSettings", "MonitorController", "Watched"]
 MAX_POLLS_APART: Final = 5
 """A longer gap between passes is treated as a clock jump or a suspended machine."""
+SKEW_STOP_SECONDS: Final = 5
 
 _log = logging.getLogger(__name__)
 
@@ -43,6 +46,8 @@ class ControllerSettings:
     """The namespaces to monitor. Empty means all."""
     poll_seconds: float = 30
     """The interval between passes."""
+    feature_sources: tuple[str, ...] | None = None
+    """Prefixes of the locations from which skew checks may read. None allows all."""
 
 
 class MonitorController:
@@ -62,6 +67,7 @@ class MonitorController:
         self._poll = Poll(now=clock(), uptime=0, activity={})
         self._failures: dict[str, str] = {}
         self._stop = threading.Event()
+        self._skew = SkewResources(settings.feature_sources)
         self.last_pass_at: datetime | None = None
         """When the last pass over all deployments ended."""
 
@@ -74,6 +80,13 @@ class MonitorController:
             stop.wait(self._settings.poll_seconds)
         for reconciler in () if self._poll.error else self._reconcilers.values():
             reconciler.watcher.save()
+        self.wait_for_skew(SKEW_STOP_SECONDS)
+
+    def wait_for_skew(self, seconds: float) -> None:
+        """Wait for the skew checks that passes have started. The next pass reports them."""
+        deadline = time.monotonic() + seconds
+        for reconciler in self._reconcilers.values():
+            reconciler.skew.wait(max(deadline - time.monotonic(), 0))
 
     def run_once(self) -> None:
         """Run one pass. A failure in one deployment does not block the others.
@@ -105,7 +118,9 @@ class MonitorController:
 
     def _start(self, namespace: str) -> Reconciler:
         ledger = self._ledger.in_namespace(namespace)
-        return Reconciler(self._api, ledger, self._retrainer, self._settings.poll_seconds)
+        return Reconciler(
+            self._api, ledger, self._retrainer, self._settings.poll_seconds, self._skew
+        )
 
     def _list(self, kind: Kind) -> list[Object]:
         namespaces = self._settings.namespaces or ("",)

@@ -34,6 +34,9 @@ class Deployment:
     """The revision to which a rollback would return, during a bake."""
     promoted_at: datetime
     """When the stable revision was first promoted, as far as the status records it."""
+    challenger: str = ""
+    """The candidate, or else the revision of the last attempt if it is not the stable one."""
+    is_on_trial: bool = False
 
     @classmethod
     def from_object(cls, body: Object) -> Self:
@@ -46,6 +49,8 @@ class Deployment:
             if attempt.outcome == "Promoted" and attempt.revision.name == stable.name
         )
         baking_since = status.since if status.previous else None
+        last = status.history[-1].revision.name if status.history else ""
+        challenger = status.candidate.name if status.candidate else last
         created = datetime.fromisoformat(body["metadata"]["creationTimestamp"])
         return cls(
             namespace=namespace_of(body),
@@ -55,6 +60,8 @@ class Deployment:
             stable=stable,
             previous=status.previous.name if status.previous else "",
             promoted_at=next(promotions, baking_since) or created,
+            challenger="" if challenger == stable.name else challenger,
+            is_on_trial=status.candidate is not None,
         )
 
     @property

@@ -17,6 +17,7 @@ from sluice_monitor.deployment import Deployment
 from sluice_monitor.incident import Observation
 from sluice_monitor.incident_log import IncidentLog
 from sluice_monitor.retraining.retrainer import Retrainer, RetrainingView
+from sluice_monitor.skew.skew_watcher import SkewResources, SkewWatcher
 from sluice_monitor.status import build_status
 from sluice_monitor.tracker import set_review_policy
 from sluice_monitor.watcher import RENEWAL_SECONDS, Poll, Watcher
@@ -42,10 +43,16 @@ class Reconciler:
     """Reconciles one deployment throughout its lifetime, and writes only changes."""
 
     def __init__(
-        self, api: KubernetesApi, ledger: Ledger, retrainer: Retrainer | None, poll_seconds: float
+        self,
+        api: KubernetesApi,
+        ledger: Ledger,
+        retrainer: Retrainer | None,
+        poll_seconds: float,
+        resources: SkewResources,
     ) -> None:
         self._api, self._ledger, self._retrainer = api, ledger, retrainer
         self.watcher = Watcher(ledger, poll_seconds)
+        self.skew = SkewWatcher(ledger, resources)
         self.watched: Watched | None = None
         self._incidents: IncidentLog | None = None
         self._object: Object | None = None
@@ -85,7 +92,9 @@ class Reconciler:
         incidents, is_enabled = self._incidents, deployment.spec.enabled
         if incidents.refresh():
             self.watcher.hurry()  # older findings must not undo what newer ones have written
-        found = self.watcher.assess(deployment, poll) if is_enabled else Assessment(findings=())
+        found = Assessment(findings=())
+        if is_enabled:
+            found = self.skew.assess(self.watcher.assess(deployment, poll), deployment, poll)
         retraining = RetrainingView()
         if self._retrainer:
             retraining = self._retrainer.reconcile(body, runs, incidents.open, now)

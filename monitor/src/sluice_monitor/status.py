@@ -36,9 +36,11 @@ def build_status(
     word, message = _sum_up(found)
     last_row = state.pauses.last_row_at if state and state.summary_cursor else 0
     last_event = state.clock.latest if state else None
-    shown = (
-        f for f in found.findings if deployment.spec.kpis or f.signal is not Signal.KPI_DECLINE
-    )
+    applies = {
+        Signal.KPI_DECLINE: bool(deployment.spec.kpis),
+        Signal.FEATURE_SKEW: any(one.revision == deployment.stable.name for one in found.skew),
+    }
+    shown = (one for one in found.findings if applies.get(one.signal, True))
     return MonitorStatus(
         state=word,
         message=format_message(message),
@@ -57,6 +59,7 @@ def build_status(
         segments=found.segments[:MAX_SEGMENTS],
         segment_count=len(found.segments),
         kpis=found.kpis,
+        skew=found.skew,
         history=state.history if state else (),
         conditions=tuple(_build_condition(finding, before, now) for finding in shown),
     )

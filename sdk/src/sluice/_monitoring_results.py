@@ -132,6 +132,8 @@ class MonitorReport:
             wording.COLUMN_HEAD: columns + wording.format_answers(status.answers),
             wording.FIGURE_HEAD: wording.format_figures(status),
             wording.SEGMENT_HEAD: wording.format_segments(status),
+            wording.SKEW_HEAD: wording.format_skew(status),
+            wording.SKEW_EXAMPLE_HEAD: wording.format_skew_examples(status),
         }
         sections = (format_table(head, rows) for head, rows in tables.items() if rows)
         return format_card(f"Monitor of {self.name}", fields, *sections)

@@ -18,5 +18,11 @@ def publish_interface(
     """Publish the interface of the package in `folder`, which the service has verified."""
     profile = Profile.model_validate_json((folder / PROFILE).read_bytes())
     datatypes = {one.name: Datatype(one.datatype).value for one in outputs}
-    interface = describe_interface(service.contract, profile, datatypes, service.tagger.declared)
+    interface = describe_interface(
+        service.contract,
+        profile,
+        datatypes,
+        service.tagger.declared,
+        has_views=bool(service.lookup),
+    )
     INTERFACES.publish(service.settings, interface)

@@ -233,6 +233,8 @@ class ModelService:
             self.recorder.record(answered)
         if (traffic := self._select_traffic(identity)) is not None:
             traffic.record(answered, rows.columns)
+        if rows.features and self.traffic and self.traffic.features:
+            self.traffic.features.record(answered, rows.features)
 
     def _select_traffic(self, identity: RequestIdentity) -> TrafficRecorder | None:
         """Return the traffic recorder, or None for mirrored and fallback requests."""

@@ -17,6 +17,7 @@ from sluice_ledger.url import find_sqlite_file, open_ledger
 from sluice_package.reference import Reference
 from sluice_package.review_policy import ReviewPolicy
 
+from sluice_serving.feature_logger import FeatureLogger
 from sluice_serving.metrics import MonitorMetrics
 from sluice_serving.review_sampler import ReviewSampler
 from sluice_serving.segment_tagger import SegmentTagger
@@ -72,6 +73,13 @@ class MonitorShipper:
                 _Task("read the segment policy", tagger.follow_policy, polling),
                 _Task("store the segments", tagger.publish_definitions, REFERENCE_SECONDS),
             ]
+
+    def add_feature_log(self, features: FeatureLogger) -> None:
+        """Also send served features. Call this before `ship`."""
+        self._tasks.insert(
+            0, _Task("store the feature views", features.publish_views, REFERENCE_SECONDS)
+        )
+        self._tasks.append(_Task("send served features", features.send))
 
     def ship(self, now: float) -> float:
         """Run the tasks that are due at the monotonic time `now`. Never raises.

@@ -34,6 +34,7 @@ _VARIABLES = {
     "SLUICE_LINGER_SECONDS": "linger_seconds",
     "SLUICE_COMPILED": "compiled",
     "SLUICE_TIMEOUT_SECONDS": "timeout_seconds",
+    "SLUICE_FEATURE_LOG_RATE": "feature_log_rate",
     "SLUICE_FEATURE_STORE": "feature_store",
     "SLUICE_FEATURE_TIMEOUT_SECONDS": "feature_timeout_seconds",
 }
@@ -117,6 +118,8 @@ class RuntimeSettings(BaseModel):
     """The URL of the online store. A model with feature views requires it."""
     feature_timeout_seconds: float = Field(default=1.0, gt=0, le=86_400)
     """How long a lookup waits for a response of the online store."""
+    feature_log_rate: float = Field(default=1.0, ge=0, le=1000)
+    """Rows per second whose looked-up features are logged for skew checks. 0 logs none."""
 
     @property
     def records_predictions(self) -> bool:

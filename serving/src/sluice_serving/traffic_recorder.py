@@ -11,10 +11,12 @@ import time
 from collections.abc import Iterable
 
 from sluice_ledger.url import find_sqlite_file
+from sluice_package.logged_features import LoggedViews
 from sluice_package.package import ModelPackage
 from sluice_package.portable.columns import Columns
 from sluice_package.reference import Reference
 
+from sluice_serving.feature_logger import FeatureLogger
 from sluice_serving.metrics import MonitorMetrics
 from sluice_serving.monitor_shipper import MonitorShipper
 from sluice_serving.recorder import AnsweredRequest, RevisionLabels
@@ -55,6 +57,13 @@ class TrafficRecorder:
         self.shipper = MonitorShipper(
             settings, self._reference, self._summaries, self._sampler, tagger
         )
+        self.features: FeatureLogger | None = None
+        """Logs served features, also those of mirrored requests."""
+        if package.views and settings.feature_log_rate:
+            self.features = FeatureLogger(
+                settings, LoggedViews.from_package(package, package.views)
+            )
+            self.shipper.add_feature_log(self.features)
         is_local = find_sqlite_file(settings.ledger) is not None
         self._interval = LOCAL_SUMMARY_SECONDS if is_local else SUMMARY_SECONDS
         self._due = 0.0

@@ -129,9 +129,9 @@ def list_served(store):
     return [one.request_id for one in store.read_served("churn", STABLE, 0).rows]
 
 
-def test_served_features_are_kept_for_seven_days(store, clock):
+def test_served_features_are_kept_for_three_days(store, clock):
     store.append_served([served("old")])
-    pass_days(store, clock, 6)
+    pass_days(store, clock, 2)
     store.append_served([served("new")])
     assert list_served(store) == ["old", "new"]
     pass_days(store, clock, 2)

@@ -235,6 +235,14 @@ CASES = {
         minutes=0,
         labels=DEPLOYMENT | {"installation": "NAMESPACE"},
     ),
+    "SluiceSkewUnchecked": Case(
+        series=(
+            PASSES,
+            of_leader(f"sluice_monitor_skew_unchecked{{{OF_MONITOR},{OF_DEPLOYMENT}}}", None, 1),
+        ),
+        minutes=10,
+        labels=DEPLOYMENT | {"installation": "NAMESPACE"},
+    ),
     "SluiceMonitorAbsent": Case(
         series=(counter(LAST_PASS, 1, None, at_start=ELECTION),), minutes=10, scope="installation"
     ),

@@ -1,5 +1,6 @@
 """ModelMonitor: the monitor's findings for the ModelDeployment of the same name."""
 
+import operator
 from enum import StrEnum
 from typing import Annotated, Literal
 
@@ -12,6 +13,7 @@ from sluice_core.api.status import ConditionStatus, Count, Instant, Line, Word
 MAX_COLUMNS = 30
 MAX_POINTS = 48
 MAX_SEGMENTS = 50
+MAX_SKEW_EXAMPLES = 5
 NOT_PROVEN = "NotProven"
 """Reason of an Unknown condition whose signal is suspected, but not yet proven."""
 INFORMATIONAL = "Informational"
@@ -25,6 +27,8 @@ class Signal(StrEnum):
     """Delayed labels show more errors than on the hold-out set, overall or in one segment."""
     KPI_DECLINE = "KpiDecline"
     """A business metric has declined."""
+    FEATURE_SKEW = "FeatureSkew"
+    """Features from the online store differ from their offline values, and not because of lag."""
     REFUSED_ROWS = "RefusedRows"
     """Rows violate the model's input schema and get no prediction."""
     LABEL_SHIFT = "LabelShift"
@@ -140,6 +144,62 @@ class MonitoredSegment(StatusModel):
     """Why the segment is unproven."""
 
 
+class SkewShares(StatusModel):
+    """How the served features of sampled rows compare with their offline values."""
+
+    equal: float = 0
+    """Share of the rows in which they are equal."""
+    lag: float = 0
+    """Share in which they differ only by events that the online store did not have yet."""
+    unknown: float = 0
+    """Share that cannot be verified, for example because the source was rewritten."""
+    wrong: float = 0
+    """Share with any other difference."""
+
+
+class FeatureSkewStatus(SkewShares):
+    """The skew of one feature."""
+
+    name: Line = ""
+    """Name of the feature."""
+
+
+class SkewExample(StatusModel):
+    """A wrong value. Personal keys and values are shown as `***`."""
+
+    feature: Line = ""
+    """Name of the feature."""
+    key: Line = ""
+    """The entity key."""
+    at: Instant | None = None
+    """The time for which it was looked up."""
+    served: Word = ""
+    """The value that the model received."""
+    offline: Word = ""
+    """The value that training would compute."""
+
+
+class SkewStatus(SkewShares):
+    """The skew of one revision. A row has the worst verdict of its features."""
+
+    revision: Word = ""
+    """The revision."""
+    checked_at: Instant | None = None
+    """When rows were last checked."""
+    rows: Count = 0
+    """Number of recent rows that the shares are based on."""
+    problem: Line = ""
+    """Why rows cannot be checked now."""
+    message: Line = ""
+    """Why some rows are unknown."""
+    features: tuple[FeatureSkewStatus, ...] = Field(default=(), max_length=MAX_COLUMNS)
+    """The features, the worst first."""
+    feature_count: Count = 0
+    """Number of features, including unlisted ones."""
+    examples: tuple[SkewExample, ...] = Field(default=(), max_length=MAX_SKEW_EXAMPLES)
+    """Recent wrong values."""
+
+
 class DriftPoint(StatusModel):
     """Traffic and drift in one period."""
 
@@ -202,6 +262,8 @@ class MonitorStatus(StatusModel):
     """The number of segments, including those that are not listed."""
     kpis: tuple[FigureStatus, ...] = Field(default=(), max_length=8)
     """Business metrics."""
+    skew: tuple[SkewStatus, ...] = Field(default=(), max_length=2, exclude_if=operator.not_)
+    """Feature skew of the stable revision and of the latest candidate, if they have views."""
     history: tuple[DriftPoint, ...] = Field(default=(), max_length=MAX_POINTS)
     """Traffic and drift over time, newest last. Older points cover longer periods."""
     conditions: tuple[ConditionStatus, ...] = Field(

@@ -55,7 +55,7 @@ def fill_store(
     (counts,) = session.read(query).read_all().to_pylist()
     earlier = counts.pop("earlier")
     if not spec.time:
-        counts = {"events": counts["events"]}
+        counts = {name: counts[name] for name in ("events", "checksum")}
     elif previous and previous.source == request.source:
         counts["late_events"] = max(earlier - previous.events, 0)
     with session.read(build_values(spec, table, request.as_of)) as rows:

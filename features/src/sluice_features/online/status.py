@@ -33,6 +33,8 @@ class ViewStatus(BaseModel):
     keys: int = 0
     events: int = 0
     """The source's rows that were known at `as_of`, before filters and deduplication."""
+    checksum: int | None = None
+    """The sum of the hashes of those rows, which changes if one of them is updated."""
     late_events: int = 0
     """Events from before the previous fill's `as_of` that the previous fill did not have."""
     erased_keys: int = 0

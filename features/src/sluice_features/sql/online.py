@@ -15,12 +15,14 @@ from sluice_features.sql.events import (
 def build_counts(spec: ViewSpec, table: str, as_of: int, previous: int) -> exp.Select:
     """Describe the rows that are known at `as_of`, before filters and deduplication.
 
-    The one row has `events`, `newest_event`, `newest_known`, and in `earlier` the number of events
-    that happened before the time `previous`.
+    The one row has `events`, `newest_event`, `newest_known`, `checksum`, and in `earlier` the
+    number of events that happened before the time `previous`.
     """
     unfiltered = spec.model_copy(update={"where": (), "id": None, "aggregates": ()})
+    cells = ", ".join(name_column(spec, name) for name in sorted(spec.types))
     return parse_select(
         "SELECT COUNT(*) AS events, MAX(happened) AS newest_event, MAX(known) AS newest_known, "
+        f"CAST(SUM(HASH({cells}) % {2**31}) AS BIGINT) AS checksum, "
         f"COUNT(CASE WHEN happened < {previous + spec.inclusive:d} THEN 1 END) AS earlier"
     ).from_(_select_visible(unfiltered, table, as_of).subquery("visible"))
 

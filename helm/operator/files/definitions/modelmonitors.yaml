@@ -447,6 +447,106 @@ spec:
                       type: string
                       maxLength: 512
                 maxItems: 8
+              skew:
+                description: Feature skew of the stable revision and of the latest candidate, if they
+                  have views.
+                type: array
+                items:
+                  description: The skew of one revision. A row has the worst verdict of its features.
+                  type: object
+                  properties:
+                    equal:
+                      description: Share of the rows in which they are equal.
+                      type: number
+                    lag:
+                      description: Share in which they differ only by events that the online store did
+                        not have yet.
+                      type: number
+                    unknown:
+                      description: Share that cannot be verified, for example because the source was rewritten.
+                      type: number
+                    wrong:
+                      description: Share with any other difference.
+                      type: number
+                    revision:
+                      description: The revision.
+                      type: string
+                      maxLength: 128
+                    checkedAt:
+                      description: When rows were last checked.
+                      type: string
+                      format: date-time
+                    rows:
+                      description: Number of recent rows that the shares are based on.
+                      type: integer
+                      minimum: 0
+                    problem:
+                      description: Why rows cannot be checked now.
+                      type: string
+                      maxLength: 512
+                    message:
+                      description: Why some rows are unknown.
+                      type: string
+                      maxLength: 512
+                    features:
+                      description: The features, the worst first.
+                      type: array
+                      items:
+                        description: The skew of one feature.
+                        type: object
+                        properties:
+                          equal:
+                            description: Share of the rows in which they are equal.
+                            type: number
+                          lag:
+                            description: Share in which they differ only by events that the online store
+                              did not have yet.
+                            type: number
+                          unknown:
+                            description: Share that cannot be verified, for example because the source
+                              was rewritten.
+                            type: number
+                          wrong:
+                            description: Share with any other difference.
+                            type: number
+                          name:
+                            description: Name of the feature.
+                            type: string
+                            maxLength: 512
+                      maxItems: 30
+                    featureCount:
+                      description: Number of features, including unlisted ones.
+                      type: integer
+                      minimum: 0
+                    examples:
+                      description: Recent wrong values.
+                      type: array
+                      items:
+                        description: A wrong value. Personal keys and values are shown as `***`.
+                        type: object
+                        properties:
+                          feature:
+                            description: Name of the feature.
+                            type: string
+                            maxLength: 512
+                          key:
+                            description: The entity key.
+                            type: string
+                            maxLength: 512
+                          at:
+                            description: The time for which it was looked up.
+                            type: string
+                            format: date-time
+                          served:
+                            description: The value that the model received.
+                            type: string
+                            maxLength: 128
+                          offline:
+                            description: The value that training would compute.
+                            type: string
+                            maxLength: 128
+                      maxItems: 5
+                maxItems: 2
               history:
                 description: Traffic and drift over time, newest last. Older points cover longer periods.
                 type: array

@@ -64,7 +64,11 @@ def _build_replica(settings: Settings) -> Replica:
             ClientOptions(user_agent="sluice-monitor/lease", read_seconds=MAX_UNSEEN_SECONDS),
         )
     )
-    scope = ControllerSettings(namespaces=settings.namespaces, poll_seconds=settings.poll_seconds)
+    scope = ControllerSettings(
+        namespaces=settings.namespaces,
+        poll_seconds=settings.poll_seconds,
+        feature_sources=settings.feature_sources,
+    )
 
     def build_controller(api: KubernetesApi) -> MonitorController:
         retrainer = build_cluster_retrainer(api, settings.namespaces, settings.max_runs)

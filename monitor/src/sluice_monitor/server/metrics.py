@@ -1,19 +1,20 @@
 """Exports the monitor's findings as Prometheus series, on which alerts are based.
 
-There are no per-column series, so cardinality does not grow with the number of model inputs.
+Only the worst features have their own series, so cardinality does not grow with the model's inputs.
 """
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from itertools import product
 from typing import Final, Protocol
 
 from prometheus_client import CollectorRegistry, Metric
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 from sluice_core.api.incident import Incident
-from sluice_core.api.modelmonitor import NOT_PROVEN
+from sluice_core.api.modelmonitor import NOT_PROVEN, SkewShares
 from sluice_core.controller.health import MOST_DEPLOYMENTS, MetricsServer
 from sluice_core.text import format_message, to_one_line
 from typing_extensions import override
@@ -35,8 +36,12 @@ FAMILIES: Final = {
     "rows": "Rows that the stable revision has predicted.",
     "drift_impact": "Drift times feature importance, summed over the inputs.",
     "performance": "Accuracy or mean absolute error: expected, measured and estimated.",
+    "skew": "Share of recent sampled rows by verdict: equal, lag, unknown or wrong.",
+    "feature_skew": "The same share for a feature, if it is not 0 and the verdict is not equal.",
+    "skew_unchecked": "1 for each deployment whose served features cannot be checked.",
 }
 """Gauges, without the prefix `sluice_monitor_`."""
+MAX_FEATURE_SERIES: Final = 10
 
 Sample = tuple[str, dict[str, str], float]
 """Family, labels and value."""
@@ -94,6 +99,7 @@ class MonitorCollector(Collector):
             yield from self._list_alerts(watched)
         for watched in snapshot[:MOST_DEPLOYMENTS]:
             yield from _list_figures(watched)
+            yield from _list_skew(watched)
 
     def _list_alerts(self, watched: Watched) -> Iterator[Sample]:
         if (incident := watched.incident) is not None:
@@ -102,6 +108,9 @@ class MonitorCollector(Collector):
         if watched.retraining_exhausted:
             labels = self._address(watched, "SluiceRetrainingExhausted")
             yield "retraining_exhausted", labels | {"summary": _clean(watched.status.retraining)}, 1
+        if any(one.problem for one in watched.status.skew):
+            labels = self._address(watched, "SluiceSkewUnchecked")
+            yield "skew_unchecked", labels, 1
 
     def _address(self, watched: Watched, section: str) -> dict[str, str]:
         """Return the labels that route an alert and link to its runbook."""
@@ -170,6 +179,17 @@ def _list_figures(watched: Watched) -> Iterator[Sample]:
     for kind, value in values.items():
         if value is not None:
             yield "performance", labels | {"figure": figure.name, "kind": kind}, value
+
+
+def _list_skew(watched: Watched) -> Iterator[Sample]:
+    own = {"namespace": watched.namespace, "deployment": watched.name}
+    for skew, verdict in product(watched.status.skew, SkewShares.model_fields):
+        labels = own | {"revision": skew.revision, "verdict": verdict}
+        if skew.rows:
+            yield "skew", labels, getattr(skew, verdict)
+        for one in skew.features[:MAX_FEATURE_SERIES] if verdict != "equal" else ():
+            if share := getattr(one, verdict):
+                yield "feature_skew", labels | {"feature": one.name}, share
 
 
 def _format_time(moment: datetime | None) -> str:

@@ -31,6 +31,8 @@ class Settings(BaseModel):
     """Seconds between passes. Each pass checks the deployments that are due."""
     max_runs: Annotated[int, Field(ge=1, le=100)] = 2
     """Maximum number of concurrent training runs across all deployments."""
+    feature_sources: StringList = ("s3://", "gs://", "abfs://", "hdfs://")
+    """Prefixes of the sources of feature views that skew checks may read, or `*` for all."""
     runbook_url: str = RUNBOOK
     """URL of your copy of the runbook, for deployments without `spec.monitor.runbook`."""
     health_port: Port = 8081

@@ -168,7 +168,9 @@ class ModelServer:
         self._has_views, contract = views is not None, build_request_contract(contract, views)
         profile = _load_profile(model)
         self._smoke_requests = build_smoke_requests(contract, self.revision.name, profile)
-        interface = describe_interface(contract, profile, segments=_load_segments(model))
+        interface = describe_interface(
+            contract, profile, segments=_load_segments(model), has_views=self._has_views
+        )
         self._declared = ModelInterface.model_validate(interface)
 
     def _read_outputs(self) -> None:

@@ -13,6 +13,7 @@ from sluice_core.api.modelmonitor import (
     Measurement,
     MonitorStatus,
     Signal,
+    SkewShares,
     rank_column,
 )
 from sluice_core.text import format_count
@@ -26,6 +27,8 @@ SIGNAL_HEAD = ("signal", "state", "finding")
 COLUMN_HEAD = ("column", "state", "drift", "importance", "largest difference")
 FIGURE_HEAD = ("metric", "value (90% interval)", "expected", "rows", "as of")
 SEGMENT_HEAD = ("column", "segment", "state", "measured", "hold-out", "labels", "note")
+SKEW_HEAD = ("revision", "feature", "equal", "lag", "unknown", "wrong", "rows")
+SKEW_EXAMPLE_HEAD = ("revision", "wrong feature", "key", "at", "served", "offline")
 TIMELINE_HEAD = ("when", "who", "what", "message")
 _STATES = {"True": ALARM, "Unknown": UNKNOWN, "False": OK}
 STATES_BY_REASON = {NOT_PROVEN: SUSPECTED, INFORMATIONAL: INFO}
@@ -58,6 +61,7 @@ def format_signals(status: MonitorStatus, *, is_outdated: bool) -> list[Row]:
     rows: dict[str, Row] = {one.value: (one.value, UNKNOWN, "not checked") for one in Signal}
     if not status.kpis:
         del rows[Signal.KPI_DECLINE]
+    del rows[Signal.FEATURE_SKEW]  # only a model with feature views has this condition
     for one in status.conditions:
         state = STATES_BY_REASON.get(one.reason, _STATES[one.status])
         rows[one.type] = (one.type, state, one.message or one.reason)
@@ -134,6 +138,37 @@ def format_segments(status: MonitorStatus) -> list[Row]:
         )
         for one in status.segments
     ]
+
+
+def format_skew(status: MonitorStatus) -> list[Row]:
+    """Return the skew of each revision's rows, followed by that of its features."""
+    rows = list[Row]()
+    for skew in (one for one in status.skew if one.rows):
+        rows.append((skew.revision, "(all)", *_format_shares(skew), f"{skew.rows:,}"))
+        rows += [("", one.name, *_format_shares(one), "") for one in skew.features]
+    return rows
+
+
+def format_skew_examples(status: MonitorStatus) -> list[Row]:
+    """Return one row per wrong value."""
+    return [
+        (skew.revision, one.feature, one.key, format_time(one.at), one.served, one.offline)
+        for skew in status.skew
+        for one in skew.examples
+    ]
+
+
+def list_skew_notes(status: MonitorStatus) -> list[str]:
+    """Return why the features of a revision are not checked, or are partly unknown."""
+    return [
+        f"{skew.revision}: {'features are not checked' if skew.problem else 'unknown rows'}: {note}"
+        for skew in status.skew
+        if (note := skew.problem or skew.message)
+    ]
+
+
+def _format_shares(shares: SkewShares) -> Row:
+    return tuple(f"{getattr(shares, name):.2%}" for name in SkewShares.model_fields)
 
 
 def format_facts(incident: Incident) -> str:

@@ -1,0 +1,1 @@
+"""Measures training-serving skew by computing served features again from their sources."""
