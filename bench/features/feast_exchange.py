@@ -59,8 +59,10 @@ def main() -> int:
         (f"Feast's history: {offline} of {expected.size:,} cells differ, at most 0", not offline),
         (f"Feast's online store: {online} of {current.size:,} cells differ, at most 0", not online),
         (
-            f"Feast's training table as a source: {kept:,} of {len(rows):,} rows are used, "
-            f"roc_auc {roc_auc:.3f}",
+            (
+                f"Feast's training table as a source: {kept:,} of {len(rows):,} rows are used, "
+                f"roc_auc {roc_auc:.3f}"
+            ),
             kept == len(rows),
         ),
     ]

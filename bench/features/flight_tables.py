@@ -11,7 +11,15 @@ from typing import Any, Final
 import pandas as pd
 
 OTHER_TABLES: Final = ("weather.csv", "planes.csv", "airports.csv")
-KNOWN_AT_DEPARTURE: Final = ["time_hour", "carrier", "origin", "dest", "tailnum", "hour", "distance"]
+KNOWN_AT_DEPARTURE: Final = [
+    "time_hour",
+    "carrier",
+    "origin",
+    "dest",
+    "tailnum",
+    "hour",
+    "distance",
+]
 LATE_MINUTES: Final = 15
 
 

@@ -3,7 +3,6 @@
 import json
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
@@ -42,20 +41,11 @@ DATA = Path(__file__).resolve().parent / "data"
 '''
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ExportedView:
-    """A view in a Feast repository."""
-
-    name: str
-    """The name in Feast."""
-    digest: str
-    features: tuple[str, ...]
-    rows: int
-    file: str
-
-
-def export_views(views: Sequence[OnlineView], folder: Path) -> list[ExportedView]:
+def export_views(views: Sequence[OnlineView], folder: Path) -> dict[str, Path]:
     """Write the views to a new or existing Feast repository, replacing an earlier export.
+
+    Returns:
+        The Parquet file of each view, by its name in Feast.
 
     Raises:
         ExportError: Feast cannot represent the names, or a file that is not ours is in the way.
@@ -65,9 +55,9 @@ def export_views(views: Sequence[OnlineView], folder: Path) -> list[ExportedView
     _require_free_files(views, folder)
     (folder / "data").mkdir(parents=True, exist_ok=True)
     with TemporaryDirectory(prefix=".export-", dir=folder) as scratch, open_session() as session:
-        found = [_write_view(session, view.locate(), Path(scratch), folder) for view in views]
-        for one in found:  # only now, so that a failure leaves the earlier export whole
-            (Path(scratch) / f"{one.name}.parquet").replace(one.file)
+        written = [_write_view(session, view.locate(), Path(scratch)) for view in views]
+        # Only now, so that a failure leaves the earlier export whole.
+        found = {file.stem: file.replace(folder / "data" / file.name) for file in written}
     (folder / DEFINITIONS).write_text("\n".join(_iter_definitions(views)), encoding="utf-8")
     if not (folder / _SETTINGS).exists():
         (folder / _SETTINGS).write_text(
@@ -114,9 +104,7 @@ def _require_free_files(views: Sequence[OnlineView], folder: Path) -> None:
             )
 
 
-def _write_view(
-    session: DuckDbSession, view: OnlineView, scratch: Path, folder: Path
-) -> ExportedView:
+def _write_view(session: DuckDbSession, view: OnlineView, scratch: Path) -> Path:
     spec, name = view.spec, _name_view(view.spec)
     types = {key.name: spec.types[key.column] for key in spec.keys} | {TIME: "timestamp"}
     schema = pa.schema(
@@ -129,13 +117,7 @@ def _write_view(
         session.add_files("change_times", times)
         for batch in session.read(build_changes(spec, "change_times", events, TIME)):
             writer.write_batch(batch.cast(schema))
-    return ExportedView(
-        name=name,
-        digest=spec.digest,
-        features=tuple(spec.features),
-        rows=pq.read_metadata(file).num_rows,
-        file=str(folder / "data" / file.name),
-    )
+    return file
 
 
 def _iter_definitions(views: Sequence[OnlineView]) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from sluice._base import ClientBase, PathLike, make_absolute
@@ -130,6 +131,20 @@ class Features(ClientBase):
         from sluice.services.features.catalog import prune_features
 
         return prune_features(self._build_scope(project, store), unused_for, dry_run=dry_run)
+
+    @public
+    def export_features(
+        self, folder: PathLike = "feature_repo", *, project: PathLike | None = None
+    ) -> dict[str, Path]:
+        """Export the project's views to a Feast repository, and return each view's Parquet file.
+
+        Args:
+            folder: A new or existing Feast repository.
+            project: The project file.
+        """
+        from sluice.services.features.export import export_features
+
+        return export_features(self._build_scope(project, "").project, make_absolute(folder))
 
     def _build_scope(self, project: PathLike | None, store: str, base: str = "") -> "Scope":
         from sluice.services.features.inventory import Scope

@@ -155,3 +155,10 @@ def test_the_python_api_reads_and_erases_an_entity(shop, capsys):
         ("--home", "other", "fill"): "put the options after `fill`",
     }.items():
         assert expected in fail(shop, *words)
+
+
+def test_views_are_exported_to_feast(shop):
+    files = run(shop, "export")
+    assert files == {name: f"feature_repo/data/{name}.parquet" for name in ("spending", "profile")}
+    assert api.Client().export_features() == {name: shop / path for name, path in files.items()}
+    assert all((shop / path).is_file() for path in files.values())

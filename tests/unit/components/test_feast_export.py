@@ -27,8 +27,8 @@ def view(tmp_path):
 @pytest.mark.parametrize("changes", [{}, {"inclusive": True, "tile": oracle.HOUR}])
 def test_the_newest_row_at_any_time_has_the_values_of_the_view(tmp_path, view, changes):
     spec = oracle.make_spec(**changes)
-    (exported,) = export_views([replace(view, spec=spec)], tmp_path / "feast")
-    changes = oracle.to_records(pq.read_table(exported.file))
+    (file,) = export_views([replace(view, spec=spec)], tmp_path / "feast").values()
+    changes = oracle.to_records(pq.read_table(file))
     keys = {change["customer"] for change in changes}
     rows = [row for row in CASE.rows if row["customer"] in keys and row["at"] is not None]
     rows += [{"customer": one["customer"], "at": one[TIME] - 1} for one in changes if one[TIME] > 0]
@@ -52,11 +52,11 @@ def test_a_lookup_table_has_one_row_per_key_and_names_stay_text(tmp_path, view):
         **dict.fromkeys(("time", "known_at", "id", "max_age")),
         **dict.fromkeys(("where", "aggregates"), ()),
     )
-    (exported,) = export_views(
+    (file,) = export_views(
         [replace(view, spec=spec, source=Source(path="p.parquet"))], tmp_path
-    )
+    ).values()
     epoch = pd.Timestamp(0, tz="UTC")
-    assert pq.read_table(exported.file).to_pydict() == {
+    assert pq.read_table(file).to_pydict() == {
         "customer": [1, 2],
         TIME: [epoch, epoch],
         name: ["a", None],

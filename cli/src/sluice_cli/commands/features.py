@@ -193,3 +193,23 @@ def prune(  # noqa: PLR0913, PLR0917 - the command's options
 
     scope = Scope(target=target, project=file, workspace=workspace, registry=registry, store=store)
     print_pruned(prune_features(scope, unused_for, dry_run=dry_run), output, dry_run=dry_run)
+
+
+@app.command()
+def export(
+    to: Annotated[
+        Path, typer.Option("--to", help="a new or existing Feast repository", file_okay=False)
+    ] = Path("feature_repo"),
+    file: FileOption = None,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Export the project's views to Feast, with their whole history."""
+    from sluice.services.features.export import export_features
+
+    from sluice_cli.output import print_json, print_text
+
+    files = {name: str(path) for name, path in export_features(file, to).items()}
+    if output is Output.JSON:
+        print_json(files)
+    else:
+        print_text(f"Exported {', '.join(files)} to {to}. Run `feast apply` in that folder.")
