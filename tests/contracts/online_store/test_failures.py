@@ -113,6 +113,9 @@ def test_a_store_that_hangs_dies_and_returns_empty(tmp_path):
         server.process.send_signal(signal.SIGCONT)
         assert store.read(NOTES, ADA, 0).found == [True]  # not the late reply about Bob
 
+        server.call("CLIENT", "KILL", "TYPE", "normal")
+        assert store.read(NOTES, ADA, 0).found == [True]
+
         server.kill()
         with pytest.raises(StoreUnavailableError, match=rf"valkey://127.0.0.1:{server.port} is "):
             store.read(NOTES, ADA, 0)

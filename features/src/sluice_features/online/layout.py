@@ -39,6 +39,9 @@ class Layout:
         self._head_type = np.dtype(
             [("", f"<{code}") for code in ("q", *"?" * len(kinds), *codes)],
         )
+        self._names = [latest.name for latest in spec.latest]
+        self._names += [aggregate.name for aggregate in (*self.totals, *self.windows)]
+        self._unknown = [None] * len(spec.latest) + [np.nan] * len(spec.aggregates)
         self._spans: dict[int, list[int]] = {}
         for index, aggregate in enumerate(self.windows):
             self._spans.setdefault(aggregate.over or 0, []).append(index)
@@ -76,16 +79,13 @@ class Layout:
     def unpack(self, values: Sequence[bytes | None], times: Sequence[int]) -> dict[str, list[Any]]:
         """Return a column for each feature, given each row's stored value and time."""
         spec = self.spec
-        names = [latest.name for latest in spec.latest]
-        names += [aggregate.name for aggregate in (*self.totals, *self.windows)]
-        unknown = [None] * len(spec.latest) + [np.nan] * len(spec.aggregates)
         rows = [
-            unknown if value is None else self._unpack_row(value, at)
+            self._unknown if value is None else self._unpack_row(value, at)
             for value, at in zip(values, times, strict=True)
         ]
         if not rows:
             return {name: [] for name in spec.features}
-        columns = dict(zip(names, map(list, zip(*rows, strict=True)), strict=True))
+        columns = dict(zip(self._names, map(list, zip(*rows, strict=True)), strict=True))
         for aggregate in spec.aggregates:  # this also restores the order of the aggregates
             columns[aggregate.name] = _convert(aggregate, columns.pop(aggregate.name))
         return columns

@@ -37,8 +37,9 @@ class SqliteBackend:
         self._inode: int | None = None
 
     def get(self, requests: Sequence[tuple[str, Sequence[bytes]]]) -> list[list[bytes | None]]:
-        """Read fields of several tables in one transaction."""
-        with self._transaction() as connection:
+        """Read fields of several tables. A single statement needs no explicit transaction."""
+        is_chunked = any(len(fields) > CHUNK for _, fields in requests)
+        with self._transaction("BEGIN" if is_chunked else "") as connection:
             return [
                 _get_fields(connection, table, fields) if connection else [None] * len(fields)
                 for table, fields in requests
@@ -149,7 +150,7 @@ class SqliteBackend:
 
     @contextlib.contextmanager
     def _transaction(
-        self, begin: str = "BEGIN", *, create: bool = False
+        self, begin: str, *, create: bool = False
     ) -> Iterator[sqlite3.Connection | None]:
         """Yield the connection, or None if nothing has been written yet."""
         with self._lock:

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from numbers import Integral
-from typing import Any, Self
+from typing import Any, Final, Self
 
 from sluice_features.definition import ViewSpec
 from sluice_features.online.backend import FILL_PREFIX, STATUS, VIEW_PREFIX, Backend
@@ -12,6 +12,8 @@ from sluice_features.online.errors import ViewNotFilledError
 from sluice_features.online.keys import encode_keys, encode_part, parse_part
 from sluice_features.online.layout import Layout
 from sluice_features.online.status import ViewStatus, shorten_digest, unpack_status
+
+_SINGLE_TIME: Final = (int, Integral)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -144,7 +146,7 @@ class OnlineStore:
             )
         status = unpack_status(stored)
         as_of = status.as_of
-        if isinstance(at, int | Integral):
+        if isinstance(at, _SINGLE_TIME):
             times = [max(int(at), as_of)] * len(values)
         else:
             times = [max(int(time), as_of) for time in at]

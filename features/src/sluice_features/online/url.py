@@ -25,7 +25,7 @@ def open_store(url: str, *, timeout: float = TIMEOUT_SECONDS) -> OnlineStore:
     Args:
         url: `sqlite:///PATH`, or `valkey://`, `redis://`, `valkeys://` or `rediss://` followed by
             `[[USER]:PASSWORD@]HOST[:PORT][/DATABASE]`.
-        timeout: The seconds to wait for a connection or a response. A call is never retried.
+        timeout: The seconds to wait for a connection or a response. A timeout is not retried.
 
     Raises:
         StoreError: The URL is invalid.

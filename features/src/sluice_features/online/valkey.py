@@ -1,6 +1,8 @@
 """The online store in Valkey or Redis. Each table is one hash."""
 
+import os
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from itertools import chain
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
@@ -32,19 +34,21 @@ return 1
 
 
 class ValkeyBackend:
-    """Implements `Backend` on a pool of connections, which never retries a command."""
+    """Implements `Backend`. A command is repeated only if its idle connection had been closed."""
 
     def __init__(self, scheme: str, url: str, timeout: float) -> None:
         self.address = _describe(scheme, url)
-        self._pool = redis.ConnectionPool.from_url(
+        pool = redis.ConnectionPool.from_url(
             url,
             socket_timeout=timeout,
             socket_connect_timeout=timeout,
             socket_keepalive=True,
             protocol=2,
             driver_info=None,
-            max_connections=10_000,
         )
+        # The client's pool polls a socket before each use, which costs as much as a small read.
+        self._connect = partial(pool.connection_class, **pool.connection_kwargs)
+        self._pid, self._idle = os.getpid(), list[Any]()
 
     def get(self, requests: Sequence[tuple[str, Sequence[bytes]]]) -> list[list[bytes | None]]:
         """Read fields of several hashes in one round trip."""
@@ -103,7 +107,8 @@ class ValkeyBackend:
 
     def close(self) -> None:
         """Close the connections."""
-        self._pool.disconnect()
+        while connection := self._take_idle():
+            connection.disconnect()
 
     def _scan(self, command: list[bytes], options: list[bytes]) -> Iterator[list[bytes]]:
         cursor = None
@@ -117,19 +122,34 @@ class ValkeyBackend:
         """Send commands in one round trip, and return their replies."""
         if not commands:
             return []
-        packed = b"".join(map(_pack, commands))
+        packed = [b"".join(map(_pack, commands))]
         try:
-            connection: Any = self._pool.get_connection()
-            try:
-                connection.send_packed_command([packed], check_health=False)
-                return [connection.read_response() for _ in commands]
-            except BaseException:
-                connection.disconnect()  # the next caller must not receive the unread replies
-                raise
-            finally:
-                self._pool.release(connection)
+            if connection := self._take_idle():
+                try:
+                    return self._exchange(connection, packed, len(commands))
+                except exceptions.ConnectionError:
+                    pass  # the server closed it while it was idle; a timeout is another error
+            return self._exchange(self._connect(), packed, len(commands))
         except (exceptions.RedisError, OSError) as error:
             raise self._explain(error) from error
+
+    def _take_idle(self) -> Any:
+        if self._pid != os.getpid():  # a forked process must not share its parent's sockets
+            self._pid, self._idle = os.getpid(), []
+        try:
+            return self._idle.pop()
+        except IndexError:
+            return None
+
+    def _exchange(self, connection: Any, packed: list[bytes], count: int) -> list[Any]:
+        try:
+            connection.send_packed_command(packed, check_health=False)
+            replies = [connection.read_response() for _ in range(count)]
+        except BaseException:
+            connection.disconnect()  # it may still receive replies
+            raise
+        self._idle.append(connection)
+        return replies
 
     def _explain(self, error: Exception) -> StoreError:
         store, cause = f"The online store {self.address}", str(error).rstrip(". ")
