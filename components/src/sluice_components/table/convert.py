@@ -116,7 +116,8 @@ def convert_without_doubt(
 def _without_nan(column: pa.ChunkedArray) -> pa.ChunkedArray:
     if not pa.types.is_floating(column.type):
         return column
-    return pc.if_else(pc.is_nan(column), None, column)
+    is_nan = pc.is_nan(column)
+    return pc.if_else(is_nan, None, column) if pc.any(is_nan).as_py() else column
 
 
 def _values(column: pa.ChunkedArray, wanted: ColumnType, written: TableFormat) -> pa.ChunkedArray:
@@ -215,7 +216,8 @@ def _finite(column: pa.ChunkedArray) -> pa.ChunkedArray:
     if pa.types.is_decimal(column.type):  # Arrow's direct cast can miss the nearest float
         column = column.cast(pa.string())
     floats = column.cast(pa.float64(), safe=False)  # round long numbers to the nearest float
-    return pc.if_else(pc.is_finite(floats), floats, None)
+    is_finite = pc.is_finite(floats)
+    return floats if pc.all(is_finite).as_py() else pc.if_else(is_finite, floats, None)
 
 
 def _integers(text: pa.ChunkedArray, written: TableFormat) -> pa.ChunkedArray:

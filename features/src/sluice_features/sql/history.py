@@ -18,7 +18,7 @@ ROW: Final = "sluice:row"
 
 def build_history(
     specs: Sequence[ViewSpec], rows: str, events: Sequence[str], time: str | None, row_id: str = ROW
-) -> exp.Select:
+) -> exp.Query:
     """Return each row's id and then the features of all views. The rows are in no particular order.
 
     Args:
@@ -47,7 +47,7 @@ def build_history(
     return _attach_steps(query, plans)
 
 
-def build_coverage(spec: ViewSpec, rows: str, events: str, time: str | None) -> exp.Select:
+def build_coverage(spec: ViewSpec, rows: str, events: str, time: str | None) -> exp.Query:
     """Return one row that shows whether a view can match any rows.
 
     `with_key` counts the rows whose key has events. `in_time` counts those of them that are after
@@ -58,7 +58,7 @@ def build_coverage(spec: ViewSpec, rows: str, events: str, time: str | None) -> 
     reach = max(length or 0 for length in lengths) + spec.tile
     recent = "TRUE" if None in lengths else f"cutoff < last_happened + {reach}"
     keys = list_keys(spec)
-    query = parse_select(
+    query = plan.parse(
         f"""
         SELECT COUNT(first_known) AS with_key,
           COUNT(CASE WHEN first_known < cutoff AND {recent} THEN 1 END) AS in_time
@@ -71,7 +71,7 @@ def build_coverage(spec: ViewSpec, rows: str, events: str, time: str | None) -> 
     return _attach_steps(query, [plan])
 
 
-def _attach_steps(query: exp.Select, plans: Sequence[ViewPlan]) -> exp.Select:
+def _attach_steps(query: exp.Query, plans: Sequence[ViewPlan]) -> exp.Query:
     for plan in plans:
         for name, step in plan.steps.items():
             query.with_(name, as_=step, copy=False)

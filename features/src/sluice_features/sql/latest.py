@@ -13,18 +13,18 @@ from sluice_features.sql.plan import RUNNING, ViewPlan
 
 def add_latest(plan: ViewPlan) -> str:
     """Add the steps for `spec.latest`, and return the name of the table with the features."""
-    spec, keys = plan.spec, list_keys(plan.spec)
-    rows = _add_stamps(plan) if spec.time else plan.rows
-    joined_on = f"{keys}, known" if spec.time else keys
-    fresh = "TRUE" if spec.max_age is None else f"happened >= cutoff - {spec.max_age}"
+    spec = plan.spec
+    rows, winners = _add_stamps(plan) if spec.time else plan.rows, _add_winners(plan)
+    shared = [*(name_column(spec, key.column) for key in spec.keys), *["known"] * bool(spec.time)]
+    conditions = [f"{rows}.{name} = {winners}.{name}" for name in shared]
+    if spec.max_age is not None:
+        conditions.append(f"happened >= cutoff - {spec.max_age}")
     features = ", ".join(
-        f"CASE WHEN {fresh} THEN {_name_value(spec, one.column)} END "
-        f"AS {plan.name_feature(one.name)}"
-        for one in spec.latest
+        f"{_name_value(spec, one.column)} AS {plan.name_feature(one.name)}" for one in spec.latest
     )
     return plan.add(
         "latest",
-        f"SELECT row_id, {features} FROM {rows} LEFT JOIN {_add_winners(plan)} USING ({joined_on})",
+        f"SELECT row_id, {features} FROM {rows} LEFT JOIN {winners} ON {' AND '.join(conditions)}",
     )
 
 
@@ -51,13 +51,13 @@ def _add_stamps(plan: ViewPlan) -> str:
     return plan.add(
         "stamps",
         f"""
-        SELECT row_id, {keys}, (place + 1) DIV 2 AS cutoff, known FROM (
+        SELECT row_id, {keys}, (place + 1) DIV 2 AS cutoff, event_place DIV 2 AS known FROM (
           SELECT row_id, {keys}, place,
-            LAST_VALUE(known) IGNORE NULLS OVER (PARTITION BY {keys} ORDER BY place {RUNNING})
-              AS known
+            LAST_VALUE(CASE WHEN row_id IS NULL THEN place END) IGNORE NULLS
+              OVER (PARTITION BY {keys} ORDER BY place {RUNNING}) AS event_place
           FROM (
-            SELECT NULL AS row_id, {keys}, 2 * known AS place, known FROM {events}
-            UNION ALL SELECT row_id, {keys}, 2 * cutoff - 1, NULL FROM {plan.rows}
+            SELECT NULL AS row_id, {keys}, 2 * known AS place FROM {events}
+            UNION ALL SELECT row_id, {keys}, 2 * cutoff - 1 FROM {plan.rows}
           ) AS timeline
         ) AS stamped WHERE row_id IS NOT NULL
         """,

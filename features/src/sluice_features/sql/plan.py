@@ -25,18 +25,28 @@ class ViewPlan:
         self.spec = spec
         self.steps = dict[str, exp.Query]()
         self._prefix = prefix
-        self.rows = self.add("rows", rows)
+        self.rows = f"{prefix}_rows"
         """The result of `build_rows`."""
-        self.events = self.add("events", build_events(spec, events))
+        self.events = f"{prefix}_events"
         """The result of `build_events`."""
+        # DuckDB stores a step that is used twice, which costs more than scanning a table again.
+        self._inlined = {self.rows: rows}
+        (self._inlined if spec.id is None else self.steps)[self.events] = build_events(spec, events)
 
-    def add(self, purpose: str, query: exp.Query | str) -> str:
+    def add(self, purpose: str, text: str) -> str:
         """Add a step and return its name. Text must not contain names or values from users."""
         name = f"{self._prefix}_{len(self.steps)}_{purpose}"
-        parsed = sqlglot.parse_one(query) if isinstance(query, str) else query
-        assert isinstance(parsed, exp.Query)
-        self.steps[name] = parsed
+        self.steps[name] = self.parse(text)
         return name
+
+    def parse(self, text: str) -> exp.Query:
+        """Parse a query that may refer to the rows, the events and earlier steps."""
+        query = sqlglot.parse_one(text)
+        assert isinstance(query, exp.Query)
+        for table in list(query.find_all(exp.Table)):
+            if table.name in self._inlined:
+                table.replace(self._inlined[table.name].subquery(table.name))
+        return query
 
     def name_feature(self, feature: str) -> str:
         """Return the generated name of a feature."""

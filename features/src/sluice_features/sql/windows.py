@@ -154,20 +154,27 @@ def _add_window(plan: ViewPlan, measures: _Measures, over: int) -> str:
         ) AS pieces WHERE block_start < closes
         """,
     )
-    rows = f"SELECT row_id, {keys}, cutoff, CAST({over} AS BIGINT) AS block_size FROM {plan.rows}"
-    if spec.known_at:
-        rows += f"""
-          UNION ALL SELECT row_id, {keys}, cutoff, block_size FROM {plan.rows}
-          JOIN (SELECT DISTINCT {keys}, block_size FROM {spans} WHERE block_size < {over}) AS sizes
-          USING ({keys})
-        """
-    probes = f"""
-        SELECT row_id, {keys}, block_size, {_round_down("cutoff", "block_size")} AS block_start,
-          direction, direction * (2 * cutoff + 1) AS place
-        FROM ({rows}) AS sized CROSS JOIN {_list_numbers("direction", (1, -1))}
-    """
     group = f"{keys}, block_size, block_start, direction"
+    longest = f"SELECT CAST({over} AS BIGINT) AS block_size"
+    probes = _select_probes(plan, f"CROSS JOIN ({longest}) AS sizes")
+    if spec.known_at:
+        shorter = f"SELECT DISTINCT {keys}, block_size FROM {pieces} WHERE block_size < {over}"
+        probes += f"""
+          UNION ALL SELECT row_id, {group}, place
+          FROM ({_select_probes(plan, f"JOIN ({shorter}) AS sizes USING ({keys})")}) AS late
+          SEMI JOIN {pieces} USING ({group})
+        """
     return _add_running(plan, measures, group, pieces, probes)
+
+
+def _select_probes(plan: ViewPlan, join_sizes: str) -> str:
+    """Return a probe for each row, block size and direction."""
+    return f"""
+        SELECT row_id, {list_keys(plan.spec)}, block_size,
+          {_round_down("cutoff", "block_size")} AS block_start,
+          direction, direction * (2 * cutoff + 1) AS place
+        FROM {plan.rows} {join_sizes} CROSS JOIN {_list_numbers("direction", (1, -1))}
+    """
 
 
 def _add_running(plan: ViewPlan, measures: _Measures, group: str, pieces: str, probes: str) -> str:
