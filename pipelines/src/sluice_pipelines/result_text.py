@@ -11,18 +11,20 @@ from sluice_components.reviewed_rows import ReviewReport, read_review_report
 from sluice_components.row_sample import REFIT_SAMPLE_KEY, RowSample, read_sample
 from sluice_components.row_use import describe_row_use
 from sluice_components.serving_report import ServingReport
+from sluice_components.sparse_joins import find_sparse_joins
 from sluice_package.layout import LINEAGE
 
 from sluice_pipelines.runner import TrainingResult
 
 
 def list_warnings(result: TrainingResult, project: Project) -> list[str]:
-    """Return the evaluation's warnings and those about unseen categories."""
-    if project.refit:  # the final fit includes the hold-out's categories
-        return list(result.warnings)
-    seen = project.model_copy(update={"features": project.features.without(result.dropped)})
+    """Return the evaluation's warnings and those about sparse joins and unseen categories."""
     train, holdout = result.artifacts["train"], result.artifacts["holdout"]
-    return [*result.warnings, *find_unseen_categories(seen, train, holdout)]
+    warnings = [*result.warnings, *find_sparse_joins(project, train)]
+    if project.refit:  # the final fit includes the hold-out's categories
+        return warnings
+    seen = project.model_copy(update={"features": project.features.without(result.dropped)})
+    return [*warnings, *find_unseen_categories(seen, train, holdout)]
 
 
 def format_serving(report: ServingReport) -> str:

@@ -141,6 +141,7 @@ def _training(project: Project, data: Mapping[str, Any]) -> str:
             f"Version of {format_code(title)}: {format_code(version)}"
             for title, version in data.get("versions", {}).items()
         ),
+        *_views(project),
         *_source_rows(project, data),
         *_data_rules(project),
         f"Window: {rows}",
@@ -157,6 +158,16 @@ def _fitted_rows(data: Mapping[str, Any]) -> Iterator[str]:
     yield f"Rows of the packaged fit: {data['refit_rows']:,}, content digest `{data['refit']}`"
     if (sample := read_sample(data, REFIT_SAMPLE_KEY)) and sample.is_partial:
         yield f"The packaged model was fitted on {sample.describe('labelled rows')}"
+
+
+def _views(project: Project) -> Iterator[str]:
+    for view, spec in zip(project.views, project.view_specs, strict=True):
+        clock = view.known_at or view.time
+        known = f"as known by {format_code(clock)}" if clock else "regardless of time"
+        yield (
+            f"Feature view {format_code(view.name)}: {', '.join(map(format_code, view.names))} "
+            f"from {format_code(view.source.title)}, {known}; digest `{spec.digest}`"
+        )
 
 
 def _data_rules(project: Project) -> Iterator[str]:

@@ -42,6 +42,7 @@ def build_lineage(
     return {
         "data": {
             "raw": origin.raw_digest,
+            **_list_views(project),
             **({"versions": dict(sorted(origin.versions.items()))} if origin.versions else {}),
             "training": found.training_digest,
             "training_rows": origin.training_rows,
@@ -59,6 +60,11 @@ def build_lineage(
 
 def _describe_refit(rows: TableSummary | None) -> dict[str, Any]:
     return {} if rows is None else {"refit": rows.digest, "refit_rows": rows.rows}
+
+
+def _list_views(project: Project) -> dict[str, Any]:
+    digests = {spec.name: spec.digest for spec in project.view_specs}
+    return {"views": digests} if digests else {}
 
 
 def _count_source(origin: Origin) -> dict[str, Any]:

@@ -166,6 +166,17 @@ def check_view_names(
                 at = ("views", place, *path)
                 yield Problem(path=at, code="JoinColumnConflict", message=message)
             taken[name] = f"a feature of the view {view.name!r}"
+    yield from _check_case(views, time)
+
+
+def _check_case(views: tuple[View, ...], time: str | None) -> Found:
+    """SQL engines ignore the case of names, so they could read the wrong column."""
+    spellings = {time.lower(): time} if time else {}
+    for place, view in enumerate(views):
+        for name in (*view.keys, *view.names):
+            if (other := spellings.setdefault(name.lower(), name)) != name:
+                message = f"{name!r} and {other!r} differ only in case; rename one of them"
+                yield Problem(path=("views", place), code="DuplicateColumn", message=message)
 
 
 def check_view_leaks(

@@ -149,6 +149,13 @@ def test_a_mistake_in_a_view_is_reported_at_its_key(tmp_path, changes, problem):
     assert_problem(error.value, code, f"views[0].{field}", *names)
 
 
+def test_names_that_sql_would_confuse_are_rejected(tmp_path):
+    with pytest.raises(ProjectError) as error:
+        load(tmp_path, ("topic: last_topic", "topic: Plan"), ("name: last_topic", "name: Plan"))
+
+    assert_problem(error.value, "DuplicateColumn", "views[0]", "'Plan'", "'plan'")
+
+
 def test_a_view_may_read_earlier_targets_once_they_are_known(tmp_path):
     project = load(tmp_path, *OWN_TABLE, ("time: opened_at", KNOWN))
 
@@ -156,18 +163,18 @@ def test_a_view_may_read_earlier_targets_once_they_are_known(tmp_path):
 
 
 def share(folder, text=VIEW):
-    (folder / "shared").mkdir()
-    (folder / "shared/support.yaml").write_text(text)
+    (folder / "views").mkdir()
+    (folder / "views/support.yaml").write_text(text)
     (folder / "project").mkdir()
     return folder / "project"
 
 
 def test_a_shared_view_is_inlined_with_its_source_relative_to_its_file(tmp_path):
-    project = load(share(tmp_path), view="{use: ../shared/support.yaml, key: {plan: tariff}}")
+    project = load(share(tmp_path), view="{use: ../views/support.yaml, key: {plan: tariff}}")
 
     (view,) = Project.model_validate(as_parameter(project)).views
 
-    assert view.source.path == "../shared/raw/tickets.csv"
+    assert view.source.path == "../views/raw/tickets.csv"
     assert (view.use, view.name, view.keys) == (None, "support", {"plan": "tariff"})
 
 
@@ -184,7 +191,7 @@ def test_a_shared_view_is_inlined_with_its_source_relative_to_its_file(tmp_path)
 )
 def test_a_mistake_in_a_shared_view_names_its_file(tmp_path, text, file, problem):
     with pytest.raises(ProjectError) as error:
-        load(share(tmp_path, text), view=f"use: ../shared/{file}.yaml")
+        load(share(tmp_path, text), view=f"use: ../views/{file}.yaml")
 
     assert len(error.value.problems) == 1
     assert_problem(error.value, problem[0], "views[0].use", problem[1])

@@ -7,6 +7,7 @@ from sluice_components.ingest.reader import column_names
 from sluice_components.project.comparison import parse_comparison
 from sluice_components.project.config import Project, Quality
 from sluice_core.api.retraining import Trigger
+from sluice_features.definition import ViewSpec
 
 from sluice.services.impact.change import Use
 from sluice.services.impact.graph import find_readers, spread_change
@@ -47,7 +48,8 @@ class ColumnChange:
             f"no inspected project or model has this column; {suggest_names(self.name, self.seen)}"
         )
 
-    def _find_use(self, project: Project, dropped: Collection[str] = ()) -> Use | None:
+    def _find_names(self, project: Project) -> dict[str, str]:
+        """Map each schema column that depends on this column to a prefix for its description."""
         names = {self.name: ""}
         for join in project.joins:
             self.seen.update(join.columns)
@@ -55,6 +57,20 @@ class ColumnChange:
                 if self.name in {old, new}:
                     renamed = "" if old == new else f" as {new}"
                     names[new] = f"{old} of {join.source.title}{renamed}: "
+            self.seen.update(join.keys.values())
+            names |= {
+                key: f"{other} of {join.source.title}, matched with {key}: "
+                for key, other in join.keys.items()
+                if self.name == other != key
+            }
+        for view, spec in zip(project.views, project.view_specs, strict=True):
+            self.seen.update(spec.types)
+            for feature in _list_readers(spec, self.name):
+                names.setdefault(feature, f"{feature} of the view {view.name}: ")
+        return names
+
+    def _find_use(self, project: Project, dropped: Collection[str] = ()) -> Use | None:
+        names = self._find_names(project)
         uses = sorted(_list_uses(project, dropped), key=lambda use: ROLES.index(use[1]))
         self.seen.update(column for column, _, _ in uses)
         uses = [use for use in uses if use[0] in names]
@@ -78,6 +94,18 @@ class ColumnChange:
                 if self.name in header:
                     return Use(role=UNUSED, why=f"in {source.title}, but not in the schema")
         return None
+
+
+def _list_readers(spec: ViewSpec, column: str) -> list[str]:
+    """Return the features of a view whose values depend on a column of its source."""
+    selectors = {key.column for key in spec.keys} | {one.column for one in spec.where}
+    if column in {spec.time, spec.known_at, spec.id, *selectors}:
+        return list(spec.features)
+    return [one.name for one in spec.latest if one.column == column] + [
+        one.name
+        for one in spec.aggregates
+        if column in {one.column, *(condition.column for condition in one.where)}
+    ]
 
 
 def _list_uses(project: Project, dropped: Collection[str]) -> list[tuple[str, str, str]]:
@@ -105,6 +133,8 @@ def _list_learned(
     yield dropped, DROPPED, "dropped by features.select, so requests do not need it"
     for join in project.joins:
         yield join.on, KEY, f"looks up {', '.join(join.names)} in {join.source.title}"
+    for view in project.views:
+        yield view.keys, KEY, f"looks up {', '.join(view.names)} in the view {view.name}"
     yield [project.time] if project.time else [], SPLIT, "the time column"
     yield project.owner, SPLIT, "in split.by"
     yield project.slices, EVALUATION, "in slices"

@@ -28,4 +28,5 @@ def list_names(kind: str, places: Sequence[Path]) -> list[str]:
             project = load_project(file)
             names.update(column.name for column in project.columns)
             names.update(name for join in project.joins for name in (*join.on, *join.columns))
+            names.update(name for spec in project.view_specs for name in spec.types)
     return sorted(names)

@@ -2,12 +2,14 @@
 
 import os
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from sluice_components.credentials import strip_login
 from sluice_components.ingest.folder_tree import would_read
 from sluice_components.ingest.source_file import join_address
 from sluice_components.project.config import Project, as_parameter
+from sluice_components.project.shared_views import list_view_files
+from sluice_components.project.yaml_document import read_document
 from sluice_core.api.retraining import Trigger
 
 from sluice.services.impact.change import Use
@@ -39,6 +41,8 @@ class FileChange:
         """See `Change`."""
         if self._is_project_file(found):
             return _compare_draft(found, self.draft) if self.draft else _trace_any_edit(found)
+        if self._is_view_file(found):
+            return replace(_trace_any_edit(found), why="defines a view, so any step may change")
         uses = self._find_uses(found.project, found.bases)
         if not uses:
             return None
@@ -62,6 +66,8 @@ class FileChange:
         same = [one for one in self.inventory.projects if one.project.name == project.name]
         if any(self._is_project_file(one) and one.project != self.draft for one in same):
             return Use(role=PROJECT, why=f"trained from the project {project.name}")
+        if any(map(self._is_view_file, same)):
+            return Use(role=PROJECT, why=f"defines a view of the project {project.name}")
         bases = [base for one in same for base in one.bases]
         parts = _normalize(self.address).split("/")
         above = ["/".join(parts[:end]) for end in range(2, len(parts))]
@@ -86,6 +92,12 @@ class FileChange:
     def _is_project_file(self, found: ProjectFile) -> bool:
         return _normalize(str(found.file)) == _normalize(self.address)
 
+    def _is_view_file(self, found: ProjectFile) -> bool:
+        paths = list_view_files(read_document(found.file).values).values()
+        return any(
+            _normalize(str(found.file.parent / p)) == _normalize(self.address) for p in paths
+        )
+
     def _find_uses(self, project: Project, bases: Sequence[str]) -> dict[str, str]:
         """Map the description of each use to its role."""
         return {
@@ -98,6 +110,7 @@ class FileChange:
 def _list_inputs(project: Project) -> Iterator[tuple[str, str, str]]:
     """Yield the path, role and description of each input."""
     joined = {id(join.source): join.names for join in project.joins}
+    joined |= {id(view.source): view.names for view in project.views}
     for source in project.sources:
         names = joined.get(id(source))
         what = ", ".join(names) if names else "its rows"

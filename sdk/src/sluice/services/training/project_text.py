@@ -2,7 +2,7 @@
 
 import re
 import shutil
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from filecmp import cmp
@@ -16,6 +16,7 @@ from sluice_components.draft.yaml_text import write_value
 from sluice_components.errors import ProjectError
 from sluice_components.project.config import Project
 from sluice_components.project.load import build_project
+from sluice_components.project.shared_views import list_view_files
 from sluice_components.project.yaml_document import Document, parse_document, read_text
 
 from sluice.services.cluster.sources import find_local_sources
@@ -141,8 +142,10 @@ def save_project(text: str, base: Path, folder: Path) -> Path:
         ProjectError: The folder has another project file, or another file with a source's name.
         SourceError: A source no longer exists.
     """
-    project, file = build_project(parse_document(text, FILE), base), folder / FILE
-    copies = {} if base.resolve() == folder.resolve() else _list_copies(project, base, folder)
+    document, file = parse_document(text, FILE), folder / FILE
+    project, views = build_project(document, base), list_view_files(document.values).values()
+    is_there = base.resolve() == folder.resolve()
+    copies = {} if is_there else _list_copies(project, views, base, folder)
     taken = [to for to, source in copies.items() if to.exists() and not cmp(source, to, False)]  # noqa: FBT003 - compares the content
     if file.exists() and file.read_bytes() != text.encode():
         taken.append(file)
@@ -160,10 +163,12 @@ def save_project(text: str, base: Path, folder: Path) -> Path:
     return file
 
 
-def _list_copies(project: Project, base: Path, folder: Path) -> dict[Path, Path]:
+def _list_copies(
+    project: Project, views: Iterable[str], base: Path, folder: Path
+) -> dict[Path, Path]:
     """Return the source of each file that the folder needs. Absolute paths need no copy."""
     own = project.features.function
-    paths = [*find_local_sources(project, base).files, *([own.file] if own else [])]
+    paths = [*find_local_sources(project, base).files, *views, *([own.file] if own else [])]
     needed = [path for path in paths if (base / path).resolve() != (folder / path).resolve()]
     if outside := [path for path in needed if ".." in Path(path).parts]:
         raise ProjectError(
