@@ -1,7 +1,7 @@
 """Queries for the events that count for a view.
 
-This is the only place where a view's column names and filter values enter SQL. They enter as
-SQLGlot nodes. All other SQL is text that refers to the generated names of `name_column`.
+A view's column names and filter values enter SQL only as SQLGlot nodes. SQL that is written as text
+refers to generated names, such as those of `name_column`.
 """
 
 from collections.abc import Iterable
