@@ -1,5 +1,7 @@
 """Distribute tests over xdist workers so that expensive fixtures are set up only once."""
 
+import re
+
 from xdist.scheduler import LoadScopeScheduling
 from xdist.workermanage import WorkerController
 
@@ -19,7 +21,9 @@ class FileScheduling(LoadScopeScheduling):
 
     def _split_scope(self, nodeid: str) -> str:
         file = nodeid.partition("::")[0]
-        if "[spark" in nodeid:  # a contract test with this parameter uses the same cluster
+        if re.search(
+            r"[\[-]spark[\]-]", nodeid
+        ):  # a contract test with this parameter uses the same cluster
             return SPARK
         return next((folder for folder in SHARED_FOLDERS if file.startswith(folder)), file)
 

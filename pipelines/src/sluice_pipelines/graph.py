@@ -74,6 +74,8 @@ class Graph:
     outputs: Mapping[str, TaskOutput] = field(default_factory=dict)
     secrets: tuple[str, ...] = ()
     """The environment variables that the sources use. In a cluster, they come from the Secret."""
+    engine_secrets: tuple[str, ...] = ()
+    """Those of the variables that the engine uses, which steps after `ingest` need too."""
 
 
 class TaskList:

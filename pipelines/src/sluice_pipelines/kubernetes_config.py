@@ -24,6 +24,8 @@ MLFLOW_SECRETS: Final = (
 MLFLOW_ADDRESSES: Final = (TRACKING_URI, REGISTRY_URI, "MLFLOW_S3_ENDPOINT_URL")
 SOURCE_STEPS: Final = frozenset({"prepare", "fingerprint", "ingest", "predict"})
 """Steps that read sources."""
+ENGINE_STEPS: Final = frozenset({"validate", "split"})
+"""The other steps that connect to the engine."""
 REGISTRY_STEPS: Final = frozenset({"prepare", "champion", "evaluate", "register", "predict"})
 """Steps that call MLflow and read or write packages in its artifact store."""
 LEDGER_STEPS: Final = {
@@ -55,11 +57,17 @@ def configure_task(
     _set_resources(task, limits)
     _set_timeout_and_retries(task, limits)
     _set_environment(task, step, settings)
-    if variables and step in SOURCE_STEPS:
-        keys = _map_to_themselves(tuple(variables))
-        kubernetes.use_secret_as_env(task, settings.secret, keys, optional=True)
+    if step in SOURCE_STEPS:
+        add_secret_variables(task, settings, variables)
     _set_volumes(task, settings)
     return task
+
+
+def add_secret_variables(task: Any, settings: ClusterSettings, variables: Sequence[str]) -> None:
+    """Set each variable of a task from the Secret's key of the same name, if it has that key."""
+    if variables:
+        keys = _map_to_themselves(tuple(variables))
+        kubernetes.use_secret_as_env(task, settings.secret, keys, optional=True)
 
 
 def secret_keys(step: str) -> tuple[str, ...]:

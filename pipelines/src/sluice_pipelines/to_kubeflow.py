@@ -9,7 +9,7 @@ from sluice_components.kfp_component import build_component
 from sluice_components.notify.component import notify
 
 from sluice_pipelines.graph import RETURNED, Graph, Parameter, Task, TaskOutput
-from sluice_pipelines.kubernetes_config import configure_task
+from sluice_pipelines.kubernetes_config import ENGINE_STEPS, add_secret_variables, configure_task
 from sluice_pipelines.settings import ClusterSettings, find_step_of_task
 
 _OWN_VARIABLES_FIRST: Final = frozenset({"refit", "serving-test", "predict"})
@@ -82,6 +82,8 @@ def _configure(added: Any, task: Task, graph: Graph, settings: ClusterSettings |
         _set_variables(added, task)
     if settings is not None:
         configure_task(added, step, settings, graph.secrets)
+        if step in ENGINE_STEPS:
+            add_secret_variables(added, settings, graph.engine_secrets)
     _set_variables(added, task)
 
 

@@ -78,6 +78,7 @@ def training_graph(
         tasks=builder.tasks,
         outputs=outputs,
         secrets=tuple(project.variables),
+        engine_secrets=project.engine.variables if project.engine else (),
     )
 
 

@@ -139,7 +139,7 @@ def test_reading_and_joining_give_the_table_of_the_in_memory_stage(in_memory, on
     assert on_engine[1] == in_memory[1]
     assert found[ODD][1] == 2.001
     assert found["at"][5] == pd.Timestamp("2024-01-02")
-    assert len(Dataset.open(on_engine[0].folder / "raw").parts) == ROWS / PART_ROWS
+    assert len(Dataset.open(on_engine[0].folder / "raw").parts) >= ROWS / PART_ROWS
 
 
 def test_validation_gives_the_same_report_rows_and_quarantine(in_memory, on_engine):

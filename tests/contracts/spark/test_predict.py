@@ -7,11 +7,12 @@ import pyarrow.parquet as pq
 from sluice_components.engine import source_files
 from sluice_components.engine.source_files import assign_files
 from sluice_components.ingest.open_source import open_source
-from sluice_components.predict import pieces, source
+from sluice_components.predict import pieces, source, view_features
 from sluice_components.project.source import Source
 from sluice_ledger.url import open_ledger, sqlite_url
 from support.models.batches import HEADER, run_batch
 from support.models.packages import loans
+from support.models.view_packages import DEBT_EVENTS, debt_package
 from support.spark.tasks import PRIVATE, read_file
 
 
@@ -37,6 +38,20 @@ def test_a_recorded_batch_of_several_files_is_the_same(settings, tmp_path, monke
     monkeypatch.delattr(source, "iter_pieces")  # only workers may read the source
     assert run("spark", spark=settings) == expected
     assert (len(expected[0]), expected[-1]) == (3003, 3002)
+
+
+def test_the_views_of_a_model_give_the_same_predictions(settings, tmp_path, monkeypatch):
+    debt_package(tmp_path / "model")
+    (tmp_path / "debts.csv").write_text(DEBT_EVENTS)
+    keys = ("1,2024-01-03T01:00", "1,2024-01-01T01:00", "7,2024-01-03", "x,2024-01-03")
+    rows = "".join(f"{key},40,north,true\n" for key in keys)
+    (tmp_path / "in.csv").write_text(f"customer,asked_at,age,region,member\n{rows}")
+    run_batch(tmp_path, "in.csv", "local.parquet")
+    monkeypatch.delattr(view_features, "open_session")  # DuckDB must not compute the features
+    run_batch(tmp_path, "in.csv", "spark.parquet", spark=settings)
+    found = pq.read_table(tmp_path / "spark.parquet")
+    assert found == pq.read_table(tmp_path / "local.parquet")
+    assert len(found["confidence"].unique()) > 2
 
 
 def test_workers_read_a_local_source_in_place_or_from_a_copy(session, tmp_path, monkeypatch):

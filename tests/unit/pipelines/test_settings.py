@@ -6,6 +6,7 @@ import pytest
 import yaml
 from sluice_components.errors import ProjectError
 from sluice_components.project.config import Source
+from sluice_components.project.engine import EngineSettings
 from sluice_pipelines.kubernetes_config import config_map_keys, secret_keys
 from sluice_pipelines.manifest import compile_pipeline
 from sluice_pipelines.settings import (
@@ -128,6 +129,15 @@ def test_only_steps_that_read_sources_get_their_variables(tmp_path) -> None:
     steps = cluster["platforms"]["kubernetes"]["deploymentSpec"]["executors"]
     shown = {name for name, step in steps.items() if "SHOP_PASSWORD" in str(step)}
     assert shown == {"exec-fingerprint", "exec-ingest"}
+
+
+def test_only_the_data_steps_get_the_token_of_spark(tmp_path) -> None:
+    engine = EngineSettings.model_validate({"spark": "sc://spark/;token=$SPARK_TOKEN"})
+    project = tumour_project(tmp_path).model_copy(update={"engine": engine})
+    _, cluster = yaml.safe_load_all(compile_pipeline(project))
+    steps = cluster["platforms"]["kubernetes"]["deploymentSpec"]["executors"]
+    shown = {name for name, step in steps.items() if "SPARK_TOKEN" in str(step)}
+    assert shown == {"exec-fingerprint", "exec-ingest", "exec-validate", "exec-split"}
 
 
 def test_the_page_lists_every_key_and_its_example_is_accepted() -> None:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Protocol, TypeVar, runtime_checkable
 
 from sluice_features.sql.session import SqlSession
 
@@ -24,3 +24,12 @@ class Engine(SqlSession, Protocol):
 
     def share(self, paths: Sequence[str]) -> list[str]:
         """Return the paths under which every call of `map` can read these local files."""
+
+
+@runtime_checkable
+class ClusterEngine(Engine, Protocol):
+    """An engine whose tasks run on other machines, and should therefore read the sources."""
+
+    @property
+    def address(self) -> str:
+        """The address of the cluster, without credentials."""

@@ -2,8 +2,10 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
+from uuid import uuid4
 
 import numpy as np
 import pandas as pd
@@ -12,9 +14,10 @@ from pyarrow import feather
 from sluice_package.schema import Column, ColumnType
 
 from sluice_components.engine.parts import map_parts, write_part
-from sluice_components.engine.protocol import Engine
+from sluice_components.engine.protocol import ClusterEngine, Engine
 from sluice_components.ingest.columns import convert_columns, find_column
 from sluice_components.ingest.open_source import OpenSource
+from sluice_components.ingest.source_tasks import SourceTasks
 from sluice_components.progress import report_progress
 from sluice_components.project.config import UNREADABLE
 from sluice_components.table.convert import refuse_type
@@ -62,7 +65,7 @@ def load_parts(
 
     Args:
         engine: Converts the parts.
-        source: The source, which is read once by this process.
+        source: The source, which is read once, by the engine's tasks if it is a cluster.
         names: The stored name of each column of the result.
         contract: The types. Columns that it lacks are read as text.
         where: The source's name for messages.
@@ -80,7 +83,7 @@ def load_parts(
         where=where,
         folder=engine.scratch(),
     )
-    pieces, doubtful = _spool(source, list(names.values()), task)
+    pieces, doubtful = _spool(engine, source, list(names.values()), task)
     evidence = {name: ColumnEvidence() for name in task.columns}
     items = [(piece, doubtful) for piece in pieces if doubtful]
     for found in map_parts(engine, "detecting formats", task.count_evidence, items):
@@ -142,19 +145,34 @@ class _PartConverter:
 
 
 def _spool(
-    source: OpenSource, stored: Sequence[str], task: _PartConverter
+    engine: Engine, source: OpenSource, stored: Sequence[str], task: _PartConverter
 ) -> tuple[list[_Piece], list[str]]:
     """Write the unconverted parts, and return them with the columns whose format is in doubt."""
+    columns, write = list(dict.fromkeys(stored)), partial(_write_pieces, stored, task, PART_ROWS)
+    if isinstance(engine, ClusterEngine):
+        written = SourceTasks(engine, source, columns).map(write)
+    else:
+        written = write(source.batches(columns))
     pieces, doubtful, rows = list[_Piece](), set[str](), 0
-    batches = source.batches(list(dict.fromkeys(stored)))
-    for table in _regroup(_add_origin(batch, stored) for batch in batches):
-        pieces.append(_Piece(f"{task.folder}/{len(pieces)}.arrow", rows))
-        feather.write_feather(table, pieces[-1].path, compression="lz4")
-        open_types = {name: kind for name, kind in task.types.items() if name not in doubtful}
-        doubtful |= find_doubtful(task.read(table).table, open_types, task.stated)
-        rows += len(table)
+    for path, size, names in written:
+        pieces.append(_Piece(path, rows))
+        doubtful |= names
+        rows += size
         report_progress(f"reading: {rows:,} rows")
     return pieces, sorted(doubtful)
+
+
+def _write_pieces(
+    stored: Sequence[str], task: _PartConverter, part_rows: int, batches: Iterable[LoadedTable]
+) -> Iterator[tuple[str, int, set[str]]]:
+    """Yield the path and row count of each piece, with the columns in doubt so far."""
+    doubtful = set[str]()
+    for table in _regroup((_add_origin(batch, stored) for batch in batches), part_rows):
+        path = f"{task.folder}/{uuid4().hex}.arrow"
+        feather.write_feather(table, path, compression="lz4")
+        open_types = {name: kind for name, kind in task.types.items() if name not in doubtful}
+        doubtful |= find_doubtful(task.read(table).table, open_types, task.stated)
+        yield path, len(table), doubtful
 
 
 def _add_origin(batch: LoadedTable, stored: Sequence[str]) -> pa.Table:
@@ -163,14 +181,14 @@ def _add_origin(batch: LoadedTable, stored: Sequence[str]) -> pa.Table:
     return pa.table(columns, names=[str(place) for place in range(len(columns))])
 
 
-def _regroup(tables: Iterable[pa.Table]) -> Iterator[pa.Table]:
+def _regroup(tables: Iterable[pa.Table], part_rows: int) -> Iterator[pa.Table]:
     """Yield the rows in tables of the size of a part."""
     held, rows, size = list[pa.Table](), 0, 0
     for table in tables:
         held.append(table)
         rows, size = rows + len(table), size + table.nbytes
-        while rows and (rows >= PART_ROWS or size >= PART_BYTES):
-            whole, end = pa.concat_tables(held), min(PART_ROWS, -(-rows * PART_BYTES // size))
+        while rows and (rows >= part_rows or size >= PART_BYTES):
+            whole, end = pa.concat_tables(held), min(part_rows, -(-rows * PART_BYTES // size))
             yield whole.slice(0, end)
             held = [whole.slice(end)]
             rows, size = len(held[0]), held[0].nbytes

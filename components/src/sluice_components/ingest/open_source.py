@@ -1,7 +1,7 @@
 """Open any kind of source. The readers are imported only if needed."""
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from functools import partial
 from pathlib import Path
 
@@ -50,8 +50,12 @@ class OpenSource:
         Raises:
             SourceError: A file is corrupt, has no rows, lacks a column, or has changed.
         """
-        with _watch(self.files, self._list_files):
+        with self.watch():
             yield from iter_batches(self.files, self.source, columns)
+
+    def watch(self) -> AbstractContextManager[None]:
+        """Require the files to be unchanged at the end of a block that reads them."""
+        return _watch(self.files, self._list_files)
 
     def _list_files(self) -> list[TableFile]:
         with self._snapshots.use():

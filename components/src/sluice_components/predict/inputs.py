@@ -1,6 +1,8 @@
 """Converts source cells to model inputs, including the columns that the project joins."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
+from typing import Any
 
 import numpy as np
 import pandas as pd
@@ -18,7 +20,7 @@ from sluice_components.project.config import Join, Source
 from sluice_components.table.cells import clean_text
 from sluice_components.table.convert import Converted, SettledFormat, convert_without_doubt
 from sluice_components.table.declared import find_declared, to_input
-from sluice_components.table.settle import ColumnEvidence, count_evidence
+from sluice_components.table.settle import ColumnEvidence, collect_evidence
 
 Cells = dict[str, Converted]
 
@@ -65,7 +67,7 @@ class InputReader:
         self._title = rows.title
         self._types = {name: types[name] for name in sorted(needed)}
         stated = training.inherit_cells(source)
-        evidence = count_evidence(rows.pieces, self._types, stated)
+        evidence = collect_evidence(partial(_map_pieces, rows), self._types, stated)
         self._formats = {name: one.settle(stated) for name, one in evidence.items()}
         self.warnings = [] if source.number_style else _find_doubts(evidence, stated)
 
@@ -91,6 +93,14 @@ class InputReader:
         else:
             column = pa.chunked_array([pa.nulls(len(piece), pa.string())])
         return convert_without_doubt(column, self._types[name], where, written)
+
+
+def _map_pieces(rows: SourceRows, function: Callable[[pa.Table], Any]) -> Iterator[Any]:
+    return rows.pieces.map(partial(_call_with_piece, function))
+
+
+def _call_with_piece(function: Callable[[pa.Table], Any], piece: pa.Table, _before: int) -> Any:
+    return function(piece)
 
 
 def _find_doubts(evidence: Mapping[str, ColumnEvidence], trained: Source) -> list[str]:

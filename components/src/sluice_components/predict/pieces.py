@@ -28,6 +28,8 @@ class Pieces(Protocol):
     """Chunks that are stored once, and then processed repeatedly."""
 
     rows: int
+    engine: Engine | None
+    """The engine whose tasks process the chunks, if any."""
 
     def fill(
         self, files: Sequence[TableFile], read: ReadFiles[Result], on_rows: Callable[[int], None]
@@ -48,6 +50,7 @@ class LocalPieces:
 
     def __init__(self, spool: TableSpool) -> None:
         self._spool = spool
+        self.engine: Engine | None = None
         self.rows = 0
 
     def fill(
@@ -89,6 +92,7 @@ class StagedPieces:
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
+        self.engine: Engine | None = engine
         self._folder = engine.scratch()
         self._stored = list[_Stored]()
         self.rows = 0

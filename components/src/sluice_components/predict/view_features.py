@@ -1,9 +1,10 @@
 """Computes the features of a model's views for a batch, as they were known at each row's time."""
 
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, nullcontext
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 
 import numpy as np
 import pyarrow as pa
@@ -56,7 +57,8 @@ def join_features(
             piece = piece.append_column(training.name_feature_column(name), features[name])
         return piece
 
-    with open_session() as session, convert_feature_errors():
+    engine = rows.pieces.engine
+    with nullcontext(engine) if engine else open_session() as session, convert_feature_errors():
         events = [_load(session, *view, base) for view in zip(sources, specs, strict=True)]
         session.add_batches(_ROWS, _read_keys(rows, reader, specs, time, now))
         take = _stream_features(session, specs, events)
@@ -95,20 +97,28 @@ def _read_keys(
     schema = pa.schema(types | {_TIME: ARROW_TYPES["timestamp"], ROW: pa.int64()})
     default = pa.scalar(now.replace(tzinfo=None), ARROW_TYPES["timestamp"])
 
-    def iterate() -> Iterator[pa.RecordBatch]:
-        start = 0
-        for piece in rows.pieces:
-            cells = {name: one.values for name, one in reader.convert(piece).items()}
-            times = cells[time] if time in cells else pa.nulls(len(piece))
-            columns = [
-                *(cells[name] for name in types),
-                times.cast(default.type).fill_null(default),
-                np.arange(start, start + len(piece)),
-            ]
-            yield from pa.table(columns, names=schema.names).cast(schema).to_batches()
-            start += len(piece)
+    tables = rows.pieces.map(partial(_select_keys, reader, schema, time, default))
+    return pa.RecordBatchReader.from_batches(
+        schema, (batch for table in tables for batch in table.to_batches())
+    )
 
-    return pa.RecordBatchReader.from_batches(schema, iterate())
+
+def _select_keys(  # noqa: PLR0913, PLR0917 - the last two are those of `Pieces.map`
+    reader: InputReader,
+    schema: pa.Schema,
+    time: str | None,
+    default: pa.Scalar,
+    piece: pa.Table,
+    start: int,
+) -> pa.Table:
+    cells = {name: one.values for name, one in reader.convert(piece).items()}
+    times = cells[time] if time in cells else pa.nulls(len(piece))
+    columns = [
+        *(cells[name] for name in schema.names[:-2]),
+        times.cast(default.type).fill_null(default),
+        np.arange(start, start + len(piece)),
+    ]
+    return pa.table(columns, names=schema.names).cast(schema)
 
 
 def _stream_features(

@@ -60,6 +60,11 @@ class SparkSession:
             self.close()
             raise
 
+    @property
+    def address(self) -> str:
+        """The address of the server, without its parameters."""
+        return self._settings.title
+
     def __enter__(self) -> Self:
         return self
 
@@ -126,7 +131,7 @@ class SparkSession:
             if not re.search("PATH_NOT_FOUND|UNABLE_TO_INFER_SCHEMA", str(error)):
                 raise
             raise SparkError(
-                f"{folder.parents[1]}: the Connect server {self._settings.title} cannot read "
+                f"{folder.parents[1]}: the Connect server {self.address} cannot read "
                 f"Sluice's files in this staging folder; {ADVICE}",
                 code="SparkStagingNotShared",
             ) from error
@@ -192,7 +197,7 @@ class SparkSession:
     def _unpack(self, problem: str, result: bytes) -> Any:
         if problem:
             raise SparkError(
-                f"{self._settings.title}: the workers need the same Sluice installation as this "
+                f"{self.address}: the workers need the same Sluice installation as this "
                 f"client, but {problem}; install it on every worker, and set PYSPARK_PYTHON of the "
                 "Connect server to its Python",
                 code="SparkWorkerEnvironment",
@@ -224,7 +229,7 @@ class SparkSession:
             if not is_late.is_set():
                 raise
             raise SparkUnavailableError(
-                f"{self._settings.title}: Spark ran no task within {format_duration(timeout)}; "
+                f"{self.address}: Spark ran no task within {format_duration(timeout)}; "
                 "check that it has executors with free cores, or increase "
                 "`engine.spark.start_timeout`",
                 code="NoSparkWorkers",

@@ -1,6 +1,6 @@
 """Read the columns of a table of any size in batches, with the result of `read_table`."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import closing
 from itertools import islice
 from typing import Any, Final
@@ -45,16 +45,22 @@ _Chunk = tuple[pa.Table, NDArray[np.int64]]
 
 
 def iter_batches(
-    files: Sequence[TableFile], stated: TableFormat, columns: Sequence[str]
+    files: Sequence[TableFile],
+    stated: TableFormat,
+    columns: Sequence[str],
+    mixed: Collection[str] | None = None,
 ) -> Iterator[LoadedTable]:
     """Yield the given columns in batches that have the same schema and at least one row.
+
+    If these are only some of a table's files, pass the table's result of `find_mixed` as `mixed`.
 
     Raises:
         SourceError: A file is empty or corrupt, or a column is missing or duplicated.
     """
     names = tuple(file.name for file in files)
-    has_one_schema = len(files) == 1 or isinstance(files[0], LakeFile)
-    mixed = set() if has_one_schema else _find_mixed(files, stated, columns)
+    if mixed is None:
+        has_one_schema = len(files) == 1 or isinstance(files[0], LakeFile)
+        mixed = () if has_one_schema else find_mixed(read_schemas(files, stated, columns))
     for place, file in enumerate(files):
         for table, lines in _iter_file(file, stated, columns):
             _require_valid_text(file, table)
@@ -67,18 +73,24 @@ def iter_batches(
             )
 
 
-def _find_mixed(
+def read_schemas(
     files: Sequence[TableFile], stated: TableFormat, columns: Sequence[str]
-) -> set[str]:
+) -> list[pa.Schema]:
+    """Return the types that each file has for the columns. A lake table's files have the same."""
+    return [
+        pa.schema([(name, pa.string()) for name in columns])
+        if choose_type(file, stated) is FileType.CSV
+        else next(_iter_file(file, stated, columns, rows=1))[0].schema
+        for file in (files[:1] if isinstance(files[0], LakeFile) else files)
+    ]
+
+
+def find_mixed(schemas: Iterable[pa.Schema]) -> set[str]:
     """Return the columns whose type differs between files. They are read as text."""
-    types = {name: set[pa.DataType]() for name in columns}
-    for file in files:
-        if choose_type(file, stated) is FileType.CSV:
-            schema = pa.schema([(name, pa.string()) for name in columns])
-        else:
-            schema = next(_iter_file(file, stated, columns, rows=1))[0].schema
+    types = dict[str, set[pa.DataType]]()
+    for schema in schemas:
         for field in schema:
-            types[field.name].add(field.type)
+            types.setdefault(field.name, set()).add(field.type)
     return {name for name, found in types.items() if len(found) > 1}
 
 

@@ -3,8 +3,10 @@
 The `0,5` that resolves the meaning of `1,234` may be a million rows further down.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -44,12 +46,20 @@ def count_evidence(
     pieces: Iterable[pa.Table], types: Mapping[str, ColumnType], stated: TableFormat
 ) -> dict[str, ColumnEvidence]:
     """Return each column's evidence. This reads the chunks twice and skips plain numbers."""
+    return collect_evidence(lambda function: map(function, pieces), types, stated)
+
+
+def collect_evidence(
+    map_pieces: Callable[[Callable[[pa.Table], Any]], Iterable[Any]],
+    types: Mapping[str, ColumnType],
+    stated: TableFormat,
+) -> dict[str, ColumnEvidence]:
+    """Like `count_evidence`, with a function that calls a picklable one for each chunk."""
     found = {name: ColumnEvidence() for name in types}
-    doubtful = {name: types[name] for one in pieces for name in find_doubtful(one, types, stated)}
-    for piece in pieces if doubtful else ():
-        found |= {
-            name: found[name] + more for name, more in count_piece(piece, doubtful, stated).items()
-        }
+    doubts = map_pieces(partial(find_doubtful, types=types, stated=stated))
+    if doubtful := {name: types[name] for names in doubts for name in names}:
+        for counted in map_pieces(partial(count_piece, types=doubtful, stated=stated)):
+            found |= {name: found[name] + more for name, more in counted.items()}
     return found
 
 

@@ -3,6 +3,7 @@
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from tempfile import gettempdir
 from typing import Final
@@ -10,18 +11,22 @@ from uuid import uuid4
 
 import pyarrow as pa
 import pyarrow.compute as pc
+import pyarrow.parquet as pq
 from sluice_features.definition import ValueType, ViewSpec
 from sluice_features.errors import NO_ROOM
 from sluice_features.sql.events import select_duplicate_key
 from sluice_features.sql.session import SqlSession
 from sluice_package.schema import ColumnType
 
+from sluice_components.engine.protocol import ClusterEngine
 from sluice_components.errors import ContractError, DataError, JoinError
 from sluice_components.ingest.open_source import open_source
+from sluice_components.ingest.source_tasks import SourceTasks
 from sluice_components.ingest.views.errors import convert_feature_errors
 from sluice_components.project.source import Source
 from sluice_components.table.convert import SettledFormat, convert_without_doubt, find_deciding_key
-from sluice_components.table.settle import count_evidence
+from sluice_components.table.read import LoadedTable
+from sluice_components.table.settle import collect_evidence, count_evidence
 from sluice_components.table.spool import open_spool
 
 ARROW_TYPES: Final[dict[ValueType, pa.DataType]] = {
@@ -51,11 +56,14 @@ def load_events(session: SqlSession, source: Source, spec: ViewSpec, base: Path 
         DataError: The disk is full, or the memory limit is too low.
     """
     table, where = f"events_{uuid4().hex}", name_view(source, spec)
-    converter = _Converter(source, spec)
-    pieces = (batch.table for batch in open_source(base, source).batches(list(spec.types)))
-    batches = pa.RecordBatchReader.from_batches(converter.schema, converter.convert(pieces))
+    converter, opened = _Converter(source, spec), open_source(base, source)
     with convert_feature_errors(where):
-        session.add_batches(table, batches)
+        if isinstance(session, ClusterEngine):
+            tasks = SourceTasks(session, opened, list(spec.types))
+            session.add_files(table, converter.convert_in_tasks(tasks, session.scratch()))
+        else:
+            batches = converter.convert(one.table for one in opened.batches(list(spec.types)))
+            session.add_batches(table, pa.RecordBatchReader.from_batches(converter.schema, batches))
         if spec.time is None and spec.latest:
             _require_unique_keys(session, spec, table, where)
     return table
@@ -96,6 +104,29 @@ class _Converter:
                 code="SpillDiskFull",
             ) from error
 
+    def convert_in_tasks(self, tasks: SourceTasks, folder: Path) -> list[str]:
+        """Return Parquet files with the typed rows, which the tasks of a cluster have written."""
+        parsed = {n: self._types[n] for n in tasks.texts if self._types[n] is not ColumnType.STRING}
+        evidence = collect_evidence(tasks.map_tables, parsed, self._source) if parsed else {}
+        formats = self._settle_formats(())
+        formats |= {name: one.settle(self._source) for name, one in evidence.items()}
+        files = []
+        for path, zones in tasks.map(partial(self._write_file, formats, folder)):
+            files.append(path)
+            for name, found in zones.items():
+                self._add_zones(name, found)
+        return files
+
+    def _write_file(
+        self, formats: dict[str, SettledFormat], folder: Path, batches: Iterable[LoadedTable]
+    ) -> Iterator[tuple[str, dict[str, set[bool]]]]:
+        path = f"{folder}/{uuid4().hex}.parquet"
+        with pq.ParquetWriter(path, self.schema) as writer:
+            for batch in batches:
+                converted = self._convert_piece(batch.table, formats)
+                writer.write_table(pa.Table.from_batches(converted, self.schema))
+        yield path, self._zones
+
     def _needs_parsing(self, piece: pa.Table) -> bool:
         return any(
             pa.types.is_string(field.type) and self._types[field.name] is not ColumnType.STRING
@@ -116,7 +147,8 @@ class _Converter:
             if found.unreadable.null_count < len(found.unreadable):
                 raise self._refuse_cell(name, found.unreadable.drop_null()[0].as_py(), where)
             if kind is ColumnType.TIMESTAMP and pa.types.is_string(piece[name].type):
-                self._require_one_clock(name, piece[name], where)
+                has_zones = pc.unique(pc.match_substring_regex(piece[name], _ZONE)).drop_null()
+                self._add_zones(name, has_zones.to_pylist())
             columns.append(found.values)
         return list(pa.table(columns, schema=self.schema).to_batches())
 
@@ -136,14 +168,13 @@ class _Converter:
             code="UnreadableEvent",
         )
 
-    def _require_one_clock(self, name: str, text: pa.ChunkedArray, where: str) -> None:
+    def _add_zones(self, name: str, has_zones: Iterable[bool]) -> None:
         """Reject times without a zone among times with one, because they may be local."""
-        found = pc.unique(pc.match_substring_regex(text, _ZONE)).drop_null()
-        self._zones[name].update(found.to_pylist())
+        self._zones[name].update(has_zones)
         if len(self._zones[name]) > 1:
             raise ContractError(
-                f"{where} has times with and without a time zone, so their order is unknown; "
-                "write all of them with an offset, or all of them in UTC",
+                f"{self._where}: the column {name!r} has times with and without a time zone, so "
+                "their order is unknown; write all of them with an offset, or all of them in UTC",
                 code="MixedTimeZones",
             )
 
