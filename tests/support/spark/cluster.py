@@ -5,7 +5,7 @@ import functools
 import socket
 import sys
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -104,10 +104,10 @@ class SparkCluster:
         for name in list(self.processes):
             self.kill(name)
 
-    def measure_cpu(self) -> float:
-        """Return the CPU seconds of all running processes and of the children that have ended."""
-        total = 0.0
-        for member in (one for process in self.processes.values() for one in _list_family(process)):
+    def measure_cpu(self, names: Iterable[str]) -> float:
+        """Return the CPU seconds of the named processes that are running, with their children."""
+        total, running = 0.0, filter(None, map(self.processes.get, names))
+        for member in (one for process in running for one in _list_family(process)):
             with contextlib.suppress(psutil.NoSuchProcess):
                 total += sum(member.cpu_times()[:4])
         return total
