@@ -130,6 +130,7 @@ SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = 
     "bench/pipeline/notebook_parameter.py": ("bench/notebook-parameter.json", claims),
     "bench/pipeline/full_year.py": ("bench/pipeline.json", year),
     "bench/pipeline/large_table.py": ("bench/large-table.json", claims),
+    "bench/pipeline/spark_engine.py": ("bench/pipeline-spark-engine.json", claims),
     "bench/pipeline/oversized_inputs.py": ("bench/oversized-inputs.json", claims),
     "bench/pipeline/search.py": ("bench/search.json", claims),
     "bench/features/history.py": ("bench/features-history.json", claims),
