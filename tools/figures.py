@@ -156,6 +156,7 @@ SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = 
     "bench/judge/cost.py": ("bench/judge-cost.json", claims),
     "bench/judge/sticky.py": ("bench/judge-sticky.json", claims),
     "bench/judge/feature_skew.py": ("bench/judge-feature-skew.json", claims),
+    "bench/features/skew.py": ("bench/features-skew.json", claims),
     "bench/evidence/label_spellings.py": ("bench/label_spellings.json", claims),
     "bench/ledger/throughput.py": ("bench/throughput.json", claims),
     "bench/ledger/sqlite_speed.py": ("bench/sqlite_speed.json", claims),

@@ -12,9 +12,11 @@ from sluice.services.features.store_access import complete_views
 from sluice.services.target import Target
 from sluice_components.project.load import load_project
 from sluice_kube.resources import MODEL_DEPLOYMENT
+from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.laptop.home import NAMESPACE, Home
 from support.cli.command_line import sluice
 from support.features.projects import PROJECT, build_deployment, write_package, write_project
+from support.ledger.rows import served
 
 NOON = "2024-01-02T12:00:00Z"
 
@@ -121,6 +123,14 @@ def test_a_repeated_fill_survives_a_failure_and_reports_late_events(shop, capsys
     assert all(0 < wait <= 3600 for wait in waits)
     failure, late = capsys.readouterr().err.splitlines()
     assert ("view spending: " in failure, "set `known_at`" in late) == (True, True)
+
+
+def test_forget_also_deletes_the_logged_rows_of_the_entity(shop):
+    run(shop, "fill")
+    with SqliteLedger(shop / ".sluice" / "ledger.db") as ledger:
+        ledger.append_served(served(f"r{key}", keys=[key]) for key in "12")
+        run(shop, "forget", "customer=02")
+        assert [one.request_id for one in ledger.read_served("churn", "churn-a", 0).rows] == ["r1"]
 
 
 def test_the_python_api_reads_and_erases_an_entity(shop, capsys):

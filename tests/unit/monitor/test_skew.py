@@ -92,6 +92,7 @@ def test_wrong_features_open_an_incident_that_survives_a_restart(model):
     assert model.condition("FeatureSkew").status == "False"
 
 
+@pytest.mark.integration
 def test_a_candidate_is_reported_without_an_incident_and_without_personal_values(model):
     body = model.api.get(MODEL_DEPLOYMENT, model.namespace, NAME)
     body["status"]["candidate"] = {"name": "v2"}
@@ -106,6 +107,7 @@ def test_a_candidate_is_reported_without_an_incident_and_without_personal_values
     assert "FeatureSkew" not in {one.type for one in model.status.conditions}
 
 
+@pytest.mark.integration
 def test_rows_wait_for_an_unreadable_source_whose_cells_are_not_quoted(model):
     model.log(wrong=20, personal=("customer",))
     model.view.spec = SPEC.model_copy(update={"types": SPEC.types | {"customer_id": "string"}})
@@ -123,6 +125,7 @@ def test_rows_wait_for_an_unreadable_source_whose_cells_are_not_quoted(model):
     assert (model.check().wrong, model.count().problem) == (0.2, "")
 
 
+@pytest.mark.integration
 def test_a_source_that_stays_behind_the_store_gives_no_verdict(model):
     model.log()
     model.view.write(select_known(SPEC, EVENTS, AS_OF - DAY))
@@ -137,6 +140,7 @@ def test_a_source_that_stays_behind_the_store_gives_no_verdict(model):
 
 
 @pytest.mark.parametrize(("suffix", "rows"), [("", 100), ("/payments", 0)])
+@pytest.mark.integration
 def test_the_monitor_reads_only_the_allowed_sources(model, suffix, rows):
     settings = ControllerSettings(feature_sources=("s3://", f"{model.view.folder}{suffix}"))
     model.monitors = [MonitorController(model.api, model.ledger, settings, clock=lambda: model.now)]
@@ -146,6 +150,7 @@ def test_the_monitor_reads_only_the_allowed_sources(model, suffix, rows):
     assert (f"not allowed to read {model.view.folder / FILE};" in skew.problem) == (not rows)
 
 
+@pytest.mark.integration
 def test_a_row_of_another_format_is_not_verified(model):
     model.log()
     (row,) = to_served(model.view.look_up(ROWS[:1]), NAME, "v1")

@@ -66,6 +66,15 @@ def test_events_that_reach_the_source_late_are_lag_without_known_at(create):
     assert found["lag"] > 10
 
 
+def test_a_late_delivery_that_replaces_another_one_is_not_wrong(create):
+    view = create(known_at=None)
+    first = EARLY[0] | {"customer_id": 0, "payment_id": "p", "test": False, "amount": 1e6}
+    view.fill([*EARLY, first | {"paid_at": AS_OF - HOUR}], AS_OF)
+    rows = view.look_up(ROWS[:1])
+    view.write([*EARLY, first | {"paid_at": AS_OF - HOUR}, first | {"amount": 1.0}])
+    assert classify(view, rows) == {"unknown": 1}
+
+
 def test_one_late_event_does_not_excuse_many_keys(create):
     view = create(**NO_ARRIVAL)
     view.fill(EARLY, AS_OF)

@@ -12,7 +12,7 @@ from typing_extensions import override
 
 from sluice_ledger.label_parser import LabelParser
 from sluice_ledger.monitoring import SummaryRecord
-from sluice_ledger.served_rows import ServedRow
+from sluice_ledger.served_rows import ServedRow, digest_entity
 from sluice_ledger.snapshot import Execute, Rows
 from sluice_ledger.sql_monitoring import SqlMonitoring
 
@@ -21,6 +21,7 @@ SELECT revision, last FROM json_each(:revisions) AS asked CROSS JOIN activity
 WHERE deployment = json_extract(asked.value, '$[0]')
   AND revision = json_extract(asked.value, '$[1]')
 """
+_ERASE_SERVED = "DELETE FROM served_row WHERE instr(entities, :entity) RETURNING sequence"
 _INSERT_REVIEW = """
 INSERT INTO review
 SELECT NULL, :request_id, :row, :deployment, :revision, :prediction, :confidence, :reason, :at,
@@ -47,6 +48,11 @@ class SqliteMonitoring(SqlMonitoring):
     @abstractmethod
     def _load_targets(self, connection: sqlite3.Connection) -> None:
         """Bring `_parsers` up to date."""
+
+    def erase_served(self, key: str) -> int:
+        """Delete the served features of rows with this key value, and return their number."""
+        with self._begin_write() as execute:
+            return len(execute(_ERASE_SERVED, {"entity": digest_entity(key)}))
 
     @override
     @contextmanager

@@ -49,7 +49,7 @@ class Recomputed:
     at_fill: Mapping[str, Cell]
     """The same without the events that are newer than those of the fill."""
     events: Sequence[Event] | None = None
-    """The events of `at_fill`, newest first. None unless they are needed and few enough."""
+    """The events of `at_fill`, newest first. None if they are not needed, or not searchable."""
 
 
 def find_worst(verdicts: Iterable[SkewVerdict]) -> SkewVerdict:

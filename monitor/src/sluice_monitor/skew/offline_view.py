@@ -117,7 +117,7 @@ class OfflineView:
         both = [(*key, _NEVER) for key, _ in lookups]
         both += [(*key, self._find_cutoff(lookup.fill)) for key, lookup in lookups]
         columns = [exp.alias_(name_column(spec, name), name, quoted=True) for name in spec.types]
-        copies = self._select_copies(both).select(
+        copies = self._select_copies(spec, both).select(
             *columns, exp.alias_("cutoff", _CUTOFF, quoted=True), append=False
         )
         events = f"copies_{uuid4().hex}"
@@ -142,7 +142,7 @@ class OfflineView:
     def _read_events(
         self, lookups: Sequence[tuple[Key, LoggedLookup]]
     ) -> Mapping[Key, list[Event] | None]:
-        """Return the events of each key and cutoff, newest first, or None if there are too many."""
+        """Return the events by key and cutoff, newest first, or None if they cannot be searched."""
         spec = self._spec
         wanted = {(*key, self._find_cutoff(lookup.fill)) for key, lookup in lookups}
         most, keys = min(MAX_KEY_EVENTS, MAX_EVENTS // len(wanted)), list_keys(spec)
@@ -150,18 +150,24 @@ class OfflineView:
         numbered = parse_select(
             f"SELECT *, ROW_NUMBER() OVER (PARTITION BY {keys}, cutoff "
             f"ORDER BY {' DESC, '.join(order)} DESC) AS place"
-        ).from_(self._select_copies(list(wanted)).subquery("copies"))
+        ).from_(
+            self._select_copies(spec.model_copy(update={"id": None}), list(wanted)).subquery(
+                "copies"
+            )
+        )
         query = parse_select(f"SELECT * WHERE place <= {most + 1} ORDER BY place")
-        found = defaultdict[Key, list[Event]](list)
+        found = defaultdict[Key, list[dict[str, Any]]](list)
         reader = self._session.read(query.from_(numbered.subquery("numbered")))
         for row in _to_records(reader.read_all()):
             key = (*(row[name_column(spec, key.column)] for key in spec.keys), row["cutoff"])
-            found[key].append(_to_event(spec, row))
-        return {key: events if len(events) <= most else None for key, events in found.items()}
+            found[key].append(row)
+        return {
+            k: _drop_repeats(spec, rows) if len(rows) <= most else None for k, rows in found.items()
+        }
 
-    def _select_copies(self, wanted: Sequence[Key]) -> exp.Select:
+    def _select_copies(self, spec: definition.ViewSpec, wanted: Sequence[Key]) -> exp.Select:
         """Return, for each key followed by a cutoff, the key's events that were known before it."""
-        spec, table = self._spec, f"wanted_{uuid4().hex}"
+        table = f"wanted_{uuid4().hex}"
         keys = [name_column(spec, key.column) for key in spec.keys]
         self._session.add_table(table, self._build_keys(list(set(wanted)), [*keys, "cutoff"]))
         return (
@@ -178,6 +184,18 @@ class OfflineView:
         ]
         columns = zip(zip(*rows, strict=True), types, strict=True)
         return pa.table([pa.array(cells, kind) for cells, kind in columns], names=list(names))
+
+
+def _drop_repeats(
+    spec: definition.ViewSpec, rows: Sequence[Mapping[str, Any]]
+) -> list[Event] | None:
+    """Return None if deliveries of one event differ, because the store may have had either."""
+    events = dict[object, Event]()
+    for row in rows:
+        event, event_id = _to_event(spec, row), row[name_column(spec, spec.id)] if spec.id else None
+        if events.setdefault(object() if event_id is None else event_id, event) != event:
+            return None
+    return list(events.values())
 
 
 def _to_event(spec: definition.ViewSpec, row: Mapping[str, Any]) -> Event:

@@ -1,6 +1,6 @@
 """Reads and erases the features of one entity. Only the store is needed."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import Any
 
@@ -73,6 +73,7 @@ def forget_entity(target: Target, url: str, name: str, value: Any) -> dict[str, 
         if all(parse_part(kind, text) is None for kind in kinds):
             raise _build_type_error(name, min(kinds))
         counts = store.forget(name, text)
+    _erase_logged_rows(target, [parse_part(kind, text) for kind in kinds])
     deleted: dict[str, int] = {}
     for spec in (status.spec for status in stored if status.spec.digest in counts):
         deleted[spec.name] = deleted.get(spec.name, 0) + counts[spec.digest]
@@ -131,6 +132,16 @@ def _read(
         at=to_datetime(reading.times[0]),
         values=values,
     )
+
+
+def _erase_logged_rows(target: Target, values: Iterable[Any]) -> None:
+    """Delete the entity's rows from the local ledger. A cluster's requires its own token."""
+    if not target.is_cluster and (file := target.home / "ledger.db").exists():
+        from sluice_ledger.sqlite.store import SqliteLedger  # noqa: PLC0415 - slow to import
+
+        with SqliteLedger(file) as ledger:
+            for value in (one for one in values if one is not None):
+                ledger.erase_served(str(value))
 
 
 def _to_text(value: Any) -> str:
