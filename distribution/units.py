@@ -12,7 +12,7 @@ from hatchling.metadata.plugin.interface import MetadataHookInterface
 CHECKOUT = Path(__file__).resolve().parents[1]
 FIRST_UNUSABLE_PYTHON = (3, 14)
 """uv ignores the upper bound of `requires-python`, and would try to compile an old uvloop."""
-LEFT_TO_USERS = ("delta", "iceberg", "lightgbm", "spark", "xgboost")
+LEFT_TO_USERS = ("delta", "hdfs", "iceberg", "lightgbm", "spark", "xgboost")
 """Extras that stay optional, because they are large, or because users may have a GPU build."""
 
 

@@ -75,10 +75,13 @@ def locate_in_cluster(job: BatchJob, settings: ClusterSettings) -> BatchJob:
             code="LocalPathInCluster",
         )
 
+    source = job.source
+    if not source.is_named_elsewhere:
+        source = source.model_copy(update={"path": locate(source.path)})
     return job.model_copy(
         update={
             "model": job.model.model_copy(update={"uri": job.model.uri and locate(job.model.uri)}),
-            "source": job.source.model_copy(update={"path": locate(job.source.path)}),
+            "source": source,
             "target": locate(job.target),
         }
     )

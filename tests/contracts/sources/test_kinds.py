@@ -1,11 +1,9 @@
 """The contract of all kinds of source. A new kind needs one entry in `KINDS`."""
 
 import pickle
-import threading
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from http.server import HTTPServer, SimpleHTTPRequestHandler
 from pathlib import Path
 
 import numpy as np
@@ -53,19 +51,6 @@ class Table:
     base: str
     source: Source
     replace: Callable[[pa.Table], object]
-
-
-class QuietHandler(SimpleHTTPRequestHandler):
-    def log_message(self, *_) -> None:
-        """Suppress logging."""
-
-
-@pytest.fixture
-def server(tmp_path):
-    with HTTPServer(("127.0.0.1", 0), partial(QuietHandler, directory=tmp_path)) as running:
-        threading.Thread(target=running.serve_forever, args=[0.01], daemon=True).start()
-        yield tmp_path, f"http://127.0.0.1:{running.server_port}"
-        running.shutdown()
 
 
 @pytest.fixture(params=CASES)

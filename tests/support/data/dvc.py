@@ -26,7 +26,15 @@ def install_dvc() -> Path:
         if not (home / "bin" / "dvc").exists():
             places = {"UV_TOOL_DIR": str(home / "tools"), "UV_TOOL_BIN_DIR": str(home / "bin")}
             python = Path(sys.executable).resolve()
-            command = [ROOT / ".uv/bin/uv", "tool", "install", "-q", "--python", python]
+            command = [
+                ROOT / ".uv/bin/uv",
+                "tool",
+                "install",
+                "-q",
+                "--compile-bytecode",
+                "--python",
+                python,
+            ]
             subprocess.run([*command, _REQUIREMENT], env=os.environ | places, check=True)
     return home / "bin"
 

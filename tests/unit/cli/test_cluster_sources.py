@@ -122,3 +122,9 @@ def test_a_missing_file_is_reported(find):
 def test_a_local_database_is_rejected(find):
     with raises(ProjectError, "LocalPathInCluster", "shop.db"):
         find("sqlite:///shop.db")
+
+
+def test_local_table_with_versions_is_not_uploaded(find, tmp_path):
+    (tmp_path / "project/orders/_delta_log").mkdir(parents=True)
+    with raises(ProjectError, "LocalPathInCluster", "orders", "object store"):
+        find("orders")

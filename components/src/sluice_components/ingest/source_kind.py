@@ -13,7 +13,7 @@ from sluice_components.ingest.folder_tree import FolderTree, require_utf8_path
 from sluice_components.ingest.listing import Listing
 from sluice_components.ingest.snapshot import keep_snapshots, keep_value
 from sluice_components.ingest.source_file import join_address
-from sluice_components.ingest.stores import find_store, is_in_store
+from sluice_components.ingest.stores import find_store, is_in_store, refuse_missing_extra
 from sluice_components.ingest.table_log import name_format
 from sluice_components.project.source import Source, SourceKind
 
@@ -94,11 +94,7 @@ def _list_files(kind: SourceKind, address: str, source: Source) -> Listing:
     try:
         module = import_module(f"sluice_components.ingest.kinds.{kind}")
     except ModuleNotFoundError as error:
-        raise SourceError(
-            f"{source.title}: `kind: {kind}` requires the package {error.name}; install it with "
-            f"`pip install 'sluice[{kind}]'`",
-            code="MissingExtra",
-        ) from error
+        raise refuse_missing_extra(source.title, kind, error) from error
     listing: Listing = module.list_table(address, source)
     for file in listing.files:
         if file.size == 0:

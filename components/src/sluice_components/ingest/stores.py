@@ -180,13 +180,18 @@ class _AzureStore(Store):
 
 
 class _HadoopStore(Store):
-    settings = "the name node, and that HADOOP_HOME, JAVA_HOME and CLASSPATH are set for libhdfs"
+    """Uses a client that needs neither Java nor an installation of Hadoop, unlike Arrow's own."""
+
+    settings = "the address of the name node, HADOOP_CONF_DIR and your Kerberos ticket"
 
     @override
     def _connect(self) -> fs.FileSystem:
+        try:
+            from hdfs_native.fsspec import HdfsFileSystem  # noqa: PLC0415 - an extra
+        except ModuleNotFoundError as error:
+            raise refuse_missing_extra(self.root, "hdfs", error) from error
         url = urlsplit(self.root)
-        host = f"{url.scheme}://{url.hostname}" if url.hostname else "default"
-        return fs.HadoopFileSystem(host, url.port or 0, user=url.username)
+        return fs.PyFileSystem(fs.FSSpecHandler(HdfsFileSystem(url.hostname, url.port)))
 
 
 _STORES: Final[dict[str, type[Store]]] = {
@@ -222,6 +227,15 @@ def find_store(address: str) -> Store:
             code="UnsupportedScheme",
         )
     return kind(f"{scheme}://{rest.partition('/')[0] if kind in _WITH_SERVER else ''}")
+
+
+def refuse_missing_extra(title: str, extra: str, error: ImportError) -> SourceError:
+    """Return the error for a source whose library is not installed."""
+    return SourceError(
+        f"{title}: this source requires the package {error.name}; install Sluice with the extra "
+        f"`{extra}`, as in `pip install 'sluice[{extra}] @ git+URL'`",
+        code="MissingExtra",
+    )
 
 
 def prepare_s3_login() -> None:

@@ -8,19 +8,19 @@ import os
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from typing import Any, Final
 from urllib.parse import unquote
 
-import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 from deltalake import DeltaTable
 from deltalake.exceptions import DeltaError, TableNotFoundError
-from numpy.typing import NDArray
 from pyarrow.fs import FileType
 
 from sluice_components.credentials import hide_passwords
 from sluice_components.errors import SourceError
+from sluice_components.ingest.kinds.delta_vectors import read_deleted
 from sluice_components.ingest.listing import LakeTable, Listing, LogEntry, normalize_address
 from sluice_components.ingest.stores import S3Store, Store, find_store
 from sluice_components.object_store import read_store_settings
@@ -146,46 +146,28 @@ def _list_entries(table: DeltaTable, folder: str, lake: LakeTable) -> list[LogEn
     actions = pa.table(table.get_add_actions())
     actions = actions.drop_columns({"min", "max", "null_count"} & set(actions.column_names))
     ordered = actions.sort_by([("modification_time", "ascending"), ("path", "ascending")])
-    vectors = dict(_iter_deleted(table, folder))
-    return [_build_entry(action, folder, vectors, lake) for action in ordered.to_pylist()]
+    return [_build_entry(action, folder, lake) for action in ordered.to_pylist()]
 
 
-def _build_entry(
-    action: dict[str, Any], folder: str, vectors: dict[str, NDArray[np.int64]], lake: LakeTable
-) -> LogEntry:
-    path = unquote(action["path"])
-    is_absolute = re.match(r"/|[a-z0-9]+:/", path)  # as in a shallow clone
-    address = normalize_address(path) if is_absolute else f"{folder}/{path}"
+def _build_entry(action: dict[str, Any], folder: str, lake: LakeTable) -> LogEntry:
+    address = _locate(folder, action["path"])
     if (rows := action["num_records"]) is None:
         with lake.open(address) as stream:
             rows = pq.read_metadata(stream).num_rows
-    deleted = vectors.get(address, np.empty(0, np.int64))
-    if len(deleted) != (action.get("deletion_vector") or {"cardinality": 0})["cardinality"]:
-        raise SourceError(
-            f"{address}: the deletion vector of this file does not match the log; rewrite the "
-            "table with `REORG TABLE … APPLY (PURGE)`",
-            code="UnreadableTable",
-        )
-    return LogEntry(
+    entry = LogEntry(
         address=address,
         size=action["size_bytes"],
         rows=rows,
-        deleted=deleted,
         defaults=action.get("partition") or {},
     )
+    if (vector := action.get("deletion_vector")) is None:
+        return entry
+    return replace(entry, deleted=read_deleted(vector, lambda at: lake.open(_locate(folder, at))))
 
 
-def _iter_deleted(table: DeltaTable, folder: str) -> Iterator[tuple[str, NDArray[np.int64]]]:
-    """Yield the address of each file that has a deletion vector, with the deleted positions."""
-    if "deletionVectors" not in (table.protocol().reader_features or ()):
-        return
-    root = normalize_address(unquote(table.table_uri))  # with symbolic links resolved
-    for batch in pa.RecordBatchReader.from_stream(table.deletion_vectors()):
-        for uri, kept in zip(batch["filepath"], batch["selection_vector"], strict=True):
-            address = normalize_address(unquote(uri.as_py()))
-            if address.startswith(f"{root}/"):
-                address = folder + address.removeprefix(root)
-            yield address, np.flatnonzero(~kept.values.to_numpy(zero_copy_only=False))
+def _locate(folder: str, uri: str) -> str:
+    is_absolute = re.match(r"/|[a-z0-9]+:/", uri)  # as in a shallow clone
+    return normalize_address(unquote(uri)) if is_absolute else f"{folder}/{unquote(uri)}"
 
 
 @contextmanager
@@ -194,7 +176,7 @@ def _explain_errors(address: str) -> Iterator[None]:
         yield
     except TableNotFoundError as error:
         raise _refuse_folder(address) from error
-    except (DeltaError, pa.ArrowInvalid, FileNotFoundError) as error:
+    except (DeltaError, ValueError, FileNotFoundError) as error:
         raise SourceError(
             f"{address}: the Delta log cannot be read: {_format_error(error)}; check the table "
             "with the program that writes it, or read another `version`",

@@ -7,6 +7,7 @@ package's scan loads whole files ahead of its consumer, without a limit.
 import gzip
 import posixpath
 import re
+import zlib
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -21,7 +22,7 @@ from numpy.typing import NDArray
 from pyiceberg import exceptions
 from pyiceberg.io import FileIO, InputFile
 from pyiceberg.io.pyarrow import schema_to_pyarrow
-from pyiceberg.manifest import DataFile, DataFileContent, FileFormat, ManifestEntry
+from pyiceberg.manifest import DataFile, DataFileContent, FileFormat, ManifestEntry, ManifestFile
 from pyiceberg.schema import Schema
 from pyiceberg.table.deletion_vector import deletion_vectors_from_puffin_file
 from pyiceberg.table.metadata import TableMetadata, TableMetadataUtil
@@ -237,12 +238,11 @@ def _refuse_version(title: str, metadata: TableMetadata, version: int | str) -> 
 
 def _map_fields(fields: tuple[NestedField, ...], mapping: Any) -> list[pa.Field]:
     """Convert columns to Arrow. The name mapping applies to files that have no field IDs."""
-    known = {one.field_id: one for one in mapping}
+    known = {one.field_id: (one.names, one.fields) for one in mapping}
     columns = []
     for field in fields:
-        mapped = known.get(field.field_id)
-        kind = _map_type(field.field_type, mapped.fields if mapped else ())
-        names = mapped.names if mapped else ()
+        names, nested = known.get(field.field_id, ((), ()))
+        kind = _map_type(field.field_type, nested)
         columns.append(map_field(pa.field(field.name, kind), names, field.field_id))
     return columns
 
@@ -268,9 +268,7 @@ class _SnapshotReader:
     def list_entries(self, snapshot: Snapshot, schema: Schema) -> list[LogEntry]:
         """Return the data files from the oldest to the newest."""
         io = StoreIO(opener=self._open)
-        entries = [
-            entry for one in snapshot.manifests(io) for entry in one.fetch_manifest_entry(io)
-        ]
+        entries = [entry for one in snapshot.manifests(io) for entry in _read_manifest(one, io)]
         entries.sort(key=lambda entry: (entry.sequence_number or 0, entry.data_file.file_path))
         for entry in entries:
             self._require_supported(entry.data_file)
@@ -354,11 +352,19 @@ class _SnapshotReader:
         }
 
 
+def _read_manifest(manifest: ManifestFile, io: FileIO) -> list[ManifestEntry]:
+    """Read the live entries. The package may treat a truncated file as a shorter one."""
+    entries = manifest.fetch_manifest_entry(io)
+    if len(entries) < (manifest.added_files_count or 0) + (manifest.existing_files_count or 0):
+        raise ValueError(f"{manifest.manifest_path} is truncated")
+    return entries
+
+
 @contextmanager
 def _explain_errors(title: str) -> Iterator[None]:
     try:
         yield
-    except (exceptions.ValidationError, ValueError, EOFError, OSError) as error:
+    except (exceptions.ValidationError, ValueError, EOFError, OSError, zlib.error) as error:
         raise SourceError(
             f"{title}: the Iceberg metadata cannot be read: {_format_error(error)}; check the "
             "table with the program that writes it",

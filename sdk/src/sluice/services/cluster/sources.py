@@ -11,6 +11,7 @@ from pathlib import Path
 
 from sluice_components.errors import ProjectError, SourceError
 from sluice_components.ingest.source_file import find_files, join_address, upload_file
+from sluice_components.ingest.source_kind import find_kind
 from sluice_components.project.config import Project, Source
 from sluice_components.table.file import TableFile
 
@@ -50,14 +51,44 @@ def find_local_sources(project: Project, folder: Path) -> LocalSources:
 
     Raises:
         SourceError: A source does not exist.
-        ProjectError: A source is a SQLite database, which Pods cannot open.
+        ProjectError: A source is a SQLite database or has versions, so Pods cannot read a copy.
     """
-    files: dict[str, TableFile] = {}
+    reject_local_tables(project, folder)
+    return LocalSources(name=project.name, files=list_local_files(project, folder))
+
+
+def list_local_files(project: Project, folder: Path) -> dict[str, TableFile]:
+    """Return the files of the local sources that have no versions, by their path.
+
+    Raises:
+        SourceError: A source does not exist.
+        ProjectError: A source is a SQLite database.
+    """
+    files, tables = dict[str, TableFile](), list_local_tables(project, folder)
     for source in project.sources:
         _reject_local_database(source)
-        if source.is_local:
+        if source.is_local and source not in tables:
             files |= _list_files(folder, source.path)
-    return LocalSources(name=project.name, files=files)
+    return files
+
+
+def list_local_tables(project: Project, folder: Path) -> list[Source]:
+    """Return the local Delta, Iceberg and DVC sources, whose history a copy would not include."""
+    return [one for one in project.sources if one.is_local and find_kind(folder, one).has_versions]
+
+
+def reject_local_tables(project: Project, folder: Path) -> None:
+    """Check that no source has versions that exist only on this machine.
+
+    Raises:
+        ProjectError: There is such a source.
+    """
+    if tables := list_local_tables(project, folder):
+        raise ProjectError(
+            f"{tables[0].title}: Pods cannot read the versions of a local table; copy the table's "
+            "folder to an object store and use its URL or, for DVC, set `repo`",
+            code="LocalPathInCluster",
+        )
 
 
 def upload_unchanged(file: TableFile, uri: str) -> None:

@@ -19,7 +19,7 @@ from sluice_components.project.load import build_project
 from sluice_components.project.shared_views import list_view_files
 from sluice_components.project.yaml_document import Document, parse_document, read_text
 
-from sluice.services.cluster.sources import find_local_sources
+from sluice.services.cluster.sources import list_local_files, list_local_tables
 from sluice.services.project import parse_source, require_name, write_project_file
 
 FILE: Final = "sluice.yaml"
@@ -168,9 +168,10 @@ def _list_copies(
 ) -> dict[Path, Path]:
     """Return the source of each file that the folder needs. Absolute paths need no copy."""
     own = project.features.function
-    paths = [*find_local_sources(project, base).files, *views, *([own.file] if own else [])]
+    tables = [source.path for source in list_local_tables(project, base)]
+    paths = [*list_local_files(project, base), *tables, *views, *([own.file] if own else [])]
     needed = [path for path in paths if (base / path).resolve() != (folder / path).resolve()]
-    if outside := [path for path in needed if ".." in Path(path).parts]:
+    if outside := [path for path in needed if ".." in Path(path).parts or path in tables]:
         raise ProjectError(
             f"the source {outside[0]} would be outside {folder}; use an absolute path for it, or"
             f" save the project in a folder next to {base}",

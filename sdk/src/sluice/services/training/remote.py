@@ -32,6 +32,7 @@ from sluice_pipelines.settings import (
 )
 from sluice_pipelines.train import ClusterTarget
 
+from sluice.services.cluster.sources import reject_local_tables
 from sluice.services.notices import inform, show_steps
 from sluice.services.target import DEFAULT_WORKSPACE, Target
 from sluice.services.training.summary import summarize
@@ -182,6 +183,7 @@ def upload_sources(options: PipelineOptions) -> list[str]:
             code="InvalidStorageBase",
         )
     folder = options.file.parent
+    reject_local_tables(project, folder)
     copied = []
     for path in (source.path for source in project.sources if source.is_local):
         for file in find_files(join_address(folder, path)):
