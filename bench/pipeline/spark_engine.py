@@ -7,7 +7,7 @@ middle of the ingest step.
 Two cores cannot show a speed-up. The estimate therefore fits CPU time as a fixed cost plus a cost
 per row. It assumes that executors divide their work perfectly, and that DuckDB has one core.
 
-Usage: `python bench/pipeline/spark_engine.py [--rows 20000 200000 1000000] [--quick]`; writes
+Usage: `python bench/pipeline/spark_engine.py [--rows 100000 1000000 4000000] [--quick]`; writes
 build/bench/pipeline-spark-engine.json.
 """
 
@@ -35,12 +35,17 @@ ROOT: Final = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests"))
 
 from support.data.engine_stages import Stages  # noqa: E402
-from support.spark.cluster import WORKERS, SparkCluster, spark_cluster  # noqa: E402
+from support.spark.cluster import QUICK_JAVA, WORKERS, SparkCluster, spark_cluster  # noqa: E402
 
 FILE_ROWS: Final = 250_000
 CORES: Final = 32
 """The number of executor cores in the estimate."""
 SETTINGS: Final = {"spark.sql.shuffle.partitions": "8", "spark.executor.memory": "2g"}
+QUICK_SETTINGS: Final = {
+    "spark.sql.shuffle.partitions": "4",
+    **{f"spark.{role}.extraJavaOptions": QUICK_JAVA for role in ("driver", "executor")},
+}
+"""Without Java's optimizing compiler, Spark warms up much sooner, but each row costs more."""
 FEATURES: Final = {"payments_30d": "integer", "spent_7d": "float", "last_amount": "float"}
 PROJECT: Final = {
     "name": "orders",
@@ -96,21 +101,22 @@ class Run:
 def main() -> int:
     """Run both engines at each size. Return 1 if any table differs."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rows", type=int, nargs="+", default=[20_000, 200_000, 1_000_000])
-    parser.add_argument("--quick", action="store_true", help="2,000 and 20,000 rows")
+    parser.add_argument("--rows", type=int, nargs="+", default=[100_000, 1_000_000, 4_000_000])
+    parser.add_argument("--quick", action="store_true", help="small sizes, and a faster warm-up")
     given = parser.parse_args()
-    sizes = [2000, 20_000] if given.quick else sorted(set(given.rows))
+    sizes = [10_000, 100_000, 500_000] if given.quick else sorted(set(given.rows))
     if len(sizes) < 2:
         parser.error("--rows needs at least two sizes")
-    with TemporaryDirectory() as folder, spark_cluster(SETTINGS) as cluster:
+    settings = SETTINGS | (QUICK_SETTINGS if given.quick else {})
+    with TemporaryDirectory() as folder, spark_cluster(settings) as cluster:
         bases = [write_tables(Path(folder, str(rows)), rows) for rows in sizes]
         for engine in (None, cluster):  # load libraries and compile Spark's code
             run_steps(bases[0], engine)
         pairs = [(run_steps(base, None), run_steps(base, cluster)) for base in bases]
-        local, healthy = pairs[-2]
+        local, healthy = pairs[0]
         kill = threading.Timer(healthy.ingest_wall / 2, cluster.kill, [WORKERS[-1]])
         kill.start()
-        killed = run_steps(bases[-2], cluster)
+        killed = run_steps(bases[0], cluster)
         kill.cancel()
         was_lost = "Lost executor" in (cluster.folder / "server.log").read_text()
     verdict = (
@@ -118,7 +124,8 @@ def main() -> int:
         f"{describe_table(local, killed)}"
     )
     claims = [*map(compare, pairs), (verdict, was_lost and killed.digests == local.digests)]
-    claims += [(text, True) for text in estimate(pairs)]
+    note = " (--quick, without Java's optimizing compiler)" if given.quick else ""
+    claims += [(text + note, True) for text in estimate(pairs)]
     record = {
         "rows": [{"duckdb": asdict(ours), "spark": asdict(theirs)} for ours, theirs in pairs],
         "claims": [{"claim": text, "holds": holds} for text, holds in claims],
