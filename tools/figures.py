@@ -131,6 +131,7 @@ SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = 
     "bench/pipeline/full_year.py": ("bench/pipeline.json", year),
     "bench/pipeline/large_table.py": ("bench/large-table.json", claims),
     "bench/pipeline/spark_engine.py": ("bench/pipeline-spark-engine.json", claims),
+    "bench/pipeline/small_tables.py": ("bench/small-tables.json", claims),
     "bench/pipeline/oversized_inputs.py": ("bench/oversized-inputs.json", claims),
     "bench/pipeline/search.py": ("bench/search.json", claims),
     "bench/features/history.py": ("bench/features-history.json", claims),

@@ -270,3 +270,25 @@ def test_an_unusable_table_gives_the_same_error(tmp_path, engine, code, rows, sh
         stages.validate()
 
     assert_same_error(code, run, expected, found)
+
+
+def test_views_give_the_features_of_the_in_memory_stage(base, engine, tmp_path):
+    view = {
+        "name": "earlier",
+        "source": {"path": "orders"},
+        "key": ["customer"],
+        "time": "at",
+        "latest": ["plan"],
+        "rename": {"plan": "last_plan"},
+        "aggregates": [{"name": "orders_7d", "count": "*", "over": "7d"}],
+    }
+    features = [
+        {"name": "last_plan", "type": "string", "nullable": True},
+        {"name": "orders_7d", "type": "integer"},
+    ]
+    sections = {"joins": [], "views": [view], "schema": [*PROJECT["schema"][:7], *features]}
+    expected = Stages(Project.model_validate(PROJECT | sections), base, tmp_path / "memory")
+    found = replace(expected, folder=tmp_path / "engine")
+
+    assert found.ingest(engine, PART_ROWS) == expected.ingest(None, PART_ROWS)
+    assert read_frame(found.folder / "raw")["orders_7d"].nunique() > 2
