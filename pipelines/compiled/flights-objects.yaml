@@ -11,11 +11,11 @@ spec:
 apiVersion: pipelines.kubeflow.org/v2beta1
 kind: PipelineVersion
 metadata:
-  name: train-flights-late-88d7cb1659bb
+  name: train-flights-late-c3be455dcc84
   namespace: kubeflow
 spec:
   description: Trains flights-late
-  displayName: train-flights-late-88d7cb1659bb
+  displayName: train-flights-late-c3be455dcc84
   pipelineName: train-flights-late
   pipelineSpec:
     components:
@@ -36,6 +36,10 @@ spec:
                 schemaTitle: system.Dataset
                 schemaVersion: 0.0.1
           parameters:
+            base:
+              defaultValue: ''
+              isOptional: true
+              parameterType: STRING
             champion:
               parameterType: STRING
             demands:
@@ -929,18 +933,19 @@ spec:
               \    model: Input[Model],\n    train: Input[Dataset],\n    holdout: Input[Dataset],\n  \
               \  demands: dict[str, Any],\n    champion: str,\n    title: str,\n    evaluation: Output[Artifact],\n\
               \    metrics: Output[Metrics],\n    classification: Output[ClassificationMetrics],\n   \
-              \ report: Output[HTML],\n    verdict: Output[Markdown],\n) -> bool:\n    \"\"\"Evaluate\
-              \ the model on the hold-out, and return whether it is accepted.\"\"\"\n    from sluice_components.evaluate.show\
-              \ import show_metrics, show_plots, summarize\n    from sluice_components.evaluate.stage\
-              \ import evaluate_plain\n    from sluice_components.parameter import read_metadata\n\n \
-              \   paths = {\n        \"model\": model.path,\n        \"train\": train.path,\n        \"\
-              holdout\": holdout.path,\n        \"evaluation\": evaluation.path,\n        \"report\":\
-              \ report.path,\n        \"verdict\": verdict.path,\n    }\n    facts = read_metadata(model)\n\
-              \    digest, interval = facts[\"training_digest\"], facts.get(\"interval\")\n    search,\
-              \ selection = facts.get(\"search\"), facts.get(\"selection\")\n    found = evaluate_plain(paths,\
-              \ demands, digest, champion, title, interval, search, selection)\n    show_metrics(found,\
-              \ metrics)\n    show_plots(found, classification)\n    verdict.metadata.update(summarize(found))\n\
-              \    return bool(found.accepted)\n\n"
+              \ report: Output[HTML],\n    verdict: Output[Markdown],\n    base: str = \"\",\n) -> bool:\n\
+              \    \"\"\"Evaluate the model on the hold-out, and return whether it is accepted.\"\"\"\n\
+              \    from sluice_components.evaluate.show import show_metrics, show_plots, summarize\n \
+              \   from sluice_components.evaluate.stage import evaluate_plain\n    from sluice_components.parameter\
+              \ import read_metadata\n\n    paths = {\n        \"model\": model.path,\n        \"train\"\
+              : train.path,\n        \"holdout\": holdout.path,\n        \"evaluation\": evaluation.path,\n\
+              \        \"report\": report.path,\n        \"verdict\": verdict.path,\n    }\n    facts\
+              \ = read_metadata(model)\n    digest, interval = facts[\"training_digest\"], facts.get(\"\
+              interval\")\n    search, selection = facts.get(\"search\"), facts.get(\"selection\")\n \
+              \   found = evaluate_plain(\n        paths, demands, digest, champion, title, interval,\
+              \ search, selection, base\n    )\n    show_metrics(found, metrics)\n    show_plots(found,\
+              \ classification)\n    verdict.metadata.update(summarize(found))\n    return bool(found.accepted)\n\
+              \n"
             env:
             - name: HOME
               value: /tmp

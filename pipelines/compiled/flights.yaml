@@ -25,6 +25,10 @@ components:
             schemaTitle: system.Dataset
             schemaVersion: 0.0.1
       parameters:
+        base:
+          defaultValue: ''
+          isOptional: true
+          parameterType: STRING
         champion:
           parameterType: STRING
         demands:
@@ -919,20 +923,21 @@ deploymentSpec:
           \    holdout: Input[Dataset],\n    demands: dict[str, Any],\n    champion:\
           \ str,\n    title: str,\n    evaluation: Output[Artifact],\n    metrics:\
           \ Output[Metrics],\n    classification: Output[ClassificationMetrics],\n\
-          \    report: Output[HTML],\n    verdict: Output[Markdown],\n) -> bool:\n\
-          \    \"\"\"Evaluate the model on the hold-out, and return whether it is\
-          \ accepted.\"\"\"\n    from sluice_components.evaluate.show import show_metrics,\
-          \ show_plots, summarize\n    from sluice_components.evaluate.stage import\
-          \ evaluate_plain\n    from sluice_components.parameter import read_metadata\n\
+          \    report: Output[HTML],\n    verdict: Output[Markdown],\n    base: str\
+          \ = \"\",\n) -> bool:\n    \"\"\"Evaluate the model on the hold-out, and\
+          \ return whether it is accepted.\"\"\"\n    from sluice_components.evaluate.show\
+          \ import show_metrics, show_plots, summarize\n    from sluice_components.evaluate.stage\
+          \ import evaluate_plain\n    from sluice_components.parameter import read_metadata\n\
           \n    paths = {\n        \"model\": model.path,\n        \"train\": train.path,\n\
           \        \"holdout\": holdout.path,\n        \"evaluation\": evaluation.path,\n\
           \        \"report\": report.path,\n        \"verdict\": verdict.path,\n\
           \    }\n    facts = read_metadata(model)\n    digest, interval = facts[\"\
           training_digest\"], facts.get(\"interval\")\n    search, selection = facts.get(\"\
-          search\"), facts.get(\"selection\")\n    found = evaluate_plain(paths, demands,\
-          \ digest, champion, title, interval, search, selection)\n    show_metrics(found,\
-          \ metrics)\n    show_plots(found, classification)\n    verdict.metadata.update(summarize(found))\n\
-          \    return bool(found.accepted)\n\n"
+          search\"), facts.get(\"selection\")\n    found = evaluate_plain(\n     \
+          \   paths, demands, digest, champion, title, interval, search, selection,\
+          \ base\n    )\n    show_metrics(found, metrics)\n    show_plots(found, classification)\n\
+          \    verdict.metadata.update(summarize(found))\n    return bool(found.accepted)\n\
+          \n"
         env:
         - name: HOME
           value: /tmp

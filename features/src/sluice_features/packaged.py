@@ -1,5 +1,6 @@
 """Reads the definition of a view that a model package recorded."""
 
+import json
 from collections.abc import Mapping
 from typing import Any
 
@@ -26,3 +27,13 @@ def parse_spec(fields: Mapping[str, Any], digest: str) -> ViewSpec:
             code="UnsupportedView",
         )
     return spec
+
+
+def identify_view(spec: ViewSpec, time: str | None) -> str:
+    """Return a text that is equal if two projects give every row the same features.
+
+    Args:
+        spec: A view of the project.
+        time: The project's time column.
+    """
+    return json.dumps([spec.digest, [key.name for key in spec.keys], time if spec.time else None])

@@ -49,6 +49,8 @@ class Reference(BaseModel):
         default_factory=dict, exclude_if=lambda value: not value
     )
     """Hold-out performance by column and segment."""
+    views: dict[str, str] = Field(default_factory=dict, exclude_if=lambda value: not value)
+    """The digest of the view behind each input that is looked up."""
 
     @classmethod
     def from_profile(cls, contract: Contract, profile: Profile) -> Self:
@@ -79,6 +81,7 @@ class Reference(BaseModel):
     def from_package(cls, package: ModelPackage) -> Self:
         """Build the full reference from a package."""
         variation = package.read(VARIATION) if VARIATION in package.manifest.files else "{}"
+        views = package.views.views if package.views else ()
         known = {
             "digest": package.digest,
             "importances": _read_importances(package),
@@ -86,6 +89,7 @@ class Reference(BaseModel):
             "variation": Variation.model_validate_json(variation),
             "performance": read_holdout_performance(package),
             "segments": {one.column: one.holdout for one in read_segments(package)},
+            "views": {name: view.digest for view in views for name in view.features},
         }
         return cls.from_profile(package.contract, package.profile).model_copy(update=known)
 

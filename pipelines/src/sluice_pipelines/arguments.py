@@ -18,6 +18,7 @@ from sluice_components.project.config import (
     as_parameter,
 )
 from sluice_components.tune.default_space import build_default_space
+from sluice_features.packaged import identify_view
 from sluice_package.portable.output_rule import OutputRule
 
 
@@ -74,6 +75,7 @@ def build_arguments(project: Project) -> TaskArguments:
             }
             | _select_sections(whole, "time", "refit")
             | _format_output_rule(project.output_rule)
+            | _name_views(project)
         ),
         project=pack(whole),
     )
@@ -123,6 +125,12 @@ def _ask_for_intervals(project: Project) -> dict[str, Any]:
     is_temporal = isinstance(project.split, TemporalSplit)
     time = {"time": project.time} if is_temporal else {}
     return {"interval": project.interval} | time | _name_owner(project)
+
+
+def _name_views(project: Project) -> dict[str, Any]:
+    """Return the views whose features a champion can take from the hold-out, if there are any."""
+    views = [identify_view(spec, project.time) for spec in project.view_specs]
+    return {"views": views} if views else {}
 
 
 def _name_owner(project: Project) -> dict[str, Any]:

@@ -201,7 +201,9 @@ class _GraphBuilder(TaskList):
             "champion": self._find_champion(),
             "title": f"{self._project.name}: evaluation",
         }
-        return self.add(evaluate, arguments, variables=_THREADS)
+        # The champion may have feature views even if this project has none.
+        base = {} if self._project.champion is None else {"base": _BASE}
+        return self.add(evaluate, {**arguments, **base}, variables=_THREADS)
 
     def _find_champion(self) -> str | TaskOutput:
         if self._project.champion is None:

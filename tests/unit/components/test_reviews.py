@@ -1,18 +1,25 @@
 """Labelled rows are added to the training rows, or are counted with the reason for omission."""
 
+from contextlib import closing
+
 import numpy as np
 import pandas as pd
 import pytest
 from sluice_components.errors import SourceError
 from sluice_components.project.config import Reviewed
 from sluice_components.reviewed_rows import REVIEWED_BY
-from sluice_components.reviews.ledger import read_reviews
+from sluice_components.reviews.ledger import read_reviews, read_served_views
 from sluice_components.reviews.plan import ReviewPlan
 from sluice_components.reviews.stage import add_reviews
 from sluice_components.train.stage import part_rows
+from sluice_ledger.monitoring import DocumentKey, DocumentKind
+from sluice_ledger.url import open_ledger, sqlite_url
+from sluice_package.package import ModelPackage
+from sluice_package.reference import Reference
 from sluice_package.schema import Column
 from support.ledger.review_rows import review_row
 from support.messages import assert_message, raises
+from support.models.view_packages import DEBTS, debt_package
 
 FEATURES = (
     Column(name="size", type="float", minimum=0),
@@ -71,6 +78,23 @@ def test_held_out_groups_stay_unseen_and_common_values_are_not_leakage():
     assert add(INPUTS | {"shop": 9}, owner=("shop",))[1].rows == 0
     assert add(INPUTS | {"shop": 9})[1].rows == 1
     assert add({"plan": "a"})[1].rows == 1
+
+
+def test_a_row_is_omitted_if_its_view_has_changed_since_it_was_served(tmp_path):
+    debt_package(tmp_path / "model")
+    body = Reference.from_package(ModelPackage.open(tmp_path / "model")).model_dump_json()
+    reviewed = Reviewed(deployment="loans", ledger=sqlite_url(tmp_path / "ledger.db"))
+    with closing(open_ledger(reviewed.ledger)) as ledger:
+        key = DocumentKey(kind=DocumentKind.REFERENCE, deployment="loans", name="loans-1")
+        ledger.put_document(key, body)
+    served = read_served_views(tmp_path, reviewed, ["loans-1", "loans-0"])
+    assert served == {"loans-1": {"amount": DEBTS.digest}, "loans-0": {}}
+    rows = {"key": review_row("r", INPUTS, label="yes", labelled_by="ann")}
+    for digest, left_out in ((DEBTS.digest, {}), ("other", {"amount: its view has changed": 1})):
+        plan = ReviewPlan(
+            reviewed=reviewed, features=FEATURES, target="y", views={"amount": digest}
+        )
+        assert add_reviews(ROWS[:80], ROWS[80:], rows, plan, served)[1].left_out == left_out
 
 
 def test_string_classes_are_compared_exactly():

@@ -24,6 +24,8 @@ from sluice_package.package import ModelPackage
 from sluice_package.portable.output_rule import NO_RULE, OutputRule
 
 from sluice_components.dataset import Dataset
+from sluice_components.errors import DataError, StoreUnavailableError
+from sluice_components.evaluate.champion_views import OwnViews, replace_features
 from sluice_components.evaluate.confidence_interval import Interval, paired_interval
 from sluice_components.evaluate.metrics import LESS_IS_BETTER, measure
 from sluice_components.evaluation_report import ChampionResult, Comparison
@@ -37,6 +39,7 @@ from sluice_components.holdout_predictions import (
 from sluice_components.model_inputs import select_inputs, select_truth
 from sluice_components.progress import report_progress
 from sluice_components.project.config import Champion, Rejection
+from sluice_components.reviewed_rows import drop_reviewed
 from sluice_components.row_hashes import find_seen_rows
 
 MODEL_FILE = "model.pkl"
@@ -66,6 +69,8 @@ class ChampionPackage:
     """The registered digest, or None if the registry has none."""
     model: str = ""
     """The version as `models:/NAME/NUMBER`, or empty if the package is not from a registry."""
+    base: str = ""
+    """Where the relative source paths of its feature views start."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -78,6 +83,10 @@ class ChampionModel:
     is_regression: bool = False
     interval: PredictionInterval | None = None
     rule: OutputRule = NO_RULE
+    views: OwnViews | None = None
+    """Its views whose features the new model's tables lack, or define differently."""
+    own_features: pd.DataFrame | None = None
+    """The features of those views for every held-out row."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -105,6 +114,8 @@ class Challenger:
     """Without it, the champion is assumed not to have seen the hold-out."""
     dataset: Dataset | None = None
     """The parts of a large hold-out. Then `frame` and `inputs` hold only a part of it."""
+    views: tuple[str, ...] = ()
+    """The views whose features are in the tables, as `identify_view` names them."""
 
     def predict(
         self, classes: Sequence[str], champion: ChampionModel | None = None
@@ -125,14 +136,28 @@ class Challenger:
         self, champion: ChampionModel | None
     ) -> Iterator[tuple[pd.DataFrame, NDArray[Any]]]:
         names = list(self.inputs.columns if champion is None else champion.features)
-        if self.dataset is None:
-            yield self.inputs if champion is None else select_inputs(self.frame, names), self.truth
+        if self.dataset is None and champion is None:
+            yield self.inputs, self.truth
             return
         done = 0
-        for frame in self.dataset.iter_frames(names):
+        for frame in self.iter_frames(champion, names):
             yield select_inputs(frame, names), self.truth[done : done + len(frame)]
             done += len(frame)
-            report_progress(f"predicting: {done:,} of {len(self.truth):,} rows")
+            if self.dataset is not None:
+                report_progress(f"predicting: {done:,} of {len(self.truth):,} rows")
+
+    def iter_frames(
+        self, champion: ChampionModel | None, names: Sequence[str] | None = None
+    ) -> Iterator[pd.DataFrame]:
+        """Yield the hold-out with at least the named columns, as a champion defines them."""
+        own = champion.own_features if champion else None
+        if champion and champion.views and names:
+            stored = [name for name in names if name not in champion.views.features]
+            names = list(dict.fromkeys([*stored, *champion.views.columns]))
+        done = 0
+        for frame in self.dataset.iter_frames(names) if self.dataset else [self.frame]:
+            yield frame if own is None else replace_features(frame, own[done : done + len(frame)])
+            done += len(frame)
 
     @property
     def is_regression(self) -> bool:
@@ -159,13 +184,24 @@ def _try_comparison(
 ) -> Comparison:
     try:
         opened = ModelPackage.open(package.folder, expect_digest=package.digest)
-        champion = _load(opened)
+        views = OwnViews.select(opened.views, challenger.views, package.base)
+        champion = replace(_load(opened), views=views)
         if obstacle := _find_obstacle(challenger, champion):
             return _not_comparable(f"{obstacle}, or remove `champion` from the project file")
-        pair, basis = _predict_fairly(challenger, champion, _find_seen(opened, rule, challenger))
+        if views is not None:
+            keys = (
+                challenger.dataset.read(views.columns) if challenger.dataset else challenger.frame
+            )
+            champion = replace(champion, own_features=views.compute(keys))
+        seen = _find_seen(opened, rule, challenger, champion)
+        pair, basis = _predict_fairly(challenger, champion, seen)
         found = _compare(rule, champion, pair, seed).model_copy(update={"basis": basis})
     except PackageError as error:
         return _not_comparable(f"the champion's package is unusable: {_advise(package, error)}")
+    except StoreUnavailableError:
+        raise
+    except DataError as error:
+        return _not_comparable(f"the champion's views cannot be computed: {error.without_data}")
     except (ValueError, TypeError, AttributeError, ImportError) as error:
         return _not_comparable(f"the champion cannot predict this hold-out: {error}")
     if reason := _explain_inconclusive(found, is_imported=opened.is_imported):
@@ -197,15 +233,16 @@ def _explain_inconclusive(found: Comparison, *, is_imported: bool) -> str:
     return ""
 
 
-def _find_seen(package: ModelPackage, rule: Champion, challenger: Challenger) -> NDArray[np.bool_]:
+def _find_seen(
+    package: ModelPackage, rule: Champion, challenger: Challenger, champion: ChampionModel
+) -> NDArray[np.bool_]:
     """Return which rows of the hold-out the champion must be assumed to have been trained on."""
     history, none = challenger.history, np.zeros(len(challenger.frame), dtype=bool)
     if history is None or package.is_imported:
         return none
     data = package.lineage.get("data", {})
     if "refit" in data:
-        frames = challenger.dataset.iter_frames() if challenger.dataset else [challenger.frame]
-        return find_seen_rows(package, frames)
+        return find_seen_rows(package, challenger.iter_frames(champion))
     split = package.lineage.get("parameters", {}).get("values", {}).get("split", {})
     is_unseen = data.get("holdout") == history.holdout_digest or (
         history.has_time and split.get("method") == "temporal"
@@ -234,8 +271,12 @@ def _predict_fairly(
 
 
 def _fit_again(champion: ChampionModel, history: History) -> ChampionModel:
-    inputs = select_inputs(history.train, champion.features)
-    truth = select_truth(history.train, history.target, champion.model)
+    rows = history.train
+    if champion.views is not None:
+        rows = drop_reviewed(rows)  # they have no keys
+        rows = replace_features(rows, champion.views.compute(rows))
+    inputs = select_inputs(rows, champion.features)
+    truth = select_truth(rows, history.target, champion.model)
     try:
         with warnings.catch_warnings(action="ignore"):
             return replace(champion, model=clone(champion.model).fit(inputs, truth))
@@ -253,7 +294,10 @@ def _find_obstacle(challenger: Challenger, champion: ChampionModel) -> str:
             f"the champion is {kinds[0]}, but {kinds[1]}; register the new model under another name"
         )
     known = challenger.dataset.schema.names if challenger.dataset else challenger.frame.columns
-    absent = [name for name in champion.features if name not in known]
+    needed = list(champion.features)
+    if views := champion.views:
+        needed = [*views.columns, *(name for name in needed if name not in views.features)]
+    absent = [name for name in needed if name not in known]
     if absent:
         return f"the champion needs the column {absent[0]!r}, which is not in `schema`; add it"
     return ""

@@ -88,6 +88,8 @@ class EvaluationConfig:
     """Applied to every prediction, as in serving."""
     refit: bool = False
     """Whether the packaged model will be a second fit on all rows."""
+    views: tuple[str, ...] = ()
+    """The project's feature views, as `identify_view` names them."""
 
 
 def evaluate(
@@ -121,6 +123,7 @@ def evaluate(
         interval=config.interval,
         rule=config.output_rule,
         dataset=holdout.dataset,
+        views=config.views,
         history=History(
             train=train.frame,
             target=config.target,
@@ -229,6 +232,7 @@ def evaluate_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
     interval: Plain | None = None,
     search: Plain | None = None,
     selection: Plain | None = None,
+    base: str = "",
 ) -> Evaluation:
     """Run `evaluate` with plain pipeline arguments, and write its three output files.
 
@@ -242,6 +246,7 @@ def evaluate_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
         interval: The prediction interval from training, if one was requested.
         search: The search trials as packed by `tune`, if any.
         selection: The feature selection as packed by `train`, if any.
+        base: Where the relative source paths of the champion's feature views start.
     """
     config = TypeAdapter(EvaluationConfig).validate_python(unpack(demands))
     model = pickle.loads(Path(paths["model"]).read_bytes())  # noqa: S301 - made by `train`
@@ -254,7 +259,8 @@ def evaluate_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
     chosen = unpack_report(FeatureSelection, selection)
     if chosen:
         config = _drop_features(config, chosen.dropped)
-    found = evaluate(model, train, holdout, config, _find_champion(champion) if champion else None)
+    current = _find_champion(champion, base) if champion else None
+    found = evaluate(model, train, holdout, config, current)
     trials = unpack_report(Search, search)
     found = found.model_copy(update={"search": trials, "selection": chosen})
     Path(paths["evaluation"]).write_text(found.model_dump_json(indent=1), encoding="utf-8")
@@ -275,10 +281,13 @@ def _slice(frame: pd.DataFrame, column: str, predictions: AnyPredictions) -> Sli
     return slice_by(column, hide_groups(frame, column), predictions)
 
 
-def _find_champion(champion: str) -> ChampionPackage:
+def _find_champion(champion: str, base: str) -> ChampionPackage:
     reference = Reference.parse(champion)
     return ChampionPackage(
-        folder=folder_at(reference.source), digest=reference.digest or None, model=reference.model
+        folder=folder_at(reference.source),
+        digest=reference.digest or None,
+        model=reference.model,
+        base=base,
     )
 
 

@@ -27,6 +27,7 @@ def evaluate(
     classification: Output[ClassificationMetrics],
     report: Output[HTML],
     verdict: Output[Markdown],
+    base: str = "",
 ) -> bool:
     """Evaluate the model on the hold-out, and return whether it is accepted."""
     from sluice_components.evaluate.show import show_metrics, show_plots, summarize
@@ -44,7 +45,9 @@ def evaluate(
     facts = read_metadata(model)
     digest, interval = facts["training_digest"], facts.get("interval")
     search, selection = facts.get("search"), facts.get("selection")
-    found = evaluate_plain(paths, demands, digest, champion, title, interval, search, selection)
+    found = evaluate_plain(
+        paths, demands, digest, champion, title, interval, search, selection, base
+    )
     show_metrics(found, metrics)
     show_plots(found, classification)
     verdict.metadata.update(summarize(found))

@@ -1,20 +1,22 @@
 """Reads reviewed rows from the ledger."""
 
 import hashlib
+import json
 import os
-from collections.abc import Iterator
-from contextlib import closing
+from collections.abc import Collection, Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any, Final
 
 from sluice_ledger.errors import LedgerError, StoreError
 from sluice_ledger.interface import Ledger
-from sluice_ledger.monitoring import ReviewRow
+from sluice_ledger.monitoring import DocumentKey, DocumentKind, ReviewRow
 from sluice_ledger.url import find_sqlite_file, open_ledger, sqlite_url
 
 from sluice_components.environment import digest_json
 from sluice_components.errors import SourceError, StoreUnavailableError
 from sluice_components.parameter import unpack
+from sluice_components.predict.batch_revision import name_batch_revision
 from sluice_components.project.config import Reviewed
 from sluice_components.step_failure import report_permanent_failure
 
@@ -65,16 +67,42 @@ def read_reviews(base: Path | str, reviewed: Reviewed) -> dict[str, ReviewRow]:
     if url is None:
         return {}
     assert reviewed.deployment is not None, "`Project.review_source` names it"
+    with _open_reviews(url, reviewed) as ledger:
+        labelled = iterate_reviews(ledger, reviewed.deployment, labelled=True)
+        rows = {_build_key(row): row for row in labelled if row.labelled_by}
+    return {key: rows[key] for key in sorted(rows)}
+
+
+def read_served_views(
+    base: Path | str, reviewed: Reviewed, revisions: Collection[str]
+) -> dict[str, dict[str, str]]:
+    """Return for each revision the digest of the view behind each input that it looked up.
+
+    Raises:
+        SourceError: The ledger cannot be read.
+    """
+    if not revisions or (url := find_ledger(base, reviewed)) is None:
+        return {}
+    found = {}
+    with _open_reviews(url, reviewed) as ledger:
+        for revision in revisions:
+            name, deployment = revision.removesuffix(name_batch_revision("")), reviewed.deployment
+            key = DocumentKey(kind=DocumentKind.REFERENCE, deployment=deployment or "", name=name)
+            document = ledger.get_document(key)
+            found[revision] = json.loads(document.body).get("views", {}) if document else {}
+    return found
+
+
+@contextmanager
+def _open_reviews(url: str, reviewed: Reviewed) -> Iterator[Ledger]:
     try:
         with closing(open_ledger(url)) as ledger:
-            labelled = iterate_reviews(ledger, reviewed.deployment, labelled=True)
-            rows = {_build_key(row): row for row in labelled if row.labelled_by}
+            yield ledger
     except LedgerError as error:
         kind = StoreUnavailableError if isinstance(error, StoreError) else SourceError
         raise kind(
             f"cannot read the reviewed rows of {reviewed.deployment}: {error}", code=error.code
         ) from error
-    return {key: rows[key] for key in sorted(rows)}
 
 
 def digest_reviews(base: Path | str, reviewed: Reviewed) -> str:

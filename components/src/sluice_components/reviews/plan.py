@@ -1,5 +1,6 @@
 """The settings of the reviews step, kept minimal so a new estimator still hits the cache."""
 
+from pydantic import Field
 from sluice_package.schema import Column
 
 from sluice_components.project.config import Project, Reviewed, Task
@@ -16,6 +17,8 @@ class ReviewPlan(Section):
     number: Column | None = None
     """The schema column of a regression target."""
     owner: tuple[str, ...] = ()
+    views: dict[str, str] = Field(default_factory=dict, exclude_if=lambda value: not value)
+    """The digest of the view behind each feature that has one."""
 
 
 def plan_reviews(project: Project) -> ReviewPlan | None:
@@ -29,4 +32,10 @@ def plan_reviews(project: Project) -> ReviewPlan | None:
         target=project.target.name,
         number=columns[project.target.column] if project.task is Task.REGRESSION else None,
         owner=project.owner,
+        views={
+            name: spec.digest
+            for spec in project.view_specs
+            for name in spec.features
+            if name in project.features.names
+        },
     )

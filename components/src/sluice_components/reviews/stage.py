@@ -14,7 +14,7 @@ from sluice_components.model_inputs import select_inputs
 from sluice_components.owners import identify_owners
 from sluice_components.parameter import unpack
 from sluice_components.reviewed_rows import REPORT_KEY, REVIEWED_BY, ReviewReport
-from sluice_components.reviews.ledger import read_reviews
+from sluice_components.reviews.ledger import read_reviews, read_served_views
 from sluice_components.reviews.plan import ReviewPlan
 from sluice_components.reviews.row_parser import RowParser, UnfitRowError
 from sluice_components.step_failure import report_permanent_failure
@@ -27,12 +27,17 @@ def add_reviews(
     holdout: pd.DataFrame | Dataset,
     rows: Mapping[str, ReviewRow],
     plan: ReviewPlan,
+    served_views: Mapping[str, Mapping[str, str]] | None = None,
 ) -> tuple[pd.DataFrame, ReviewReport]:
-    """Append the reviewed rows to the training rows, and report those that are excluded."""
+    """Append the reviewed rows to the training rows, and report those that are excluded.
+
+    `served_views` is the result of `read_served_views` for the revisions of the rows.
+    """
     parser = RowParser(plan.features, train[plan.target], plan.number)
     groups, left_out = defaultdict(list), Counter[str]()
     for row in rows.values():
         try:
+            _require_same_views(plan.views, (served_views or {}).get(row.revision, {}))
             values = parser.parse(row)
             groups[tuple(values)].append(values)
         except UnfitRowError as error:
@@ -80,8 +85,17 @@ def add_reviews_plain(
     if keys is not None:
         rows = {key: rows[key] for key in keys if key in rows}
     train, holdout = read_frame(paths["rows"]), Dataset.open(paths["holdout"])
-    whole, report = add_reviews(train, holdout, rows, wanted)
+    revisions = {row.revision for row in rows.values()} if wanted.views else set()
+    served = read_served_views(base, wanted.reviewed, revisions)
+    whole, report = add_reviews(train, holdout, rows, wanted, served)
     return {"digest": write_frame(whole, paths["train"]).digest, "reviewed": report.rows}
+
+
+def _require_same_views(wanted: Mapping[str, str], served: Mapping[str, str]) -> None:
+    """Reject a row with an outdated feature. It has no key to compute the feature again."""
+    for name, digest in sorted(wanted.items()):
+        if served.get(name, digest) != digest:
+            raise UnfitRowError(f"{name}: its view has changed")
 
 
 def _allow_missing(train: pd.DataFrame, target: str) -> pd.DataFrame:
