@@ -94,7 +94,11 @@ class FolderTree:
         self._listings.setdefault(root, {})
         selector = FileSelector(root, allow_not_found=True, recursive=True)
         for info in self.system.get_file_info(selector):
-            self._listings.setdefault(posixpath.dirname(info.path), {})[info.base_name] = info
+            folder, name = posixpath.split(info.path.rstrip("/"))
+            self._listings.setdefault(folder, {})[name] = info
+            while len(folder) > len(root):  # Google's listing omits folders without a marker
+                path, (folder, name) = folder, posixpath.split(folder)
+                self._listings.setdefault(folder, {})[name] = FileInfo(path, FileType.Directory)
 
     def _require_listed(self, folder: str, pattern: str, *, is_folder: bool) -> None:
         """Reject matches that the listing omits: broken links, and names that are not UTF-8."""

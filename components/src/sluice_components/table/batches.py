@@ -29,6 +29,7 @@ from sluice_components.table.read import (
     clean_table,
     find_filled_rows,
     find_places,
+    format_mixed,
     open_table,
     read_places,
     refuse_no_rows,
@@ -64,7 +65,10 @@ def iter_batches(
     for place, file in enumerate(files):
         for table, lines in _iter_file(file, stated, columns):
             _require_valid_text(file, table)
-            cells = [to_text(table[name]) if name in mixed else table[name] for name in columns]
+            cells = [
+                format_mixed(file, name, table[name]) if name in mixed else table[name]
+                for name in columns
+            ]
             yield LoadedTable(
                 table=pa.Table.from_arrays(cells, names=list(columns)),
                 names=names,

@@ -93,7 +93,7 @@ def read_table(
     parts = [_read(open_table(file, stated, columns), stated, columns) for file in files]
     tables = [table for table, _ in parts]
     return LoadedTable(
-        table=pa.concat_tables(_unify(tables)),
+        table=pa.concat_tables(_unify(files, tables)),
         names=tuple(file.name for file in files),
         file=np.repeat(np.arange(len(parts)), [table.num_rows for table in tables]),
         line=np.concatenate([lines for _, lines in parts]),
@@ -293,7 +293,23 @@ def find_filled_rows(table: pa.Table) -> NDArray[np.bool_]:
     return filled
 
 
-def _unify(tables: Sequence[pa.Table]) -> Iterator[pa.Table]:
+def format_mixed(file: TableFile, name: str, column: pa.ChunkedArray) -> pa.ChunkedArray:
+    """Format a column as text, because it has another type in another file.
+
+    Raises:
+        SourceError: The column holds lists, or bytes that are not text.
+    """
+    try:
+        return to_text(column)
+    except (pa.ArrowInvalid, pa.ArrowNotImplementedError):
+        raise SourceError(
+            f"{file.name}: the column {name!r} has the type {column.type} here, but another type "
+            "in other files of the table; export all files with the same types",
+            code="TableSchemaMismatch",
+        ) from None
+
+
+def _unify(files: Sequence[TableFile], tables: Sequence[pa.Table]) -> Iterator[pa.Table]:
     """Yield the tables with matching types. A column that differs between files becomes text.
 
     A column that has invalid text in one file becomes bytes in all, so that it is rejected.
@@ -301,9 +317,9 @@ def _unify(tables: Sequence[pa.Table]) -> Iterator[pa.Table]:
     fields = list(zip(*(table.schema for table in tables), strict=True))
     are_mixed = [len({field.type for field in same}) > 1 for same in fields]
     are_invalid = [INVALID_TEXT in map(find_declared, same) for same in fields]
-    for table in tables:
-        columns = list[pa.ChunkedArray]()
-        for column, is_mixed, is_invalid in zip(table.columns, are_mixed, are_invalid, strict=True):
-            cells = to_text(column) if is_mixed else column
-            columns.append(cells.cast(pa.binary()) if is_mixed and is_invalid else cells)
+    for file, table in zip(files, tables, strict=True):
+        columns = table.columns
+        for place in np.flatnonzero(are_mixed).tolist():
+            cells = format_mixed(file, table.column_names[place], columns[place])
+            columns[place] = cells.cast(pa.binary()) if are_invalid[place] else cells
         yield pa.Table.from_arrays(columns, names=table.column_names)

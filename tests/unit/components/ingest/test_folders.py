@@ -2,13 +2,15 @@
 
 import gzip
 import io
+from types import SimpleNamespace
 
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+from pyarrow.fs import FileInfo, FileType
 from sluice_components.errors import SourceError
 from sluice_components.ingest.fingerprint import content_digests
-from sluice_components.ingest.folder_tree import would_read
+from sluice_components.ingest.folder_tree import FolderTree, would_read
 from sluice_components.ingest.open_source import open_files
 from sluice_components.ingest.reader import column_names, read_source
 from sluice_components.ingest.source_file import find_files
@@ -192,3 +194,9 @@ def test_a_pattern_may_start_in_the_working_directory(tmp_path, monkeypatch):
 )
 def test_an_output_is_recognized_as_a_future_input(source, file, is_read):
     assert would_read(source, file) is is_read
+
+
+def test_subfolders_are_found_in_a_store_that_lists_only_objects():
+    objects = [FileInfo(f"lake/t/{name}", FileType.File) for name in ("a.csv", "x=1/y=2/b.csv")]
+    tree = FolderTree(SimpleNamespace(get_file_info=lambda _: objects))
+    assert list(tree.select("lake/t", [])) == ["a.csv", "x=1/y=2/b.csv"]

@@ -1,6 +1,7 @@
 """Reading in batches gives the same cells, types and line numbers as reading a whole table."""
 
 import json
+from datetime import UTC, datetime
 
 import numpy as np
 import pyarrow as pa
@@ -9,8 +10,10 @@ import pytest
 from sluice_components.errors import SourceError
 from sluice_components.ingest.open_source import open_source
 from sluice_components.ingest.reader import read_source
+from sluice_components.ingest.stage import build_table
 from sluice_components.project.source import Source
 from sluice_components.table import batches
+from sluice_package.schema import Column
 from support.messages import raises
 
 ROWS = "".join(f"{n},x{n},{n / 2}\n" for n in range(40))
@@ -65,3 +68,35 @@ def test_file_that_changes_between_batches_is_rejected(tmp_path):
         file.write("1,2,3\n")
     with raises(SourceError, "SourceChanged", "t.csv"):
         list(found)
+
+
+def write_partitions(folder, *tables):
+    for day, table in enumerate(tables):
+        (folder / f"day={day}").mkdir()
+        pq.write_table(pa.table(table), folder / f"day={day}" / "part-0.parquet")
+
+
+@pytest.mark.parametrize(
+    ("changed", "code"),
+    [
+        ({"a": [2], "c": [2]}, "UnknownColumn"),
+        ({"a": [2], "b": [[2]]}, "TableSchemaMismatch"),
+        ({"a": [2], "b": [b"\xff"]}, "TableSchemaMismatch"),
+    ],
+)
+def test_incompatible_partition_is_named(tmp_path, changed, code):
+    write_partitions(tmp_path, {"a": [1], "b": [1]}, changed)
+    with raises(SourceError, code, "day=1", "'b'"):
+        read_source(tmp_path, Source(path="."), ["a", "b"])
+    with raises(SourceError, code, "day=1", "'b'"):
+        list(open_source(tmp_path, Source(path=".")).batches(["a", "b"]))
+
+
+def test_partitions_with_different_time_zones_are_converted_to_utc(tmp_path):
+    noon = datetime(2024, 1, 1, 12, tzinfo=UTC)
+    kinds = [("us", "Europe/Berlin"), ("ms", "Asia/Tokyo"), ("ns", None)]
+    times = [pa.array([noon], pa.timestamp(*kind)) for kind in kinds]
+    write_partitions(tmp_path, *({"a": [1], "b": cells} for cells in times))
+    assert_same_as_whole(tmp_path, ".")
+    table = build_table(Source(path="."), [], [Column(name="b", type="timestamp")], base=tmp_path)
+    assert table["b"].tolist() == [noon.replace(tzinfo=None)] * 3
