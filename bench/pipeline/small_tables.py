@@ -23,7 +23,8 @@ import numpy as np
 import pyarrow.csv
 from changed_parameter import children_seconds
 from large_table import ROOT, draw_rows
-from sluice_package.layout import LINEAGE, MANIFEST
+from sluice_package.layout import LINEAGE
+from sluice_package.package import ModelPackage
 
 SCRATCH: Final = ROOT / "build" / "bench" / "small-tables"
 SLUICE: Final = str(Path(sys.executable).with_name("sluice"))
@@ -133,7 +134,7 @@ def read_package(folder: Path) -> dict[str, bytes]:
     code = json.loads((folder / LINEAGE).read_bytes())["code"]["digest"].encode()
     return {
         name: (folder / name).read_bytes().replace(code, b"")
-        for name in json.loads((folder / MANIFEST).read_bytes())["files"]
+        for name in ModelPackage.open(folder).manifest.files
     }
 
 

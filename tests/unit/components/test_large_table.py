@@ -14,8 +14,9 @@ from sluice_components.engine.duckdb_engine import DuckDbEngine
 from sluice_components.errors import DataError, LeakageError, SourceError, TargetError
 from sluice_components.evaluate import holdout_rows
 from sluice_components.evaluate.holdout_check import require_unseen_rows
+from sluice_components.ingest.open_source import open_files
 from sluice_components.model_inputs import LabelledRows
-from sluice_components.project.config import Reviewed, Target
+from sluice_components.project.config import Reviewed, Source, Target
 from sluice_components.project.engine import EngineSettings
 from sluice_components.reviews.plan import ReviewPlan
 from sluice_components.reviews.stage import add_reviews
@@ -24,6 +25,8 @@ from sluice_components.row_use import summarize_rows
 from sluice_components.split import parts
 from sluice_components.split.plan import SplitPlan
 from sluice_components.split.sample import allocate, draw_sample
+from sluice_components.table import read
+from sluice_components.table.profile import profile_table
 from sluice_package.schema import Column
 from sluice_pipelines.verification import make_again
 from support.data.engine_stages import Stages, limit_parts
@@ -207,3 +210,24 @@ def test_a_full_disk_is_reported_and_leaves_no_intermediate_files(tmp_path):
         stages.ingest(EngineSettings.model_validate({"duckdb": {"spill": "big"}}), 700)
 
     assert not [*(tmp_path / "big").iterdir(), *stages.folder.iterdir()]
+
+
+def test_a_large_parquet_file_is_profiled_in_chunks_with_the_same_result(tmp_path, monkeypatch):
+    (tmp_path / "year=2024").mkdir()
+    ROWS.assign(shop=ROWS["shop"].where(ROWS.index > 800)).to_parquet(tmp_path / "year=2024/a")
+    source = Source(path=".")
+    files = open_files(tmp_path, source)
+    whole = profile_table(files, source)
+
+    monkeypatch.setattr(read, "CHUNK_ROWS", 700)
+
+    assert [len(piece) for _, piece in read.iter_table(files, source)] == [700, 700, 600]
+    assert profile_table(files, source) == whole
+
+
+def test_the_size_limit_also_applies_to_a_parquet_file_that_is_read_in_parts(tmp_path):
+    ROWS.to_parquet(tmp_path / "rows.parquet")
+    project = build_project(ROWS, "y", source={"path": "rows.parquet", "max_unpacked": "40KB"})
+
+    with raises(SourceError, "SizeLimitExceeded", "rows.parquet", "max_unpacked"):
+        Stages(project, tmp_path, tmp_path / "out").ingest(EngineSettings(), 700)

@@ -12,6 +12,7 @@ from sluice_components.memory import find_free_memory, measure_fitting_share
 from sluice_components.plural import format_count
 from sluice_components.table.file import TableFile, find_type, format_size, read_head
 from sluice_components.table.format import FileType
+from sluice_components.table.parquet import count_rows
 
 _LEAST_CELL_BYTES: Final = 40
 """A lower bound on the bytes per cell in the most memory-intensive step. Validation takes 56 for
@@ -36,6 +37,17 @@ def fits_in_memory(tables: Sequence[tuple[Sequence[TableFile], int]]) -> bool:
     ]
     cells = sum(size.rows * columns for size, columns in sizes)
     return measure_fitting_share(cells, sum(size.text_bytes for size, _ in sizes)) >= 1
+
+
+def require_size_limit(files: Sequence[TableFile], columns: int) -> None:
+    """Apply `max_unpacked` to Parquet files, which can hold billions of rows in a few bytes.
+
+    Raises:
+        SourceError: A file is corrupt, or exceeds the limit.
+    """
+    for file in files:
+        if find_type(file) is FileType.PARQUET:
+            count_rows(file, columns)
 
 
 def require_memory(files: Sequence[TableFile], columns: int) -> None:

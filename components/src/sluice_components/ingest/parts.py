@@ -31,6 +31,7 @@ from sluice_components.errors import ContractError, DataError
 from sluice_components.ingest.columns import Contract, find_column, name_source, to_series
 from sluice_components.ingest.join import refuse_repeated_key
 from sluice_components.ingest.load_parts import Parts, load_parts
+from sluice_components.ingest.memory import require_size_limit
 from sluice_components.ingest.open_source import open_source
 from sluice_components.ingest.views.coverage import require_matches
 from sluice_components.ingest.views.events import ARROW_TYPES, load_events
@@ -96,6 +97,7 @@ class _PartBuilder:
     def load(self, source: Source, names: Mapping[str, str]) -> Parts:
         """Read a source, given the stored name of each column of the result."""
         opened, where = open_source(self.base, source), name_source(source, self.base)
+        require_size_limit(opened.files, len(names))
         return load_parts(self.engine, opened, names, self.contract, where)
 
     def join(self, left: Parts, join: Join) -> Parts:

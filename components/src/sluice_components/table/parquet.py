@@ -49,6 +49,21 @@ def read_header(file: TableFile) -> tuple[tuple[str, ...], frozenset[str]]:
         return names, frozenset(_iter_categories(schema))
 
 
+def count_rows(file: TableFile, columns: int) -> int:
+    """Return the number of rows, without reading them.
+
+    Raises:
+        SourceError: The file is corrupt, or that many columns of it exceed the size limit.
+    """
+    if isinstance(file, LakeFile):
+        rows = file.rows
+    else:
+        with _open(file) as stream:
+            rows = int(pq.read_metadata(stream).num_rows)
+    file.require_size(rows * columns * _CELL_BYTES)
+    return rows
+
+
 def read_parquet(file: TableFile, header: Sequence[str], places: Sequence[int]) -> pa.Table:
     """Read the columns at the given positions of the header.
 

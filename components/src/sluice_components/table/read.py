@@ -27,12 +27,13 @@ from sluice_components.table.format import FileType, TableFormat
 from sluice_components.table.lake_file import number_rows
 from sluice_components.table.layout import Layout, find_layout
 from sluice_components.table.pandas_types import is_unnamed_index
-from sluice_components.table.parquet import read_header, read_parquet
+from sluice_components.table.parquet import count_rows, iter_parquet, read_header, read_parquet
 from sluice_components.table.partition import FolderFile, add_partition, find_partition, find_stored
 from sluice_components.table.quoted_lines import require_separate_fields
 from sluice_components.table.records import read_avro, read_json
 from sluice_components.table.workbook import read_workbook
 
+CHUNK_ROWS: Final = 250_000
 _SHOWN: Final = 60
 NOT_IN_TABLE: Final = (
     "move unrelated files out of the folder, or select the data files with a pattern such as *.csv"
@@ -114,7 +115,7 @@ def iter_table(
         columns = _choose_columns(opened, first, files[0])
         first = first or columns
         if opened.layout is None:
-            yield file, _read(opened, stated, columns)[0]
+            yield from ((file, piece) for piece in _iter_typed(opened, stated, columns))
             continue
         stored = find_stored(file, columns, opened.names)
         places = find_places(opened, stored)
@@ -122,6 +123,19 @@ def iter_table(
             cleaned = clean_table(piece.rename_columns(stored), stated)
             filled = cleaned.filter(pa.array(find_filled_rows(cleaned)))
             yield file, add_partition(file, filled, stated).select(columns)
+
+
+def _iter_typed(
+    opened: OpenedFile, stated: TableFormat, columns: Sequence[str]
+) -> Iterator[pa.Table]:
+    """Yield the rows of a file that is not text. Only a large Parquet file has several chunks."""
+    file, stored = opened.file, find_stored(opened.file, columns, opened.names)
+    if opened.table is not None or count_rows(file, len(stored)) <= CHUNK_ROWS:
+        yield _read(opened, stated, columns)[0]
+        return
+    for piece in iter_parquet(file, opened.names, find_places(opened, stored), CHUNK_ROWS):
+        cleaned = clean_table(piece, stated).rename_columns(stored)
+        yield add_partition(file, cleaned, stated).select(columns)
 
 
 def _choose_columns(opened: OpenedFile, first: Sequence[str], first_file: TableFile) -> list[str]:
