@@ -34,8 +34,8 @@ from sluice_components.project.engine import EngineSettings
 ROOT: Final = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests"))
 
-from support.data.engine_stages import Stages  # noqa: E402
-from support.spark.cluster import QUICK_JAVA, WORKERS, SparkCluster, spark_cluster  # noqa: E402
+from support.data.engine_stages import Stages  # type: ignore[import-not-found]  # noqa: E402
+from support.spark.cluster import QUICK_JAVA, WORKERS, SparkCluster, spark_cluster  # type: ignore[import-not-found]  # noqa: E402
 
 FILE_ROWS: Final = 250_000
 CORES: Final = 32
