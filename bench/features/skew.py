@@ -1,7 +1,7 @@
 """Measure whether the skew check tells lag from wrong values, and rolls back only the latter.
 
-The first part runs the real fill, store and recomputation on seeded events, some of which reach
-the source after the fill. The second part runs two canaries on a local installation with the
+One part runs the real fill, store and recomputation on seeded events, some of which reach
+the source after the fill. The other runs two canaries on a local installation with the
 default guardrails: one whose store lags, and one whose store is wrong for 5% of the customers.
 `judge/feature_skew.py` measures the error rates of the gate.
 """
@@ -25,13 +25,13 @@ from sluice_monitor.skew.offline_view import OfflineView
 sys.path.insert(0, str(Path(__file__).parent))
 sys.path.insert(0, str(Path(__file__).parents[2] / "tests"))
 
-from support.features.oracle import DAY, HOUR, START, generate, make_spec
-from support.local.skewed_store import SkewedStore
-from support.local.world import laptop_in
-from support.monitor.served_view import FILE, ServedView
+from support.features import oracle  # type: ignore[import-not-found]
+from support.local.skewed_store import SkewedStore  # type: ignore[import-not-found]
+from support.local.world import laptop_in  # type: ignore[import-not-found]
+from support.monitor.served_view import FILE, ServedView  # type: ignore[import-not-found]
 from view_claims import report
 
-KEYS, ROWS, AS_OF = 500, 2000, START + 3 * DAY
+KEYS, ROWS, AS_OF = 500, 2000, oracle.START + 3 * oracle.DAY
 FAULT, LIMIT_ROWS = 0.05, 2000
 LATE_SHARES = (0, 0.001, 0.02)
 """The share of the events before a fill that reach the source after it."""
@@ -40,13 +40,13 @@ Claim = tuple[str, bool]
 
 def classify(seed: int, late_share: float) -> tuple[Counter[str], Counter[str]]:
     """Return the verdicts on correct rows, and on rows in which a sum was raised by 10%."""
-    rng, events = random.Random(seed), generate(seed, events=20 * KEYS, keys=KEYS).events
-    spec = make_spec() if seed % 2 else make_spec(known_at=None)
+    rng, events = random.Random(seed), oracle.generate(seed, events=20 * KEYS, keys=KEYS).events
+    spec = oracle.make_spec() if seed % 2 else oracle.make_spec(known_at=None)
     with TemporaryDirectory() as folder, closing(DuckDbSession()) as session:
         view = ServedView(Path(folder), spec)
         view.fill([one for one in events if rng.random() >= late_share], AS_OF)
         asked = [
-            {"customer": rng.randrange(KEYS), "at": AS_OF + rng.randrange(6 * HOUR)}
+            {"customer": rng.randrange(KEYS), "at": AS_OF + rng.randrange(6 * oracle.HOUR)}
             for _ in range(ROWS)
         ]
         lookups = [((one.keys["customer"],), one.views[spec.name]) for one in view.look_up(asked)]
@@ -116,8 +116,9 @@ def main() -> int:
     parser.add_argument("--trials", type=int, default=10, help="fills per share of late events")
     parser.add_argument("--quick", action="store_true", help="two fills, and no real processes")
     given = parser.parse_args()
-    claims = list(measure_verdicts(2 if given.quick else given.trials))
-    return report("features-skew", [], claims if given.quick else [*claims, *measure_rollouts()])
+    claims = [] if given.quick else list(measure_rollouts())
+    claims += measure_verdicts(2 if given.quick else given.trials)
+    return report("features-skew", [], claims)
 
 
 if __name__ == "__main__":

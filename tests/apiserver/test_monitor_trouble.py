@@ -1,5 +1,7 @@
 """The monitor on a real API server and the ledger's real service."""
 
+from contextlib import closing
+
 import pytest
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
@@ -7,6 +9,7 @@ from support.kube.sluice_kinds import install_kinds
 from support.ledger.service import ServiceProcess
 from support.ledger.world import new_database
 from support.monitor.monitored_model import MonitoredModel
+from support.monitor.skewed_model import SkewedModel
 
 pytestmark = pytest.mark.stress
 
@@ -49,3 +52,14 @@ def test_two_monitors_and_an_hour_without_the_ledger_give_one_incident(
         "Recovered",
     ]
     assert (model.status.state, model.status.rows) == ("Ok", 55 * 500)
+
+
+def test_wrong_features_are_reported_with_examples(control_plane, namespace, service, tmp_path):
+    install_kinds(control_plane)
+    api = KubernetesClient(login(control_plane.kubeconfig))
+    model = SkewedModel(tmp_path, api, service.address.ledger().in_namespace(namespace), namespace)
+    with closing(model.view.store):
+        model.log(wrong=20)
+    skew = model.check()
+    assert (skew.rows, skew.wrong, skew.examples[0].served) == (100, 0.2, "123456.5")
+    assert (model.count().wrong, model.endings) == (20, ["Open"])

@@ -20,6 +20,7 @@ from sluice_ledger.served_rows import (
     MAX_WAITING_SERVED,
     RowCheck,
     ServedRow,
+    SkewVerdict,
     WaitingPage,
     WaitingRow,
 )
@@ -48,16 +49,14 @@ SELECT {{columns}} FROM served_row
 WHERE {OF_REVISION} AND checked IS NULL AND sequence > :cursor ORDER BY sequence LIMIT :most
 """
 _NEXT_CHECK = f"UPDATE served_log SET checked = checked + 1 WHERE {OF_REVISION} RETURNING checked"
-_CHECK = f"""
+CHECK_SERVED = f"""
 UPDATE served_row
-SET checked = :checked, verdict = new.verdict, culprit = new.culprit, body = NULL,
-    entities = CASE WHEN new.verdict = 'wrong' THEN entities END
-FROM (
-    SELECT CAST({{0}} AS bigint) AS number, {{1}} AS verdict, {{2}} AS culprit FROM {{rows}}
-) AS new
-WHERE {OF_REVISION} AND sequence = new.number AND checked IS NULL
+SET checked = :checked, verdict = :verdict, culprit = :culprit, body = NULL,
+    entities = CASE WHEN :is_wrong THEN entities END
+WHERE {OF_REVISION} AND checked IS NULL AND sequence IN ({{sequences}})
 RETURNING sequence
 """
+"""It lists the numbers, because a join with a JSON array can take quadratic time."""
 EXPIRE_SERVED = """
 DELETE FROM served_row WHERE (deployment, revision, sequence) IN (
     SELECT deployment, revision, sequence FROM served_row WHERE arrived < :before
@@ -65,7 +64,6 @@ DELETE FROM served_row WHERE (deployment, revision, sequence) IN (
 )
 RETURNING sequence
 """
-_MAX_FIELDS = 6
 
 
 class SqlServedRows(NamespacedStore):
@@ -109,12 +107,17 @@ class SqlServedRows(NamespacedStore):
     def record_checks(self, deployment: str, revision: str, checks: Sequence[RowCheck]) -> int:
         """See `ServedRowStore.record_checks`."""
         asked = {"deployment": self._find_key(deployment), "revision": revision}
-        rows = json.dumps([(one.sequence, one.verdict, one.culprit or None) for one in checks])
+        groups, new = defaultdict(list), 0
+        for one in checks:
+            groups[one.verdict, one.culprit].append(f"{one.sequence:d}")
         with self._begin_write() as execute:
             if not (numbers := execute(_NEXT_CHECK, asked)):
                 return 0
-            values = {**asked, "checked": numbers[0][0], "rows": rows}
-            return len(execute(self._fill_in(_CHECK), values))
+            for (verdict, culprit), sequences in groups.items():
+                values = {"checked": numbers[0][0], "verdict": str(verdict), **asked}
+                values |= {"culprit": culprit or None, "is_wrong": verdict is SkewVerdict.WRONG}
+                new += len(execute(CHECK_SERVED.format(sequences=", ".join(sequences)), values))
+        return new
 
     def _insert_served(self, execute: Execute, rows: Sequence[ServedRow]) -> int:
         """Insert the rows of one revision, and delete those that have waited for too long."""
@@ -125,13 +128,10 @@ class SqlServedRows(NamespacedStore):
             for n, one in enumerate(rows)
         ]
         values |= {"first": last - len(rows) + 1, "now": self._clock(), "rows": json.dumps(listed)}
-        new = len(execute(self._fill_in(_INSERT), values))
+        fields = map(self._JSON_FIELD.format, range(len(listed[0])))
+        new = len(execute(_INSERT.format(*fields, rows=self._JSON_ROWS), values))
         execute(EVICT_SERVED, {**values, "evicted": last - MAX_WAITING_SERVED})
         return new
-
-    def _fill_in(self, statement: str) -> str:
-        fields = map(self._JSON_FIELD.format, range(_MAX_FIELDS))
-        return statement.format(*fields, rows=self._JSON_ROWS)
 
     @abstractmethod
     def _begin_write(self) -> AbstractContextManager[Execute]:

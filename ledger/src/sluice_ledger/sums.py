@@ -184,7 +184,8 @@ SKEW_LOG = f"SELECT last, checked FROM served_log WHERE {OF_REVISION}"
 _NEW_CHECKS = f"{OF_REVISION} AND checked > :cursor AND sequence > :logged_after"
 SKEW_VERDICTS = f"SELECT verdict, COUNT(*) FROM served_row WHERE {_NEW_CHECKS} GROUP BY verdict"
 SKEW_NEW_CULPRITS = f"""
-SELECT COUNT(DISTINCT culprit) FROM served_row AS new WHERE {_NEW_CHECKS} AND NOT EXISTS (
+SELECT COUNT(DISTINCT culprit) FROM served_row AS new
+WHERE {_NEW_CHECKS} AND culprit IS NOT NULL AND NOT EXISTS (
     SELECT 1 FROM served_row WHERE culprit = new.culprit AND checked <= :cursor
       AND {OF_REVISION} AND sequence > :logged_after
 )

@@ -7,6 +7,7 @@ from sluice_ledger.sql_monitoring import (
     SUMMARIES,
     WAITING_REVIEWS,
 )
+from sluice_ledger.sql_served_rows import CHECK_SERVED, EVICT_SERVED
 from sluice_ledger.sqlite.schema import TABLES
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.ledger.queries import build_queries
@@ -24,6 +25,7 @@ BOUND = {
     "last": 99,
     "most": 50,
     "since": 5,
+    **dict.fromkeys(("checked", "verdict", "culprit", "is_wrong", "evicted"), 1),
 }
 
 
@@ -62,3 +64,9 @@ def test_a_page_is_scanned_from_the_cursor_and_needs_no_sorting(query):
     steps = plan_of(query.format(columns="*"))
     assert "sequence>?" in steps[0]
     assert not any("ORDER BY" in step for step in steps)
+
+
+@pytest.mark.parametrize("statement", [CHECK_SERVED, EVICT_SERVED])
+def test_served_rows_are_found_by_their_numbers(statement):
+    (step,) = plan_of(statement.format(sequences="1, 2, 3"))
+    assert "sequence" in step

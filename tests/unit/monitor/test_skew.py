@@ -5,64 +5,24 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from prometheus_client import generate_latest
 from sluice.services.monitor import wording
 from sluice_kube.resources import MODEL_DEPLOYMENT
-from sluice_ledger.monitoring import DocumentKey, DocumentKind
-from sluice_ledger.queries import SkewOutcomesQuery
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_monitor.controller import ControllerSettings, MonitorController
-from sluice_monitor.server.metrics import MonitorCollector, build_registry
 from support.features.online import select_known
-from support.features.oracle import DAY, START, generate, make_spec
+from support.features.oracle import DAY
 from support.kube.memory_api_server import MemoryApiServer
-from support.monitor.monitored_model import NAME, MonitoredModel
-from support.monitor.served_view import FILE, ServedView, to_served
-
-AS_OF = START + 3 * DAY
-SECRET = 4_711_000
-EVENTS = [
-    one | {"customer_id": SECRET + one["customer_id"]}
-    for one in generate(1, keys=10).events
-    if one["customer_id"] is not None
-]
-ROWS = [{"customer": SECRET + n % 10, "at": AS_OF} for n in range(100)]
-SPEC = make_spec(latest=(), aggregates=make_spec().aggregates[-3:-1])
-
-
-class SkewedModel(MonitoredModel):
-    def log(self, wrong=0, revision="v1", personal=()):
-        key = DocumentKey(kind=DocumentKind.VIEWS, deployment=NAME, name=revision)
-        self.ledger.put_document(key, self.view.describe(*personal))
-        rows = self.view.look_up(ROWS)
-        for row in rows[:wrong]:
-            row.views["spending"].values["spent_2d"] = 123456.5
-        self.ledger.append_served(to_served(rows, NAME, revision))
-
-    def check(self):
-        """Run a pass that starts a check, and one that reports it."""
-        for _ in range(2):
-            self.wait(1)
-            self.monitors[0].wait_for_skew(60)
-        return self.status.skew[-1]
-
-    def count(self, revision="v1"):
-        return self.ledger.query(SkewOutcomesQuery(deployment=NAME, revision=revision, cursor=0))
-
-    @property
-    def metrics(self):
-        collector = MonitorCollector(get_controller=lambda: self.monitors[0])
-        return generate_latest(build_registry(collector)).decode()
+from support.monitor.monitored_model import NAME
+from support.monitor.served_view import FILE, to_served
+from support.monitor.skewed_model import AS_OF, EVENTS, ROWS, SECRET, SPEC, SkewedModel
 
 
 @pytest.fixture
 def model(tmp_path):
-    view = ServedView(tmp_path, SPEC)
-    with SqliteLedger(tmp_path / "ledger.db") as ledger, closing(view.store):
-        view.fill(EVENTS, AS_OF)
-        made = SkewedModel(MemoryApiServer(), ledger, maxAge="0s")
-        made.view = view
-        yield made
+    with SqliteLedger(tmp_path / "ledger.db") as ledger:
+        made = SkewedModel(tmp_path, MemoryApiServer(), ledger)
+        with closing(made.view.store):
+            yield made
 
 
 def test_wrong_features_open_an_incident_that_survives_a_restart(model):
@@ -158,3 +118,17 @@ def test_a_row_of_another_format_is_not_verified(model):
     skew = model.check()
     assert (skew.unknown, model.count().equal) == (0.2, 100)
     assert "do not match the revision's views" in model.condition("FeatureSkew").message
+
+
+@pytest.mark.integration
+def test_a_rolled_back_revision_keeps_its_examples_but_raises_no_alert(model):
+    body = model.api.get(MODEL_DEPLOYMENT, model.namespace, NAME)
+    body["status"]["history"] = [{"revision": {"name": "v2"}, "outcome": "RolledBack"}]
+    model.api.replace_status(MODEL_DEPLOYMENT, body)
+    model.log(wrong=1, revision="v2")
+    model.check()
+    model.log(revision="v2")
+    (model.view.folder / FILE).unlink()
+    skew = model.check()
+    assert (len(skew.examples), skew.problem, model.count("v2").waiting) == (1, "", 100)
+    assert "sluice_monitor_skew_unchecked{" not in model.metrics

@@ -31,7 +31,7 @@ class RevisionSkew:
         self._views = ""
         self._behind_since: datetime | None = None
         self.report: SkewReport | None = None
-        """None until the revision is known to log features."""
+        """None until `load` finds that the revision logs features."""
 
     def load(self) -> None:
         """Look for the revision's views, and resume from its stored report."""
@@ -72,6 +72,9 @@ class RevisionSkew:
         checks = [one.to_check() for one in final]
         if self._ledger.record_checks(self._deployment, self._revision, checks):
             report = report.add(summarize(final, now))
+        elif checks:  # another monitor was faster, and writes the report
+            self.load()
+            return
         is_decided = any(one.verdict is not SkewVerdict.UNCHECKED for one in checks)
         is_blocked = checked[-1].is_early or not is_decided
         self._save(report, checked[-1].doubt if is_blocked else "")

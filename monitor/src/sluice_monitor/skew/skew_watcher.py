@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Final
 
-from sluice_core.api.modelmonitor import Signal
+from sluice_core.api.modelmonitor import Signal, SkewStatus
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
 
@@ -63,12 +63,11 @@ class SkewWatcher:
         except LedgerError as failure:
             error = str(failure)
         statuses = tuple(
-            one.skew.report.to_status(name)
+            report.to_status(name)
             for name, one in self._revisions.items()
-            if one.skew.report is not None
+            if (report := one.skew.report) is not None
         )
-        if problem := error or self._error:
-            statuses = tuple(one.model_copy(update={"problem": problem[:500]}) for one in statuses)
+        statuses = tuple(_show_problem(one, deployment, error or self._error) for one in statuses)
         stable = next((one for one in statuses if one.revision == deployment.stable.name), None)
         if stable is None:
             return replace(found, skew=statuses)
@@ -126,6 +125,13 @@ class SkewWatcher:
             offline = OfflineViews(stack, self._resources.sources)
             for revision, rows in waiting:
                 revision.check(rows, offline, now)
+
+
+def _show_problem(status: SkewStatus, deployment: Deployment, error: str) -> SkewStatus:
+    """Add the monitor's own error. A revision that no longer serves has no problem to alert on."""
+    is_serving = deployment.is_on_trial or status.revision == deployment.stable.name
+    problem = (error or status.problem) if is_serving else ""
+    return SkewStatus.model_validate(dict(status) | {"problem": problem})
 
 
 def _is_lookup_due(revision: _Revision, uptime: float, longest: float) -> bool:

@@ -37,6 +37,7 @@ from support.cli.backup_site import (
 from support.cli.command_line import sluice
 from support.cli.printed import assert_code, assert_error, assert_line, find_numbers
 from support.eventually import eventually
+from support.ledger.rows import served
 from support.messages import assert_message
 
 pytestmark = pytest.mark.integration
@@ -78,6 +79,7 @@ def source(server, installed, tmp_path_factory):
     with new_site(server, tmp_path_factory.mktemp("source"), installed) as site:
         with site.open_ledger() as ledger:
             write_answers(ledger, range(3000))
+            ledger.append_served([served("r1", keys=["7"])])
         client = connect_mlflow(site)
         client.create_registered_model("churn")
         client.create_model_version("churn", site.store.put(BUCKET, PACKAGE, b"a model"))
@@ -174,6 +176,7 @@ def test_services_that_run_during_a_restore_continue_with_all_data(source, made,
         assert target.read_all() == source.read_all()
         write_answers(ledger, range(2990, 3010))
         counted = ledger.arm_outcomes("churn", "churn-a", 0)
+        assert ledger.erase("7").served_rows == 1
     assert (counted.total, counted.wrong) == (3010, 301)
     assert [one.name for one in registry.search_registered_models()] == ["churn"]
     assert registry.get_model_version_by_alias("churn", "champion").source.endswith(PACKAGE)
