@@ -15,6 +15,7 @@ UNITS = (
     "package",
     "ledger",
     "kube",
+    "features",
     "core",
     "operator",
     "components",
