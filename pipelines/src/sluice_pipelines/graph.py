@@ -76,6 +76,8 @@ class Graph:
     """The environment variables that the sources use. In a cluster, they come from the Secret."""
     engine_secrets: tuple[str, ...] = ()
     """Those of the variables that the engine uses, which steps after `ingest` need too."""
+    view_secrets: tuple[str, ...] = ()
+    """Those that `evaluate` needs to compute the features of the champion's views."""
 
 
 class TaskList:

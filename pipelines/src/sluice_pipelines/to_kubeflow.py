@@ -84,6 +84,8 @@ def _configure(added: Any, task: Task, graph: Graph, settings: ClusterSettings |
         configure_task(added, step, settings, graph.secrets)
         if step in ENGINE_STEPS:
             add_secret_variables(added, settings, graph.engine_secrets)
+        if step == "evaluate":
+            add_secret_variables(added, settings, graph.view_secrets)
     _set_variables(added, task)
 
 

@@ -65,6 +65,7 @@ def training_graph(
     builder = _GraphBuilder(project, content_key, cluster)
     outputs = builder.add_tasks()
     defaults = ClusterSettings() if cluster is None else cluster.settings
+    compared = project.views if project.champion else ()
     return Graph(
         name=f"train-{project.name}",
         description=f"Trains {project.registered_name}",
@@ -79,6 +80,7 @@ def training_graph(
         outputs=outputs,
         secrets=tuple(project.variables),
         engine_secrets=project.engine.variables if project.engine else (),
+        view_secrets=tuple(name for view in compared for name in view.source.variables),
     )
 
 

@@ -2,11 +2,14 @@
 
 import json
 from datetime import UTC, datetime
+from pathlib import Path
 
 import numpy as np
 import pandas as pd
 import pytest
+import sluice
 import yaml
+from sklearn.metrics import roc_auc_score
 from sluice_client import Predictor
 from sluice_components.project.load import load_project
 from sluice_package.package import ModelPackage
@@ -77,6 +80,13 @@ def predict_offline(laptop, result, row):
     return pytest.approx(pd.read_csv(out)["confidence"][0], rel=1e-5)
 
 
+def score_on_holdout(laptop, champion, challenger):
+    """Return the champion's AUC on the challenger's hold-out, with the champion's own features."""
+    rows = pd.read_parquet(challenger.artifacts["holdout"])
+    model = sluice.load_model(Path(champion.source), base=laptop.folder / "project")
+    return roc_auc_score(rows["late"], model.predict(rows, probabilities=True)["probability_1"])
+
+
 def test_a_changed_window_is_a_new_revision_that_can_be_rolled_back(tmp_path):
     (tmp_path / "project").mkdir()
     write_tables(tmp_path / "project")
@@ -97,7 +107,9 @@ def test_a_changed_window_is_a_new_revision_that_can_be_rolled_back(tmp_path):
         replay = laptop.run("ask", NAME, str(tmp_path / "project" / "orders.csv"), "--rows", "1")
         assert (replay.code, "`sluice predict`" in replay.err) == (0, True)
 
-        second = train(laptop, runner, "14d", seed=1)
+        second = train(laptop, runner, "14d", champion={"metric": "roc_auc", "margin": 1})
+        compared = ModelPackage.open(second.source).metrics["champion"]
+        assert compared["champion_value"] == pytest.approx(score_on_holdout(laptop, first, second))
         views = [ModelPackage.open(one.source).views.views[0] for one in (first, second)]
         assert views[0].digest != views[1].digest
         candidate = laptop.until(is_analysing_half)["candidate"]

@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 import yaml
 from sluice_components.errors import ProjectError
-from sluice_components.project.config import Source
+from sluice_components.project.config import Project, Source
 from sluice_components.project.engine import EngineSettings
 from sluice_pipelines.kubernetes_config import config_map_keys, secret_keys
 from sluice_pipelines.manifest import compile_pipeline
@@ -20,6 +20,7 @@ from sluice_pipelines.settings import (
 )
 from sluice_pipelines.train import ClusterTarget
 from support.data.training_projects import tumour_project
+from support.features.projects import PROJECT
 from support.house import ROOT, snippets
 from support.messages import assert_message, raises
 
@@ -129,6 +130,15 @@ def test_only_steps_that_read_sources_get_their_variables(tmp_path) -> None:
     steps = cluster["platforms"]["kubernetes"]["deploymentSpec"]["executors"]
     shown = {name for name, step in steps.items() if "SHOP_PASSWORD" in str(step)}
     assert shown == {"exec-fingerprint", "exec-ingest"}
+
+
+def test_evaluation_gets_the_variables_of_views_for_the_champion() -> None:
+    document = yaml.safe_load(PROJECT) | {"champion": {"metric": "roc_auc"}}
+    document["views"][0]["source"] = {"path": "postgresql://a:$SHOP_PASSWORD@db/b", "query": "c"}
+    _, cluster = yaml.safe_load_all(compile_pipeline(Project.model_validate(document)))
+    steps = cluster["platforms"]["kubernetes"]["deploymentSpec"]["executors"]
+    shown = {name for name, step in steps.items() if "SHOP_PASSWORD" in str(step)}
+    assert shown == {"exec-fingerprint", "exec-ingest", "exec-evaluate"}
 
 
 def test_only_the_data_steps_get_the_token_of_spark(tmp_path) -> None:

@@ -1,12 +1,16 @@
 """When a local model server reports its interface."""
 
+from contextlib import closing
 from types import SimpleNamespace
 
 import httpx
 from sluice_operator.local.model_servers import ModelServer, ModelServerConfig
+from sluice_operator.rollout.interface_changes import find_input_changes
 from sluice_package.contract import Contract
 from sluice_package.layout import CONTRACT
 from sluice_package.schema import Column, Schema
+from support.models.packages import loan_package
+from support.models.view_packages import debt_package
 from support.rollout.specs import STABLE
 
 
@@ -30,3 +34,19 @@ def test_the_interface_never_lacks_its_outputs_during_a_start_or_a_restart(tmp_p
     server._read_package(tmp_path)
     assert server.interface.outputs == {"prediction": "FP64"}
     server.close()
+
+
+def test_revisions_are_compared_by_what_clients_send(tmp_path):
+    def read_interface(seal):
+        seal(folder := tmp_path / seal.__name__)
+        pool = SimpleNamespace(acquire=lambda: 1, release=lambda _: None)
+        config = ModelServerConfig(
+            folder=tmp_path, ledger="", spool=tmp_path, runtime=None, resolve=None, pool=pool
+        )
+        with closing(ModelServer(config, "loans", STABLE)) as server:
+            server._read_package(folder)
+            return server._declared
+
+    plain, with_view = read_interface(loan_package), read_interface(debt_package)
+    assert [one.name for one in find_input_changes(plain, with_view)] == ["input/customer"]
+    assert [one.name for one in find_input_changes(with_view, plain)] == ["input/amount"]
