@@ -13,6 +13,7 @@ from sluice_components.errors import SourceError
 from sluice_components.ingest.kinds.delta_vectors import read_deleted
 from sluice_components.ingest.open_source import open_source
 from sluice_components.ingest.reader import read_source
+from sluice_components.ingest.stage import ingest_plain
 from sluice_components.project.source import Source
 from sluice_components.table.batches import iter_batches
 from sluice_components.table.parquet import iter_parquet
@@ -120,3 +121,15 @@ def test_inline_deletion_vector():
     text = "^Bg9^0rr910000000000iXQKl0rr91000f55c8Xg0@@D72lkbi5=-{L"
     vector = {"storageType": "i", "pathOrInlineDv": text, "sizeInBytes": 44, "cardinality": 6}
     assert read_deleted(vector, open).tolist() == [3, 4, 7, 11, 18, 29]
+
+
+def test_out_of_core_engine_applies_deletes_and_column_mapping(tmp_path):
+    unpack("delta-id", tmp_path)
+    schema = [{"name": "id", "type": "integer"}, {"name": "store", "type": "string"}]
+    in_memory, in_parts = (
+        ingest_plain(str(tmp_path), {"path": "t"}, joins, schema, str(tmp_path / name))
+        for name, joins in (("file", []), ("parts", [{"engine": {"duckdb": {}}}]))
+    )
+    assert (tmp_path / "parts").is_dir()
+    assert in_parts == in_memory
+    assert (in_parts["rows"], in_parts["versions"]) == (6, {"t": "12"})

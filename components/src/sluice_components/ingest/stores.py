@@ -191,7 +191,8 @@ class _HadoopStore(Store):
         except ModuleNotFoundError as error:
             raise refuse_missing_extra(self.root, "hdfs", error) from error
         url = urlsplit(self.root)
-        return fs.PyFileSystem(fs.FSSpecHandler(HdfsFileSystem(url.hostname, url.port)))
+        retries = {"dfs.client.failover.max.attempts": "4"}  # the default takes minutes to fail
+        return fs.PyFileSystem(fs.FSSpecHandler(HdfsFileSystem(url.hostname, url.port, **retries)))
 
 
 _STORES: Final[dict[str, type[Store]]] = {
