@@ -11,8 +11,9 @@ import random
 import sys
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import closing
+from itertools import compress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -20,7 +21,7 @@ from sluice_components.materialize.views import OnlineView
 from sluice_components.project.source import Source
 from sluice_features.sql.duckdb_session import DuckDbSession
 from sluice_monitor.skew.classify import find_worst
-from sluice_monitor.skew.offline_view import OfflineView
+from sluice_monitor.skew.offline_view import CheckedLookup, OfflineView
 
 sys.path.insert(0, str(Path(__file__).parent))
 sys.path.insert(0, str(Path(__file__).parents[2] / "tests"))
@@ -39,7 +40,7 @@ Claim = tuple[str, bool]
 
 
 def classify(seed: int, late_share: float) -> tuple[Counter[str], Counter[str]]:
-    """Return the verdicts on correct rows, and on rows in which a sum was raised by 10%."""
+    """Return the verdicts on a healthy store, and on rows in which a sum is then raised by 10%."""
     rng, events = random.Random(seed), oracle.generate(seed, events=20 * KEYS, keys=KEYS).events
     spec = oracle.make_spec() if seed % 2 else oracle.make_spec(known_at=None)
     with TemporaryDirectory() as folder, closing(DuckDbSession()) as session:
@@ -52,15 +53,19 @@ def classify(seed: int, late_share: float) -> tuple[Counter[str], Counter[str]]:
         lookups = [((one.keys["customer"],), one.views[spec.name]) for one in view.look_up(asked)]
         view.store.close()
         view.write(events)
-        is_faulty = [rng.random() < FAULT and bool(one.values["spent_2d"]) for _, one in lookups]
-        for (_, lookup), fails in zip(lookups, is_faulty, strict=True):
-            lookup.values["spent_2d"] *= 1.1 if fails else 1
         located = OnlineView(spec=spec, source=Source(path=FILE), base=folder)
-        checked = OfflineView(session, located).check(lookups)
-    verdicts = Counter[str](), Counter[str]()
-    for one, fails in zip(checked, is_faulty, strict=True):
-        verdicts[fails][find_worst(one.verdicts.values())] += 1
-    return verdicts
+        offline = OfflineView(session, located)
+        healthy = offline.check(lookups)
+        is_faulty = [rng.random() < FAULT and bool(one.values["spent_2d"]) for _, one in lookups]
+        for _, lookup in compress(lookups, is_faulty):
+            lookup.values["spent_2d"] *= 1.1
+        faulty = compress(offline.check(lookups), is_faulty)
+    return count_verdicts(healthy), count_verdicts(faulty)
+
+
+def count_verdicts(rows: Iterable[CheckedLookup]) -> Counter[str]:
+    """Count rows by their worst verdict."""
+    return Counter(find_worst(one.verdicts.values()) for one in rows)
 
 
 def measure_verdicts(trials: int) -> Iterator[Claim]:
@@ -70,10 +75,10 @@ def measure_verdicts(trials: int) -> Iterator[Claim]:
         correct, faulty = (sum(one, Counter[str]()) for one in zip(*found, strict=True))
         total, seconds = correct.total(), (time.process_time() - began) / trials
         text = (
-            f"{late:.1%} of events late, {trials} fills: of {total:,} correct rows,"
+            f"{late:.1%} of events late, {trials} fills: of {total:,} rows of a healthy store,"
             f" {correct['lag'] / total:.0%} lag, {correct['unknown']} are unknown and"
             f" {correct['wrong']} wrong, at most 0; {faulty['wrong'] / faulty.total():.1%} of"
-            f" {faulty.total():,} faulty rows are wrong; {seconds:.1f} CPU s per fill and check"
+            f" {faulty.total():,} faulty rows are wrong; {seconds:.1f} CPU s per trial"
         )
         yield text, not correct["wrong"]
 
