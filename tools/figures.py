@@ -138,6 +138,7 @@ SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = 
     "bench/features/many_events.py": ("bench/features-many-events.json", claims),
     "bench/features/public_problem.py": ("bench/features-public.json", claims),
     "bench/features/feast_exchange.py": ("bench/features-feast.json", claims),
+    "bench/features/online.py": ("bench/features-online.json", claims),
     "bench/features/agreement.py": ("bench/features-agreement.json", claims),
     "bench/engine/detection.py": ("bench/detection.json", claims),
     "bench/engine/outcomes.py": ("bench/outcomes.json", claims),

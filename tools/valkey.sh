@@ -1,7 +1,7 @@
 #!/bin/sh
 # Print the path of a server for the online store's tests. Install it first if needed.
 # The server is Valkey from conda-forge, in $SLUICE_VALKEY_HOME (~/.cache/sluice/valkey).
-# Without micromamba, it is a valkey-server or redis-server in PATH.
+# Without micromamba, it is the valkey-server in PATH.
 set -eu
 version=9.1.0
 home=${SLUICE_VALKEY_HOME:-${XDG_CACHE_HOME:-$HOME/.cache}/sluice/valkey}
@@ -18,8 +18,8 @@ installed() {
 
 installed && exit 0
 if ! command -v micromamba >/dev/null; then
-    command -v valkey-server || command -v redis-server ||
-        fail "no server found: put valkey-server or redis-server in PATH, or micromamba to install it"
+    command -v valkey-server ||
+        fail "no server found: put valkey-server in PATH, or micromamba to install it"
     exit 0
 fi
 mkdir -p "$home"

@@ -68,6 +68,7 @@ def test_the_rename_happens_only_if_all_its_conditions_hold(store):
     assert backend.get([("old", [b"key"]), ("new", [b"key"])]) == [[b"value"], [None]]
 
 
+@pytest.mark.integration
 def test_a_killed_fill_changes_nothing_and_is_cleaned_up_later(store, url):
     before = write(store, 7, as_of=10)
     script = f"""

@@ -69,6 +69,7 @@ def test_views_are_listed_filled_and_read(shop):
     assert [one["state"] for one in run(shop, "fill", "spending")] == ["ok"]
 
 
+@pytest.mark.integration
 def test_a_deployed_model_keeps_its_views_after_the_project_changes(shop, tmp_path):
     before = write_package(tmp_path / "before", load_project(shop / "sluice.yaml"))
     (shop / "sluice.yaml").write_text(PROJECT.replace("over: 7d", "over: 3d"))
@@ -108,6 +109,7 @@ def test_a_broken_source_fails_only_its_view_and_quotes_no_personal_value(shop):
     assert [one["state"] for one in run(shop)] == ["ok", "missing"]
 
 
+@pytest.mark.integration
 def test_a_repeated_fill_survives_a_failure_and_reports_late_events(shop, capsys):
     file, waits = shop / "payments.csv", []
     rows = file.read_text()
@@ -133,6 +135,7 @@ def test_forget_also_deletes_the_logged_rows_of_the_entity(shop):
         assert [one.request_id for one in ledger.read_served("churn", "churn-a", 0).rows] == ["r1"]
 
 
+@pytest.mark.integration
 def test_the_python_api_reads_and_erases_an_entity(shop, capsys):
     client, noon = api.Client(), datetime(2024, 1, 2, 12, tzinfo=UTC)
     with pytest.raises(api.NotFoundError, match=r"call `client.fill_features\(\)`"):

@@ -146,5 +146,5 @@ def _warn_about(result: FillResult) -> None:
             f"{view}: {status.late_events:,} of its events arrived after the fill that should have "
             "had them; set `known_at`, so that training does not use events before they are known"
         )
-    if getattr(result.view.source, "version", None) is not None and status.spec.time:
+    if result.view.source.version is not None and status.spec.time:
         warn(f"{view}: its source sets `version`, so the store does not receive newer events")

@@ -14,6 +14,7 @@ from sluice_components.predict.job import ModelChoice
 from sluice_components.predict.model import REGISTRY_PREFIX, open_model
 from sluice_components.project.load import load_project
 from sluice_components.registry_address import find_local_path
+from sluice_components.workspace import find_project_folder
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.errors import DamagedError
 from sluice_core.text import hide_passwords
@@ -156,9 +157,12 @@ class _ModelReader:
         return self._read[key]
 
     def _open(self, choice: ModelChoice) -> list[OnlineView]:
-        folder = (self._scope.project or PROJECT_FILE).parent
+        scope = self._scope
         with open_model(choice, self._registry.uri) as (_, package):
-            return list_package_views(package, self._scope.base, folder)
+            name = package.lineage.get("parameters", {}).get("values", {}).get("name", "")
+            trained_in = None if scope.project else find_project_folder(scope.workspace, name)
+            folder = trained_in or (scope.project or PROJECT_FILE).parent
+            return list_package_views(package, scope.base, folder)
 
     def _has_views(self, uri: str) -> bool:
         source = self._registry.find_version(uri).source if uri.startswith(REGISTRY_PREFIX) else uri
