@@ -2,8 +2,15 @@
 
 from dataclasses import replace
 from datetime import datetime, timedelta
+from typing import Any
 
 from sluice_operator.rollout.status import Status
+
+_TIMERS = (
+    *("since", "step_since", "blind_since", "unready_since"),
+    *("stable_silent_since", "drift_since", "steady_since"),
+)
+"""The fields of a status that hold the start of a timer."""
 
 
 def shift_times(status: Status, lost: timedelta) -> Status:
@@ -40,6 +47,8 @@ def clamp_times(status: Status, now: datetime) -> Status:
     Those timers restart, so they may run longer than intended but never shorter. Without this, they
     would be extended by the full clock error.
     """
+    if not any(moment and moment > now for moment in _list_times(status)):
+        return status
     pause = status.pause and replace(status.pause, since=min(status.pause.since, now))
     gates = {
         name: replace(
@@ -49,18 +58,16 @@ def clamp_times(status: Status, now: datetime) -> Status:
         )
         for name, state in status.gates.items()
     }
-    return replace(
-        status,
-        pause=pause,
-        gates=gates,
-        since=_clamp(status.since, now),
-        step_since=_clamp(status.step_since, now),
-        blind_since=_clamp(status.blind_since, now),
-        unready_since=_clamp(status.unready_since, now),
-        stable_silent_since=_clamp(status.stable_silent_since, now),
-        drift_since=_clamp(status.drift_since, now),
-        steady_since=_clamp(status.steady_since, now),
-    )
+    times: dict[str, Any] = {name: _clamp(getattr(status, name), now) for name in _TIMERS}
+    return replace(status, pause=pause, gates=gates, **times)
+
+
+def _list_times(status: Status) -> list[datetime | None]:
+    return [
+        status.pause.since if status.pause else None,
+        *(getattr(status, name) for name in _TIMERS),
+        *(time for state in status.gates.values() for time in (state.blind_since, state.seen_at)),
+    ]
 
 
 def _clamp(moment: datetime | None, now: datetime) -> datetime | None:

@@ -31,6 +31,7 @@ START = datetime(2026, 1, 1, tzinfo=UTC)
 """An arbitrary fixed start time, which keeps traces reproducible."""
 ROUTER_DOWN_MESSAGE = "the router does not respond"
 _ALL_METRICS = frozenset(Metric)
+_USUAL = Behaviour()
 
 
 @dataclass(slots=True, kw_only=True)
@@ -73,7 +74,7 @@ class World:
 
     def behaviour(self, revision: str) -> Behaviour:
         """Return the behaviour of a running revision."""
-        return self.behaviours.get(self.running[revision][0], Behaviour())
+        return self.behaviours.get(self.running[revision][0], _USUAL)
 
     def observe(self, name: str) -> ServingStatus:
         """Return the current serving status."""
