@@ -3,7 +3,8 @@
 import hashlib
 import platform
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from functools import lru_cache
 from importlib.metadata import packages_distributions, version
 from importlib.util import find_spec
 from pathlib import Path
@@ -39,10 +40,15 @@ def find_packages(modules: Iterable[str]) -> list[str]:
     known = {"sklearn": "scikit-learn", "numpy": "numpy", "pandas": "pandas"}
     wanted = set(modules) - sys.stdlib_module_names
     rest = wanted - known.keys()
-    # slow, because it reads the file lists of hundreds of packages
-    installed = packages_distributions() if rest else {}
+    installed = _map_modules((*sys.path, *_list_installed())) if rest else {}
     found = {known[name] for name in wanted & known.keys()}
     return sorted(found.union(*(installed.get(name, ()) for name in rest)))
+
+
+@lru_cache(maxsize=1)
+def _map_modules(_installation: tuple[str, ...]) -> Mapping[str, list[str]]:
+    """Return the packages of each module. Reading all their file lists takes a second."""
+    return packages_distributions()
 
 
 def digest_json(value: Any) -> str:

@@ -13,9 +13,9 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 from uuid import uuid4
 
-import yaml
 from sluice_components.artifacts import Artifact
 from sluice_components.errors import ProjectError
+from sluice_package.yaml_loader import MACHINE_FILE_LIMITS, load_yaml_documents
 
 from sluice_pipelines.errors import StepFailure
 from sluice_pipelines.graph import Task
@@ -44,7 +44,7 @@ class StepConfigs:
     @classmethod
     def read(cls, text: str) -> "StepConfigs":
         """Parse the settings from the IR YAML and its platform document."""
-        running, *others = yaml.safe_load_all(text)
+        running, *others = load_yaml_documents(text, MACHINE_FILE_LIMITS)
         executors = running["deploymentSpec"]["executors"]
         platforms = others[0]["platforms"]["kubernetes"]["deploymentSpec"] if others else {}
         return cls(
