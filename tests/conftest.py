@@ -12,7 +12,10 @@ from support.environment import isolate
 from support.resources import PROCESS_RESOURCES
 
 pytest_plugins = [
+    "support.cached_commands",
+    "support.copied_registries",
     "support.lazy_certificates",
+    "support.memory_folder",
     "support.messages",
     "support.seeded_properties",
     "support.tiers",

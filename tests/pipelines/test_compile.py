@@ -24,7 +24,7 @@ DEPLOYMENT = {"metadata": {"name": "tumours"}, "spec": {"strategy": {"type": "Im
 
 def documents(project, cluster=None):
     """Return the two documents: the pipeline spec and its Kubernetes platform spec."""
-    return list(yaml.safe_load_all(compile_pipeline(project, cluster)))
+    return list(yaml.load_all(compile_pipeline(project, cluster), yaml.CSafeLoader))
 
 
 def cluster_with(manifest=None, **settings):

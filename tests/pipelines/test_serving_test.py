@@ -31,7 +31,7 @@ def demand(milliseconds):
 def test_kubeflow_never_caches_the_test_and_passes_its_report_to_register(tmp_path):
     cluster = ClusterTarget(settings=ClusterSettings(notify=None))
     text = compile_pipeline(tumour_project(tmp_path, **demand(50)), cluster)
-    tasks = next(yaml.safe_load_all(text))["root"]["dag"]["tasks"]
+    tasks = next(yaml.load_all(text, yaml.CSafeLoader))["root"]["dag"]["tasks"]
     assert tasks["serving-test"]["cachingOptions"] == {}
     report = tasks["register"]["inputs"]["artifacts"]["serving"]["taskOutputArtifact"]
     assert report["producerTask"] == "serving-test"

@@ -123,7 +123,7 @@ def gateway(tmp_path_factory):
     ):
         mesh.asked = []
         eventually(admin.is_ready, within=30)
-        threading.Thread(target=mesh.serve_forever, daemon=True).start()
+        threading.Thread(target=mesh.serve_forever, args=(0.01,), daemon=True).start()
         yield Gateway(client, admin, mesh.asked)
         mesh.shutdown()
     admin.close()

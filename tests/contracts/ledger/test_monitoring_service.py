@@ -140,7 +140,7 @@ class EarlierService(BaseHTTPRequestHandler):
 @pytest.fixture
 def earlier() -> Iterator[HttpLedger]:
     with HTTPServer(("127.0.0.1", 0), EarlierService) as server:
-        Thread(target=server.serve_forever).start()
+        Thread(target=server.serve_forever, args=(0.01,)).start()
         with HttpLedger(f"http://127.0.0.1:{server.server_port}") as ledger:
             yield ledger
         server.shutdown()

@@ -37,7 +37,7 @@ class Upstream(ThreadingHTTPServer):
                 self.end_headers()
 
         super().__init__(("127.0.0.1", 0), Door)
-        threading.Thread(target=self.serve_forever, daemon=True).start()
+        threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
 
 
 @pytest.fixture

@@ -22,7 +22,7 @@ def commit(folder: Path) -> str:
 def serving_repository(folder: Path) -> Iterator[str]:
     """Serve the repository and yield its URL."""
     with ThreadingHTTPServer(("127.0.0.1", 0), type("Git", (_Git,), {"root": folder})) as server:
-        Thread(target=server.serve_forever, daemon=True).start()
+        Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         try:
             yield f"http://127.0.0.1:{server.server_port}/.git"
         finally:

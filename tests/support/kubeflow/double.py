@@ -302,7 +302,7 @@ def kubeflow_double() -> Iterator[KubeflowDouble]:
     double = KubeflowDouble()
     server = ThreadingHTTPServer(("127.0.0.1", 0), type("Ours", (Handler,), {"double": double}))
     double.port = server.server_port
-    Thread(target=server.serve_forever, daemon=True).start()
+    Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
     try:
         yield double
     finally:
@@ -330,7 +330,7 @@ def _uploaded(body: bytes, kind: str) -> Plain:
     """Extract the pipeline from an upload form, and reject anything that is not a pipeline."""
     whole = message_from_bytes(b"Content-Type: " + kind.encode() + b"\r\n\r\n" + body)
     parts: Any = whole.get_payload()
-    documents = list(yaml.safe_load_all(parts[0].get_payload(decode=True)))
+    documents = list(yaml.load_all(parts[0].get_payload(decode=True), yaml.CSafeLoader))
     if "pipelineInfo" not in documents[0]:
         raise RefusedError(400, "the file holds no pipeline")
     return {"pipeline_spec": documents[0], "platform_spec": documents[1:] and documents[1]}

@@ -112,11 +112,12 @@ class PostgresServer:
         process.wait()
         eventually(lambda: not any(Path(f"/proc/{pid}").exists() for pid in children))
 
-    def database(self, template: str = "template1") -> str:
-        """The URL of a new database, a copy of a template."""
+    def database(self, template: str = "template1", strategy: str = "WAL_LOG") -> str:
+        """The URL of a new database, a copy of a template. `FILE_COPY` is faster only in memory."""
         name = f"ledger_{next(self._names)}"
         with psycopg.connect(self.dsn("postgres"), autocommit=True) as connection:
-            connection.execute(f'CREATE DATABASE "{name}" TEMPLATE "{template}"'.encode())
+            copy = f'CREATE DATABASE "{name}" TEMPLATE "{template}" STRATEGY {strategy}'
+            connection.execute(copy.encode())
         return self.url(name)
 
     def url(self, name: str) -> str:
@@ -164,9 +165,9 @@ class PostgresServer:
 
 
 @contextmanager
-def postgres(**settings: str) -> Iterator[PostgresServer]:
+def postgres(parent: Path | None = None, /, **settings: str) -> Iterator[PostgresServer]:
     """Run a server in its own folder, because other users cannot access those of pytest."""
-    folder = Path(tempfile.mkdtemp(prefix="sluice-postgres-"))
+    folder = Path(tempfile.mkdtemp(prefix="sluice-postgres-", dir=parent))
     if os.geteuid() == 0:
         user = pwd.getpwnam(UNPRIVILEGED)
         os.chown(folder, user.pw_uid, user.pw_gid)

@@ -19,6 +19,7 @@ from sluice_ledger.ticks import TICK_SECONDS, to_tick
 
 from support.ledger.postgres_server import PostgresServer, postgres
 from support.ledger.service import service
+from support.memory_folder import find_memory_folder
 from support.resources import PROCESS_RESOURCES
 from support.tiers import require_integration
 
@@ -71,7 +72,7 @@ def shared_postgres() -> PostgresServer:
 
 @functools.cache
 def _start_shared_postgres() -> PostgresServer:
-    server = PROCESS_RESOURCES.enter_context(postgres(**_SHARED_SETTINGS))
+    server = PROCESS_RESOURCES.enter_context(postgres(find_memory_folder(), **_SHARED_SETTINGS))
     PROCESS_RESOURCES.callback(server.stop, signal.SIGQUIT)
     return server
 
@@ -86,7 +87,9 @@ def _template() -> str:
 
 def new_database() -> str:
     """The URL of an empty ledger."""
-    return shared_postgres().database(_template())
+    server = shared_postgres()
+    is_in_memory = server.folder.parent == find_memory_folder()
+    return server.database(_template(), "FILE_COPY" if is_in_memory else "WAL_LOG")
 
 
 @contextmanager

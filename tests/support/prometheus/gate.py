@@ -72,7 +72,7 @@ def gate_before(prometheus: PrometheusServer, **asks: str) -> Iterator[Gate]:
     gate = Gate(prometheus, **asks)
     server = ThreadingHTTPServer(("127.0.0.1", 0), type("Ours", (_Handler,), {"gate": gate}))
     gate.url = f"http://127.0.0.1:{server.server_port}"
-    Thread(target=server.serve_forever, daemon=True).start()
+    Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
     try:
         yield gate
     finally:

@@ -66,7 +66,7 @@ def test_failed_authentication_is_not_reported_as_an_unavailable_registry() -> N
             """Suppress logging."""
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Closed) as server:
-        Thread(target=server.serve_forever, daemon=True).start()
+        Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         with raises(
             RegistrationError, "AuthenticationFailed", mask=[r"\(API request.*\)"]
         ) as error:

@@ -24,7 +24,9 @@ def spec(tmp_path_factory):
     """The pipeline of a project whose split is never retried."""
     settings = ClusterSettings(steps={"split": StepSettings(retries=0)})
     project = tumour_project(tmp_path_factory.mktemp("project"))
-    return next(yaml.safe_load_all(compile_pipeline(project, ClusterTarget(settings=settings))))
+    return next(
+        yaml.load_all(compile_pipeline(project, ClusterTarget(settings=settings)), yaml.CSafeLoader)
+    )
 
 
 def attempts(policy, defaults, seconds_each, **ending) -> int:

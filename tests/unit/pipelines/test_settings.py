@@ -126,7 +126,7 @@ def test_compute_steps_get_no_secret_and_no_address() -> None:
 def test_only_steps_that_read_sources_get_their_variables(tmp_path) -> None:
     source = Source(path="postgresql://reader:$SHOP_PASSWORD@db.example/shop", query="tumours")
     project = tumour_project(tmp_path).model_copy(update={"source": source})
-    _, cluster = yaml.safe_load_all(compile_pipeline(project))
+    _, cluster = yaml.load_all(compile_pipeline(project), yaml.CSafeLoader)
     steps = cluster["platforms"]["kubernetes"]["deploymentSpec"]["executors"]
     shown = {name for name, step in steps.items() if "SHOP_PASSWORD" in str(step)}
     assert shown == {"exec-fingerprint", "exec-ingest"}

@@ -173,7 +173,7 @@ def slow_server() -> Iterator[tuple[str, type[Slow]]]:
     handler = type("Handler", (Slow,), {"asked": 0})
     server = ThreadingHTTPServer(("127.0.0.1", 0), handler)
     server.daemon_threads = True
-    thread = threading.Thread(target=server.serve_forever)
+    thread = threading.Thread(target=server.serve_forever, args=(0.01,))
     thread.start()
     try:
         yield f"http://127.0.0.1:{server.server_port}", handler
