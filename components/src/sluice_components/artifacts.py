@@ -4,16 +4,37 @@ They have the names of Kubeflow's types, because Kubeflow runs the source text o
 own types. A step may therefore use only `path`, `metadata` and the methods defined here.
 """
 
+import builtins
+import dis
 import inspect
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from types import CodeType
 from typing import Annotated, Any, Final, TypeVar, get_args, get_origin
 
 StepFunction = Callable[..., Any]
 """A function in a `step.py`. Its imports are inside its body, which is all that Kubeflow ships."""
+_Step = TypeVar("_Step", bound=StepFunction)
 _Kind = TypeVar("_Kind")
 Input = Annotated[_Kind, "input"]
 Output = Annotated[_Kind, "output"]
+
+
+def component(step: _Step) -> _Step:
+    """Declare a step, whose signature is the public interface of its Kubeflow component.
+
+    Raises:
+        TypeError: The step uses a name of its module, which Kubeflow would not ship.
+    """
+    if outside := [name for name in _list_globals(step.__code__) if not hasattr(builtins, name)]:
+        raise TypeError(f"{step.__name__}: import {outside[0]} inside the function")
+    return step
+
+
+def _list_globals(code: CodeType) -> list[str]:
+    own = (one.argval for one in dis.get_instructions(code) if one.opname == "LOAD_GLOBAL")
+    inner = (one for one in code.co_consts if isinstance(one, CodeType))
+    return [*own, *(name for one in inner for name in _list_globals(one))]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

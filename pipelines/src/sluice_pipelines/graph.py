@@ -4,9 +4,9 @@
 """
 
 import inspect
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from sluice_components.artifacts import Artifact, StepFunction, find_inputs, find_outputs
 
@@ -110,6 +110,25 @@ class TaskList:
         )
         self.tasks += (task,)
         return task
+
+
+Outputs: TypeAlias = Mapping[str, TaskOutput]
+
+
+def pipeline(tasks: TaskList, **details: Any) -> Callable[[Callable[..., Outputs]], Graph]:
+    """Turn a function that adds to `tasks` into a `Graph` with the given further fields.
+
+    As in Kubeflow, the function's signature declares the pipeline's parameters and their defaults,
+    and it is called once, with a `Parameter` for each.
+    """
+
+    def build(function: Callable[..., Outputs]) -> Graph:
+        declared = inspect.signature(function).parameters
+        outputs = function(*map(Parameter, declared))
+        defaults = {name: one.default for name, one in declared.items()}
+        return Graph(parameters=defaults, tasks=tasks.tasks, outputs=outputs, **details)
+
+    return build
 
 
 def _check_arguments(step: StepFunction, arguments: Mapping[str, Any]) -> None:

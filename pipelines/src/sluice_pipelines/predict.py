@@ -11,7 +11,7 @@ from sluice_components.parameter import pack
 from sluice_components.predict.job import BatchJob
 from sluice_components.predict.step import predict
 
-from sluice_pipelines.graph import RETURNED, Graph, Parameter, TaskList
+from sluice_pipelines.graph import RETURNED, Graph, Outputs, TaskList, pipeline
 from sluice_pipelines.module_runner import PATIENT_THREADS
 from sluice_pipelines.settings import ClusterSettings
 
@@ -34,21 +34,25 @@ def prediction_graph(job: BatchJob, settings: ClusterSettings | None = None) -> 
         settings: The cluster settings, or None in local mode.
     """
     defaults, tasks = settings or ClusterSettings(), TaskList()
-    parameters = {"base": defaults.base, "tracking_uri": defaults.tracking_uri, "ledger": ""}
     # Unset source keys must stay unset, because their values are taken from training.
     constant = pack(job.model_dump(mode="json", exclude_unset=True, exclude_none=True))
-    arguments = {"job": constant, **{name: Parameter(name) for name in parameters}}
-    # The source, the alias and the stable revision can change between runs.
-    task = tasks.add(predict, arguments, is_cached=False, variables=dict([PATIENT_THREADS]))
-    return Graph(
+
+    @pipeline(
+        tasks,
         name=name_pipeline(job),
         description="Predicts each row of a table",
         activity="prediction",
-        parameters=parameters,
-        tasks=tasks.tasks,
-        outputs={RETURNED: task["report"]},
         secrets=tuple(job.variables),
     )
+    def prediction(
+        base: str = defaults.base, tracking_uri: str = defaults.tracking_uri, ledger: str = ""
+    ) -> Outputs:
+        arguments = {"job": constant, "base": base, "tracking_uri": tracking_uri, "ledger": ledger}
+        # The source, the alias and the stable revision can change between runs.
+        task = tasks.add(predict, arguments, is_cached=False, variables=dict([PATIENT_THREADS]))
+        return {RETURNED: task["report"]}
+
+    return prediction
 
 
 def prediction_pipeline(job: BatchJob, settings: ClusterSettings | None = None) -> Any:

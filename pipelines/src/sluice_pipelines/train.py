@@ -6,7 +6,7 @@ describes what it does. Only locations and the commit are parameters.
 
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from sluice_components.deploy.step import deploy
 from sluice_components.evaluate.step import evaluate
@@ -25,20 +25,17 @@ from sluice_components.tune.division import divide_search
 from sluice_components.tune.step import run_trials, tune
 from sluice_components.validate.step import validate
 
+from sluice_pipelines import graph
 from sluice_pipelines.arguments import (
     build_arguments,
     complete_search,
     has_freshness_rule,
     list_serving_demands,
 )
-from sluice_pipelines.graph import Graph, Parameter, Task, TaskList, TaskOutput
+from sluice_pipelines.graph import Graph, Outputs, Task, TaskList, TaskOutput
 from sluice_pipelines.module_runner import PATIENT_THREADS
 from sluice_pipelines.settings import ClusterSettings
 
-_BASE: Final = Parameter("base")
-_TRACKING_URI: Final = Parameter("tracking_uri")
-_ARTIFACTS: Final = Parameter("artifacts")
-_COMMIT: Final = Parameter("commit")
 _THREADS: Final = dict([PATIENT_THREADS])
 
 
@@ -63,25 +60,27 @@ def training_graph(
         cluster: The cluster in which the steps run, or None in local mode.
     """
     builder = _GraphBuilder(project, content_key, cluster)
-    outputs = builder.add_tasks()
     defaults = ClusterSettings() if cluster is None else cluster.settings
     compared = project.views if project.champion else ()
-    return Graph(
+
+    @graph.pipeline(
+        builder,
         name=f"train-{project.name}",
         description=f"Trains {project.registered_name}",
         activity="training",
-        parameters={
-            _BASE.name: defaults.base,
-            _TRACKING_URI.name: defaults.tracking_uri,
-            _ARTIFACTS.name: defaults.artifacts,
-            _COMMIT.name: "",
-        },
-        tasks=builder.tasks,
-        outputs=outputs,
         secrets=tuple(project.variables),
         engine_secrets=project.engine.variables if project.engine else (),
         view_secrets=tuple(name for view in compared for name in view.source.variables),
     )
+    def pipeline(
+        base: str = defaults.base,
+        tracking_uri: str = defaults.tracking_uri,
+        artifacts: str = defaults.artifacts,
+        commit: str = "",
+    ) -> Outputs:
+        return builder.add_tasks(_Parameters(base, tracking_uri, artifacts, commit))
+
+    return pipeline
 
 
 def training_pipeline(
@@ -90,12 +89,21 @@ def training_pipeline(
     """Return `training_graph` as a Kubeflow pipeline. It has no outputs if it notifies."""
     from sluice_pipelines.to_kubeflow import build_pipeline  # noqa: PLC0415 - imports kfp
 
-    graph = training_graph(project, content_key, cluster)
-    return build_pipeline(graph, cluster.settings if cluster else None)
+    described = training_graph(project, content_key, cluster)
+    return build_pipeline(described, cluster.settings if cluster else None)
+
+
+class _Parameters(NamedTuple):
+    base: str
+    tracking_uri: str
+    artifacts: str
+    commit: str
 
 
 class _GraphBuilder(TaskList):
     """Adds the tasks of one project."""
+
+    _given: _Parameters
 
     def __init__(self, project: Project, content_key: str, cluster: ClusterTarget | None) -> None:
         super().__init__()
@@ -104,8 +112,9 @@ class _GraphBuilder(TaskList):
         self._cluster = cluster
         self._arguments = build_arguments(project)
 
-    def add_tasks(self) -> dict[str, TaskOutput]:
+    def add_tasks(self, given: _Parameters) -> Outputs:
         """Add all tasks up to the registration or deployment, and return the pipeline's outputs."""
+        self._given = given
         ingested, validated, parts = self._prepare_data()
         rows, holdout = self._add_reviews(parts), parts["holdout"]
         model = self._train(rows)
@@ -119,7 +128,7 @@ class _GraphBuilder(TaskList):
             "evaluation": evaluated["evaluation"],
             "quarantine": validated["quarantine"],
             "project": self._arguments.project,
-            "commit": _COMMIT,
+            "commit": self._given.commit,
         }
         packaged = self.add(package, contents, variables=_THREADS)["package"]
         registered = self._register(packaged, evaluated["report"], holdout)
@@ -138,7 +147,7 @@ class _GraphBuilder(TaskList):
     def _prepare_data(self) -> tuple[Task, Task, Task]:
         ingested = self.add(
             ingest,
-            {"base": _BASE, "content": self._find_content(), **self._arguments.ingest},
+            {"base": self._given.base, "content": self._find_content(), **self._arguments.ingest},
             is_cached=bool(self._content_key) or self._cluster is not None,
         )
         validated = self.add(
@@ -154,18 +163,20 @@ class _GraphBuilder(TaskList):
         if self._cluster is None or self._content_key:
             return self._content_key
         sources = pack([source.location for source in self._project.sources])
-        return self.add(fingerprint, {"base": _BASE, "sources": sources}, is_cached=False).returned
+        return self.add(
+            fingerprint, {"base": self._given.base, "sources": sources}, is_cached=False
+        ).returned
 
     def _add_reviews(self, parts: Task) -> TaskOutput:
         """Return the training rows, including the reviewed rows if the project uses them."""
         plan = plan_reviews(self._project)
         if plan is None:
             return parts["train"]
-        reviewed = {"base": _BASE, "reviewed": pack(as_parameter(plan.reviewed))}
+        reviewed = {"base": self._given.base, "reviewed": pack(as_parameter(plan.reviewed))}
         arguments = {
             "rows": parts["train"],
             "holdout": parts["holdout"],
-            "base": _BASE,
+            "base": self._given.base,
             "plan": pack(as_parameter(plan)),
             "content": self.add(fingerprint_reviews, reviewed, is_cached=False).returned,
         }
@@ -177,7 +188,7 @@ class _GraphBuilder(TaskList):
         if not self._arguments.search:
             return self.add(train, arguments, variables=_THREADS)["model"]
         arguments["search"] = self._arguments.search
-        others = {"tracking_uri": _TRACKING_URI, **self._run_trials(arguments)}
+        others = {"tracking_uri": self._given.tracking_uri, **self._run_trials(arguments)}
         return self.add(tune, {**arguments, **others}, variables=_THREADS)["model"]
 
     def _run_trials(self, arguments: Mapping[str, Any]) -> dict[str, TaskOutput]:
@@ -204,13 +215,16 @@ class _GraphBuilder(TaskList):
             "title": f"{self._project.name}: evaluation",
         }
         # The champion may have feature views even if this project has none.
-        base = {} if self._project.champion is None else {"base": _BASE}
+        base = {} if self._project.champion is None else {"base": self._given.base}
         return self.add(evaluate, {**arguments, **base}, variables=_THREADS)
 
     def _find_champion(self) -> str | TaskOutput:
         if self._project.champion is None:
             return ""
-        arguments = {"tracking_uri": _TRACKING_URI, "name": self._project.registered_name}
+        arguments = {
+            "tracking_uri": self._given.tracking_uri,
+            "name": self._project.registered_name,
+        }
         # Never cached: the champion can change between runs.
         return self.add(champion, arguments, is_cached=False).returned
 
@@ -247,8 +261,8 @@ class _GraphBuilder(TaskList):
         arguments = {
             "package": packaged,
             "report": report,
-            "tracking_uri": _TRACKING_URI,
-            "artifacts": _ARTIFACTS,
+            "tracking_uri": self._given.tracking_uri,
+            "artifacts": self._given.artifacts,
             "name": self._project.registered_name,
             "alias": self._project.registration.alias,
             **self._test_serving(packaged, holdout),

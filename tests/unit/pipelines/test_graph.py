@@ -1,6 +1,7 @@
 """A graph names its tasks, and rejects arguments that do not fit their step."""
 
 import pytest
+from sluice_components.artifacts import component
 from sluice_pipelines.graph import Parameter, TaskList
 from support.kubeflow.toy_steps import describe, load, write
 
@@ -28,3 +29,11 @@ def test_arguments_must_match_the_signature(step, build, message):
     rows = tasks.add(write, {"text": ""})["rows"]
     with pytest.raises(TypeError, match=message):
         tasks.add(step, build(rows))
+
+
+def test_a_step_cannot_use_a_name_that_kubeflow_would_not_ship():
+    def step(names: list[str]) -> list[bool]:
+        return [bool(pytest.approx(len(name))) for name in names]
+
+    with pytest.raises(TypeError, match="import pytest inside"):
+        component(step)

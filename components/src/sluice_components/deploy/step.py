@@ -2,9 +2,10 @@
 
 from typing import Any
 
-from sluice_components.artifacts import Artifact, Input, Output
+from sluice_components.artifacts import Artifact, Input, Output, component
 
 
+@component
 def deploy(
     registered: Input[Artifact],
     manifest: dict[str, Any],

@@ -12,9 +12,11 @@ from sluice_components.artifacts import (
     Metrics,
     Model,
     Output,
+    component,
 )
 
 
+@component
 def evaluate(
     model: Input[Model],
     train: Input[Dataset],

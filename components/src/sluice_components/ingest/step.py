@@ -2,9 +2,10 @@
 
 from typing import Any
 
-from sluice_components.artifacts import Dataset, Output
+from sluice_components.artifacts import Dataset, Output, component
 
 
+@component
 def fingerprint(base: str, sources: list[Any]) -> str:
     """Return a digest of the sources' current content, which `ingest` uses as its cache key."""
     from sluice_components.ingest.fingerprint import fingerprint_plain
@@ -12,6 +13,7 @@ def fingerprint(base: str, sources: list[Any]) -> str:
     return fingerprint_plain(base, sources)
 
 
+@component
 def ingest(
     base: str,
     source: dict[str, Any],

@@ -2,9 +2,10 @@
 
 from typing import Any
 
-from sluice_components.artifacts import Artifact, Dataset, Input, Model, Output
+from sluice_components.artifacts import Artifact, Dataset, Input, Model, Output, component
 
 
+@component
 def package(
     model: Input[Model],
     raw: Input[Dataset],

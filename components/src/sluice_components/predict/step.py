@@ -2,9 +2,10 @@
 
 from typing import Any
 
-from sluice_components.artifacts import Artifact, Output
+from sluice_components.artifacts import Artifact, Output, component
 
 
+@component
 def predict(
     job: dict[str, Any],
     report: Output[Artifact],

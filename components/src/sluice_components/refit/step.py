@@ -2,9 +2,10 @@
 
 from typing import Any
 
-from sluice_components.artifacts import Dataset, Input, Model, Output
+from sluice_components.artifacts import Dataset, Input, Model, Output, component
 
 
+@component
 def refit(
     evaluated: Input[Model],
     clean: Input[Dataset],

@@ -1,8 +1,9 @@
 """The steps for champion lookup and registration."""
 
-from sluice_components.artifacts import HTML, Artifact, Input, Model, Output
+from sluice_components.artifacts import HTML, Artifact, Input, Model, Output, component
 
 
+@component
 def champion(tracking_uri: str, name: str) -> str:
     """Return the champion package's location and digest, or an empty string if there is none."""
     from sluice_components.register.stage import champion_reference
@@ -10,6 +11,7 @@ def champion(tracking_uri: str, name: str) -> str:
     return champion_reference(tracking_uri, name)
 
 
+@component
 def register(
     package: Input[Model],
     report: Input[HTML],

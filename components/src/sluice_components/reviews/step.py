@@ -2,9 +2,10 @@
 
 from typing import Any
 
-from sluice_components.artifacts import Dataset, Input, Output
+from sluice_components.artifacts import Dataset, Input, Output, component
 
 
+@component
 def fingerprint_reviews(base: str, reviewed: dict[str, Any]) -> str:
     """Return a digest of the labelled rows, so that `add_reviews` is cached by content."""
     from sluice_components.reviews.ledger import digest_reviews_plain
@@ -12,6 +13,7 @@ def fingerprint_reviews(base: str, reviewed: dict[str, Any]) -> str:
     return digest_reviews_plain(base, reviewed)
 
 
+@component
 def add_reviews(
     rows: Input[Dataset],
     holdout: Input[Dataset],

@@ -2,9 +2,10 @@
 
 from typing import Any
 
-from sluice_components.artifacts import Artifact, Dataset, Input, Metrics, Model, Output
+from sluice_components.artifacts import Artifact, Dataset, Input, Metrics, Model, Output, component
 
 
+@component
 def serving_test(
     package: Input[Model],
     holdout: Input[Dataset],

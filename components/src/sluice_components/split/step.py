@@ -2,9 +2,10 @@
 
 from typing import Any
 
-from sluice_components.artifacts import Dataset, Input, Metrics, Output
+from sluice_components.artifacts import Dataset, Input, Metrics, Output, component
 
 
+@component
 def split(
     clean: Input[Dataset],
     plan: dict[str, Any],

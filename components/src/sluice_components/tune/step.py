@@ -2,9 +2,10 @@
 
 from typing import Any
 
-from sluice_components.artifacts import Dataset, Input, Model, Output
+from sluice_components.artifacts import Dataset, Input, Model, Output, component
 
 
+@component
 def run_trials(
     train: Input[Dataset],
     plan: dict[str, Any],
@@ -28,6 +29,7 @@ def run_trials(
     run_trials_plain({"train": train.path, "found": found.path}, plan, search, share, files)
 
 
+@component
 def tune(
     train: Input[Dataset],
     plan: dict[str, Any],

@@ -2,9 +2,10 @@
 
 from typing import Any
 
-from sluice_components.artifacts import Dataset, Input, Markdown, Metrics, Output
+from sluice_components.artifacts import Dataset, Input, Markdown, Metrics, Output, component
 
 
+@component
 def validate(
     raw: Input[Dataset],
     schema: list[Any],
