@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from sluice_components.artifacts import Artifact, ClassificationMetrics, Metrics
-from sluice_components.environment import digest_json, environment, source_digest
+from sluice_components.environment import OUR_SOURCE, digest_json, environment, source_digest
 from sluice_components.ingest.fingerprint import content_digests
 from sluice_components.project.config import Project
 
@@ -24,7 +24,7 @@ def content_key(project: Project, base: Path | str) -> str:
     return digest_json(
         {
             "sources": content_digests(base, project.sources),
-            "code": source_digest(("sluice_components", "sluice_package", "sluice_pipelines")),
+            "code": source_digest((*OUR_SOURCE, "sluice_pipelines")),
             "environment": environment()["digest"],
         }
     )

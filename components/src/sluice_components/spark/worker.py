@@ -20,7 +20,7 @@ from typing import Any, Final
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from sluice_components.environment import OUR_SOURCE, source_digest
+from sluice_components.environment import source_digest
 from sluice_components.spark.errors import SparkError
 from sluice_components.spark.staging import ADVICE
 
@@ -35,7 +35,7 @@ _GROUP_BYTES: Final = 2**25
 @cache
 def describe_environment() -> dict[str, str]:
     """Return the versions that affect how cells are read and predicted."""
-    code = source_digest((*OUR_SOURCE, "sluice_features")).removeprefix("sha256:")[:12]
+    code = source_digest().removeprefix("sha256:")[:12]
     return {"Sluice build": code} | {name: version(name) for name in _LIBRARIES}
 
 
