@@ -1,9 +1,13 @@
 """The component that fills the online store."""
 
 import runpy
+from dataclasses import replace
 
 from kfp import compiler
+from sluice_components.environment import source_digest
+from sluice_components.materialize.stage import fill_views
 from sluice_components.materialize.step import materialize
+from sluice_components.materialize.views import list_project_views
 from sluice_components.project.load import load_project
 from sluice_features.online import STORE_VARIABLE, open_store
 from support.features.projects import write_package, write_project
@@ -17,6 +21,21 @@ def test_the_step_fills_the_views_of_a_package(tmp_path, monkeypatch):
     assert materialize([str(package)] * 2, base=str(tmp_path / "shop")) == 3
     with open_store(url) as store:
         assert [store.status(spec).keys for spec in project.view_specs] == [2, 1]
+
+
+def test_one_fill_records_the_key_names_of_all_users_of_a_view(tmp_path):
+    folder = write_project(tmp_path / "shop")
+    view = list_project_views(load_project(folder / "sluice.yaml"), folder)[0]
+    keys = tuple(key.model_copy(update={"name": "buyer"}) for key in view.spec.keys)
+    renamed = replace(view, spec=view.spec.model_copy(update={"keys": keys}))
+    with open_store(f"sqlite:///{tmp_path}/store.db") as store:
+        (result,) = fill_views(store, [view, renamed])
+    assert result.status.key_aliases == keys
+
+
+def test_caches_and_lineages_depend_on_the_code_that_computes_features():
+    others = ["sluice_components", "sluice_package"]
+    assert source_digest() == source_digest([*others, "sluice_features"]) != source_digest(others)
 
 
 def test_the_documented_pipeline_compiles(tmp_path):

@@ -69,7 +69,7 @@ def fill_view(
         max_lag=view.max_lag,
         as_of=now if at is None else at,
         started_at=now,
-    )
+    ).add_aliases(view.key_aliases)
     if previous and not request.supersedes(previous):
         return None
     limits = view.duckdb or DuckDbSettings()

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from sluice_features.definition import ViewSpec
+from sluice_features.definition import Key, ViewSpec
 from sluice_features.packaged import parse_spec
 from sluice_package.package import ModelPackage
 
@@ -32,6 +32,8 @@ class OnlineView:
     is_personal: bool = False
     """Whether error messages must not quote cells."""
     duckdb: DuckDbSettings | None = None
+    key_aliases: tuple[Key, ...] = ()
+    """The keys as the other users of this definition name them."""
 
     def locate(self, previous_base: str = "") -> "OnlineView":
         """Return the view with an absolute `base`."""
@@ -87,7 +89,7 @@ def list_package_views(
 
 
 def drop_repeats(views: Iterable[OnlineView]) -> list[OnlineView]:
-    """Keep the first view of each digest, with the strictest `max_lag` and privacy of all."""
+    """Keep the first view of each digest, with all key names and the strictest settings."""
     found: dict[str, OnlineView] = {}
     for view in views:
         first = found.setdefault(view.spec.digest, view)
@@ -96,5 +98,6 @@ def drop_repeats(views: Iterable[OnlineView]) -> list[OnlineView]:
             owner=first.owner or view.owner,
             max_lag=min(filter(None, (first.max_lag, view.max_lag)), default=None),
             is_personal=first.is_personal or view.is_personal,
+            key_aliases=(*first.key_aliases, *view.spec.keys, *view.key_aliases),
         )
     return list(found.values())

@@ -4,9 +4,9 @@ import hashlib
 import secrets
 from collections.abc import Callable
 
-from sluice_features.definition import ViewSpec
 from sluice_features.online.backend import STATUS, Backend
 from sluice_features.online.keys import KEY_TYPES, SEPARATOR, encode_part, parse_part
+from sluice_features.online.status import ViewStatus
 
 TABLE = "erased"
 """Its status is a random version, which changes with every erasure."""
@@ -49,14 +49,15 @@ class Erasures:
         """Remove these erasures from the store, and return whether it had any of them."""
         return backend.delete(TABLE, list(self._marks)) > 0
 
-    def build_filter(self, spec: ViewSpec) -> Callable[[bytes], bool] | None:
+    def build_filter(self, view: ViewStatus) -> Callable[[bytes], bool] | None:
         """Return a test for the erased fields of a view, or None if no erasure concerns it."""
-        labels = [
-            (index, label)
-            for index, key in enumerate(spec.keys)
-            for name in {key.name, key.column}
-            if (label := _label(name, spec.types[key.column])) in self._columns
-        ]
+        columns = [key.column for key in view.spec.keys]
+        labels = {
+            (columns.index(key.column), label)
+            for key in view.named_keys
+            for name in (key.name, key.column)
+            if (label := _label(name, view.spec.types[key.column])) in self._columns
+        }
 
         def is_erased(field: bytes) -> bool:
             parts = field.split(SEPARATOR)
@@ -67,9 +68,9 @@ class Erasures:
 
         return is_erased if labels else None
 
-    def apply(self, backend: Backend, spec: ViewSpec, table: str) -> int:
+    def apply(self, backend: Backend, view: ViewStatus, table: str) -> int:
         """Delete the erased keys from a table of a view, and return how many it had."""
-        is_erased = self.build_filter(spec)
+        is_erased = self.build_filter(view)
         if is_erased is None:
             return 0
         batches = (list(filter(is_erased, batch)) for batch in backend.scan(table))

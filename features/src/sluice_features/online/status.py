@@ -1,10 +1,11 @@
 """The status that is stored with the values of a view."""
 
+from collections.abc import Iterable
 from functools import lru_cache
 
 from pydantic import BaseModel, ConfigDict
 
-from sluice_features.definition import ViewSpec
+from sluice_features.definition import Key, ValueType, ViewSpec
 
 
 class ViewStatus(BaseModel):
@@ -13,6 +14,8 @@ class ViewStatus(BaseModel):
     model_config = ConfigDict(frozen=True)
 
     spec: ViewSpec
+    key_aliases: tuple[Key, ...] = ()
+    """The other names of the keys, in projects that share this copy. Erasures apply to them too."""
     source: str = ""
     """The resolved location of the source, without credentials."""
     base: str = ""
@@ -41,6 +44,21 @@ class ViewStatus(BaseModel):
     """Keys that were left out because they were erased, although the source still has them."""
     largest_value: int = 0
     """The size in bytes of the largest value of one key."""
+
+    @property
+    def named_keys(self) -> tuple[Key, ...]:
+        """The keys under every name that a project has given them."""
+        return (*self.spec.keys, *self.key_aliases)
+
+    def add_aliases(self, keys: Iterable[Key]) -> "ViewStatus":
+        """Return the status with further names for its keys."""
+        aliases = dict.fromkeys(k for k in (*self.key_aliases, *keys) if k not in self.spec.keys)
+        return self.model_copy(update={"key_aliases": tuple(aliases)})
+
+    def find_key_type(self, name: str) -> ValueType | None:
+        """Return the type of a key, given any of its names or its column in the source."""
+        columns = (key.column for key in self.named_keys if name in {key.name, key.column})
+        return next((self.spec.types[column] for column in columns), None)
 
     def supersedes(self, other: "ViewStatus") -> bool:
         """Return whether this fill is at least as recent as another."""

@@ -106,19 +106,20 @@ class OnlineStore:
         erasure.save(self.backend)  # from now on, no fill can commit the entity
         deleted = {}
         for status in self.list_views():
-            spec = status.spec
-            if any(name in {key.name, key.column} for key in spec.keys):
-                deleted[spec.digest] = self._erase(VIEW_PREFIX + spec.digest, spec, erasure, text)
-                self._count_erased(VIEW_PREFIX + spec.digest)
+            if status.find_key_type(name):
+                digest = status.spec.digest
+                deleted[digest] = self._erase(VIEW_PREFIX + digest, status, erasure, text)
+                self._count_erased(VIEW_PREFIX + digest)
         return deleted
 
     def allow(self, name: str, text: str) -> bool:
         """Let later fills store an erased entity again, and return whether it was erased."""
         return Erasures.parse(name, text).remove(self.backend)
 
-    def _erase(self, table: str, spec: ViewSpec, erasure: Erasures, text: str) -> int:
+    def _erase(self, table: str, view: ViewStatus, erasure: Erasures, text: str) -> int:
+        spec = view.spec
         if len(spec.keys) > 1:
-            return erasure.apply(self.backend, spec, table)
+            return erasure.apply(self.backend, view, table)
         kind = spec.types[spec.keys[0].column]
         return self.backend.delete(table, [encode_part(kind, parse_part(kind, text))])
 

@@ -43,8 +43,9 @@ def write_view(
     """
     drop_abandoned_fills(backend, clock())
     fill = _Fill(backend, status, replace_source, clock)
-    if fill.is_superseded(fill.read_current()):
+    if fill.is_superseded(current := fill.read_current()):
         return None
+    fill.keep_key_names(current)
     try:
         for fields, values in batches:
             fill.write(fields, values)
@@ -95,8 +96,15 @@ class _Fill:
             check_source(current, self._status.source)
         return not self._status.supersedes(current)
 
+    def keep_key_names(self, stored: bytes | None) -> bool:
+        """Keep the names under which others have filled the view, and return whether any is new."""
+        before = self._status.key_aliases
+        if stored is not None:
+            self._status = self._status.add_aliases(unpack_status(stored).named_keys)
+        return self._status.key_aliases != before
+
     def write(self, fields: Sequence[bytes], values: Sequence[bytes]) -> None:
-        if is_erased := self._erasures.build_filter(self._status.spec):
+        if is_erased := self._erasures.build_filter(self._status):
             kept = [not is_erased(field) for field in fields]
             fields, values = list(compress(fields, kept)), list(compress(values, kept))
             self._erased += len(kept) - len(fields)
@@ -115,7 +123,7 @@ class _Fill:
     def commit(self) -> ViewStatus | None:
         """Rename the table. Another fill or an erasure in the meantime causes another attempt."""
         while not self.is_superseded(current := self.read_current()):
-            self._apply_new_erasures()
+            self._apply_new_erasures(current)
             self.write([], [])
             if self._backend.count(self.staged) != self._keys + 1:
                 self._require_superseded()
@@ -136,11 +144,11 @@ class _Fill:
                 code="FillInterrupted",
             )
 
-    def _apply_new_erasures(self) -> None:
+    def _apply_new_erasures(self, current: bytes | None) -> None:
         ((version,),) = self._backend.get([(erasures.TABLE, [STATUS])])
-        if version != self._erasures.version:
+        if self.keep_key_names(current) or version != self._erasures.version:
             self._erasures = Erasures.load(self._backend)
-            deleted = self._erasures.apply(self._backend, self._status.spec, self.staged)
+            deleted = self._erasures.apply(self._backend, self._status, self.staged)
             self._keys -= deleted
             self._erased += deleted
 

@@ -62,12 +62,7 @@ def forget_entity(target: Target, url: str, name: str, value: Any) -> dict[str, 
     text = _to_text(value)
     with open_target_store(target, url) as store:
         stored = _list_filled(store)
-        kinds = {
-            status.spec.types[key.column]
-            for status in stored
-            for key in status.spec.keys
-            if name in {key.name, key.column}
-        }
+        kinds = {kind for status in stored if (kind := status.find_key_type(name))}
         if not kinds:
             raise _build_key_error(name, stored)
         if all(parse_part(kind, text) is None for kind in kinds):
