@@ -157,6 +157,15 @@ def test_unknown_delta_feature_is_not_ignored(tmp_path):
 
 
 @pytest.mark.usefixtures("delta")
+def test_delta_column_mapping_is_ignored_if_the_protocol_lacks_it(tmp_path):
+    first = (tmp_path / "t" / "_delta_log" / f"{0:020}.json").read_text()
+    (action,) = (one for one in map(json.loads, first.splitlines()) if "metaData" in one)
+    action["metaData"]["configuration"] = {"delta.columnMapping.mode": "name"}
+    lakes.append_delta_commit(tmp_path / "t", action)
+    assert read(tmp_path) == [4]
+
+
+@pytest.mark.usefixtures("delta")
 def test_delta_file_outside_the_folder_and_without_statistics(tmp_path):
     pq.write_table(pa.table({"ID": pa.array([8], pa.int32())}), tmp_path / "a b.parquet")
     added = {"path": (tmp_path / "a b.parquet").as_uri(), "partitionValues": {"shop": "x"}}

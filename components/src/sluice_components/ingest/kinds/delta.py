@@ -40,6 +40,8 @@ _FEATURES: Final = frozenset(
     }
 )
 """The reader features that this module implements. The protocol forbids ignoring any other."""
+_MAPPING_VERSION: Final = 2
+"""The reader version that implies column mapping. Later ones list it as a feature."""
 _S3_KEYS: Final = {
     "access_key": "aws_access_key_id",
     "secret_key": "aws_secret_access_key",
@@ -115,8 +117,12 @@ def _require_features(address: str, table: DeltaTable) -> None:
 
 
 def _map_schema(table: DeltaTable) -> pa.Schema:
-    metadata = table.metadata()
-    mode = metadata.configuration.get("delta.columnMapping.mode", "none").lower()
+    metadata, protocol, mode = table.metadata(), table.protocol(), "none"
+    # The property has no effect unless the protocol supports column mapping.
+    if protocol.min_reader_version == _MAPPING_VERSION or "columnMapping" in (
+        protocol.reader_features or ()
+    ):
+        mode = metadata.configuration.get("delta.columnMapping.mode", mode).lower()
     return pa.schema(
         # The log's partition value applies even if a file also stores the column.
         map_field(field, ()) if field.name in metadata.partition_columns else _map(field, mode)
