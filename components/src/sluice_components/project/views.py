@@ -350,8 +350,11 @@ def _imply_types(
     conditions = [*where, *(condition for one in aggregates for condition in one.where)]
     read = [event_id, *(one.column for one in aggregates), *(one.column for one in conditions)]
     numbers = (one.column for one in aggregates if one.function is not Function.COUNT)
-    return {
+    types: dict[str, str] = {
         **dict.fromkeys(filter(None, read), "string"),
         **dict.fromkeys(filter(None, numbers), "float"),
         **{one.column: find_value_type(one.values[0]) for one in conditions if one.values},
     }
+    if event_id and types[event_id] == "float":
+        types[event_id] = "integer"  # as floats, long IDs that differ would count as repeats
+    return types

@@ -60,6 +60,12 @@ def test_a_view_resolves_to_typed_columns_and_microseconds(tmp_path):
     assert project.sources[-1].path == "raw/tickets.csv"
 
 
+def test_an_id_that_is_compared_with_a_number_is_not_rounded_to_a_float(tmp_path):
+    project = load(tmp_path, ("{test: false}", "{ticket: {above: 0}}\n  id: ticket"))
+
+    assert project.view_specs[0].types["ticket"] == "integer"
+
+
 def test_a_pipeline_parameter_keeps_the_digest_although_it_reorders_keys_and_makes_floats(tmp_path):
     project = load(
         tmp_path,
