@@ -22,6 +22,7 @@ from sluice_components.project.spark import SparkSettings
 from sluice_components.spark import worker
 from sluice_components.spark.connection import SETTINGS, connect, convert_errors
 from sluice_components.spark.errors import SparkError, SparkUnavailableError
+from sluice_components.spark.read_ahead import read_ahead
 from sluice_components.spark.staging import ADVICE, create_staging
 
 if TYPE_CHECKING:
@@ -104,7 +105,7 @@ class SparkSession:
             tasks += 1
         if tasks:
             rows = self._remote.range(0, tasks, numPartitions=tasks)
-            yield from self._run(rows, partial(worker.call_function, function, folder))
+            yield from read_ahead(self._run(rows, partial(worker.call_function, function, folder)))
 
     def add_table(self, name: str, table: pa.Table) -> None:
         """Make an in-memory table available to queries."""
