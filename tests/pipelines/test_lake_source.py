@@ -6,6 +6,7 @@ import pytest
 from deltalake import DeltaTable, write_deltalake
 from sluice_cli.main import app
 from sluice_components.ingest.snapshot import keep_snapshots
+from sluice_components.project.engine import EngineSettings
 from sluice_components.project.load import load_project
 from sluice_monitor.retraining.fingerprints import take_fingerprints
 from sluice_package.package import ModelPackage
@@ -22,7 +23,7 @@ def run_command(*words):
     assert done.exit_code == 0, done.output
 
 
-def test_version_is_recorded_and_read_again(tmp_path, runner, monkeypatch):
+def test_version_is_recorded_and_read_again(tmp_path, runner, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     rows = pa.Table.from_pandas(tumour_rows())
     write_deltalake("lake", rows, partition_by=["side"])
@@ -35,6 +36,10 @@ def test_version_is_recorded_and_read_again(tmp_path, runner, monkeypatch):
     project = project.model_copy(update={"source": latest})
     with keep_snapshots():
         before = take_fingerprints(project, tmp_path)
+    engine = EngineSettings.model_validate({"duckdb": {}})
+    pinned = project.model_copy(update={"source": drafted, "engine": engine})
+    first = run_local(pinned, base=tmp_path, workspace=tmp_path / "work", runner=runner)
+    assert ModelPackage.open(first.package_path).lineage["data"]["versions"] == {"lake@0": "0"}
     trained = run_local(project, base=tmp_path, workspace=tmp_path / "work", runner=runner)
     package = ModelPackage.open(trained.package_path)
     assert package.lineage["data"]["versions"] == {"lake": "0"}
@@ -44,6 +49,9 @@ def test_version_is_recorded_and_read_again(tmp_path, runner, monkeypatch):
     with keep_snapshots():
         assert take_fingerprints(project, tmp_path).data != before.data
     assert make_again(package, base=tmp_path).differences == ()
+    capsys.readouterr()
+    assert make_again(ModelPackage.open(first.package_path), base=tmp_path).differences == ()
+    assert capsys.readouterr().out == ""
     run_command("predict", package.folder, "lake", "--output", "latest.csv")
     assert len(pd.read_csv("latest.csv")) == 100
 

@@ -8,6 +8,7 @@ readable.
 
 import base64
 import json
+import re
 import zlib
 from typing import Any, Final, TypeVar, cast
 
@@ -19,6 +20,8 @@ LONGEST_PACKED: Final = 110 * 2**10
 """The maximum packed length of a whole project, which the `package` step receives."""
 _BRACES: Final = "{{"
 _REPLACED: Final = (_BRACES, "$$", "$(")
+_EXACT_INTEGER: Final = re.compile(r'"version":[0-9]|[:,\[]-?[0-9]{16,}[,\]}]')
+"""A table version or a long integer. Parameters turn numbers into floats, which would change it."""
 _KEY: Final = "sluice:packed"
 _METADATA_NAMES: Final = 100
 
@@ -26,7 +29,8 @@ _METADATA_NAMES: Final = 100
 def pack(value: Structure) -> Structure:
     """Return the structure, packed into one of the same type if necessary. See `unpack`."""
     text = json.dumps(value, separators=(",", ":"))
-    if len(text) <= LONGEST and not any(mark in text for mark in _REPLACED):
+    is_altered = any(mark in text for mark in _REPLACED) or _EXACT_INTEGER.search(text)
+    if len(text) <= LONGEST and not is_altered:
         return value
     word = base64.urlsafe_b64encode(zlib.compress(text.encode(), 9)).decode()
     packed = {_KEY: word} if isinstance(value, dict) else [_KEY, word]

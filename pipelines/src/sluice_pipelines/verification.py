@@ -29,6 +29,7 @@ from sluice_components.ingest.stage import ingest_plain
 from sluice_components.model_inputs import select_inputs
 from sluice_components.package.stage import package_plain
 from sluice_components.parameter import unpack
+from sluice_components.progress import hide_progress
 from sluice_components.project.config import Project, as_parameter
 from sluice_components.project.engine import EngineSettings
 from sluice_components.refit.stage import refit_plain
@@ -84,7 +85,8 @@ def make_again(
     with TemporaryDirectory(prefix="sluice-verify-") as folder, warnings.catch_warnings():
         warnings.simplefilter("ignore")  # already reported during the original training
         remake = _Remake(recorded, base, Path(folder))
-        step, differences = _find_first_difference(remake, on_progress)
+        with hide_progress():
+            step, differences = _find_first_difference(remake, on_progress)
     return Verification(
         step=step,
         differences=differences,

@@ -37,3 +37,10 @@ def test_names_in_metadata_are_limited_and_contain_no_placeholders() -> None:
     names = shorten_names([TYPED, *(f"c{number}" for number in range(500))])
     assert (names[0][:4], len(names)) == ("{ {$", 101)
     assert_message(names[-1], 401)
+
+
+@pytest.mark.parametrize("value", [{"version": 0}, {"ids": [3_051_729_675_574_597_004]}])
+def test_a_table_version_and_a_long_integer_do_not_become_floats(value):
+    received = json.loads(json.dumps(pack(value)), parse_int=float)
+
+    assert repr(unpack(received)) == repr(value)
