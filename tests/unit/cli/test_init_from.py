@@ -2,8 +2,10 @@
 
 import sqlite3
 
+import pyarrow as pa
 import pytest
-from sluice.services.project import write_draft
+from deltalake import write_deltalake
+from sluice.services.project import parse_source, write_draft
 from sluice_components.errors import ProjectError
 from sluice_components.project.load import load_project
 from support.cli.command_line import sluice
@@ -22,6 +24,29 @@ def test_a_table_becomes_a_project_that_loads(tmp_path):
     assert written.returncode == 0, written.stderr
     assert_line(written.stdout, "60 ", " 2 ")
     assert load_project(tmp_path / "sluice.yaml").target.column == "ill"
+
+
+@pytest.mark.parametrize(
+    ("key", "text"),
+    [("decimal", ","), ("separator", "|"), ("dates", "%d.%m.%Y"), ("sheet", "2026")],
+)
+def test_a_source_option_needs_no_yaml_quotes(tmp_path, key, text):
+    for typed in (text, f"'{text}'"):
+        assert getattr(parse_source({"path": "a.csv", key: typed}, tmp_path), key) == text
+
+
+@pytest.mark.integration
+def test_a_version_number_applies_only_to_the_first_table(tmp_path):
+    rows = {"ward": [n % 20 for n in range(60)], "ill": [n % 3 > 0 for n in range(60)]}
+    write_deltalake(tmp_path / "stays", pa.table(rows | {"age": list(range(20, 50)) * 2}))
+    (tmp_path / "wards.csv").write_text(
+        "ward,beds\n" + "".join(f"{n},{n % 7}\n" for n in range(20))
+    )
+    source = {"path": str(tmp_path / "stays"), "version": "0"}
+
+    write_draft("ward", tmp_path / "sluice.yaml", source, "ill", [str(tmp_path / "wards.csv")])
+
+    assert [one.version for one in load_project(tmp_path / "sluice.yaml").sources] == [0, None]
 
 
 def test_an_unreadable_table_leaves_no_files_behind(tmp_path):

@@ -108,7 +108,8 @@ def _iter_warnings(
     if not times and not link.other.is_unique:
         yield (
             f"{title}: all of its rows are used, because it or the main table has no time column; "
-            "rows that were added after the outcome leak it"
+            "rows that were added after the outcome leak it; if the dates are numbers, such as "
+            "930705, start again with their pattern, as in --source dates=%y%m%d"
         )
     elif times and others:
         yield (

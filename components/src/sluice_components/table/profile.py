@@ -404,11 +404,27 @@ class _Column:
         is_code = self._codes or self.is_category
         if cells and min(self._booleans) and sum(self._booleans) == cells:
             return ColumnType.BOOLEAN
+        if cells and self._follows_pattern(order):
+            return ColumnType.TIMESTAMP
         if cells and self.numbers.numbers >= _MOSTLY * cells and not is_code:
             return ColumnType.FLOAT
         if cells and self.dates.dates >= _MOSTLY * cells and self._reads_as_dates(order):
             return ColumnType.TIMESTAMP
         return ColumnType.STRING
+
+    def _follows_pattern(self, pattern: str | None) -> bool:
+        """Return whether the cells are dates in a stated pattern, even one that has only digits."""
+        if not pattern or "%d" not in pattern or not self._texts:
+            return False
+        # Parsing alone is too lenient: `%y%m%d` also accepts the number 5314.
+        texts: pd.Series[str] = self._texts.to_pandas()
+        moments = pd.to_datetime(texts, format=pattern, utc=True, errors="coerce")
+        is_same = moments.dt.strftime(pattern) == texts
+        if is_same.mean() < _MOSTLY:
+            return False
+        for text in texts[is_same]:
+            self._odd_dates.pop(text, None)
+        return True
 
     def _reads_as_dates(self, order: str | None) -> bool:
         assert self._texts is not None

@@ -54,6 +54,8 @@ def write_project_file(file: Path, text: str) -> None:
 
 _TEXTS: Final = frozenset({"path", "query", "version", "repo"})
 """Keys whose values are used verbatim instead of being parsed as YAML."""
+_SYMBOLS: Final = frozenset({"separator", "decimal", "thousands", "dates", "sheet"})
+"""Keys whose text, such as `,` or `%d.%m.%Y`, is not YAML once the shell has removed its quotes."""
 
 
 def write_draft(
@@ -67,7 +69,8 @@ def write_draft(
         source: The keys of the `source` section, with YAML values. `path` is a URL, or a file,
             folder or glob pattern relative to the working directory.
         target: The column to predict, or None to guess it.
-        others: The paths of further tables, which are read with the same keys.
+        others: The paths of further tables, which are read with the same keys. A version number
+            applies only to the first table, because each table counts its own versions.
 
     Raises:
         ProjectError: The name or a key is invalid, or the file exists.
@@ -77,8 +80,12 @@ def write_draft(
     from sluice_components.project.load import load_project  # noqa: PLC0415 - slow to import
 
     require_name(name)
-    paths = dict.fromkeys([source["path"], *others])
-    main, *linked = (parse_source({**source, "path": path}, file.parent) for path in paths)
+    main = parse_source(source, file.parent)
+    shared = dict(source)
+    if isinstance(main.version, int):
+        shared = {key: text for key, text in shared.items() if key != "version"}
+    paths = (path for path in dict.fromkeys(others) if path != source["path"])
+    linked = [parse_source({**shared, "path": path}, file.parent) for path in paths]
     draft = infer_project(name, main, file.parent, target, others=linked)
     write_project_file(file, draft.text)
     load_project(file)
@@ -102,11 +109,7 @@ def parse_source(given: Mapping[str, str], folder: Path) -> Source:
     Raises:
         ProjectError: A key is invalid.
     """
-    values: dict[str, Any] = {
-        key: text if key in _TEXTS else parse_value(text) for key, text in given.items()
-    }
-    if re.fullmatch(r"0|[1-9][0-9]*", values.get("version", "")):
-        values["version"] = int(values["version"])
+    values = {key: _parse_option(key, text) for key, text in given.items()}
     if "://" not in values["path"] and values.keys().isdisjoint(NAMING_KEYS):
         values["path"] = os.path.relpath(values["path"], folder)
     found = parse_sections({"source": values})
@@ -115,3 +118,18 @@ def parse_source(given: Mapping[str, str], folder: Path) -> Source:
         raise ProjectError("\n".join(lines), code=problems[0].code, problems=problems)
     source: Source = found.sections["source"]
     return source
+
+
+def _parse_option(key: str, text: str) -> Any:
+    if key == "version" and re.fullmatch(r"0|[1-9][0-9]*", text):
+        return int(text)
+    if key in _TEXTS or (key in _SYMBOLS and not re.fullmatch(r"""(["']).*\1|null""", text)):
+        return text
+    try:
+        return parse_value(text)
+    except ProjectError as error:
+        raise ProjectError(
+            f"source.{key}: {error}; quote each text, and write a list as "
+            f"""'{key}=["a", "b"]'""",
+            code=error.code,
+        ) from None

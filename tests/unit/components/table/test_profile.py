@@ -20,6 +20,15 @@ def types(found):
     return {column.name: column.type.value for column in found.columns}
 
 
+def test_a_stated_pattern_finds_dates_that_look_like_numbers(tmp_path):
+    lines = ("id,day,amount", "5314,930705,960112", "5316,931130,-3167")
+    found = look(tmp_path, *lines, dates="%y%m%d")
+
+    assert types(found) == {"id": "integer", "day": "timestamp", "amount": "integer"}
+    assert found.columns[1].odd == ()
+    assert types(look(tmp_path, *lines))["day"] == "integer"
+
+
 def test_a_decimal_point_elsewhere_resolves_the_thousands_separator(tmp_path):
     found = look(tmp_path, "rent,share", '"1,250",0.5', '"2,100",0.25', "900,0.75")
 
