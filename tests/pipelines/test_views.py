@@ -159,3 +159,4 @@ def test_impact_traces_the_inputs_of_a_view(folder, result, kind, name, role, na
     impact = json.loads(done.stdout)
     assert impact["projects"][0]["role"] == impact["models"][0]["role"] == role
     assert_message(impact["projects"][0]["why"], *names)
+    assert not [gap for gap in impact["notLookedAt"] if gap.startswith("project")]

@@ -69,6 +69,14 @@ def test_views_are_listed_filled_and_read(shop):
     assert [one["state"] for one in run(shop, "fill", "spending")] == ["ok"]
 
 
+def test_a_fresh_copy_of_expired_events_is_reported(shop):
+    run(shop, "fill", "spending", "--at", NOON)
+    assert sluice(shop, "features", "get", "customer=1", "--at", NOON).stderr == ""
+    run(shop, "fill", "spending")
+    for words in ((), ("get", "customer=1")):
+        assert "spending: its newest event is from 2024" in sluice(shop, "features", *words).stderr
+
+
 @pytest.mark.integration
 def test_a_deployed_model_keeps_its_views_after_the_project_changes(shop, tmp_path):
     before = write_package(tmp_path / "before", load_project(shop / "sluice.yaml"))

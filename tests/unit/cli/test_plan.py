@@ -49,6 +49,8 @@ def test_a_plan_shows_whether_quality_is_gated_and_how_many_labels_it_needs(tmp_
     assert plan["quality"]["required"] is False
     assert plan["builtinGates"] == ["rejections", "canary-quality"]
     assert plan["totalGuardrailAlpha"] == 0.024
+    assert plan["builtinGatesWithViews"] == ["rejections", "canary-quality", "skew"]
+    assert plan["totalGuardrailAlphaWithViews"] == 0.0245
     gate = {"name": "quality", "metric": "Accuracy", "comparison": "Paired"}
     plan = planned(tmp_path, deployment(strategy={"type": "Shadow"}, gates=[gate]))
     assert plan["quality"]["required"] is True

@@ -75,6 +75,8 @@ def _build_plan(wanted: ModelDeployment, spec: Spec, target: Target) -> Plan:
     own = {gate.name for gate in wanted.spec.gates}
     whole = add_builtin_gates(spec, CLASSIFICATION, frozenset(Metric))
     builtin = whole.gates[len(spec.gates) :]
+    # A plan does not load the model, so it covers one with feature views too.
+    viewed = add_builtin_gates(spec, CLASSIFICATION, frozenset(Metric), has_views=True)
     return {
         "name": wanted.metadata.name,
         "strategy": spec.strategy.type.value,
@@ -82,9 +84,11 @@ def _build_plan(wanted: ModelDeployment, spec: Spec, target: Target) -> Plan:
         "steps": list(_list_steps(spec)),
         "gates": [_gate_to_dict(gate, own, spec) for gate in spec.gates],
         "builtinGates": [gate.name for gate in builtin],
+        "builtinGatesWithViews": [gate.name for gate in viewed.gates[len(spec.gates) :]],
         "quality": _describe_quality(spec, builtin, target),
         "guardrailAlpha": round(sum_guardrail_alpha(spec.gates), 6),
         "totalGuardrailAlpha": round(sum_guardrail_alpha(whole.gates), 6),
+        "totalGuardrailAlphaWithViews": round(sum_guardrail_alpha(viewed.gates), 6),
         "objectiveAlpha": round(sum(spec.gate(name).alpha for name in find_objectives(spec)), 6),
         "guardrailAlphaBudget": FAMILY_ALPHA,
         "bake": format_duration(spec.rollback.bake),
@@ -221,7 +225,15 @@ def format_strategy(one: Plan) -> str:
 
 def list_notes(one: Plan) -> list[str]:
     """Return the hypotheses of each gate, and the probability of a false rollback."""
-    return [*_format_gate_notes(one), _format_error_rates(one)]
+    return [*_format_gate_notes(one), _format_error_rates(one), *_format_view_notes(one)]
+
+
+def _format_view_notes(one: Plan) -> Iterator[str]:
+    if added := [name for name in one["builtinGatesWithViews"] if name not in one["builtinGates"]]:
+        yield (
+            f"A model with feature views also gets the built-in guardrail {', '.join(added)}, and"
+            f" the guardrails then total {one['totalGuardrailAlphaWithViews']:.2%}."
+        )
 
 
 def _format_gate_notes(one: Plan) -> Iterator[str]:

@@ -9,6 +9,7 @@ from sluice_features.errors import FeatureError
 from sluice_features.online.writer import drop_abandoned_fills, read_clock
 
 from sluice.services.features.arguments import parse_length
+from sluice.services.features.expiry import warn_if_expired
 from sluice.services.features.inventory import (
     Inventory,
     Scope,
@@ -33,6 +34,8 @@ def list_features(scope: Scope) -> list[FeatureView]:
     for gap in found.gaps:
         warn(gap.message)
     now = read_clock()
+    for status in (stored[digest] for digest in needed if digest in stored):
+        warn_if_expired(status, now)
     views = {digest: describe_view(one.spec, one, now) for digest, one in stored.items()}
     for view in drop_repeats(found.views):
         digest = view.spec.digest

@@ -11,6 +11,7 @@ from sluice_features.online.writer import read_clock
 
 from sluice.errors import InvalidInputError, NotFoundError
 from sluice.services.features.arguments import parse_moment
+from sluice.services.features.expiry import warn_if_expired
 from sluice.services.features.results import FeatureValues, describe_view
 from sluice.services.features.store_access import open_target_store
 from sluice.services.monitor.objects import suggest_names
@@ -117,6 +118,7 @@ def _read(
 ) -> FeatureValues:
     spec = status.spec
     reading = store.read(spec, columns, at)
+    warn_if_expired(status, reading.times[0])
     values = {name: cell for name, (cell,) in reading.columns.items()}
     for name, kind in spec.features.items():
         if kind == "timestamp" and values[name] is not None:

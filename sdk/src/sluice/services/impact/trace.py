@@ -7,6 +7,7 @@ from typing import Any
 
 from sluice_components.errors import ProjectError
 from sluice_components.project.load import load_project
+from sluice_components.project.yaml_document import read_document
 from sluice_core.text import hide_passwords
 
 from sluice.services.impact.change import Change
@@ -25,9 +26,7 @@ def trace_impact(scope: Scope, kind: ChangeKind, name: str, to: Path | None) -> 
     Raises:
         ProjectError: The name is unknown, or `to` is given and `name` is not a project file.
     """
-    is_project = (
-        kind is ChangeKind.FILE and name.endswith((".yaml", ".yml")) and Path(name).is_file()
-    )
+    is_project = kind is ChangeKind.FILE and _is_project_file(Path(name))
     if to is not None and not is_project:
         raise ProjectError(
             f"{name}: no such project file; --to compares an existing project file with an edited"
@@ -53,6 +52,17 @@ def format_coverage(impact: Mapping[str, Any]) -> list[str]:
     """Return one line for what was inspected, and one for each item that was not."""
     counts = ", ".join(f"{what} {count:,}" for what, count in impact["lookedAt"].items())
     return [f"inspected: {counts}", *(f"not inspected: {gap}" for gap in impact["notLookedAt"])]
+
+
+def _is_project_file(file: Path) -> bool:
+    """Return whether a file is meant as a project. A shared view has `key`, but no `target`."""
+    if file.suffix not in {".yaml", ".yml"} or not file.is_file():
+        return False
+    try:
+        keys = read_document(file).values.keys()
+    except ProjectError:
+        return True  # loading it reports the cause
+    return "key" not in keys or "target" in keys
 
 
 def trace_change(change: Change, inventory: Inventory) -> dict[str, Any]:

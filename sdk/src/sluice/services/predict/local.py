@@ -9,6 +9,7 @@ from sluice_components.predict.model import choose_stable
 from sluice_components.predict.progress import OnRows, ProgressLog, format_progress
 from sluice_components.predict.stage import predict
 from sluice_core.api.monitor import Monitor
+from sluice_core.errors import SpecError
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.url import find_sqlite_file
 from sluice_operator.laptop.home import Home
@@ -67,7 +68,15 @@ def resolve_model(settings: ModelSettings) -> tuple[ModelChoice, Monitor]:
     choice = settings.choose()
     if not choice.deployment:
         return choice, Monitor()
-    deployment = open_rollouts(settings.place).find(choice.deployment)
+    try:
+        deployment = open_rollouts(settings.place).find(choice.deployment)
+    except SpecError as error:
+        if error.code != "DeploymentNotFound":
+            raise
+        raise SpecError(
+            f"{error}; for a registered model, use a URI such as models:/{choice.deployment}/1",
+            code="DeploymentNotFound",
+        ) from None
     return choose_stable(deployment), Monitor.model_validate(
         deployment["spec"].get("monitor") or {}
     )

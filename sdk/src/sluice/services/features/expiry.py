@@ -1,0 +1,19 @@
+"""Warns about a stored view whose events are all too old to be served."""
+
+from sluice_features.online import ViewStatus
+from sluice_features.online.keys import to_datetime
+
+from sluice.services.notices import warn
+
+
+def warn_if_expired(status: ViewStatus, at: int) -> None:
+    """Warn if the newest event is before every window and `max_age`, however recent the fill."""
+    spec, newest = status.spec, status.newest_event
+    spans = [one.over + spec.tile for one in spec.aggregates if one.over is not None]
+    spans += [spec.max_age] if spec.latest and spec.max_age is not None else []
+    if spans and newest is not None and newest < at - max(spans):
+        warn(
+            f"view {spec.name}: its newest event is from {to_datetime(newest):%Y-%m-%d %H:%M} UTC, "
+            "so every feature with a window or `max_age` is 0 or missing for all keys; update the "
+            "source, and run `sluice features fill`"
+        )
