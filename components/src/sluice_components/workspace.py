@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from urllib.parse import quote
 
+from sluice_features.scratch import SPILL_PREFIX, remove_abandoned
 from sluice_package.atomic_write import write_atomically
 from sluice_package.private_folder import OWNER_ONLY, make_private
 
@@ -63,3 +64,8 @@ def lock_workspace(root: Path) -> Iterator[None]:
                 code="WorkspaceLocked",
             ) from None
         yield
+
+
+def remove_abandoned_spill(outputs: Path) -> None:
+    """Delete the intermediate files of killed steps, given the folder with the runs' outputs."""
+    remove_abandoned(outputs.glob(f"*/*/{SPILL_PREFIX}*"))

@@ -14,6 +14,8 @@ from pathlib import Path
 from threading import Event, Thread
 from typing import Any, Final, Protocol
 
+from sluice_components.workspace import remove_abandoned_spill
+
 from sluice_pipelines.cache import StepCache
 from sluice_pipelines.errors import PipelineFailedError, StepFailure
 from sluice_pipelines.graph import Graph, Parameter, Task, TaskOutput
@@ -74,6 +76,7 @@ def run_graph(
     Raises:
         PipelineFailedError: A step failed.
     """
+    remove_abandoned_spill(place.outputs)
     now = datetime.now(UTC)
     path = place.logs / f"{graph.name.partition('-')[0]}-{now:%Y%m%dT%H%M%S.%fZ}.log"
     place.logs.mkdir(parents=True, exist_ok=True)

@@ -7,14 +7,15 @@ caller. Each thread has its own snapshots, and a local pipeline shares them with
 import os
 import pickle
 import shutil
-import weakref
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager
 from contextvars import ContextVar
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory, mkdtemp
+from tempfile import mkdtemp
 from typing import Any, Final, TypeVar, cast
+
+from sluice_features.scratch import ScratchFolder
 
 from sluice_components.environment import digest_json
 from sluice_components.table.file import LEAST_LIMIT, TableFile
@@ -39,7 +40,7 @@ def keep_snapshots(parent: Path | None = None) -> Iterator[None]:
         return
     for left in parent.glob(f"{_PREFIX}*") if parent else ():
         shutil.rmtree(left, ignore_errors=True)
-    with TemporaryDirectory(prefix=_PREFIX, dir=parent) as folder, _use_folder(folder):
+    with closing(ScratchFolder(_PREFIX, parent)) as folder, _use_folder(folder.name):
         yield
 
 
@@ -49,8 +50,8 @@ class SnapshotFolder:
     def __init__(self) -> None:
         self._path = _find_folder()
         if not self._path:
-            self._path = mkdtemp(prefix=_PREFIX)
-            weakref.finalize(self, shutil.rmtree, self._path, ignore_errors=True)
+            self._own = ScratchFolder(_PREFIX)
+            self._path = self._own.name
 
     def use(self) -> AbstractContextManager[None]:
         """Keep the snapshots of a block in this folder."""

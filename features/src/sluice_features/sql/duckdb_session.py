@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from tempfile import TemporaryDirectory, gettempdir, mkdtemp
+from tempfile import gettempdir, mkdtemp
 from typing import Final
 
 import duckdb
@@ -14,6 +14,7 @@ import pyarrow.parquet as pq
 from sqlglot import exp
 
 from sluice_features.errors import NO_ROOM, FeatureError
+from sluice_features.scratch import SPILL_PREFIX, ScratchFolder
 
 BATCH_ROWS: Final = 2**16
 _MEMORY_SHARE: Final = 0.5
@@ -40,7 +41,7 @@ class DuckDbSession:
         self._spill = Path(spill or gettempdir())
         try:
             self._spill.mkdir(parents=True, exist_ok=True)
-            self._folder = TemporaryDirectory(prefix="sluice-duckdb-", dir=self._spill)
+            self._folder = ScratchFolder(SPILL_PREFIX, self._spill)
         except OSError as error:
             raise FeatureError(
                 f"{self._spill}: cannot create temporary files ({error.strerror}); set "
@@ -113,7 +114,7 @@ class DuckDbSession:
         """Release the connection and its temporary files."""
         self._connection.close()
         self._tables.clear()
-        self._folder.cleanup()
+        self._folder.close()
 
     def _read_setting(self, name: str) -> str:
         return str(self._connection.execute("SELECT current_setting(?)", [name]).fetchall()[0][0])
@@ -130,7 +131,9 @@ class DuckDbSession:
         """Convert resource errors. While rows stream, Arrow reports them as its own errors."""
         try:
             yield
-        except (duckdb.Error, OSError, pa.ArrowException) as error:
+        except (duckdb.Error, OSError, RuntimeError, pa.ArrowException) as error:
+            if str(error) == "Query interrupted":  # how DuckDB reports Ctrl-C
+                raise KeyboardInterrupt from None
             if getattr(error, "errno", None) in NO_ROOM or _FULL_DISK.search(str(error)):
                 raise FeatureError(
                     f"the disk of {place} is full; free some space, or set "
