@@ -218,7 +218,7 @@ def find_date_flaw(sample: Sample, column: ColumnProfile, now: datetime | None) 
             f"{unborn:,} of {column.rows:,} birth dates would be in the future (two-digit years "
             "may be read as 20xx; use four digits, or pass `--source last_year=YEAR`)"
         )
-    if _OTHER_TIME.search(column.name):
+    if is_other_time(column):
         return "its name suggests another event, such as a birth or an expiry"
     if column.missing:
         return f"it is missing in {column.missing:,} of {column.rows:,} rows"
@@ -228,6 +228,11 @@ def find_date_flaw(sample: Sample, column: ColumnProfile, now: datetime | None) 
         return f"it has only {column.distinct} distinct values"
     late = _count_late(sample, column, now)
     return f"{late:,} of {column.rows:,} rows would be in the future" if late else ""
+
+
+def is_other_time(column: ColumnProfile) -> bool:
+    """Return whether a column's name suggests another event than its row, such as a birth."""
+    return _OTHER_TIME.search(column.name) is not None
 
 
 def _count_late(sample: Sample, column: ColumnProfile, now: datetime | None) -> int:

@@ -12,6 +12,7 @@ from sluice_package.schema import ColumnType
 from sluice_components.credentials import strip_login
 from sluice_components.draft.owner import is_name
 from sluice_components.project.config import Source
+from sluice_components.table.arrow_types import to_text
 from sluice_components.table.convert import convert_column
 from sluice_components.table.file import TableFile
 from sluice_components.table.profile import ColumnProfile, TableProfile
@@ -23,6 +24,7 @@ _LEAST_UNNAMED_SHARE: Final = 0.5
 """The share of rows that must match if the names of two columns are unrelated."""
 _LEAST_UNNAMED_VALUES: Final = 3
 _LONGEST_NAME: Final = 40
+_DIGITS: Final = "^[0-9]{1,18}$"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,11 +46,8 @@ class Link:
     other: ColumnProfile
     share: float
     """The share of the main table's sampled rows that have a match."""
-
-    @property
-    def type(self) -> ColumnType:
-        """The type in which the keys are compared."""
-        return self.main.type if self.main.type is self.other.type else ColumnType.STRING
+    type: ColumnType
+    """The type in which the keys are compared."""
 
 
 def name_tables(sources: Sequence[Source]) -> list[str]:
@@ -139,23 +138,40 @@ def _measure_links(
     main: Table, other: Table, pairs: Sequence[tuple[ColumnProfile, ColumnProfile]]
 ) -> Iterator[Link]:
     """Compare the main table's sample with all rows of the other table, in one pass."""
-    wanted = {left: _read_keys(main, main.profile.sample, left) for left, _ in pairs}
-    missing = {(left, right): wanted[left].unique().drop_null() for left, right in pairs}
-    for piece in _iter_rows(other) if pairs else ():
-        seen = {right: _read_keys(other, piece, right).unique() for _, right in pairs}
-        for (left, right), values in missing.items():
-            missing[left, right] = values.filter(pc.invert(pc.is_in(values, seen[right])))
-    for (left, right), values in missing.items():
-        unmatched = pc.sum(pc.is_in(wanted[left], values)).as_py() + wanted[left].null_count
-        yield Link(main=left, other=right, share=1 - unmatched / len(wanted[left]))
+    typed = [(left, right, _choose_type(main, left, other, right)) for left, right in pairs]
+    lefts, rights = ({(one[side], one[2]) for one in typed} for side in (0, 1))
+    wanted = {key: _read_keys(main, main.profile.sample, *key) for key in lefts}
+    missing = {one: wanted[one[0], one[2]].unique().drop_null() for one in typed}
+    for piece in iter_rows(other) if pairs else ():
+        seen = {key: _read_keys(other, piece, *key).unique() for key in rights}
+        for one, values in missing.items():
+            missing[one] = values.filter(pc.invert(pc.is_in(values, seen[one[1:]])))
+    for (left, right, kind), values in missing.items():
+        keys = wanted[left, kind]
+        unmatched = pc.sum(pc.is_in(keys, values)).as_py() + keys.null_count
+        yield Link(main=left, other=right, share=1 - unmatched / len(keys), type=kind)
 
 
-def _iter_rows(table: Table) -> Iterator[pa.Table]:
+def _choose_type(
+    main: Table, left: ColumnProfile, other: Table, right: ColumnProfile
+) -> ColumnType:
+    """Compare keys as integers if only one of the tables writes 7 as text, such as 007."""
+    if left.type is right.type:
+        return left.type
+    table, column = (main, left) if left.type is ColumnType.STRING else (other, right)
+    is_number = pc.match_substring_regex(to_text(table.profile.sample[column.name]), _DIGITS)
+    return ColumnType.INTEGER if pc.all(is_number).as_py() else ColumnType.STRING
+
+
+def iter_rows(table: Table) -> Iterator[pa.Table]:
+    """Yield all rows of a table, without reading it again if its sample has them."""
     if table.profile.sample.num_rows == table.profile.rows:
         return iter([table.profile.sample])
     return (piece for _, piece in iter_table(table.files, table.profile.format))
 
 
-def _read_keys(table: Table, rows: pa.Table, column: ColumnProfile) -> pa.ChunkedArray:
-    found = convert_column(rows[column.name], column.type, column.name, table.profile.format)
+def _read_keys(
+    table: Table, rows: pa.Table, column: ColumnProfile, kind: ColumnType
+) -> pa.ChunkedArray:
+    found = convert_column(rows[column.name], kind, column.name, table.profile.format)
     return found.values.cast(pa.large_string())

@@ -4,6 +4,7 @@ The features are computed for the sample, so that they pass the same checks as o
 """
 
 import io
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
@@ -15,18 +16,22 @@ import pyarrow.parquet as pq
 from sluice_package.schema import ColumnType
 
 from sluice_components.draft.columns import find_time
-from sluice_components.draft.links import Link, Table, find_link
+from sluice_components.draft.links import Link, Table, find_link, iter_rows
 from sluice_components.draft.sample import Sample
+from sluice_components.draft.time_warnings import compare_times
 from sluice_components.draft.views import Feature, Proposal, propose_view
-from sluice_components.errors import JoinError
+from sluice_components.errors import ContractError, JoinError
+from sluice_components.plural import format_count
 from sluice_components.project.views import View
-from sluice_components.table.convert import convert_column
+from sluice_components.table.convert import SettledFormat, convert_column
 from sluice_components.table.file import TableFile
 from sluice_components.table.format import FileType, TableFormat
 from sluice_components.table.profile import ColumnProfile, TableProfile, profile_table
 
 _SAME_ROWS: Final = 1.2
 """A table with a unique key and at most this many rows per main row describes the same things."""
+_MOST_ODD: Final = 5
+"""The number of distinct unreadable cells that are drafted as markers of missing values."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -96,7 +101,8 @@ def describe_unlinked(main: Table, other: Table) -> str:
     """Explain that no key was found for a table."""
     return (
         f"{other.source.title}: no column has the name and the values of a key of "
-        f"{main.source.title}; add it under `views` with `key: {{MAIN_COLUMN: ITS_COLUMN}}`"
+        f"{main.source.title}; text keys must match in case too; add it under `views` with "
+        "`key: {MAIN_COLUMN: ITS_COLUMN}`"
     )
 
 
@@ -159,10 +165,54 @@ def _add_table(related: RelatedTables, other: Table, turn: _Round) -> None:
             other, (c for c in other.profile.columns if c.name != related.target)
         )
     proposal = propose_view(other, link, taken, turn.now, has_time=has_time)
-    related.proposals.append(proposal)
+    if turn.time is not None:
+        warnings = (*proposal.warnings, *compare_times(main, turn.time, proposal))
+        proposal = replace(proposal, warnings=warnings)
     if proposal.features:
-        values = _compute_for_sample(main.profile, proposal, turn)
+        try:
+            values = _compute_for_sample(main.profile, proposal, turn)
+        except ContractError as error:
+            if error.code != "UnreadableEvent" or not (odd := _find_odd_cells(proposal)):
+                raise
+            proposal = _mark_as_missing(proposal, odd)
+            values = _compute_for_sample(main.profile, proposal, turn)
         related.main = replace(main, profile=_extend(main.profile, proposal, values))
+    related.proposals.append(proposal)
+
+
+def _find_odd_cells(proposal: Proposal) -> Counter[tuple[str, str]]:
+    """Count the unreadable cells by column and text, or none if `missing` cannot list them."""
+    table, link, found = proposal.table, proposal.link, Counter[tuple[str, str]]()
+    used = {link.other.name, *proposal.settings.values()}
+    for feature in proposal.features:
+        used |= {feature.column, *(v for v in (feature.aggregate or {}).values() if type(v) is str)}
+    types = {one.name: one.type for one in table.profile.columns if one.name in used}
+    written = SettledFormat(
+        **table.profile.format.model_dump(include=set(TableFormat.model_fields))
+    )
+    for piece in iter_rows(table):
+        for name, kind in (types | {link.other.name: link.type}).items():
+            cells = convert_column(piece[name], kind, name, written).unreadable.drop_null()
+            found.update((name, cell) for cell in cells.to_pylist())
+        if len({cell for _, cell in found}) > _MOST_ODD:
+            return Counter()
+    texts = (one for one in table.profile.columns if one.type is ColumnType.STRING)
+    categories = {value for one in texts for value, _ in one.values}  # `missing` applies to all
+    return found if categories.isdisjoint(cell for _, cell in found) else Counter()
+
+
+def _mark_as_missing(proposal: Proposal, odd: Counter[tuple[str, str]]) -> Proposal:
+    table, profile = proposal.table, proposal.table.profile
+    missing = tuple(dict.fromkeys([*profile.format.missing, *(cell for _, cell in odd)]))
+    profile = replace(profile, format=profile.format.model_copy(update={"missing": missing}))
+    warnings = (
+        f"{table.source.title}: {cell!r} in {name} cannot be read ({format_count(count, 'row')}), "
+        "so it is listed under `missing`"
+        for (name, cell), count in odd.items()
+    )
+    return replace(
+        proposal, table=replace(table, profile=profile), warnings=(*proposal.warnings, *warnings)
+    )
 
 
 def _select_columns(table: Table, columns: Iterable[ColumnProfile]) -> Table:

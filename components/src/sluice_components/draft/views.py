@@ -2,16 +2,17 @@
 
 import re
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any, Final
 
 from sluice_package.schema import ColumnType
 
-from sluice_components.draft.columns import find_date_flaw, find_flaw
+from sluice_components.draft.columns import find_date_flaw, find_flaw, is_other_time
 from sluice_components.draft.links import Link, Table, is_id_name, is_own_id
 from sluice_components.draft.personal import looks_personal
 from sluice_components.draft.sample import Sample
+from sluice_components.plural import format_count
 from sluice_components.project.field_types import parse_duration
 from sluice_components.table.profile import ColumnProfile
 
@@ -23,6 +24,8 @@ _MOST_SUMMARIZED: Final = 4
 _MOST_COUNTED: Final = 4
 """The number of values up to which each value of a category is counted."""
 _MOSTLY_DISTINCT: Final = 0.9
+_FEW_MISSING: Final = 0.05
+"""The share of events without a time up to which a date column is a first choice."""
 _ARRIVAL: Final = re.compile(r"arriv|ingest|load|known|receiv|record|insert|publish", re.IGNORECASE)
 _CALENDAR: Final = frozenset({"year", "month", "day", "hour", "minute"})
 _NUMBERS: Final = frozenset({ColumnType.INTEGER, ColumnType.FLOAT})
@@ -65,33 +68,66 @@ def propose_view(
         has_time: Whether the main table has a time column.
     """
     sample = Sample(table.profile)
-    dates = [one for one in table.profile.columns if one.type is ColumnType.TIMESTAMP]
-    usable = [one for one in dates if not find_flaw(one) and not find_date_flaw(sample, one, now)]
-    times = _choose_times(usable) if has_time else {}
+    distinct, twins = _separate_twins(table, link)
+    taken = {name.lower() for name in taken}
+    dates = [one for one in distinct if one.type is ColumnType.TIMESTAMP]
+    times = _choose_times(_list_usable_dates(sample, link, dates, now)) if has_time else {}
     columns = [
         column
-        for column in table.profile.columns
+        for column in distinct
         if column is not link.other and column not in times.values() and not find_flaw(column)
         if has_time or column not in dates  # it would be mistaken for the time of the row
     ]
     settings = {key: column.name for key, column in times.items()}
-    warnings = tuple(_iter_warnings(table, link, dates, times))
+    warnings = (*_iter_warnings(table, link, dates, times), *twins)
     if link.other.is_unique:
-        features = [_copy(table, one, prefixed=one.name in taken) for one in columns]
+        features = [_copy(table, one, prefixed=one.name.lower() in taken) for one in columns]
         max_age = ""
     else:
         windows = _choose_windows(sample, link, times["time"]) if times else ("", "")
         features = [*_propose_summaries(table, columns, windows)]
-        settings |= _find_event_id(table, link)
+        settings |= _find_event_id(table, link, distinct)
         max_age = windows[-1]
+    named = {one.name.lower(): one for one in features}
     return Proposal(
         table=table,
         link=link,
         settings=settings,
         max_age=max_age,
-        features=tuple({one.name: one for one in features if one.name not in taken}.values()),
+        features=tuple(one for name, one in named.items() if name not in taken),
         warnings=warnings,
     )
+
+
+def _separate_twins(table: Table, link: Link) -> tuple[list[ColumnProfile], list[str]]:
+    """Return the columns whose names differ in more than case, and a warning for each other one."""
+    first, columns, warnings = {link.other.name.lower(): link.other.name}, [], []
+    for column in table.profile.columns:
+        if (name := first.setdefault(column.name.lower(), column.name)) == column.name:
+            columns.append(column)
+        else:
+            warnings.append(
+                f"{table.source.title}: {column.name} is left out, because its name differs only "
+                f"in case from {name}; rename it to use it"
+            )
+    return columns, warnings
+
+
+def _list_usable_dates(
+    sample: Sample, link: Link, dates: Sequence[ColumnProfile], now: datetime | None
+) -> list[ColumnProfile]:
+    """Events get a time even if its column has flaws, because without one they leak the outcome."""
+    filled = [one for one in dates if not find_flaw(one)]
+    if link.other.is_unique:
+        return [one for one in filled if not find_date_flaw(sample, one, now)]
+    own = [one for one in filled if not is_other_time(one)]
+    nearly_whole = [one for one in own if one.missing <= _FEW_MISSING * one.rows]
+    sound = [
+        one
+        for one in nearly_whole
+        if not find_date_flaw(sample, replace(one, missing=0, odd=()), now)
+    ]
+    return sound or nearly_whole or own[:1]
 
 
 def _choose_times(dates: Sequence[ColumnProfile]) -> dict[str, ColumnProfile]:
@@ -105,7 +141,18 @@ def _iter_warnings(
 ) -> Iterator[str]:
     title = table.source.title
     others = [column.name for column in dates if column not in times.values()]
-    if not times and not link.other.is_unique:
+    for column in times.values():
+        if column.missing:
+            rows = format_count(column.missing, "row")
+            yield f"{title}: the view ignores {rows} without {column.name}"
+    key = link.other
+    keyed = key.rows - key.missing
+    if not key.is_unique and key.distinct >= _MOSTLY_DISTINCT * keyed:
+        yield (
+            f"{title}: a few values of {key.name} occur more than once, so its rows are summarized "
+            "as events; if it should have one row per key, remove the duplicates"
+        )
+    if not times and not key.is_unique:
         yield (
             f"{title}: all of its rows are used, because it or the main table has no time column; "
             "rows that were added after the outcome leak it; if the dates are numbers, such as "
@@ -118,9 +165,9 @@ def _iter_warnings(
         )
 
 
-def _find_event_id(table: Table, link: Link) -> dict[str, str]:
+def _find_event_id(table: Table, link: Link, columns: Sequence[ColumnProfile]) -> dict[str, str]:
     """Return the `id` setting if some events appear to be delivered more than once."""
-    for column in table.profile.columns:
+    for column in columns:
         is_repeated = not column.is_unique and column.distinct >= _MOSTLY_DISTINCT * column.rows
         if column is not link.other and is_repeated and is_own_id(table, column):
             return {"id": column.name}

@@ -1,5 +1,6 @@
 """`sluice init` links several tables, and the drafted project reads them."""
 
+import math
 from datetime import datetime, timedelta
 from random import Random
 
@@ -7,10 +8,12 @@ import pandas as pd
 import pyarrow as pa
 import pytest
 from sluice_components.draft.infer import infer_project
-from sluice_components.errors import JoinError
+from sluice_components.errors import ContractError, JoinError
+from sluice_components.ingest.stage import build_table
 from sluice_components.ingest.views.history import compute_features
 from sluice_components.project.config import Source
 from sluice_components.project.load import load_project
+from sluice_components.project.views import ViewJoin
 
 START = datetime(2024, 1, 1)  # noqa: DTZ001 - tables have naive times
 
@@ -142,3 +145,73 @@ def test_a_table_that_adds_no_columns_is_refused(tmp_path, other, code):
     with pytest.raises(JoinError, match=r"shop_other\.csv") as raised:
         draft(tmp_path, {"orders": TABLES["orders"], "other": other})
     assert raised.value.code == code
+
+
+ORDERS = TABLES["orders"].head(100)
+PAYMENTS = TABLES["payments"][["customer", "paid_at", "amount"]].head(300)
+
+
+def change_first(name, value):
+    return PAYMENTS.assign(**{name: [value, *PAYMENTS[name][1:]]})
+
+
+def draft_payments(folder, payments, orders=ORDERS):
+    """Return the training table of the drafted project, its view, and the findings about that."""
+    project, findings = draft(folder, {"orders": orders, "payments": payments})
+    views = ViewJoin(views=project.views, time=project.time)
+    table = build_table(project.source, (), project.columns, base=folder, views=views)
+    return table, project.views[0], [line for line in findings if "shop_payments.csv" in line]
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "finding"),
+    [
+        ("paid_at", None, "ignores 1 row without paid_at"),
+        ("paid_at", "soon", "'soon' in paid_at cannot be read (1 row)"),
+        ("customer", "guest", "'guest' in customer cannot be read (1 row)"),
+        ("amount", math.inf, "'inf' in amount cannot be read (1 row)"),
+    ],
+)
+def test_one_bad_cell_is_reported_and_the_events_keep_their_time(tmp_path, name, value, finding):
+    _, view, findings = draft_payments(tmp_path, change_first(name, value))
+    assert view.time == "paid_at"
+    assert [finding in line for line in findings] == [False, True]
+
+
+def test_a_bad_cell_is_not_listed_as_missing_if_it_is_also_a_category(tmp_path):
+    payments = change_first("customer", "guest").assign(role=["guest", "member"] * 150)
+    with pytest.raises(ContractError, match=r"shop_payments\.csv.*'guest'"):
+        draft_payments(tmp_path, payments)
+
+
+def test_keys_with_leading_zeros_match_integers(tmp_path):
+    padded = PAYMENTS.assign(customer=PAYMENTS.customer.map("{:04d}".format))
+    plain, *_ = draft_payments(tmp_path, PAYMENTS)
+    assert draft_payments(tmp_path, padded)[0].equals(plain)
+
+
+def test_names_that_differ_only_in_case_give_a_valid_project(tmp_path):
+    payments = PAYMENTS.assign(Amount=["x", "X", "y", "y", "y"] * 60)
+    payments["status"] = payments["Amount"]
+    _, view, findings = draft_payments(tmp_path, payments)
+    assert "payments_amount" in view.names
+    assert "Amount is left out" in findings[1]
+
+
+@pytest.mark.parametrize(
+    ("times", "finding"),
+    [
+        (PAYMENTS.paid_at.dt.date, "paid_at has no time of day"),
+        (PAYMENTS.paid_at.dt.tz_localize("UTC"), "paid_at has a time zone, unlike ordered_at"),
+        (PAYMENTS.paid_at + timedelta(days=366), "paid_at is from 2025-01-"),
+    ],
+)
+def test_times_that_do_not_fit_the_main_table_are_reported(tmp_path, times, finding):
+    _, findings = draft(tmp_path, {"orders": ORDERS, "payments": PAYMENTS.assign(paid_at=times)})
+    assert [line for line in findings if line.startswith(f"shop_payments.csv: {finding}")]
+
+
+def test_a_few_duplicate_keys_are_reported(tmp_path):
+    customers = TABLES["customers"].iloc[[0, *range(100)]]
+    _, findings = draft(tmp_path, {"orders": ORDERS, "customers": customers})
+    assert [line for line in findings if "values of id occur more than once" in line]

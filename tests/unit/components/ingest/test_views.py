@@ -104,6 +104,27 @@ def test_an_unreadable_cell_is_an_error_instead_of_a_wrong_feature(folder, payme
         spent(folder, HEADER, "7,2024-03-01,1", payment)
 
 
+def test_an_infinite_float_can_be_listed_as_missing(folder):
+    events = {"customer_id": [7, 7], "paid_at": ["2024-03-01"] * 2, "amount": [3, float("inf")]}
+    pq.write_table(pa.table(events), folder / "p.parquet")
+
+    assert spent(folder, source={"path": "p.parquet", "missing": ["inf"]}) == [3, 0, 0, 0]
+
+
+@pytest.mark.parametrize(
+    ("payment", "name"), [("7,,1", "paid_at"), (",2024-03-01,1", "customer_id")]
+)
+def test_events_that_would_all_be_ignored_are_not_loaded(folder, payment, name):
+    csv_file(folder, "payments.csv", HEADER, payment)
+    columns, views = arguments()
+
+    with (
+        raises(JoinError, "ViewMatchesNothing", "payments.csv", f"{name!r} is empty"),
+        closing(DuckDbSession()) as session,
+    ):
+        load_events(session, views.views[0].source, views.build_specs(columns)[0], folder)
+
+
 def test_the_remedies_for_unreadable_cells_work(folder):
     payments = (HEADER, "7,2024-03-01,true", "7,2024-03-01,free", "7,2024-03-01,no")
     source = {"path": "payments.csv", "missing": ["free"]}

@@ -28,6 +28,7 @@ from sluice_components.table.convert import SettledFormat, convert_without_doubt
 from sluice_components.table.read import LoadedTable
 from sluice_components.table.settle import collect_evidence, count_evidence
 from sluice_components.table.spool import open_spool
+from sluice_components.table.times import ZONE_PATTERN
 
 ARROW_TYPES: Final[dict[ValueType, pa.DataType]] = {
     "integer": pa.int64(),
@@ -36,7 +37,6 @@ ARROW_TYPES: Final[dict[ValueType, pa.DataType]] = {
     "boolean": pa.bool_(),
     "timestamp": pa.timestamp("us"),
 }
-_ZONE: Final = r"[ T][0-9:.,]+ ?(?:Z|UTC|GMT|[-+][0-9]{2}(?::?[0-9]{2})?)$"
 
 
 def name_view(source: Source, spec: ViewSpec) -> str:
@@ -52,7 +52,7 @@ def load_events(session: SqlSession, source: Source, spec: ViewSpec, base: Path 
     Raises:
         SourceError: The source cannot be read, or lacks a column.
         ContractError: A cell does not have its column's type, or time zones are mixed.
-        JoinError: A lookup table has a duplicate key.
+        JoinError: A lookup table has a duplicate key, or a key or time column is empty.
         DataError: The disk is full, or the memory limit is too low.
     """
     table, where = f"events_{uuid4().hex}", name_view(source, spec)
@@ -64,6 +64,7 @@ def load_events(session: SqlSession, source: Source, spec: ViewSpec, base: Path 
         else:
             batches = converter.convert(one.table for one in opened.batches(list(spec.types)))
             session.add_batches(table, pa.RecordBatchReader.from_batches(converter.schema, batches))
+        converter.require_keys_and_times()
         if spec.time is None and spec.latest:
             _require_unique_keys(session, spec, table, where)
     return table
@@ -76,6 +77,7 @@ class _Converter:
         self._source, self._spec, self._where = source, spec, name_view(source, spec)
         self._types = {name: ColumnType(kind) for name, kind in spec.types.items()}
         self._zones = defaultdict[str, set[bool]](set)
+        self._filled = set[str]()
         self.schema = pa.schema({name: ARROW_TYPES[kind] for name, kind in spec.types.items()})
 
     def convert(self, pieces: Iterable[pa.Table]) -> Iterator[pa.RecordBatch]:
@@ -90,6 +92,17 @@ class _Converter:
             formats = self._settle_formats(spool)
             for piece in spool:
                 yield from self._convert_piece(piece, formats)
+
+    def require_keys_and_times(self) -> None:
+        """Reject a converted table in which every event would be ignored."""
+        spec = self._spec
+        for name in (*(key.column for key in spec.keys), spec.time, spec.known_at):
+            if name and name not in self._filled:
+                raise JoinError(
+                    f"{self._where}: the column {name!r} is empty in every row, so no event "
+                    "counts; export the table again, or use another column",
+                    code="ViewMatchesNothing",
+                )
 
     @contextmanager
     def _explain_full_disk(self) -> Iterator[None]:
@@ -111,21 +124,22 @@ class _Converter:
         formats = self._settle_formats(())
         formats |= {name: one.settle(self._source) for name, one in evidence.items()}
         files = []
-        for path, zones in tasks.map(partial(self._write_file, formats, folder)):
+        for path, zones, filled in tasks.map(partial(self._write_file, formats, folder)):
             files.append(path)
+            self._filled |= filled
             for name, found in zones.items():
                 self._add_zones(name, found)
         return files
 
     def _write_file(
         self, formats: dict[str, SettledFormat], folder: Path, batches: Iterable[LoadedTable]
-    ) -> Iterator[tuple[str, dict[str, set[bool]]]]:
+    ) -> Iterator[tuple[str, dict[str, set[bool]], set[str]]]:
         path = f"{folder}/{uuid4().hex}.parquet"
         with pq.ParquetWriter(path, self.schema) as writer:
             for batch in batches:
                 converted = self._convert_piece(batch.table, formats)
                 writer.write_table(pa.Table.from_batches(converted, self.schema))
-        yield path, self._zones
+        yield path, self._zones, self._filled
 
     def _needs_parsing(self, piece: pa.Table) -> bool:
         return any(
@@ -145,12 +159,22 @@ class _Converter:
             where = f"{self._where}: the column {name!r}"
             found = convert_without_doubt(piece[name], kind, where, formats[name])
             if found.unreadable.null_count < len(found.unreadable):
-                raise self._refuse_cell(name, found.unreadable.drop_null()[0].as_py(), where)
+                self._require_missing(name, found.unreadable, where)
+            if found.values.null_count < len(found.values):
+                self._filled.add(name)
             if kind is ColumnType.TIMESTAMP and pa.types.is_string(piece[name].type):
-                has_zones = pc.unique(pc.match_substring_regex(piece[name], _ZONE)).drop_null()
+                has_zones = pc.unique(
+                    pc.match_substring_regex(piece[name], ZONE_PATTERN)
+                ).drop_null()
                 self._add_zones(name, has_zones.to_pylist())
             columns.append(found.values)
         return list(pa.table(columns, schema=self.schema).to_batches())
+
+    def _require_missing(self, name: str, unreadable: pa.ChunkedArray, where: str) -> None:
+        """The reader applies `missing` only to text, and not to a float such as inf."""
+        for cell in unreadable.drop_null().unique().to_pylist():
+            if cell not in self._source.missing:
+                raise self._refuse_cell(name, cell, where)
 
     def _refuse_cell(self, name: str, cell: str, where: str) -> ContractError:
         kind = self._types[name]
