@@ -139,7 +139,8 @@ def _measure_links(
 ) -> Iterator[Link]:
     """Compare the main table's sample with all rows of the other table, in one pass."""
     typed = [(left, right, _choose_type(main, left, other, right)) for left, right in pairs]
-    lefts, rights = ({(one[side], one[2]) for one in typed} for side in (0, 1))
+    lefts = {(left, kind) for left, _, kind in typed}
+    rights = {(right, kind) for _, right, kind in typed}
     wanted = {key: _read_keys(main, main.profile.sample, *key) for key in lefts}
     missing = {one: wanted[one[0], one[2]].unique().drop_null() for one in typed}
     for piece in iter_rows(other) if pairs else ():

@@ -29,17 +29,22 @@ def find_column(contract: Contract, name: str) -> Column:
 
 
 def convert_columns(
-    columns: Columns, contract: Contract, where: str, formats: Mapping[str, TableFormat]
+    columns: Columns,
+    contract: Contract,
+    where: str,
+    formats: Mapping[str, TableFormat],
+    stored: Mapping[str, str] | None = None,
 ) -> pd.DataFrame:
     """Convert columns to the contract's types, given the format of each.
 
     Each column is removed from `columns` as it is converted, to avoid holding two copies.
+    Messages use the names in `stored`, if the source has other names than the contract.
     """
     series = dict[str, "pd.Series[Any]"]()
     for name in tuple(columns):
-        column = find_column(contract, name)
+        column, shown = find_column(contract, name), (stored or {}).get(name, name)
         found = convert_without_doubt(
-            columns.pop(name), column.type, f"{where}: the column {name!r}", formats[name]
+            columns.pop(name), column.type, f"{where}: the column {shown!r}", formats[name]
         )
         values = to_series(found.values, find_dtype(column, nullable=True))
         padded = find_padded_categories(column)

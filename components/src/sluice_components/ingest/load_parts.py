@@ -76,6 +76,7 @@ def load_parts(
     """
     task = _PartConverter(
         columns={name: find_column(contract, name) for name in names},
+        stored=names,
         stated=TableFormat(
             **{key: getattr(source.source, key) for key in TableFormat.model_fields}
         ),
@@ -100,6 +101,7 @@ class _PartConverter:
     """The tasks that run for each part. They do not receive the source's address or login."""
 
     columns: Mapping[str, Column]
+    stored: Mapping[str, str]
     stated: TableFormat
     files: tuple[str, ...]
     where: str
@@ -130,7 +132,7 @@ class _PartConverter:
         piece, formats = item
         loaded = self.read(feather.read_table(piece.path))
         cells = {name: loaded.table[name] for name in self.columns}
-        frame = convert_columns(cells, self.columns, self.where, formats)
+        frame = convert_columns(cells, self.columns, self.where, formats, self.stored)
         frame.index = pd.RangeIndex(piece.first, piece.first + len(frame))
         texts = {name: frame.get(f"{UNREADABLE}{name}") for name in self.columns}
         return _Converted(
@@ -202,7 +204,7 @@ def _list_columns(parts: Sequence[_Converted], task: _PartConverter) -> Iterator
         yield name
         found = [part.unreadable[name] for part in parts if name in part.unreadable]
         if found and not any(name in part.filled for part in parts):
-            where = f"{task.where}: the column {name!r}"
+            where = f"{task.where}: the column {task.stored[name]!r}"
             raise refuse_type(sum(count for count, _ in found), found[0][1], kind, where)
         if found:
             yield f"{UNREADABLE}{name}"

@@ -207,7 +207,7 @@ def _join_source(
     where = name_source(join.source, base)
     renamed = {new: columns[old] for new, old in there.items()}
     columns.clear()
-    right = convert_columns(renamed, contract, where, dict.fromkeys(renamed, join.source))
+    right = convert_columns(renamed, contract, where, dict.fromkeys(renamed, join.source), there)
     strays = [f"{UNREADABLE}{key}" for key in join.on]
     return left_join(frame, right.drop(columns=strays, errors="ignore"), join.keys, where)
 

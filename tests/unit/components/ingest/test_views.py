@@ -9,6 +9,7 @@ from sluice_components.errors import ContractError, DataError, JoinError, Source
 from sluice_components.ingest.stage import build_table, ingest
 from sluice_components.ingest.views.events import load_events
 from sluice_components.project.config import Join, Source
+from sluice_components.project.engine import EngineSettings
 from sluice_components.project.views import View, ViewJoin
 from sluice_components.table.batches import BATCH_ROWS
 from sluice_features.errors import FeatureError
@@ -224,6 +225,21 @@ def test_a_join_with_other_names_reports_a_duplicate_under_the_name_in_its_table
         build_table(
             ORDERS, [join], contract(customer="integer", town="string").columns, base=folder
         )
+
+
+@pytest.mark.parametrize("engine", [None, EngineSettings()], ids=["memory", "duckdb"])
+def test_a_join_reports_keys_of_another_type_under_the_name_in_its_table(folder, engine):
+    csv_file(folder, "customers.csv", "id,town", "C7,Ulm")
+    join = Join(source=Source(path="customers.csv"), on={"customer": "id"}, columns=("town",))
+    columns = contract(customer="integer", town="string").columns
+
+    with pytest.raises(ContractError, match=r"customers\.csv: the column 'id' is not of type"):
+        ingest(ORDERS, [join], columns, base=folder, raw=folder / "raw", engine=engine)
+
+
+def test_events_that_arrive_too_late_are_compared_by_their_arrival(folder):
+    with pytest.raises(JoinError, match="arrived_at is from '2025-01-01"):
+        spent(folder, f"{HEADER},arrived_at", "7,2024-03-01,1,2025-01-01", known_at="arrived_at")
 
 
 @pytest.mark.parametrize("kind", [pa.int64(), pa.string()])

@@ -34,7 +34,7 @@ def require_matches(  # noqa: PLR0913 - the view, and the tables of `build_histo
                 "`max_age`"
             )
             remedy = "check `time` and `known_at`, and use data of the same period"
-            pairs = [(time or "", spec.time or "")]
+            pairs = [(time or "", clock) for clock in (spec.time, spec.known_at) if clock]
         else:
             fault = "no row has a key that occurs in the view's table"
             remedy = (
