@@ -6,13 +6,16 @@ for a logged model, and `runs:/ID/PATH` for the artifacts of a run.
 
 import os
 import re
+import sys
 import threading
 import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import cache
 from importlib import import_module
+from importlib.util import find_spec
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from sluice_components.credentials import read_secret_files
 from sluice_components.errors import RegistrationError
@@ -53,6 +56,26 @@ def prepare_mlflow() -> None:
     warnings.filterwarnings("ignore", "IProgress not found", module="tqdm")
     read_secret_files()
     disable_extra_checksums()
+    _keep_spark_unloaded()
+
+
+@cache
+def _keep_spark_unloaded() -> None:
+    """Stop MLflow from importing Spark's client to look for a session before each request.
+
+    That import is slow, and ends a process that was started with `python -c`.
+    """
+    if find_spec("pyspark") is None:
+        return
+    from mlflow.utils._spark_utils import _get_active_spark_session as find  # noqa: PLC0415
+
+    def find_if_loaded() -> Any:
+        is_loaded = "pyspark.sql.connect" in sys.modules or "pyspark.core" in sys.modules
+        return cast("Any", find)() if is_loaded else None
+
+    for name, module in tuple(sys.modules.items()):
+        if name.startswith("mlflow.") and vars(module).get(find.__name__) is find:
+            vars(module)[find.__name__] = find_if_loaded
 
 
 def locate_version(client: Any, version: Any) -> str:

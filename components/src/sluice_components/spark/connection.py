@@ -1,9 +1,11 @@
 """Connects to a Spark Connect server, and converts the client's errors to Sluice's."""
 
 import re
+import sys
 import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
+from importlib import import_module
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final
 
@@ -58,6 +60,7 @@ def connect(settings: SparkSettings) -> "RemoteSession":
             code="MissingExtra",
         )
     warnings.filterwarnings("ignore", _NEEDLESS_WARNINGS)
+    _import_client()
     from pyspark.logger import PySparkLogger  # noqa: PLC0415 - optional
     from pyspark.sql.connect.client.retries import DefaultPolicy  # noqa: PLC0415 - optional
     from pyspark.sql.connect.session import SparkSession  # noqa: PLC0415 - optional
@@ -122,3 +125,14 @@ def _explain(server: str, message: str) -> SparkError:
 
 def _find_cause(message: str) -> str:
     return next((line.strip() for line in message.splitlines() if line.strip()), "no message")
+
+
+def _import_client() -> None:
+    """Under `python -c`, the client assumes that it runs its doctests, and ends the process."""
+    if hasattr(sys, "ps1") or "pyspark.sql.connect" in sys.modules:
+        return
+    sys.ps1 = ""  # the sign of an interactive interpreter
+    try:
+        import_module("pyspark.sql.connect")
+    finally:
+        del sys.ps1

@@ -237,7 +237,7 @@ def test_a_repair_without_an_intact_copy_needs_a_backup(workspace, location, ver
 def test_the_comparison_names_the_command_that_repairs_the_champion(location, version, client):
     client.set_registered_model_alias(version.name, "champion", "1")
     DAMAGES["changed"](folder_of(version))
-    champion = _find_champion(champion_reference(location.tracking_uri, version.name))
+    champion = _find_champion(champion_reference(location.tracking_uri, version.name), ".")
     found = compare_with_champion(champion, Champion(metric="accuracy"), None, 0)
     assert f"`sluice package repair models:/{version.name}/1`" in found.reason
 
