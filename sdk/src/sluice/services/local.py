@@ -211,7 +211,7 @@ def _stop_process(pid: int, home: Home) -> None:
 def apply_file(file: Path, folder: Path) -> list[str]:
     """Apply the objects in a file, and return their names as `KIND/NAME`."""
     wanted = load_documents(file)
-    is_stream = not file.is_file() or file.is_relative_to("/dev")
+    is_stream = not file.is_file() or file.parent in {Path("/dev"), Path("/dev/fd")}
     return apply_documents(wanted, folder, Path.cwd() if is_stream else file.parent)
 
 
