@@ -30,11 +30,11 @@ from sluice_features.sql.session import SqlSession
 sys.path.insert(0, str(Path(__file__).parent))
 sys.path.insert(0, str(Path(__file__).parents[2] / "tests"))
 
-from support.features import oracle
-from support.features.online import fill_from_events, read_rows, select_known
-from support.features.oracle import HOUR, START, Case, Record
-from support.features.valkey_server import run_valkey
-from support.spark.cluster import spark_cluster
+from support.features import oracle  # type: ignore[import-not-found]
+from support.features.online import fill_from_events, read_rows, select_known  # type: ignore[import-not-found]
+from support.features.oracle import HOUR, START, Case, Record  # type: ignore[import-not-found]
+from support.features.valkey_server import run_valkey  # type: ignore[import-not-found]
+from support.spark.cluster import spark_cluster  # type: ignore[import-not-found]
 from view_claims import report
 
 SPECS: Final = (oracle.make_spec(), oracle.make_spec(tile=HOUR, inclusive=True))

@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 import pandas as pd
-from feast import FeatureStore
+from feast import FeatureStore  # type: ignore[import-not-found]
 
 repository, moment = Path(sys.argv[1]), pd.Timestamp(sys.argv[2])
 subprocess.run([Path(sys.executable).with_name("feast"), "apply"], cwd=repository, check=True)

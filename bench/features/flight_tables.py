@@ -43,7 +43,7 @@ def draft_with_views(folder: Path) -> None:
 def run_sluice(folder: Path, *words: str) -> str:
     """Run a command with its own state directory, and return its output."""
     environment = {**os.environ, "SLUICE_HOME": str(folder / ".sluice")}
-    command = [Path(sys.executable).with_name("sluice"), *words]
+    command = [str(Path(sys.executable).with_name("sluice")), *words]
     print("$ sluice", *words, file=sys.stderr)
     return subprocess.check_output(command, cwd=folder, env=environment, text=True)
 

@@ -59,7 +59,7 @@ def main() -> int:
     with TemporaryDirectory() as name:
         folder = Path(name)
         write_tables(folder, rows)
-        joins = {
+        joins: dict[str, Callable[[Path], pa.Table]] = {
             "Sluice": run_sluice,
             "ordered": partial(run_bare, order="ORDER BY r.file_row_number"),
             "unordered": run_bare,

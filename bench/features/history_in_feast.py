@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pandas as pd
 import pyarrow.compute as pc
-from feast import Entity, FeatureStore, FeatureView, Field, FileSource, RepoConfig, ValueType
-from feast.data_format import ParquetFormat
-from feast.types import Float64
+from feast import Entity, FeatureStore, FeatureView, Field, FileSource, RepoConfig, ValueType  # type: ignore[import-not-found]
+from feast.data_format import ParquetFormat  # type: ignore[import-not-found]
+from feast.types import Float64  # type: ignore[import-not-found]
 
 folder, kind, repeats = Path(sys.argv[1]), sys.argv[2], int(sys.argv[3])
 names = [f"f{number}" for number in range(10)]

@@ -29,7 +29,7 @@ from sluice_package.schema import ColumnType
 sys.path.insert(0, str(Path(__file__).parent))
 sys.path.insert(0, str(Path(__file__).parents[1] / "pipeline"))
 
-from large_table import CAP, make_capped_group, read_held_bytes
+from large_table import CAP, make_capped_group, read_held_bytes  # type: ignore[import-not-found]
 from view_claims import RESULTS, report
 
 DAY: Final = 86_400 * 10**6
