@@ -57,7 +57,9 @@ RUN --mount=type=cache,target=/var/cache/uv --mount=type=bind,from=uv,source=/uv
     --no-install-package=joblib --no-install-package=narwhals --no-install-package=pydantic \
     --no-install-package=pydantic-core
 COPY --from=build /opt/sluice/ /opt/sluice/
+# MLflow imports Spark's client, which ends a `python -c` process unless SPARK_HOME is set.
 ENV PATH=/opt/sluice/bin:$PATH \
+    SPARK_HOME=/opt/sluice/lib/python3.11/site-packages/pyspark \
     HOME=/tmp \
     LANG=C.UTF-8 \
     PYTHONDONTWRITEBYTECODE=1 \
