@@ -73,9 +73,10 @@ def _keep_spark_unloaded() -> None:
         is_loaded = "pyspark.sql.connect" in sys.modules or "pyspark.core" in sys.modules
         return cast("Any", find)() if is_loaded else None
 
+    attribute = find.__name__
     for name, module in tuple(sys.modules.items()):
-        if name.startswith("mlflow.") and vars(module).get(find.__name__) is find:
-            vars(module)[find.__name__] = find_if_loaded
+        if name.startswith("mlflow.") and vars(module).get(attribute) is find:
+            vars(module)[attribute] = find_if_loaded
 
 
 def locate_version(client: Any, version: Any) -> str:
