@@ -15,6 +15,7 @@ from functools import partial
 from io import BytesIO
 from typing import Any, Final, NoReturn
 
+import fastavro
 import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -44,6 +45,7 @@ from sluice_components.table.lake_file import map_field
 _METADATA: Final = re.compile(r"v?(\d+)(-[0-9a-f-]+)?(\.gz)?\.metadata\.json(\.gz)?")
 _VERSION: Final = re.compile(r"(?P<snapshot>-?[0-9]{1,19})(/(?P<schema>[0-9]{1,9}))?")
 """A snapshot ID, and a schema ID if the columns changed after that snapshot."""
+_AVRO: Final = b"Obj\x01"
 _GZIP: Final = b"\x1f\x8b"
 _LONGEST: Final = 300
 
@@ -79,7 +81,12 @@ class StoreIO(FileIO):
     @override
     def new_input(self, location: str) -> InputFile:
         with self._opener(location) as stream:
-            return _Content(location, stream.read())
+            content = stream.read()
+        if content.startswith(_AVRO):
+            # The package's decoder reads past the end of a truncated file. This raises instead.
+            for _ in fastavro.block_reader(BytesIO(content)):
+                pass
+        return _Content(location, content)
 
     @override
     def new_output(self, location: str) -> NoReturn:
