@@ -1,19 +1,17 @@
 """Open the engine of a project. DuckDB and Spark are imported only if they are used."""
 
-import errno
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final
 
-from sluice_features.errors import FeatureError
+from sluice_features.errors import NO_ROOM, FeatureError
 
 from sluice_components.engine.protocol import Engine
 from sluice_components.errors import DataError
 from sluice_components.memory import find_memory_budget
 from sluice_components.project.engine import DuckDbSettings, EngineSettings
 
-_NO_ROOM: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 _QUERY_SHARE: Final = 0.25
 """DuckDB's share of the memory. It exceeds its limit at times, and the step holds a part too."""
 
@@ -34,7 +32,7 @@ def open_engine(settings: EngineSettings, output: Path) -> Iterator[Engine]:
     except FeatureError as error:
         raise DataError(str(error), error.without_data, code=error.code) from error
     except OSError as error:
-        if error.errno not in _NO_ROOM:
+        if error.errno not in NO_ROOM:
             raise
         places = " or ".join(dict.fromkeys(map(str, (spill, output.parent.absolute()))))
         key = "engine: {duckdb: {spill: FOLDER}}"

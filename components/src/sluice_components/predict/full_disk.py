@@ -1,15 +1,13 @@
 """Reports which disk was full, because `df` no longer shows it once the partial file is removed."""
 
-import errno
 import io
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
+from sluice_features.errors import NO_ROOM
 from typing_extensions import override
-
-_NO_ROOM: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 
 
 @contextmanager
@@ -18,7 +16,7 @@ def name_full_disk(place: Path | str) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        if error.errno in _NO_ROOM and not error.filename:
+        if error.errno in NO_ROOM and not error.filename:
             error.filename = str(place)
         raise
 
