@@ -4,7 +4,7 @@ export PYTHONSAFEPATH := 1
 unexport PYTHONDONTWRITEBYTECODE
 UV := .uv/bin/uv
 RUN := $(UV) run --frozen --no-sync
-SOURCES := package/src ledger/src kube/src features/src core/src operator/src components/src pipelines/src monitor/src client/src sdk/src cli/src
+SOURCES := package/src ledger/src kube/src features/src topics/src core/src operator/src components/src pipelines/src monitor/src streams/src client/src sdk/src cli/src
 CORES := $(shell getconf _NPROCESSORS_ONLN)
 PYTEST := $(RUN) pytest --slowest 15 --no-loadscope-reorder $(PYTEST_OPTIONS)
 # without the jobserver, which does not work through timed.sh

@@ -14,11 +14,13 @@ COPY package/ package/
 COPY ledger/ ledger/
 COPY kube/ kube/
 COPY features/ features/
+COPY topics/ topics/
 COPY core/ core/
 COPY operator/ operator/
 COPY components/ components/
 COPY pipelines/ pipelines/
 COPY monitor/ monitor/
+COPY streams/ streams/
 COPY client/ client/
 COPY sdk/ sdk/
 COPY cli/ cli/

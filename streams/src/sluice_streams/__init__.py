@@ -1,0 +1,1 @@
+"""The processes that consume topics: scoring, labels and feature views."""
