@@ -216,6 +216,7 @@ class PrometheusWorld:
 
     server: PrometheusServer
     exporter: Exporter
+    cache: PrometheusCache
     source: PrometheusEvidence
     metrics: tuple[str, ...] = ("ErrorRate", "LatencyExceedance", "SampleRatio")
     stable: str = "churn-0000000a"
@@ -230,6 +231,9 @@ class PrometheusWorld:
 
     def settle(self) -> None:
         eventually(lambda: all(self._is_scraped(name) for name in self.answered), 20)
+        scraped_at = self.cache.api.now()  # cached samples from before this time may lack requests
+        caches = self.cache._caches.values()
+        eventually(lambda: all(one.snapshot().now >= scraped_at for one in caches), 20)
 
     def _is_scraped(self, revision: str) -> bool:
         """Both families are exported together, so checking one is enough."""
@@ -255,7 +259,7 @@ def prometheus_world(folder: Path) -> Iterator[EvidenceWorld]:
     with exporter() as one, prometheus(folder, [one.target]) as server:
         api = PrometheusClient(PrometheusConfig(url=server.url, backoff_seconds=0.2))
         shared = PrometheusCache(api, refresh_seconds=0.1, warm_seconds=0)
-        world = PrometheusWorld(server, one, PrometheusEvidence(shared, SELDON_V2))
+        world = PrometheusWorld(server, one, shared, PrometheusEvidence(shared, SELDON_V2))
         for name in (world.stable, world.candidate):
             world.serve(name, good=1)
         yield world
