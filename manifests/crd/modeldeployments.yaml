@@ -1518,6 +1518,104 @@ spec:
                 x-kubernetes-validations:
                 - rule: self.minReplicas <= self.maxReplicas
                   message: minReplicas is greater than maxReplicas; lower it, or raise maxReplicas
+              stream:
+                description: Kafka topics to score, and topics for labels, business events and the prediction
+                  log.
+                type: object
+                required:
+                - brokers
+                properties:
+                  brokers:
+                    description: 'Bootstrap servers: `kafka://HOST:PORT[,HOST:PORT]`, or `kafkas://` for
+                      TLS.'
+                    type: string
+                    maxLength: 2048
+                    pattern: ^kafkas?://([A-Za-z0-9_][-._A-Za-z0-9]*|\[[0-9A-Fa-f:]+\]):[1-9][0-9]{0,4}(,([A-Za-z0-9_][-._A-Za-z0-9]*|\[[0-9A-Fa-f:]+\]):[1-9][0-9]{0,4})*$
+                  secretName:
+                    description: Secret in the same namespace whose keys are `SLUICE_KAFKA_*` settings.
+                      Local mode reads them from the environment instead.
+                    type: string
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                  input:
+                    description: Topic with the records to score. Requires `output` and `rejected`.
+                    type: string
+                    maxLength: 249
+                    pattern: ^[-._A-Za-z0-9]+$
+                  output:
+                    description: Topic that receives one result for each scored record.
+                    type: string
+                    maxLength: 249
+                    pattern: ^[-._A-Za-z0-9]+$
+                  rejected:
+                    description: Topic that receives each invalid record, label or event, with the reason.
+                    type: string
+                    maxLength: 249
+                    pattern: ^[-._A-Za-z0-9]+$
+                  labels:
+                    description: Topic with labels for the ledger.
+                    type: string
+                    maxLength: 249
+                    pattern: ^[-._A-Za-z0-9]+$
+                  events:
+                    description: Topic with business events for the ledger.
+                    type: string
+                    maxLength: 249
+                    pattern: ^[-._A-Za-z0-9]+$
+                  log:
+                    description: Topic to which the prediction log is published.
+                    type: string
+                    maxLength: 249
+                    pattern: ^[-._A-Za-z0-9]+$
+                  idField:
+                    description: 'Field of a record that holds its request ID. Default: the header `x-request-id`,
+                      or else the record''s topic, partition and offset.'
+                    type: string
+                    maxLength: 256
+                    minLength: 1
+                  userField:
+                    description: 'Field of a record that names its user. Default: the header `x-sluice-user`.'
+                    type: string
+                    maxLength: 256
+                    minLength: 1
+                  replicas:
+                    description: Consumer pods in a cluster, which share the partitions. Local mode runs
+                      one process.
+                    type: integer
+                    default: 1
+                    maximum: 100
+                    minimum: 1
+                  maxLag:
+                    description: Longest time that a record may wait before the condition `StreamLagging`
+                      becomes true.
+                    type: string
+                    default: 1m
+                    maxLength: 20
+                    pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                    x-kubernetes-validations:
+                    - rule: duration(self) <= duration('8760h')
+                      message: the duration is longer than a year; use at most 8760h
+                    - rule: duration(self) >= duration('1s')
+                      message: maxLag is too short, because records wait for their batch; use at least
+                        1s
+                x-kubernetes-validations:
+                - rule: has(self.input) || has(self.labels) || has(self.events) || has(self.log)
+                  message: there is nothing to consume or publish; set input, labels, events or log
+                - rule: has(self.input) == has(self.output) && (!has(self.input) || has(self.rejected))
+                  message: scoring requires the topics input, output and rejected; set all three
+                - rule: (!has(self.input) || !has(self.output) || self.input != self.output) && (!has(self.input)
+                    || !has(self.rejected) || self.input != self.rejected) && (!has(self.input) || !has(self.labels)
+                    || self.input != self.labels) && (!has(self.input) || !has(self.events) || self.input
+                    != self.events) && (!has(self.input) || !has(self.log) || self.input != self.log)
+                    && (!has(self.output) || !has(self.rejected) || self.output != self.rejected) && (!has(self.output)
+                    || !has(self.labels) || self.output != self.labels) && (!has(self.output) || !has(self.events)
+                    || self.output != self.events) && (!has(self.output) || !has(self.log) || self.output
+                    != self.log) && (!has(self.rejected) || !has(self.labels) || self.rejected != self.labels)
+                    && (!has(self.rejected) || !has(self.events) || self.rejected != self.events) && (!has(self.rejected)
+                    || !has(self.log) || self.rejected != self.log) && (!has(self.labels) || !has(self.events)
+                    || self.labels != self.events) && (!has(self.labels) || !has(self.log) || self.labels
+                    != self.log) && (!has(self.events) || !has(self.log) || self.events != self.log)
+                  message: two fields name the same topic; use a separate topic for each
               suspend:
                 description: Suspends the rollout. A candidate that is proven harmful is still rolled
                   back.
@@ -1649,6 +1747,8 @@ spec:
             - rule: '!has(self.autoscaling) || !has(self.model.replicas)'
               message: model.replicas and autoscaling both set the number of replicas; remove model.replicas,
                 and set autoscaling.minReplicas instead
+            - rule: '!has(self.stream) || self.backend.type == ''SeldonV2'''
+              message: 'SeldonV1 does not support stream; remove it, or set backend.type: SeldonV2'
           status:
             description: The observed state of the deployment. Only the operator writes it.
             type: object

@@ -155,10 +155,19 @@ SCALED = deployment(
         "targetLatency": "50ms",
         "scaleDownDelay": "5m",
     },
+    stream={
+        "brokers": "kafkas://a.invalid:9093,b.invalid:9093",
+        "secretName": "kafka-login",
+        **{topic: topic for topic in ("input", "output", "rejected", "labels", "events", "log")},
+        "idField": "order_id",
+        "userField": "customer",
+        "replicas": 2,
+        "maxLag": "30s",
+    },
 )
 GOOD = {"canary": CANARY, "trial": TRIAL, "watched": WATCHED, "guarded": GUARDED, "scaled": SCALED}
 AT_GATEWAY = {"access", "fallback", "outputs"}
-ONLY_SCALED = {"jwks", "classes", "minConfidence", "autoscaling"}
+ONLY_SCALED = {"jwks", "classes", "minConfidence", "autoscaling", "stream"}
 AFTER_LAUNCH = {"monitor", "retraining", "setChampion"}
 EXPERIMENT = ("strategy", "experiment")
 WRONG = [

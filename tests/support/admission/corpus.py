@@ -64,6 +64,12 @@ def _scaled(backend: str = "SeldonV2", **autoscaling: object) -> Document:
     return deployment(backend={"type": backend}, autoscaling={"maxReplicas": 3, **autoscaling})
 
 
+def _stream(backend: str = "SeldonV2", **stream: str) -> Document:
+    return deployment(
+        backend={"type": backend}, stream={"brokers": "kafka://a.invalid:9092", **stream}
+    )
+
+
 def _monitor(**monitor: object) -> Document:
     return deployment(monitor=monitor)
 
@@ -110,6 +116,15 @@ CASES: tuple[Case, ...] = (
         accepted=_backend(type="SeldonV2", isolation="Server"),
         refused=_backend(type="SeldonV1"),
     ),
+    _pair("stream-has-a-topic", _stream(log="log"), _stream()),
+    _pair(
+        "scoring-has-three-topics",
+        _stream(input="in", output="out", rejected="bad"),
+        _stream(input="in", output="out"),
+    ),
+    _pair("stream-topics-differ", _stream(labels="a", log="b"), _stream(labels="a", log="a")),
+    _pair("max-lag-is-long-enough", _stream(log="a", maxLag="1s"), _stream(log="a", maxLag="0.9s")),
+    _pair("stream-needs-v2", _stream(log="a"), _stream("SeldonV1", log="a")),
     _pair("replica-bounds-are-ordered", _scaled(minReplicas=3), _scaled(minReplicas=4)),
     _pair(
         "target-in-flight-is-positive", _scaled(targetInFlight="0.1"), _scaled(targetInFlight="0.0")

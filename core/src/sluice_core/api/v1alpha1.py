@@ -32,6 +32,7 @@ from sluice_core.api.monitor import Monitor
 from sluice_core.api.outputs import Outputs
 from sluice_core.api.retraining import Retraining
 from sluice_core.api.scalars import DIGEST, Duration, Name, Percent, Quantity, SecretName, Uri
+from sluice_core.api.stream import Stream
 
 __all__ = [
     "API_VERSION",
@@ -353,6 +354,8 @@ class Spec(ApiModel):
     """What serves a request when the model fails or times out. If unset, clients get the error."""
     autoscaling: Autoscaling | None = Field(default=None, repr=False)
     """Load-based scaling of replicas in a cluster."""
+    stream: Stream | None = Field(default=None, repr=False)
+    """Kafka topics to score, and topics for labels, business events and the prediction log."""
     suspend: bool = False
     """Suspends the rollout. A candidate that is proven harmful is still rolled back."""
     progress_deadline: Annotated[Duration, Field(ge=timedelta(seconds=30))] = timedelta(minutes=10)

@@ -18,6 +18,7 @@ from sluice_core.api.validation.monitor import INCIDENT, MONITOR, check_unique_k
 from sluice_core.api.validation.retraining import RETRAINING
 from sluice_core.api.validation.rule import WITH_GATES, Rule
 from sluice_core.api.validation.strategy import STEP, STRATEGY
+from sluice_core.api.validation.stream import STREAM
 from sluice_core.errors import Problem
 
 DURATION_RULE = Rule(
@@ -61,6 +62,7 @@ RULES: tuple[Rule, ...] = (
     *ACCESS,
     *ANSWERS,
     *AUTOSCALING,
+    *STREAM,
 )
 
 
