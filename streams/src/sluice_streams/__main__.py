@@ -1,0 +1,46 @@
+"""Entry point of the process for one deployment's streams: `python -m sluice_streams`."""
+
+import os
+import signal
+import sys
+import threading
+from contextlib import ExitStack
+
+from sluice_core.controller.log import configure_logging
+from sluice_core.text import format_message
+from sluice_kube.errors import SluiceError
+
+from sluice_streams.deployment import DeploymentWatch, open_source
+from sluice_streams.host import Host
+from sluice_streams.settings import load_settings
+from sluice_streams.status_server import serve_status
+from sluice_streams.worker import Context, Worker
+
+
+def list_workers(context: Context) -> dict[str, Worker]:
+    """Return the workers that `spec.stream` requires, by name."""
+    workers: dict[str, Worker] = {}
+    del context
+    return workers
+
+
+def main() -> int:
+    """Run until SIGTERM or SIGINT, and return the exit status (2 for invalid settings)."""
+    stop = threading.Event()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, lambda *_: stop.set())
+    with ExitStack() as servers:
+        try:
+            settings = load_settings(os.environ)
+            configure_logging(settings.log_format, "INFO")
+            host = Host(settings, DeploymentWatch(open_source(settings)), list_workers)
+            servers.enter_context(serve_status(host, (settings.stream_host, settings.stream_port)))
+        except (SluiceError, OSError) as error:
+            sys.stderr.write(f"{format_message(str(error))}\n")
+            return 2
+        host.run(stop)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,110 @@
+"""Runs the workers that `spec.stream` requires, and restarts them when it changes."""
+
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
+
+from prometheus_client.core import GaugeMetricFamily, Metric
+from prometheus_client.registry import Collector
+from typing_extensions import override
+
+from sluice_streams.deployment import DeploymentWatch
+from sluice_streams.settings import Settings
+from sluice_streams.worker import Context, Worker, WorkerStatus, supervise
+
+POLL_SECONDS = 0.5
+STOP_SECONDS = 20.0
+"""Shorter than a Pod's grace period. A worker that is cut off loses nothing, as after a kill."""
+
+
+class Host(Collector):
+    """One thread per worker, and the metrics of all of them."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        watch: DeploymentWatch,
+        list_workers: Callable[[Context], Mapping[str, Worker]],
+    ) -> None:
+        self._settings, self._watch, self._list_workers = settings, watch, list_workers
+        self._context: Context | None = None
+        self._running: dict[WorkerStatus, threading.Thread] = {}
+
+    def run(self, stop: threading.Event) -> None:
+        """Follow the ModelDeployment until `stop` is set."""
+        while not stop.is_set():
+            self.reconcile()
+            stop.wait(POLL_SECONDS)
+        self.stop_workers()
+
+    def reconcile(self) -> None:
+        """Read the ModelDeployment, and start or stop workers to match it."""
+        self._watch.refresh()
+        stream = self._watch.latest.stream
+        if stream == (self._context.stream if self._context else None):
+            return
+        self.stop_workers()
+        if stream is not None:
+            self._start_workers(Context(settings=self._settings, stream=stream, watch=self._watch))
+
+    def stop_workers(self) -> None:
+        """Stop the workers, and wait for them to finish their batches."""
+        if self._context is not None:
+            self._context.stop.set()
+        deadline = time.monotonic() + STOP_SECONDS
+        for thread in self._running.values():
+            thread.join(max(deadline - time.monotonic(), 0))
+        self._context, self._running = None, {}
+
+    def describe_status(self) -> dict[str, Any]:
+        """Return the document that `/status` serves."""
+        context = self._context
+        families = context.registry.collect() if context else ()
+        gauges = {one.name: one.samples[0].value for one in families if one.samples}
+        return {
+            "epoch": int(gauges.get("sluice_stream_epoch", 0)),
+            "candidateWeight": int(gauges.get("sluice_stream_candidate_weight", 0)),
+            "workers": [
+                {
+                    "name": status.name,
+                    **status.report._asdict(),
+                    "lagRecords": status.lag_records,
+                    "lagSeconds": round(status.lag_seconds, 3),
+                }
+                for status in self._running
+            ],
+        }
+
+    @override
+    def collect(self) -> Iterator[Metric]:
+        labels = ("deployment", "worker")
+        records = GaugeMetricFamily(
+            "sluice_stream_lag_records", "Records that wait for a worker", labels=labels
+        )
+        seconds = GaugeMetricFamily(
+            "sluice_stream_lag_seconds", "Age of the oldest waiting record", labels=labels
+        )
+        states = GaugeMetricFamily(
+            "sluice_stream_state",
+            "1 for the current state of a worker",
+            labels=(*labels, "state", "code", "message"),
+        )
+        for status in self._running:
+            names = (self._settings.stream_deployment, status.name)
+            records.add_metric(names, status.lag_records)
+            seconds.add_metric(names, status.lag_seconds)
+            states.add_metric((*names, *map(str, status.report)), 1)
+        yield from (records, seconds, states)
+        if context := self._context:
+            yield from context.registry.collect()
+
+    def _start_workers(self, context: Context) -> None:
+        running = {}
+        for name, worker in self._list_workers(context).items():
+            status = WorkerStatus(name)
+            running[status] = threading.Thread(
+                target=supervise, args=(worker, context, status), name=name, daemon=True
+            )
+            running[status].start()
+        self._context, self._running = context, running
