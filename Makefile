@@ -102,6 +102,7 @@ debian-programs: init
 	sh tools/prometheus.sh
 	sh tools/prometheus.sh alertmanager
 	.venv/bin/python -P tests/support/spark/install.py
+	PYTHONPATH=tests .venv/bin/python -m support.kafka.install
 	sh tools/valkey.sh
 
 snapshots: init integration-programs ## Rewrite the snapshots of messages and the traces of scenarios; review the diff

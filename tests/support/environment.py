@@ -13,6 +13,7 @@ _TEST_OPTIONS = frozenset(
         "SLUICE_PROMETHEUS_HOME",
         "SLUICE_STACK_SELDON",
         "SLUICE_STACK_VALUES",
+        "SLUICE_TEST_KAFKA",
     }
 )
 """Variables that configure the tests instead of the product."""

@@ -27,6 +27,7 @@ FOLDERS = {
         "contracts/seldon",
         "contracts/serving",
         "contracts/spark",
+        "contracts/streams",
     ),
 }
 """The folders of `tests` in which every test belongs to a slower tier."""

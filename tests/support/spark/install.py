@@ -21,7 +21,7 @@ CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "slui
 def find_spark() -> Path:
     """Return SPARK_HOME. The first call on a machine downloads 480 MB."""
     key = hashlib.sha256(REQUIREMENTS.read_bytes()).hexdigest()[:12]
-    return _install_once(CACHE / f"pyspark-{key}", _install_spark) / "pyspark"
+    return install_once(CACHE / f"pyspark-{key}", _install_spark) / "pyspark"
 
 
 @cache
@@ -30,7 +30,8 @@ def find_java() -> Path:
     if home := _find_system_java():
         return home
     if shutil.which("micromamba"):
-        return _install_once(CACHE / "java-17", _install_conda_java) / "lib" / "jvm"
+        folder = install_once(CACHE / "java-17", lambda to: install_with_conda(to, "openjdk=17"))
+        return folder / "lib" / "jvm"
     if os.geteuid() == 0 and shutil.which("apt-get"):
         subprocess.run(["apt-get", "update", "-qq"], check=False)
         subprocess.run(["apt-get", "install", "-y", "-qq", "openjdk-17-jre-headless"], check=True)
@@ -48,9 +49,10 @@ def _find_system_java() -> Path | None:
     return Path(values["java.home"]) if is_supported else None
 
 
-def _install_once(folder: Path, install: Callable[[Path], None]) -> Path:
-    CACHE.mkdir(parents=True, exist_ok=True)
-    with (CACHE / "lock").open("w") as lock:
+def install_once(folder: Path, install: Callable[[Path], None]) -> Path:
+    """Fill a folder of a cache, unless an earlier or concurrent process has done so."""
+    folder.parent.mkdir(parents=True, exist_ok=True)
+    with (folder.parent / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (folder / ".installed").exists():
             shutil.rmtree(folder, ignore_errors=True)
@@ -69,9 +71,9 @@ def _install_spark(folder: Path) -> None:
     zipped.symlink_to(folder)
 
 
-def _install_conda_java(folder: Path) -> None:
+def install_with_conda(folder: Path, package: str) -> None:
     options = ["--yes", "--quiet", "--override-channels", "--channel", "conda-forge"]
-    subprocess.run(["micromamba", "create", *options, "--prefix", folder, "openjdk=17"], check=True)
+    subprocess.run(["micromamba", "create", *options, "--prefix", folder, package], check=True)
 
 
 if __name__ == "__main__":

@@ -1,0 +1,139 @@
+"""The settings of Kafka clients, from the `SLUICE_KAFKA_*` variables.
+
+The results contain credentials, so they must not be logged or stored.
+"""
+
+import math
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final
+
+from sluice_topics.address import Brokers
+from sluice_topics.errors import TopicError
+
+PREFIX: Final = "SLUICE_KAFKA_"
+MECHANISMS: Final = ("SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN")
+"""The SASL mechanisms. The first is the default, because it does not send the password."""
+DEFAULT_TIMEOUT_SECONDS: Final = 30.0
+_TLS_SETTINGS: Final = {
+    "CA": "ssl.ca.pem",
+    "CERTIFICATE": "ssl.certificate.pem",
+    "KEY": "ssl.key.pem",
+    "KEY_PASSWORD": "ssl.key.password",
+}
+
+
+def read_setting(environment: Mapping[str, str], name: str) -> str:
+    """Return `SLUICE_KAFKA_<name>`, or the text of the file at `SLUICE_KAFKA_<name>_FILE`.
+
+    Raises:
+        TopicError: The file cannot be read.
+    """
+    value, file = environment.get(PREFIX + name), environment.get(f"{PREFIX}{name}_FILE")
+    if value or not file:
+        return (value or "").rstrip("\r\n")
+    try:
+        return Path(file).read_text(encoding="utf-8").rstrip("\r\n")
+    except (OSError, UnicodeDecodeError) as error:
+        cause = getattr(error, "strerror", "it is not a text file")
+        message = f"Cannot read {file}, the file in {PREFIX}{name}_FILE: {cause}"
+        raise TopicError(message, code="InvalidKafkaSetting") from None
+
+
+def read_timeout(environment: Mapping[str, str]) -> float:
+    """Return how many seconds a client waits for a server that does not respond."""
+    try:
+        seconds = float(read_setting(environment, "TIMEOUT") or DEFAULT_TIMEOUT_SECONDS)
+    except ValueError:
+        seconds = math.nan
+    if not 0 < seconds <= 3600:  # noqa: PLR2004 - librdkafka's limit for a request
+        message = f"{PREFIX}TIMEOUT must be a number of seconds above 0 and up to 3600"
+        raise TopicError(message, code="InvalidKafkaSetting")
+    return seconds
+
+
+def build_client_settings(brokers: Brokers, environment: Mapping[str, str]) -> dict[str, Any]:
+    """Return the settings that all clients share. Pass `error_cb` to see connection errors.
+
+    Raises:
+        TopicError: A variable is invalid or incomplete.
+    """
+    login = _read_login(environment)
+    protocol = ("SASL_" if login else "") + ("SSL" if brokers.uses_tls else "PLAINTEXT")
+    return {
+        "bootstrap.servers": ",".join(brokers.servers),
+        "security.protocol": protocol,
+        "client.id": "sluice",
+        "allow.auto.create.topics": False,
+        "enable.metrics.push": False,
+        "reconnect.backoff.max.ms": 2000,
+        "log_level": 0,
+        **login,
+        **(_read_certificates(environment) if brokers.uses_tls else {}),
+    }
+
+
+def build_consumer_settings(
+    brokers: Brokers, environment: Mapping[str, str], *, group: str
+) -> dict[str, Any]:
+    """Return the settings of a consumer that reads committed records with bounded memory.
+
+    It commits no offsets automatically. `auto.offset.reset` is `error`, so that records which
+    retention removed are reported: a partition without a committed offset needs an explicit start.
+    """
+    return build_client_settings(brokers, environment) | {
+        "group.id": group,
+        "isolation.level": "read_committed",
+        "enable.auto.commit": False,
+        "auto.offset.reset": "error",
+        "check.crcs": True,
+        "queued.max.messages.kbytes": 16 * 1024,
+        "fetch.max.bytes": 8 * 2**20,
+        "fetch.queue.backoff.ms": 10,  # the default pauses for a second whenever the queue is full
+        "fetch.wait.max.ms": 100,
+    }
+
+
+def build_producer_settings(
+    brokers: Brokers, environment: Mapping[str, str], *, transactional_id: str = ""
+) -> dict[str, Any]:
+    """Return the settings of an idempotent producer that partitions keys as Java clients do."""
+    return build_client_settings(brokers, environment) | {
+        "enable.idempotence": True,
+        "partitioner": "murmur2_random",
+        "compression.type": "lz4",
+        "queue.buffering.max.kbytes": 64 * 1024,
+        **({"transactional.id": transactional_id} if transactional_id else {}),
+    }
+
+
+def _read_login(environment: Mapping[str, str]) -> dict[str, str]:
+    username, password = _read_pair(environment, "USERNAME", "PASSWORD")
+    if not username:
+        return {}
+    mechanism = read_setting(environment, "MECHANISM").upper() or MECHANISMS[0]
+    if mechanism not in MECHANISMS:
+        message = f"{PREFIX}MECHANISM must be one of {', '.join(MECHANISMS)}"
+        raise TopicError(message, code="InvalidKafkaSetting")
+    return {"sasl.mechanism": mechanism, "sasl.username": username, "sasl.password": password}
+
+
+def _read_certificates(environment: Mapping[str, str]) -> dict[str, str]:
+    _read_pair(environment, "CERTIFICATE", "KEY")
+    values = {name: read_setting(environment, name) for name in _TLS_SETTINGS}
+    for name in ("CA", "CERTIFICATE", "KEY"):
+        if values[name] and "-----BEGIN" not in values[name]:
+            raise TopicError(
+                f"{PREFIX}{name} is not in PEM format. Set it to the PEM text, "
+                f"or set {PREFIX}{name}_FILE to the path of a PEM file",
+                code="InvalidKafkaSetting",
+            )
+    return {_TLS_SETTINGS[name]: value for name, value in values.items() if value}
+
+
+def _read_pair(environment: Mapping[str, str], first: str, second: str) -> tuple[str, str]:
+    values = read_setting(environment, first), read_setting(environment, second)
+    if any(values) and not all(values):
+        message = f"Set both {PREFIX}{first} and {PREFIX}{second}, or neither"
+        raise TopicError(message, code="InvalidKafkaSetting")
+    return values
