@@ -5,7 +5,7 @@ evict values and keep a status that describes them.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 STATUS = b"\xff"
 """The field of a table's status. No key has this form, because it is not valid UTF-8."""
@@ -13,6 +13,13 @@ VIEW_PREFIX = "view:"
 """Followed by a digest, it names the table that model servers read."""
 FILL_PREFIX = "fill:"
 """Followed by a digest and a random suffix, it names the table that a running fill writes."""
+
+
+class Change(NamedTuple):
+    """The fields to write to a table, including its status, and those to delete from it first."""
+
+    values: dict[bytes, bytes]
+    deleted: list[bytes]
 
 
 class Backend(Protocol):
@@ -50,8 +57,8 @@ class Backend(Protocol):
         It happens only if `staged` has `size` fields, and each table in `expected` has that status.
         """
 
-    def swap_status(self, table: str, old: bytes, new: bytes) -> bool:
-        """Change a table's status if it is still `old`, and return whether it was."""
+    def update(self, table: str, change: Change, expected: Mapping[str, bytes | None]) -> bool:
+        """Change a table atomically if each table in `expected` has that status. Return if so."""
 
     def find_risks(self) -> list[str]:
         """Describe the settings of the database that can lose data."""

@@ -18,7 +18,7 @@ class Erasures:
 
     def __init__(self, marks: set[bytes], version: bytes | None = None) -> None:
         self.version = version
-        self._marks = marks
+        self.marks = marks
         self._columns = {mark[:-_HASH_SIZE] for mark in marks}
 
     @classmethod
@@ -42,12 +42,12 @@ class Erasures:
 
     def save(self, backend: Backend) -> None:
         """Add these erasures to the store."""
-        values = [secrets.token_bytes(16)] + [b""] * len(self._marks)
-        backend.put(TABLE, [STATUS, *self._marks], values)
+        values = [secrets.token_bytes(16)] + [b""] * len(self.marks)
+        backend.put(TABLE, [STATUS, *self.marks], values)
 
     def remove(self, backend: Backend) -> bool:
         """Remove these erasures from the store, and return whether it had any of them."""
-        return backend.delete(TABLE, list(self._marks)) > 0
+        return backend.delete(TABLE, list(self.marks)) > 0
 
     def build_filter(self, view: ViewStatus) -> Callable[[bytes], bool] | None:
         """Return a test for the erased fields of a view, or None if no erasure concerns it."""
@@ -61,8 +61,8 @@ class Erasures:
 
         def is_erased(field: bytes) -> bool:
             parts = field.split(SEPARATOR)
-            return field != STATUS and any(
-                label + hashlib.sha256(parts[index]).digest() in self._marks
+            return not field.startswith(STATUS) and any(
+                label + hashlib.sha256(parts[index]).digest() in self.marks
                 for index, label in labels
             )
 

@@ -76,7 +76,7 @@ def _pack(
         for start in range(0, len(batch), BATCH_ROWS):
             continuation, fields, values = _pack_batch(layout, batch.slice(start, BATCH_ROWS))
             value += continuation
-            _check_size(spec, len(value))
+            check_size(spec, len(value))
             if fields:
                 yield waiting + fields[:-1], [bytes(value)] * len(waiting) + values[:-1]
                 waiting, value = fields[-1:], bytearray(values[-1])
@@ -88,7 +88,7 @@ def _pack_batch(layout: Layout, batch: pa.RecordBatch) -> tuple[bytes, list[byte
     spec, is_head = layout.spec, batch["tile"].is_null()
     heads, tiles = batch.filter(is_head), batch.filter(pc.invert(is_head))
     results = {one.name: f"result{place}" for place, one in enumerate(spec.aggregates)}
-    keys = [_drop_clock(heads[name_column(spec, key.column)]).to_pylist() for key in spec.keys]
+    keys = [drop_clock(heads[name_column(spec, key.column)]).to_pylist() for key in spec.keys]
     latest = [heads[f"latest{place}"] for place in range(len(spec.latest))]
     values = layout.pack_heads(
         _to_numpy(heads["happened"]),
@@ -107,7 +107,7 @@ def _pack_batch(layout: Layout, batch: pa.RecordBatch) -> tuple[bytes, list[byte
     return packed[: ends[0]], encode_keys(spec, keys), values
 
 
-def _drop_clock(column: pa.Array) -> pa.Array:
+def drop_clock(column: pa.Array) -> pa.Array:
     """Convert timestamps to microseconds, and return other columns unchanged."""
     if not pa.types.is_timestamp(column.type):
         return column
@@ -115,7 +115,7 @@ def _drop_clock(column: pa.Array) -> pa.Array:
 
 
 def _to_cells(column: pa.Array) -> Any:
-    column = _drop_clock(column)
+    column = drop_clock(column)
     if pa.types.is_string(column.type) or pa.types.is_large_string(column.type):
         return column.fill_null("").cast(pa.binary()).to_pylist()
     return _to_numpy(column.fill_null(pa.scalar(0).cast(column.type)))
@@ -125,7 +125,8 @@ def _to_numpy(column: pa.Array) -> Any:
     return column.to_numpy(zero_copy_only=False)
 
 
-def _check_size(spec: ViewSpec, size: int) -> None:
+def check_size(spec: ViewSpec, size: int) -> None:
+    """Raise `StoreError` if the value of one key is too large."""
     if size > MAX_VALUE_BYTES:
         raise StoreError(
             f"view {spec.name}: one key has so many events in its windows that its value exceeds "

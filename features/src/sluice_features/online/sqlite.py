@@ -3,12 +3,12 @@
 import contextlib
 import sqlite3
 import threading
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import repeat
 from pathlib import Path
 from typing import Any
 
-from sluice_features.online.backend import STATUS
+from sluice_features.online.backend import STATUS, Change
 from sluice_features.online.errors import StoreError, StoreUnavailableError
 
 APPLICATION_ID = 0x534C4631
@@ -48,21 +48,12 @@ class SqliteBackend:
     def put(self, table: str, fields: Sequence[bytes], values: Sequence[bytes]) -> None:
         """Write fields in one transaction."""
         with self._write() as connection:
-            connection.execute("INSERT OR IGNORE INTO tables (name) VALUES (?)", (table,))
-            (owner,) = connection.execute(
-                "SELECT id FROM tables WHERE name = ?", (table,)
-            ).fetchone()
-            connection.executemany(
-                "INSERT OR REPLACE INTO entries VALUES (?, ?, ?)",
-                zip(repeat(owner), fields, values),
-            )
+            _put_fields(connection, table, fields, values)
 
     def delete(self, table: str, fields: Sequence[bytes]) -> int:
         """Delete fields, and overwrite their content in the file and in its log."""
         with self._write() as connection:
-            deleted = connection.executemany(
-                f"DELETE FROM entries WHERE {_IN_TABLE} AND field = ?", zip(repeat(table), fields)
-            ).rowcount
+            deleted = _delete_fields(connection, table, fields)
         with self._transaction("") as reader:
             if reader:
                 reader.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
@@ -101,10 +92,8 @@ class SqliteBackend:
     ) -> bool:
         """Rename a table if the conditions hold. The next `drop` frees the previous entries."""
         with self._write() as connection:
-            for name, status in expected.items():
-                query = f"SELECT (SELECT value FROM entries WHERE {_IN_TABLE} AND field = ?)"
-                if connection.execute(query, (name, STATUS)).fetchone() != (status,):
-                    return False
+            if not _has_statuses(connection, expected):
+                return False
             query = f"SELECT count(*) FROM entries WHERE {_IN_TABLE}"
             if connection.execute(query, (staged,)).fetchone() != (size,):
                 return False
@@ -112,11 +101,14 @@ class SqliteBackend:
             connection.execute("UPDATE tables SET name = ? WHERE name = ?", (table, staged))
         return True
 
-    def swap_status(self, table: str, old: bytes, new: bytes) -> bool:
-        """Change a table's status if it is still `old`."""
-        query = f"UPDATE entries SET value = ? WHERE {_IN_TABLE} AND field = ? AND value = ?"
+    def update(self, table: str, change: Change, expected: Mapping[str, bytes | None]) -> bool:
+        """Change a table in one transaction if the conditions hold."""
         with self._write() as connection:
-            return connection.execute(query, (new, table, STATUS, old)).rowcount > 0
+            if not _has_statuses(connection, expected):
+                return False
+            _delete_fields(connection, table, change.deleted)
+            _put_fields(connection, table, change.values, change.values.values())
+        return True
 
     def find_risks(self) -> list[str]:
         """Return nothing, because SQLite never evicts rows."""
@@ -229,6 +221,27 @@ class SqliteBackend:
             "is a damaged store, delete it and run `sluice features fill`.",
             code="InvalidStoreFile",
         )
+
+
+def _has_statuses(connection: sqlite3.Connection, expected: Mapping[str, bytes | None]) -> bool:
+    return all(_get_fields(connection, name, [STATUS]) == [one] for name, one in expected.items())
+
+
+def _put_fields(
+    connection: sqlite3.Connection, table: str, fields: Iterable[bytes], values: Iterable[bytes]
+) -> None:
+    connection.execute("INSERT OR IGNORE INTO tables (name) VALUES (?)", (table,))
+    (owner,) = connection.execute("SELECT id FROM tables WHERE name = ?", (table,)).fetchone()
+    connection.executemany(
+        "INSERT INTO entries VALUES (?, ?, ?) "
+        "ON CONFLICT (owner, field) DO UPDATE SET value = excluded.value",
+        zip(repeat(owner), fields, values),
+    )
+
+
+def _delete_fields(connection: sqlite3.Connection, table: str, fields: Iterable[bytes]) -> int:
+    query = f"DELETE FROM entries WHERE {_IN_TABLE} AND field = ?"
+    return connection.executemany(query, zip(repeat(table), fields)).rowcount
 
 
 def _get_fields(

@@ -1,11 +1,35 @@
 """The status that is stored with the values of a view."""
 
-from collections.abc import Iterable
+import re
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
 
 from pydantic import BaseModel, ConfigDict
 
 from sluice_features.definition import Key, ValueType, ViewSpec
+
+OFFSETS_PREFIX = "offsets:"
+
+
+class StreamStatus(BaseModel):
+    """What a copy needs in addition so that a job can continue it from a topic."""
+
+    model_config = ConfigDict(frozen=True)
+
+    cutoff: int
+    """The copy has the events that were read and are visible at this time, from `as_of` on."""
+    is_followed: bool = False
+    """Whether a continuously running job made the last change."""
+    waiting: int = 0
+    """The events that were read but are not visible yet."""
+    slots: int = 0
+    """The number of fields that can hold such events."""
+    skipped: int = 0
+    """The records that could not be read."""
+    last_skipped: str = ""
+    """The position and the problem of the last of them."""
+    held_back: tuple[str, ...] = ()
+    """The hashes of keys whose erasure was undone. They return when the copy is built again."""
 
 
 class ViewStatus(BaseModel):
@@ -21,7 +45,7 @@ class ViewStatus(BaseModel):
     base: str = ""
     """Where the source's path starts if it is relative."""
     snapshot: str = ""
-    """The digest or version of the source's content."""
+    """The digest or version of the source's content. With `stream`, the offsets to read next."""
     owner: str | None = None
     max_lag: int | None = None
     as_of: int
@@ -44,6 +68,18 @@ class ViewStatus(BaseModel):
     """Keys that were left out because they were erased, although the source still has them."""
     largest_value: int = 0
     """The size in bytes of the largest value of one key."""
+    stream: StreamStatus | None = None
+    """Set if the source is a topic. `events` and `late_events` then count from `started_at`."""
+
+    @property
+    def offsets(self) -> dict[int, int]:
+        """The next offset of each partition, for a copy with `stream`."""
+        return parse_offsets(self.snapshot)
+
+    def update_stream(self, **fields: object) -> "ViewStatus":
+        """Return the status with other values in `stream`."""
+        assert self.stream
+        return self.model_copy(update={"stream": self.stream.model_copy(update=fields)})
 
     @property
     def named_keys(self) -> tuple[Key, ...]:
@@ -67,6 +103,17 @@ class ViewStatus(BaseModel):
     def pack(self) -> bytes:
         """Return the stored form."""
         return self.model_dump_json(exclude_defaults=True).encode()
+
+
+def format_offsets(offsets: Mapping[int, int]) -> str:
+    """Return the `snapshot` of a copy that has the records before these offsets."""
+    return OFFSETS_PREFIX + ",".join(f"{one}={at}" for one, at in sorted(offsets.items()))
+
+
+def parse_offsets(snapshot: str) -> dict[int, int]:
+    """Return the offsets in a `snapshot`, or none if it is not that of a topic."""
+    pairs = snapshot.removeprefix(OFFSETS_PREFIX) if snapshot.startswith(OFFSETS_PREFIX) else ""
+    return {int(one): int(at) for one, at in re.findall(r"(\d+)=(\d+)", pairs)}
 
 
 def shorten_digest(digest: str) -> str:

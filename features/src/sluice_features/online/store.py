@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from numbers import Integral
 from typing import Any, Final, Self
 
@@ -12,6 +13,7 @@ from sluice_features.online.errors import ViewNotFilledError
 from sluice_features.online.keys import encode_keys, encode_part, parse_part
 from sluice_features.online.layout import Layout
 from sluice_features.online.status import ViewStatus, shorten_digest, unpack_status
+from sluice_features.online.stream_fields import change_status, erase_keys, hold_back
 
 _SINGLE_TIME: Final = (int, Integral)
 
@@ -106,15 +108,22 @@ class OnlineStore:
         erasure.save(self.backend)  # from now on, no fill can commit the entity
         deleted = {}
         for status in self.list_views():
-            if status.find_key_type(name):
-                digest = status.spec.digest
+            digest = status.spec.digest
+            if status.stream and status.find_key_type(name):
+                deleted[digest] = erase_keys(self.backend, VIEW_PREFIX + digest, status, erasure)
+            elif status.find_key_type(name):
                 deleted[digest] = self._erase(VIEW_PREFIX + digest, status, erasure, text)
                 self._count_erased(VIEW_PREFIX + digest)
         return deleted
 
     def allow(self, name: str, text: str) -> bool:
         """Let later fills store an erased entity again, and return whether it was erased."""
-        return Erasures.parse(name, text).remove(self.backend)
+        erasure = Erasures.parse(name, text)
+        hold = partial(hold_back, marks=erasure.marks & Erasures.load(self.backend).marks)
+        for status in self.list_views():
+            if status.stream and status.find_key_type(name):
+                change_status(self.backend, VIEW_PREFIX + status.spec.digest, hold)
+        return erasure.remove(self.backend)
 
     def _erase(self, table: str, view: ViewStatus, erasure: Erasures, text: str) -> int:
         spec = view.spec
@@ -125,11 +134,13 @@ class OnlineStore:
 
     def _count_erased(self, table: str) -> None:
         """Move the keys that a table no longer has from its `keys` to its `erased_keys`."""
-        while stored := self.backend.get([(table, [STATUS])])[0][0]:
-            status, keys = unpack_status(stored), self.backend.count(table) - 1
+
+        def count(status: ViewStatus) -> ViewStatus:
+            keys = status.keys if status.stream else self.backend.count(table) - 1
             counts = {"keys": keys, "erased_keys": status.erased_keys + status.keys - keys}
-            if self.backend.swap_status(table, stored, status.model_copy(update=counts).pack()):
-                return
+            return status.model_copy(update=counts)
+
+        change_status(self.backend, table, count)
 
     def _read_status(self, table: str) -> ViewStatus | None:
         ((stored,),) = self.backend.get([(table, [STATUS])])
@@ -146,17 +157,17 @@ class OnlineStore:
                 "lost its data. Run `sluice features fill`."
             )
         status = unpack_status(stored)
-        as_of = status.as_of
+        earliest = status.stream.cutoff if status.stream else status.as_of
         if isinstance(at, _SINGLE_TIME):
-            times = [max(int(at), as_of)] * len(values)
+            times = [max(int(at), earliest)] * len(values)
         else:
-            times = [max(int(time), as_of) for time in at]
+            times = [max(int(time), earliest) for time in at]
         if spec.digest not in self._layouts:
             self._layouts[spec.digest] = Layout(spec)
         return Reading(
             columns=self._layouts[spec.digest].unpack(values, times),
             found=[value is not None for value in values],
-            as_of=as_of,
+            as_of=status.as_of,
             status=status,
             times=times,
         )

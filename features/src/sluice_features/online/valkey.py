@@ -10,6 +10,7 @@ from urllib.parse import parse_qs, urlsplit
 import redis
 from redis import exceptions
 
+from sluice_features.online.backend import Change
 from sluice_features.online.errors import StoreError, StoreUnavailableError
 
 PREFIX = b"sluice:1:"
@@ -26,9 +27,19 @@ redis.call('UNLINK', KEYS[1])
 redis.call('RENAME', KEYS[2], KEYS[1])
 return 1
 """
-_SWAP_STATUS = rb"""
-if redis.call('HGET', KEYS[1], '\255') ~= ARGV[1] then return 0 end
-redis.call('HSET', KEYS[1], '\255', ARGV[2])
+# A full server refuses only the first write of a script, so no change is partial.
+_UPDATE = rb"""
+for i = 2, #KEYS do
+  if (redis.call('HGET', KEYS[i], '\255') or '') ~= ARGV[i] then return 0 end
+end
+redis.call('HSET', KEYS[1], '\255', '')
+local last = #KEYS + tonumber(ARGV[1])
+for i = #KEYS + 1, last, 1000 do
+  redis.call('HDEL', KEYS[1], unpack(ARGV, i, math.min(i + 999, last)))
+end
+for i = last + 1, #ARGV, 1000 do
+  redis.call('HSET', KEYS[1], unpack(ARGV, i, math.min(i + 999, #ARGV)))
+end
 return 1
 """
 
@@ -87,9 +98,12 @@ class ValkeyBackend:
         arguments = [b"%d" % size, *(status or b"" for status in expected.values())]
         return bool(self._run([b"EVAL", _REPLACE, b"%d" % len(keys), *keys, *arguments])[0])
 
-    def swap_status(self, table: str, old: bytes, new: bytes) -> bool:
-        """Change a hash's status if it is still `old`."""
-        return bool(self._run([b"EVAL", _SWAP_STATUS, b"1", _name(table), old, new])[0])
+    def update(self, table: str, change: Change, expected: Mapping[str, bytes | None]) -> bool:
+        """Change a hash with one script if the conditions hold."""
+        keys = [_name(name) for name in (table, *expected)]
+        arguments = [b"%d" % len(change.deleted), *(one or b"" for one in expected.values())]
+        arguments += chain(change.deleted, *change.values.items())
+        return bool(self._run([b"EVAL", _UPDATE, b"%d" % len(keys), *keys, *arguments])[0])
 
     def find_risks(self) -> list[str]:
         """Report an eviction policy that can delete views."""

@@ -74,6 +74,16 @@ def check_source(current: ViewStatus | None, source: str) -> None:
         )
 
 
+def explain_lost_fill(backend: Backend, status: ViewStatus) -> StoreError:
+    """Return the error for a fill whose table the store no longer has."""
+    return StoreError(
+        f"view {status.spec.name}: the online store {backend.address} lost values during the "
+        "fill, so the fill was discarded. The store was restarted, flushed or pruned, or it evicts "
+        "keys. Run the fill again.",
+        code="FillInterrupted",
+    )
+
+
 class _Fill:
     def __init__(
         self, backend: Backend, status: ViewStatus, replace_source: bool, clock: Callable[[], int]
@@ -137,12 +147,7 @@ class _Fill:
     def _require_superseded(self) -> None:
         """Values are missing. That is expected only if a more recent fill has deleted them."""
         if not self.is_superseded(self.read_current()):
-            raise StoreError(
-                f"view {self._status.spec.name}: the online store {self._backend.address} lost "
-                "values during the fill, so the fill was discarded. The store was restarted, "
-                "flushed or pruned, or it evicts keys. Run the fill again.",
-                code="FillInterrupted",
-            )
+            raise explain_lost_fill(self._backend, self._status)
 
     def _apply_new_erasures(self, current: bytes | None) -> None:
         ((version,),) = self._backend.get([(erasures.TABLE, [STATUS])])

@@ -1,0 +1,276 @@
+"""Keeps the copy of a view up to date with batches of events. It requires the `offline` extra.
+
+One atomic write stores the values that a batch changes and the offsets after it, provided that the
+status is still the one from before the batch. A batch therefore counts once or not at all, whatever
+happens to its job and however many jobs there are.
+"""
+
+import heapq
+import secrets
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final, Self
+
+import pyarrow as pa
+
+from sluice_features.definition import ViewSpec
+from sluice_features.online import erasures
+from sluice_features.online.backend import FILL_PREFIX, STATUS, VIEW_PREFIX, Backend, Change
+from sluice_features.online.deliveries import add_first_deliveries
+from sluice_features.online.erasures import Erasures
+from sluice_features.online.errors import StoreError
+from sluice_features.online.fill import check_size, drop_clock
+from sluice_features.online.key_state import (
+    HAPPENED,
+    KNOWN,
+    KeyedEvent,
+    KeyState,
+    Merger,
+)
+from sluice_features.online.keys import encode_keys
+from sluice_features.online.status import StreamStatus, ViewStatus, format_offsets, unpack_status
+from sluice_features.online.stream_fields import (
+    SLOT,
+    STATE,
+    erase_keys,
+    hold_back,
+    pack_waiting,
+    read_fields,
+    read_waiting,
+)
+from sluice_features.online.writer import check_source, drop_abandoned_fills, explain_lost_fill
+from sluice_features.sql.events import build_events, name_column
+from sluice_features.sql.session import SqlSession
+
+LATE_AFTER: Final = 60 * 1_000_000
+"""The microseconds after its time from which an event is counted as late. It still counts."""
+MAX_WAITING: Final = 1_000_000
+"""The limit for events with a time in the future, which a job holds in memory."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Batch:
+    """The records of a topic between a copy's offsets and `offsets`. Times are in microseconds."""
+
+    events: Sequence[KeyedEvent] = ()
+    """The result of `select_events`."""
+    offsets: Mapping[int, int]
+    now: int
+    as_of: int | None = None
+    """When the topic had no further records, if it had none."""
+    rows: int = 0
+    """The number of readable records, before filters."""
+    skipped: int = 0
+    """The number of unreadable records."""
+    last_skipped: str = ""
+
+
+def select_events(session: SqlSession, spec: ViewSpec, rows: pa.Table) -> list[KeyedEvent]:
+    """Return the key and the event of each row that counts, using the filters of training."""
+    session.add_table("batch", rows)
+    found = session.read(build_events(spec.model_copy(update={"id": None}), "batch")).read_all()
+    columns = {name: drop_clock(found[name]).to_pylist() for name in found.column_names}
+    cells = (columns[name_column(spec, name)] for name in sorted(spec.types))
+    always = [True] * len(found)
+    matches = (columns.get(f"match{place}", always) for place in range(len(spec.aggregates)))
+    keys = encode_keys(spec, [columns[name_column(spec, key.column)] for key in spec.keys])
+    events = zip(columns["known"], columns["happened"], *cells, *matches, strict=True)
+    return list(zip(keys, events, strict=True))
+
+
+class StreamCopy:
+    """One job's access to a copy. After a write has failed or was refused, open the copy again."""
+
+    def __init__(
+        self, backend: Backend, table: str, stored: bytes | None, status: ViewStatus
+    ) -> None:
+        self._backend, self._table, self._stored = backend, table, stored
+        self.status = status
+        self._merger = Merger(status.spec)
+        self._erasures = Erasures.load(backend)
+        marks = self._erasures.marks.union(map(bytes.fromhex, self.stream.held_back))
+        self._is_erased, self._erased = Erasures(marks).build_filter(status), set[bytes]()
+        found = read_waiting(backend, table, status)
+        self._waiting = sorted((one[KNOWN], slot, key, one) for slot, (key, one) in found.items())
+        self._free = [slot for slot in range(self.stream.slots) if slot not in found]
+
+    @classmethod
+    def open(cls, backend: Backend, request: ViewStatus) -> Self | None:
+        """Return the served copy with the request's settings, or None if no job can continue it."""
+        table = VIEW_PREFIX + request.spec.digest
+        ((stored,),) = backend.get([(table, [STATUS])])
+        if stored is None or (status := unpack_status(stored)).stream is None:
+            return None
+        settings = {"owner": request.owner or status.owner, "max_lag": request.max_lag}
+        status = status.model_copy(update=settings).add_aliases(request.named_keys)
+        return cls(backend, table, stored, status)
+
+    @classmethod
+    def begin(cls, backend: Backend, request: ViewStatus) -> Self:
+        """Return an empty copy, which model servers do not read until it is published."""
+        drop_abandoned_fills(backend, request.started_at)
+        table = f"{FILL_PREFIX}{request.spec.digest}:{secrets.token_hex(8)}"
+        stream = StreamStatus(cutoff=request.as_of)
+        return cls(backend, table, None, request.model_copy(update={"stream": stream}))
+
+    @property
+    def stream(self) -> StreamStatus:
+        """The position in the topic."""
+        assert self.status.stream
+        return self.status.stream
+
+    @property
+    def is_served(self) -> bool:
+        """Whether model servers read this copy."""
+        return self._table.startswith(VIEW_PREFIX)
+
+    def apply(self, batch: Batch, *, is_followed: bool = False) -> bool:
+        """Store a batch, and return False instead if something else has changed the copy.
+
+        Raises:
+            StoreError: The store failed, or a limit was exceeded.
+        """
+        cutoff, change = max(batch.now, self.stream.cutoff), Change({}, [])
+        visible = self._select_visible(batch.events, cutoff + self.status.spec.inclusive, change)
+        counts = self._add_events(visible, cutoff, change) if visible else {}
+        status, stream = self.status, self.stream
+        status = status.model_copy(
+            update=counts
+            | {
+                "as_of": max(status.as_of, batch.as_of or status.as_of),
+                "written_at": max(batch.now, status.written_at + 1),  # no two statuses are equal
+                "snapshot": format_offsets(batch.offsets),
+                "events": status.events + batch.rows,
+                "erased_keys": max(status.erased_keys, len(self._erased)),
+            }
+        ).update_stream(
+            cutoff=cutoff,
+            is_followed=is_followed,
+            waiting=len(self._waiting),
+            slots=len(self._waiting) + len(self._free),
+            skipped=stream.skipped + batch.skipped,
+            last_skipped=batch.last_skipped or stream.last_skipped,
+        )
+        change.values[STATUS] = status.pack()
+        expected = {self._table: self._stored}
+        if self.is_served:
+            expected[erasures.TABLE] = self._erasures.version
+        if not self._backend.update(self._table, change, expected):
+            if not self.is_served:
+                raise explain_lost_fill(self._backend, status)
+            return False
+        self.status, self._stored = status, change.values[STATUS]
+        return True
+
+    def publish(self, *, replace_source: bool = False) -> None:
+        """Replace the served copy with this one. Then `discard` this object, and open the copy.
+
+        Raises:
+            StoreError: The served copy has another source, or the store lost this one.
+        """
+        backend, served = self._backend, VIEW_PREFIX + self.status.spec.digest
+        while True:
+            (current,), (own,) = backend.get([(served, [STATUS]), (self._table, [STATUS])])
+            if own is None or own != self._stored:
+                raise explain_lost_fill(backend, self.status)
+            status = unpack_status(own)
+            if current and not replace_source:
+                check_source(unpack_status(current), status.source)
+            names = unpack_status(current).named_keys if current else ()
+            latest = self._catch_up_erasures(status.add_aliases(names))
+            expected = {served: current, self._table: self._stored, erasures.TABLE: latest}
+            size = backend.count(self._table)
+            # A running job changes the status several times a second, and counting can be slow.
+            ((expected[served],),) = backend.get([(served, [STATUS])])
+            is_same = _list_names(expected[served]) == _list_names(current)
+            if is_same and backend.replace(served, self._table, size, expected):
+                return
+
+    def discard(self) -> None:
+        """Delete an unpublished copy, and free the space of the one that it has replaced."""
+        if not self.is_served:
+            self._backend.drop(self._table)
+
+    def _catch_up_erasures(self, status: ViewStatus) -> bytes | None:
+        """Apply the erasures and key names that were added during the fill. Return the version."""
+        backend, known, latest = self._backend, self._erasures, Erasures.load(self._backend)
+        has_news = latest.version != known.version or status.key_aliases != self.status.key_aliases
+        changed = hold_back(status, known.marks - latest.marks).pack()
+        backend.update(self._table, Change({STATUS: changed}, []), {self._table: self._stored})
+        if has_news:
+            erase_keys(backend, self._table, status, latest)
+        ((self._stored,),) = backend.get([(self._table, [STATUS])])
+        self.status, self._erasures = status, latest
+        return latest.version
+
+    def _select_visible(
+        self, events: Sequence[KeyedEvent], limit: int, change: Change
+    ) -> list[KeyedEvent]:
+        """Return the events that are known before `limit`. The others wait in slots."""
+        events, waiting = list(events), self._waiting
+        while waiting and waiting[0][0] < limit:
+            _, slot, key, event = heapq.heappop(waiting)
+            events.append((key, event))
+            self._free.append(slot)
+            change.deleted.append(SLOT % slot)
+        visible = []
+        for key, event in self._drop_erased(events):
+            if event[KNOWN] < limit:
+                visible.append((key, event))
+                continue
+            slot = self._free.pop() if self._free else len(waiting)
+            heapq.heappush(waiting, (event[KNOWN], slot, key, event))
+            change.values[SLOT % slot] = pack_waiting(key, event)
+        if not waiting:
+            self._free.clear()
+        if len(waiting) > MAX_WAITING:
+            raise StoreError(
+                f"view {self.status.spec.name}: more than {MAX_WAITING:,} events have a time in "
+                "the future. A time without a zone is read as UTC. Make the producers write the "
+                "zone, and check their clocks.",
+                code="TooManyFutureEvents",
+            )
+        return visible
+
+    def _drop_erased(self, events: list[KeyedEvent]) -> list[KeyedEvent]:
+        if self._is_erased is None:
+            return events
+        self._erased.update(filter(self._is_erased, {key for key, _ in events}))
+        return [one for one in events if one[0] not in self._erased]
+
+    def _add_events(self, events: list[KeyedEvent], cutoff: int, change: Change) -> dict[str, Any]:
+        """Add the new values to the change, and return the status fields that they affect."""
+        status, keys = self.status, list(dict.fromkeys(key for key, _ in events))
+        read = partial(read_fields, self._backend, self._table)
+        stored = read([key + STATE for key in keys])
+        states = dict(zip(keys, map(KeyState.unpack, stored), strict=True))
+        if status.spec.id is None:
+            for key, event in events:
+                states[key].added.append(event)
+        else:
+            change.values.update(add_first_deliveries(status.spec, events, states, read))
+        changed = {key: state for key, state in states.items() if state.added}
+        values = self._merger.merge(list(changed.values()), cutoff) if changed else []
+        check_size(status.spec, largest := max(map(len, values), default=0))
+        for (key, state), value in zip(changed.items(), values, strict=True):
+            change.values[key], change.values[key + STATE] = value, state.pack()
+        happened, known = ([event[place] for _, event in events] for place in (HAPPENED, KNOWN))
+        late = sum(one < status.as_of - LATE_AFTER for one in happened) if self.is_served else 0
+        return {
+            "keys": status.keys + stored.count(None),
+            "late_events": status.late_events + late,
+            "largest_value": max(status.largest_value, largest),
+            "newest_event": _find_greatest(happened, status.newest_event),
+            "newest_known": _find_greatest(known, status.newest_known),
+        }
+
+
+def _find_greatest(times: list[int], before: int | None) -> int:
+    return max(times if before is None else [*times, before])
+
+
+def _list_names(stored: bytes | None) -> tuple[object, ...]:
+    return (
+        (status.source, *status.named_keys) if stored and (status := unpack_status(stored)) else ()
+    )
