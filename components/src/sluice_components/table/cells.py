@@ -18,7 +18,6 @@ from sluice_components.table.format import NumberStyle
 _CURRENCY: Final = r"(?:[$€£¥₹]|EUR|USD|GBP|CHF)"
 _APOSTROPHE: Final = r"['\x{2019}]"
 _BLANK: Final = r"[ \x{00a0}\x{202f}\x{2009}]"
-_PLAIN: Final = r"^[-+]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][-+]?[0-9]+)?$"
 _NOTATION: Final = (
     (r"^\((.*[0-9].*)\)$", r"-\1"),  # accounting notation for negative amounts
     (r"^[\x{2212}\x{2013}]", "-"),
@@ -27,6 +26,7 @@ _NOTATION: Final = (
     (r"^([0-9.,]+)-$", r"-\1"),
 )
 _SPACED: Final = rf"^[-+]?[0-9]{{1,3}}(?:(?:{_BLANK}|{_APOSTROPHE})[0-9]{{3}})+(?:[.,][0-9]*)?$"
+_ANY_NOTATION: Final = "|".join((*(pattern for pattern, _ in _NOTATION), _SPACED))
 _EXPONENT: Final = r"(?:[eE][-+]?[0-9]+)?$"
 
 
@@ -181,7 +181,7 @@ def is_date_like(text: pa.ChunkedArray) -> pa.ChunkedArray:
 
 def strip_notation(text: pa.ChunkedArray) -> pa.ChunkedArray:
     """Remove currencies, percent signs and grouping spaces, and write negatives with a minus."""
-    if pc.all(pc.match_substring_regex(text, _PLAIN)).as_py() is not False:
+    if not pc.any(pc.match_substring_regex(text, _ANY_NOTATION)).as_py():
         return text
     for pattern, plain in _NOTATION:
         text = pc.replace_substring_regex(text, pattern, plain)

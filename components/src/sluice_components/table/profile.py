@@ -371,8 +371,9 @@ class _Column:
     def _keep_examples(self, cells: pa.ChunkedArray, counts: pa.ChunkedArray) -> None:
         plain = strip_notation(cells)
         numeric = _matches(plain, r"^[-+]?[0-9.,]*[0-9][0-9.,]*(?:[eE][-+]?[0-9]+)?$")
+        written = cells.filter(numeric)
         for style in NumberStyle:
-            texts = to_plain_numbers(cells, style).filter(numeric)
+            texts = to_plain_numbers(written, style)
             cast = pd.to_numeric(texts.to_pandas(), errors="coerce")
             numbers: pd.Series[float] = cast.astype("float64")
             self._stretch(style, pa.chunked_array([pa.array(numbers, pa.float64())]))
@@ -494,20 +495,24 @@ class _DistinctValues:
         """Add distinct values with their counts."""
         # Python's types cannot hold every date
         plain = to_ticks(cells) if pa.types.is_temporal(cells.type) else cells
-        hashes = pd.util.hash_array(np.asarray(plain.to_pandas()))
-        kept = (hashes & np.uint64((1 << self._bits) - 1)) == 0
+        hashes = pd.util.hash_array(np.asarray(plain.to_pandas()), categorize=False)
+        while (kept := (hashes & np.uint64((1 << self._bits) - 1)) == 0).sum() > _DISTINCT:
+            self._halve()
         numbers: NDArray[Any] = counts.to_numpy()
         for key, count in zip(hashes[kept].tolist(), numbers[kept].tolist(), strict=True):
             self._counts[key] = self._counts.get(key, 0) + count
         while len(self._counts) > _DISTINCT:
-            self._bits += 1
-            mask = (1 << self._bits) - 1
-            self._counts = {key: n for key, n in self._counts.items() if key & mask == 0}
+            self._halve()
         if len(self._values) <= _DISTINCT and len(cells) <= _DISTINCT and self._bits == 0:
             texts = (
                 format_times(cells) if is_time(cells.type) else cells.cast(pa.string())
             ).to_pylist()
             self._values.update(dict(zip(texts, numbers.tolist(), strict=True)))
+
+    def _halve(self) -> None:
+        self._bits += 1
+        mask = (1 << self._bits) - 1
+        self._counts = {key: n for key, n in self._counts.items() if key & mask == 0}
 
     @property
     def estimate(self) -> int:
