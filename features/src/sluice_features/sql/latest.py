@@ -17,7 +17,7 @@ def add_latest(plan: ViewPlan) -> str:
     rows, winners = _add_stamps(plan) if spec.time else plan.rows, _add_winners(plan)
     shared = [*(name_column(spec, key.column) for key in spec.keys), *["known"] * bool(spec.time)]
     conditions = [f"{rows}.{name} = {winners}.{name}" for name in shared]
-    if spec.max_age is not None:
+    if spec.max_age is not None and spec.known_at:
         conditions.append(f"happened >= cutoff - {spec.max_age}")
     features = ", ".join(
         f"{_name_value(spec, one.column)} AS {plan.name_feature(one.name)}" for one in spec.latest
@@ -34,8 +34,13 @@ def _name_value(spec: ViewSpec, column: str) -> str:
 
 
 def _add_stamps(plan: ViewPlan) -> str:
-    """Give each row the `known` of its latest event."""
-    keys, events = list_keys(plan.spec), plan.events
+    """Give each row the `known` of its latest event.
+
+    Without `known_at`, that is the event's time, so `max_age` can apply before the join.
+    """
+    keys, events, known = list_keys(plan.spec), plan.events, "event_place DIV 2"
+    if plan.spec.max_age is not None and not plan.spec.known_at:
+        known = f"CASE WHEN {known} >= (place + 1) DIV 2 - {plan.spec.max_age} THEN {known} END"
     if plan.spec.known_at:  # an event that arrives after a newer one is never the latest
         events = plan.add(
             "newest",
@@ -51,7 +56,7 @@ def _add_stamps(plan: ViewPlan) -> str:
     return plan.add(
         "stamps",
         f"""
-        SELECT row_id, {keys}, (place + 1) DIV 2 AS cutoff, event_place DIV 2 AS known FROM (
+        SELECT row_id, {keys}, (place + 1) DIV 2 AS cutoff, {known} AS known FROM (
           SELECT row_id, {keys}, place,
             LAST_VALUE(CASE WHEN row_id IS NULL THEN place END) IGNORE NULLS
               OVER (PARTITION BY {keys} ORDER BY place {RUNNING}) AS event_place

@@ -7,6 +7,7 @@ from uuid import uuid4
 
 import numpy as np
 import pyarrow as pa
+from numpy.typing import NDArray
 from sluice_features.definition import ViewSpec
 from sluice_features.sql.duckdb_session import DuckDbSession
 from sluice_features.sql.history import ROW, build_history
@@ -104,7 +105,17 @@ def read_features(
     order[found.column(0).to_numpy()] = np.arange(len(found))
     types = {name: kind for spec in specs for name, kind in spec.features.items()}
     columns = [
-        column.cast(ARROW_TYPES[kind]).take(order)
+        _reorder(column.cast(ARROW_TYPES[kind]), order)
         for column, kind in zip(found.columns[1:], types.values(), strict=True)
     ]
     return pa.table(columns, names=list(types))
+
+
+def _reorder(column: pa.ChunkedArray, order: NDArray[np.int64]) -> pa.Array | pa.ChunkedArray:
+    """Return `column.take(order)`. Arrow takes values and validity faster apart than together."""
+    if not column.null_count or not pa.types.is_primitive(column.type):
+        return column.take(order)
+    whole = pa.concat_arrays(column.chunks)
+    values = pa.Array.from_buffers(whole.type, len(whole), [None, whole.buffers()[1]], 0)
+    buffers = [part.take(order).buffers()[1] for part in (whole.is_valid(), values)]
+    return pa.Array.from_buffers(whole.type, len(order), buffers)
