@@ -92,4 +92,4 @@ networkPolicy:
   # Create a NetworkPolicy. It takes effect only if the network plugin enforces policies.
   enabled: true
   # Peers that can connect, as in `ingress[].from`. By default, all Pods in the namespace.
-  sources: [{podSelector: {matchLabels: {app.kubernetes.io/part-of: sluice}}}, {podSelector: {matchExpressions: [{key: seldon-server-name, operator: Exists}]}}, {podSelector: {matchLabels: {pipelines.kubeflow.org/v2_component: 'true'}}}]
+  sources: [{podSelector: {matchLabels: {app.kubernetes.io/part-of: sluice}}}, {podSelector: {matchExpressions: [{key: seldon-server-name, operator: Exists}]}}, {podSelector: {matchLabels: {pipelines.kubeflow.org/v2_component: 'true'}}}, {podSelector: {matchLabels: {sluice.dev/step: fill}}}]

@@ -59,6 +59,11 @@ def test_an_external_store_is_filled_with_the_settings_of_pipeline_steps():
     assert fill["volumeMounts"][-1]["name"] == pod["volumes"][-1]["name"]
 
 
+def test_pipelines_get_the_secret_of_the_store():
+    settings = named(rendered(BUNDLED, NAMESPACE), "ConfigMap", "sluice-training")["data"]
+    assert "feature_store_secret: sluice-valkey" in settings["cluster.yaml"]
+
+
 def test_the_password_must_be_supplied_if_it_may_not_be_generated():
     with pytest.raises(HelmError, match="valkey: existingSecret must be set"):
         rendered(alone("valkey", "global.generatePasswords=false"))

@@ -21,6 +21,7 @@ _CLIENTS = (
     {"matchLabels": {"app.kubernetes.io/part-of": "sluice"}},
     {"matchExpressions": [{"key": "seldon-server-name", "operator": "Exists"}]},
     {"matchLabels": {"pipelines.kubeflow.org/v2_component": "true"}},
+    {"matchLabels": {"sluice.dev/step": "fill"}},
 )
 
 

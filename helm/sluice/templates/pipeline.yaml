@@ -33,6 +33,7 @@ data:
 {{- if .Values.ledger.enabled }}
 {{- $_ := set $settings "ledger_secret" (default (printf "%s-ledger" .Release.Name) .Values.ledger.tokens.existingSecret) }}
 {{- end }}
+{{- with (.Values.seldon.featureStore).existingSecret }}{{ $_ := set $settings "feature_store_secret" (tpl . $) }}{{ end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:

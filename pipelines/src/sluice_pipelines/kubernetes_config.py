@@ -7,6 +7,7 @@ from kfp import kubernetes
 from sluice_components.notify.stage import WEBHOOK
 from sluice_components.predict.job import LEDGER_NAMESPACE, LEDGER_URL
 from sluice_components.registry_address import REGISTRY_URI, TRACKING_URI
+from sluice_features.online import STORE_VARIABLE
 
 from sluice_pipelines.settings import ClusterSettings, StepSettings
 
@@ -22,7 +23,7 @@ MLFLOW_SECRETS: Final = (
     "MLFLOW_TRACKING_TOKEN",
 )
 MLFLOW_ADDRESSES: Final = (TRACKING_URI, REGISTRY_URI, "MLFLOW_S3_ENDPOINT_URL")
-SOURCE_STEPS: Final = frozenset({"prepare", "fingerprint", "ingest", "predict"})
+SOURCE_STEPS: Final = frozenset({"prepare", "fingerprint", "ingest", "fill", "predict"})
 """Steps that read sources."""
 ENGINE_STEPS: Final = frozenset({"validate", "split"})
 """The other steps that connect to the engine."""
@@ -137,6 +138,9 @@ def _set_environment(task: Any, step: str, settings: ClusterSettings) -> None:
     if step in LEDGER_STEPS:
         token = {LEDGER_STEPS[step]: "SLUICE_LEDGER_TOKEN"}
         kubernetes.use_secret_as_env(task, settings.ledger_secret, token, optional=True)
+    if step == "fill":
+        url = {"url": STORE_VARIABLE}
+        kubernetes.use_secret_as_env(task, settings.feature_store_secret, url, optional=True)
     addresses = _map_to_themselves(config_map_keys(step))
     if settings.tracking_uri and addresses.pop(TRACKING_URI, ""):
         del addresses[REGISTRY_URI]  # the setting replaces both addresses

@@ -102,6 +102,8 @@ class ClusterSettings(Section):
     """ConfigMap with addresses, keyed by environment variable name."""
     ledger_secret: Name = "sluice-ledger"  # noqa: S105 - the name of an object
     """Secret of the ledger: `serving-token` for batches, `training-token` for reviews."""
+    feature_store_secret: Name = "sluice-valkey"  # noqa: S105 - the name of an object
+    """Secret whose key `url` has the online store that `fill` writes to before a deployment."""
     claims: dict[MountPath, Name] = Field(default_factory=dict)
     """PersistentVolumeClaims to mount in every step, keyed by mount path."""
     outputs_claim: str = ""
@@ -180,6 +182,7 @@ STEPS: Final = {
     "package": StepSettings(),
     "serving-test": StepSettings(cpu="1", memory="1Gi"),
     "register": _small_step(memory="512Mi"),
+    "fill": StepSettings(memory="1Gi", retries=3),
     "deploy": _small_step(retries=1, timeout="6h"),
     "predict": StepSettings.model_validate({"cpu": "1", "memory": "1Gi", "timeout": "12h"}),
     "notify": _small_step(retries=2, timeout="5m"),

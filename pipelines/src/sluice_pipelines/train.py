@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple
 from sluice_components.deploy.step import deploy
 from sluice_components.evaluate.step import evaluate
 from sluice_components.ingest.step import fingerprint, ingest
+from sluice_components.materialize.step import fill
 from sluice_components.package.step import package
 from sluice_components.parameter import pack
 from sluice_components.project.config import Project, as_parameter
@@ -132,7 +133,7 @@ class _GraphBuilder(TaskList):
         }
         packaged = self.add(package, contents, variables=_THREADS)["package"]
         registered = self._register(packaged, evaluated["report"], holdout)
-        self._deploy(registered)
+        self._deploy(packaged, registered)
         return {
             "registered": registered,
             "metrics": evaluated["metrics"],
@@ -269,9 +270,12 @@ class _GraphBuilder(TaskList):
         }
         return self.add(register, arguments, is_cached=False)["registered"]
 
-    def _deploy(self, registered: TaskOutput) -> None:
+    def _deploy(self, packaged: TaskOutput, registered: TaskOutput) -> None:
         if self._cluster is None or not self._cluster.manifest:
             return
+        if self._project.views:  # a model server does not load a model whose views are missing
+            inputs = {"package": packaged, "registered": registered, "base": self._given.base}
+            registered = self.add(fill, inputs, is_cached=False)["filled"]
         wanted = self._cluster.settings.deploy
         arguments = {
             "registered": registered,

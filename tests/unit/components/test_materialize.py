@@ -4,9 +4,10 @@ import runpy
 from dataclasses import replace
 
 from kfp import compiler
+from kfp.dsl import Artifact, Model
 from sluice_components.environment import source_digest
 from sluice_components.materialize.stage import fill_views
-from sluice_components.materialize.step import materialize
+from sluice_components.materialize.step import fill, materialize
 from sluice_components.materialize.views import list_project_views
 from sluice_components.project.load import load_project
 from sluice_features.online import STORE_VARIABLE, open_store
@@ -21,6 +22,18 @@ def test_the_step_fills_the_views_of_a_package(tmp_path, monkeypatch):
     assert materialize([str(package)] * 2, base=str(tmp_path / "shop")) == 3
     with open_store(url) as store:
         assert [store.status(spec).keys for spec in project.view_specs] == [2, 1]
+
+
+def test_a_new_version_is_filled_if_the_pipeline_has_a_store(tmp_path, monkeypatch, caplog):
+    project = load_project(write_project(tmp_path / "shop") / "sluice.yaml")
+    package = Model(uri=str(write_package(tmp_path / "package", project)))
+    registered, filled = Artifact(metadata={"version": "3"}), Artifact()
+    monkeypatch.delenv(STORE_VARIABLE, raising=False)
+    assert fill(package, registered, str(tmp_path / "shop"), filled) == 0
+    assert "The views were not filled" in caplog.text
+    monkeypatch.setenv(STORE_VARIABLE, f"sqlite:///{tmp_path}/store.db")
+    assert fill(package, registered, str(tmp_path / "shop"), filled) == 3
+    assert filled.metadata == {"version": "3"}
 
 
 def test_one_fill_records_the_key_names_of_all_users_of_a_view(tmp_path):

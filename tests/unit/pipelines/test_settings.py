@@ -132,6 +132,20 @@ def test_only_steps_that_read_sources_get_their_variables(tmp_path) -> None:
     assert shown == {"exec-fingerprint", "exec-ingest"}
 
 
+def test_views_are_filled_before_the_model_is_deployed() -> None:
+    settings = ClusterSettings(feature_store_secret="store")
+    target = ClusterTarget(settings=settings, manifest={"metadata": {"name": "fraud"}, "spec": {}})
+    text = compile_pipeline(Project.model_validate(yaml.safe_load(PROJECT)), target)
+    pipeline, cluster = yaml.load_all(text, yaml.CSafeLoader)
+    tasks = pipeline["components"]["comp-exit-handler-1"]["dag"]["tasks"]
+    assert tasks["deploy"]["dependentTasks"] == ["fill"]
+    steps = cluster["platforms"]["kubernetes"]["deploymentSpec"]["executors"]
+    assert [name for name, one in steps.items() if "SLUICE_FEATURE_STORE" in str(one)] == [
+        "exec-fill"
+    ]
+    assert "store" in [one["secretName"] for one in steps["exec-fill"]["secretAsEnv"]]
+
+
 def test_evaluation_gets_the_variables_of_views_for_the_champion() -> None:
     document = yaml.safe_load(PROJECT) | {"champion": {"metric": "roc_auc"}}
     document["views"][0]["source"] = {"path": "postgresql://a:$SHOP_PASSWORD@db/b", "query": "c"}

@@ -1,9 +1,11 @@
 """Fills the online store from the sources of views."""
 
+import logging
 import os
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
 from sluice_features.errors import FeatureError
@@ -12,6 +14,7 @@ from sluice_features.online.fill import fill_store
 from sluice_features.online.keys import to_datetime
 from sluice_features.online.writer import check_source, read_clock
 from sluice_features.sql.duckdb_session import DuckDbSession
+from sluice_package.package import ModelPackage
 
 from sluice_components.errors import ComponentError, DataError
 from sluice_components.ingest.open_source import open_source, watch_files
@@ -19,6 +22,7 @@ from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.ingest.views.events import load_events
 from sluice_components.materialize.views import OnlineView, drop_repeats, list_package_views
 from sluice_components.project.engine import DuckDbSettings
+from sluice_components.step_failure import report_permanent_failure
 
 FILL_TIMEOUT_SECONDS: Final = 30.0
 """How long maintenance waits for the store, which is longer than a prediction can."""
@@ -122,6 +126,22 @@ def materialize_plain(models: Sequence[str], base: str, tracking_uri: str) -> in
         for uri in models:
             with open_model(ModelChoice(uri=uri), tracking_uri) as (_, package):
                 views += list_package_views(package, base)
+        results = list(fill_views(store, views))
+    require_success(results)
+    return sum(one.status.keys for one in results if one.status)
+
+
+@report_permanent_failure()
+def fill_package_plain(folder: str, base: str) -> int:
+    """Fill the store in `SLUICE_FEATURE_STORE`, if it is set, and return the number of keys."""
+    views = list_package_views(ModelPackage.open(Path(folder)), fallback_base=base or ".")
+    if not (url := os.environ.get(STORE_VARIABLE)):
+        logging.getLogger("sluice").warning(
+            "The views were not filled, because the Secret in `feature_store_secret` has no key "
+            "`url`. The rollout fails unless the online store already has them."
+        )
+        return 0
+    with open_store(url, timeout=FILL_TIMEOUT_SECONDS) as store:
         results = list(fill_views(store, views))
     require_success(results)
     return sum(one.status.keys for one in results if one.status)
