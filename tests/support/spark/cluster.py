@@ -21,8 +21,12 @@ from support.tiers import require_integration
 HOST = "127.0.0.1"
 WORKERS = ("worker-1", "worker-2")
 START_SECONDS = 240
-QUICK_JAVA = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xverify:none"
-"""Short jobs end before the optimizing compiler pays off."""
+QUICK_JAVA = (
+    "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xverify:none"
+    " -XX:ReservedCodeCacheSize=240m -XX:MetaspaceSize=512m -Xmn256m -XX:+UseTransparentHugePages"
+)
+"""Short jobs end before the optimizing compiler pays off. Without it, the default code cache is
+too small for Spark. With the default metaspace, loading classes causes full collections."""
 SMALL_JOBS = {
     "spark.driver.extraJavaOptions": QUICK_JAVA,
     "spark.executor.extraJavaOptions": QUICK_JAVA,
