@@ -58,6 +58,8 @@ python /files/inspect_image.py /tmp/wheel
 """
 """Debian's Python needs libexpat, so the substitute base has it. The official image does not."""
 BOOST = """
+import os
+os.environ["OMP_WAIT_POLICY"] = "passive"  # on busy cores, spinning threads take minutes
 import lightgbm, mlflow.pyfunc, numpy, skops.io, xgboost
 rows = numpy.arange(100.0).reshape(-1, 1)
 for model in (lightgbm.LGBMRegressor(verbosity=-1), xgboost.XGBRegressor()):
