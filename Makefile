@@ -1,6 +1,6 @@
 # Tasks for developers and CI. `make help` lists them.
 export PYTHONSAFEPATH := 1
-# lets pytest cache its rewritten modules, which every worker would otherwise compile again
+# lets Python cache the libraries that it imports, and pytest its rewritten modules
 unexport PYTHONDONTWRITEBYTECODE
 UV := .uv/bin/uv
 RUN := $(UV) run --frozen --no-sync
@@ -10,48 +10,55 @@ PYTEST := $(RUN) pytest --slowest 15 --no-loadscope-reorder $(PYTEST_OPTIONS)
 # without the jobserver, which does not work through timed.sh
 SUBMAKE := env MAKEFLAGS= $(MAKE) --no-print-directory
 TIMED := bash tools/timed.sh
-# unlike uv's --compile-bytecode, this skips the libraries' own tests, which take a third of the time;
-# it also ignores errors, because some libraries contain files that are not valid Python
-COMPILE_LIBRARIES = $(@D)/bin/python -W ignore -m compileall -qq -j 0 -x /tests/ $(@D)/lib || true
+ENVIRONMENTS := .venv serving/.venv serving-v1/.venv
 # `make e2e PARTS=` skips the check of the node and its images, for a caller that has just run `make parts`
 PARTS ?= parts
+# `make test-integration DEFERRED=EXPRESSION` leaves the tests that match this `pytest -k` expression,
+# and `test-servers-beside`, to `make test-deferred DEFERRED=EXPRESSION`
+DEFERRED ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help init fmt lint type type-others generate verify snapshots demo bench wheel docs oracles clean \
-	test test-fast test-beside test-serving test-integration test-servers test-servers-beside \
+.PHONY: help init environments fmt lint type type-others generate verify snapshots demo bench wheel docs oracles clean \
+	test test-fast test-beside test-serving test-integration test-servers test-servers-beside test-deferred \
 	e2e e2e-laptop e2e-beside e2e-images e2e-stack stack production three-nodes integration-programs debian-programs control-plane helm parts images push \
 	kind-up kind-down stack-up node-up node-down
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  %-21s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-init: .venv/.synced serving/.venv/.synced serving-v1/.venv/.synced ## Install everything, from the lock files
+init: $(ENVIRONMENTS:%=%/.compiled) ## Install everything, from the lock files
+
+# the other targets import only half of the libraries' code, so they compile it on first use
+environments: $(ENVIRONMENTS:%=%/.synced)
+
+# unlike uv's --compile-bytecode, this skips the libraries' own tests, which take a third of the time;
+# it also ignores errors, because some libraries contain files that are not valid Python
+%/.compiled: %/.synced
+	$*/bin/python -W ignore -m compileall -qq -j 0 -x /tests/ $*/lib || true
+	@touch $@
 
 $(UV): tools/bootstrap.sh
 	sh tools/bootstrap.sh
 
 .venv/.synced: $(UV) uv.lock pyproject.toml $(wildcard */pyproject.toml)
 	$(UV) sync --frozen --all-packages --all-extras --quiet
-	$(COMPILE_LIBRARIES)
 	@# uv does not compile our sources, so under PYTHONDONTWRITEBYTECODE every process would recompile them
 	.venv/bin/python -m compileall -q $(SOURCES) serving/src
 	@touch $@
 
 serving/.venv/.synced: $(UV) serving/uv.lock serving/pyproject.toml
 	cd serving && ../$(UV) sync --frozen --all-extras --quiet
-	$(COMPILE_LIBRARIES)
 	@touch $@
 
 serving-v1/.venv/.synced: $(UV) serving-v1/uv.lock serving-v1/pyproject.toml
 	cd serving-v1 && ../$(UV) sync --frozen --quiet
-	$(COMPILE_LIBRARIES)
 	@touch $@
 
-fmt: init ## Format the code
+fmt: environments ## Format the code
 	$(RUN) ruff format .
 	$(RUN) ruff check --fix-only .
 
-lint: init ## Check style, imports and types
+lint: environments ## Check style, imports and types
 	$(RUN) ruff format --check .
 	$(RUN) ruff check .
 	$(RUN) lint-imports
@@ -61,10 +68,10 @@ lint: init ## Check style, imports and types
 		helm/sluice/files/postgresql-clients.sh helm/valkey/files/valkey.sh tools/valkey.sh tools/release/push tools/release/package-chart
 	$(SUBMAKE) type
 
-type: init ## Check the types of the workspace, in one run of mypy
+type: environments ## Check the types of the workspace, in one run of mypy
 	$(RUN) mypy $(SOURCES) tools bench/*.py
 
-type-others: init ## Check the types of the serving runtimes and the benchmarks
+type-others: environments ## Check the types of the serving runtimes and the benchmarks
 	cd serving && ../$(UV) run --frozen --no-sync mypy src
 	cd serving-v1 && ../$(UV) run --frozen --no-sync mypy src
 	@# modules of one bench import each other by name, so each folder is checked separately
@@ -73,31 +80,35 @@ type-others: init ## Check the types of the serving runtimes and the benchmarks
 test: ## Tier 1, needs only Python: unit, property, scenario and serving tests, lint and types
 	@$(TIMED) 'make test' $(SUBMAKE) --jobs 2 test-fast test-beside
 
-test-beside: init
+test-beside: environments
 	@$(TIMED) --buffered 'lint, types and generated files' $(SUBMAKE) lint verify; status=$$?; \
 	$(TIMED) --buffered 'serving runtimes' $(SUBMAKE) test-serving TIER=fast && exit $$status
 
-test-fast: init
+test-fast: environments
 	$(PYTEST) --tier fast -n $(CORES) --maxprocesses 4
 
-test-serving: init ## Test the serving runtimes, which have their own environments; TIER=fast selects a tier
+test-serving: environments ## Test the serving runtimes, which have their own environments; TIER=fast selects a tier
 	serving/.venv/bin/pytest --slowest 5 $(TIER:%=--tier %) $(PYTEST_OPTIONS) tests/serving
 	serving-v1/.venv/bin/pytest --slowest 5 $(TIER:%=--tier %) $(PYTEST_OPTIONS) tests/serving_v1
 
 test-integration: ## Tier 2: the API server, Helm, PostgreSQL, Prometheus, MLflow and Envoy; needs Debian and Go
-	@$(TIMED) 'make test-integration' $(SUBMAKE) --jobs 2 test-servers test-servers-beside
+	@$(TIMED) 'make test-integration' $(SUBMAKE) --jobs 2 test-servers $(if $(DEFERRED),,test-servers-beside)
 
-test-servers-beside: init
+test-deferred: environments
+	@$(SUBMAKE) test-servers-beside; status=$$?; \
+	$(PYTEST) --tier integration -k '$(DEFERRED)' && exit $$status
+
+test-servers-beside: environments
 	@$(TIMED) --buffered 'other types, serving runtimes and docs' $(SUBMAKE) type-others test-serving docs TIER=integration
 
-test-servers: init integration-programs
+test-servers: environments integration-programs
 	@# these tests wait for servers about half of the time, so there are more workers than cores
-	$(PYTEST) --tier integration -n $$((2 * $(CORES))) --maxprocesses 6
+	$(PYTEST) --tier integration $(if $(DEFERRED),-k 'not ($(DEFERRED))') -n $$((2 * $(CORES))) --maxprocesses 6
 
 integration-programs: control-plane helm debian-programs ## Install the programs that the integration tests start
 	tools/node/node build promtool
 
-debian-programs: init
+debian-programs: environments
 	sh tools/postgres.sh
 	sh tools/prometheus.sh
 	sh tools/prometheus.sh alertmanager
@@ -105,14 +116,14 @@ debian-programs: init
 	PYTHONPATH=tests .venv/bin/python -m support.kafka.install
 	sh tools/valkey.sh
 
-snapshots: init integration-programs ## Rewrite the snapshots of messages and the traces of scenarios; review the diff
+snapshots: environments integration-programs ## Rewrite the snapshots of messages and the traces of scenarios; review the diff
 	$(PYTEST) --rewrite --prune -n $$((2 * $(CORES))) --maxprocesses 6 --ignore tests/e2e --ignore tests/images
 	$(SUBMAKE) test-serving PYTEST_OPTIONS='--rewrite --prune'
 
-generate: init ## Regenerate all generated files
+generate: environments ## Regenerate all generated files
 	$(RUN) python tools/generate.py
 
-verify: init ## Fail when a generated file is not up to date
+verify: environments ## Fail when a generated file is not up to date
 	$(RUN) python tools/generate.py --check
 
 demo: .venv/.synced serving/.venv/.synced ## Run the demo: train, serve and roll out three candidates; DEMO="--port 9100" passes options
@@ -135,29 +146,29 @@ oracles: $(UV) ## Check the judge against confseq, savvi, scipy and statsmodels;
 e2e: ## Tier 3: wheel, demo, images and the whole stack on the node; needs Debian, Go and root
 	@$(TIMED) 'make e2e' $(SUBMAKE) --jobs 2 e2e-stack e2e-beside
 
-e2e-beside: init $(PARTS)
+e2e-beside: environments $(PARTS)
 	@$(TIMED) --buffered 'wheel, closed loop and demo' $(SUBMAKE) e2e-laptop; status=$$?; \
 	$(TIMED) --buffered 'images' $(SUBMAKE) e2e-images PARTS= && exit $$status
 
-e2e-laptop: init ## Run the end-to-end tests that need no node
+e2e-laptop: environments ## Run the end-to-end tests that need no node
 	$(PYTEST) tests/e2e/test_wheel.py tests/e2e/test_demo_broken_off.py tests/e2e/test_closed_loop.py \
 		tests/e2e/test_demo.py --timeout 900
 
 stack: e2e-images e2e-stack ## Test the images and the whole stack on the local node (needs root and Debian)
 
-e2e-images: init $(PARTS)
+e2e-images: environments $(PARTS)
 	$(PYTEST) tests/images tests/e2e/test_port_forward.py --ignore tests/images/test_stand_ins.py --timeout 900
 
-e2e-stack: init $(PARTS)
+e2e-stack: environments $(PARTS)
 	@# these charts request CPU, so the node has no room for them beside the stack
 	$(PYTEST) tests/images/test_stand_ins.py --timeout 900
 	$(PYTEST) tests/e2e/test_node.py tests/e2e/test_stack.py tests/e2e/test_stack_retraining.py --timeout 900
 
-production: init parts ## Test the examples of docs/operations/production.md on the node; also needs micromamba
+production: environments parts ## Test the examples of docs/operations/production.md on the node; also needs micromamba
 	tools/node/node build add-ons
 	$(RUN) pytest tests/e2e/production
 
-three-nodes: init parts ## Test drains and unreachable nodes on three nodes; see docs/internals/node.md
+three-nodes: environments parts ## Test drains and unreachable nodes on three nodes; see docs/internals/node.md
 	tools/node/node up --nodes 3
 	$(RUN) pytest tests/e2e/nodes; status=$$?; tools/node/node up --nodes 1 && exit $$status
 

@@ -18,6 +18,7 @@ pytest_plugins = [
     "support.memory_folder",
     "support.messages",
     "support.seeded_properties",
+    "support.staggered_collection",
     "support.tiers",
     "support.timing",
 ]

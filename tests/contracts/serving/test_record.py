@@ -144,6 +144,7 @@ def settled(ledger: Path, spool: Path):
 LIMITED = (
     "import os, resource, sys; "
     "resource.setrlimit(resource.RLIMIT_FSIZE, (20_000, 20_000)); "
+    "os.environ['PYTHONDONTWRITEBYTECODE'] = '1'; "  # the limit would truncate the bytecode
     "os.execv(sys.argv[1], sys.argv[1:])"
 )
 

@@ -5,32 +5,19 @@ size limit simulates the full disk: the same writes fail, with another errno.
 """
 
 import json
-import resource
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 from sluice_core.phase import Phase
 
+from support.file_size_limit import limit_file_size
 from support.local.simulated import FAILING, HEALTHY, NAME, SimulatedLaptop
 
 ROOM_BYTES = 64
 FULL_SECONDS = 30
 START_SECONDS = 3
 """Enough for a model server to start again."""
-
-
-@contextmanager
-def full_disk() -> Iterator[None]:
-    """Limit every file to a few bytes."""
-    _, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
-    resource.setrlimit(resource.RLIMIT_FSIZE, (ROOM_BYTES, hard))
-    try:
-        yield
-    finally:
-        resource.setrlimit(resource.RLIMIT_FSIZE, (hard, hard))
 
 
 def picture(laptop: SimulatedLaptop) -> dict[str, Any]:
@@ -55,7 +42,7 @@ def main(folder: Path, behaviour: str, after: str) -> None:
     candidate = {"healthy": HEALTHY, "failing": FAILING}[behaviour]
     laptop.wants("v2", candidate).until(Phase.PROGRESSING)
     pictures = [picture(laptop)]
-    with full_disk():
+    with limit_file_size(ROOM_BYTES):
         laptop.run(FULL_SECONDS)
         pictures.append(picture(laptop))
     if after == "restart":
