@@ -5,6 +5,7 @@ from typing import Annotated, Literal
 from pydantic import BaseModel, ConfigDict, Field, RootModel
 
 from sluice_ledger.monitoring import Document, LabelledPage, ReviewPage, SummaryPage
+from sluice_ledger.prediction_log import PredictionPage
 from sluice_ledger.served_rows import SkewVerdict, WaitingPage
 from sluice_ledger.validation import (
     EntityDigest,
@@ -31,6 +32,7 @@ REVIEWS = "/v1/reviews"
 MONITORING_PATHS = (SUMMARIES, ACTIVITY, LABELLED, DOCUMENTS, REVIEWS)
 SERVED = "/v1/served-features"
 CHECKS = "/v1/feature-checks"
+PREDICTION_LOG = "/v1/prediction-log"
 ANSWERED_ONLY = "answered_only"
 """Query parameter of `LABELS`. If `true`, labels without a matching prediction are rejected."""
 NAMESPACE = "namespace"
@@ -185,6 +187,10 @@ class SummariesOut(RootModel[SummaryPage]):
 
 class LabelledOut(RootModel[LabelledPage]):
     """Predictions that were labelled after the cursor."""
+
+
+class PredictionsOut(RootModel[PredictionPage]):
+    """Predictions that arrived after the cursor."""
 
 
 class ReviewsOut(RootModel[ReviewPage]):

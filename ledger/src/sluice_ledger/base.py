@@ -10,7 +10,9 @@ from typing_extensions import override
 
 from sluice_ledger.batch import BatchResult, RecordBatch, add_refusals, find_subjects
 from sluice_ledger.errors import Refusal, RefusedError
-from sluice_ledger.namespaces import NamespacedStore
+from sluice_ledger.monitoring import PAGE_ROWS
+from sluice_ledger.namespaces import NamespacedStore, qualify
+from sluice_ledger.prediction_log import PredictionPage, build_page
 from sluice_ledger.queries import Query, Result
 from sluice_ledger.query_methods import QueryMethods
 from sluice_ledger.records import Conflicts, KpiEvent, Label, Prediction
@@ -73,6 +75,13 @@ class DatabaseLedger(NamespacedStore, ClosableLedger):
         query = replace(query, deployment=self._find_key(query.deployment))
         with self._snapshot() as snapshot:
             return query.evaluate(snapshot)
+
+    def read_predictions(self, deployment: str, cursor: int) -> PredictionPage:
+        """See `Ledger.read_predictions`."""
+        values = {"deployment": self._find_key(deployment), "cursor": cursor, "most": PAGE_ROWS + 1}
+        prefix = qualify(self._namespace, "") if self._namespace else ""
+        with self._snapshot() as snapshot:
+            return build_page(snapshot.read_log(values), max(cursor, snapshot.last), prefix)
 
     def present_tick(self) -> int:
         """See `Ledger.present_tick`."""

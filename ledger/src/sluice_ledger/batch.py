@@ -34,6 +34,11 @@ class RecordBatch:
     """Whether to reject labels that have no matching prediction yet."""
     namespace: str = ""
 
+    @property
+    def records(self) -> tuple[Prediction | Label | KpiEvent, ...]:
+        """The predictions, labels and events."""
+        return (*self.predictions, *self.labels, *self.events)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Contradiction:

@@ -37,6 +37,7 @@ from sluice_ledger.errors import (
 from sluice_ledger.http_monitoring import HttpMonitoring, LargeRecord
 from sluice_ledger.monitoring import MAX_BODY_BYTES
 from sluice_ledger.network import CA_FILE, find_proxy, format_proxy, load_authorities
+from sluice_ledger.prediction_log import PredictionPage
 from sluice_ledger.queries import QUERIES, CohortSegmentsQuery, PairedSegmentsQuery, Query, Result
 from sluice_ledger.records import (
     Conflicts,
@@ -45,7 +46,7 @@ from sluice_ledger.records import (
     Prediction,
     Target,
 )
-from sluice_ledger.validation import can_keep_blocks, check_namespace
+from sluice_ledger.validation import can_keep_blocks, can_keep_predictions, check_namespace
 
 TOKEN_VARIABLE = "SLUICE_LEDGER_TOKEN"  # noqa: S105 - the name of a variable
 TOKEN_FILE_VARIABLE = "SLUICE_LEDGER_TOKEN_FILE"  # noqa: S105
@@ -71,6 +72,7 @@ RETRY_SEGMENTS_SECONDS = 60.0
 _LACKS = {
     **dict.fromkeys(api_types.MONITORING_PATHS, "does not support monitoring or review"),
     **dict.fromkeys((api_types.SERVED, api_types.CHECKS), "does not support feature skew"),
+    api_types.PREDICTION_LOG: "does not support reading the prediction log",
     **{one.path: f"does not support the query {one.path}" for one in QUERIES},
     PairedSegmentsQuery.path: "does not support segments",
     CohortSegmentsQuery.path: "does not support segments",
@@ -185,8 +187,9 @@ class HttpLedger(HttpMonitoring, ClosableLedger):
 
     def append_predictions(self, predictions: Iterable[Prediction]) -> int:
         """See `Ledger.append_predictions`."""
+        lines = _format_predictions(list(predictions))
         return self._require_all_kept(
-            api_types.PREDICTIONS, self._submit(api_types.PREDICTIONS, predictions)
+            api_types.PREDICTIONS, self._submit_lines(api_types.PREDICTIONS, lines)
         )
 
     def append_blocks(self, blocks: Sequence[PredictionBlock]) -> int:
@@ -228,6 +231,11 @@ class HttpLedger(HttpMonitoring, ClosableLedger):
         """See `Ledger.query`."""
         params = {name: value for name, value in query.to_dict().items() if value is not None}
         return self._get(query.path, cast("type[Result]", query.result_type), params)
+
+    def read_predictions(self, deployment: str, cursor: int) -> PredictionPage:
+        """See `Ledger.read_predictions`."""
+        params = {"deployment": deployment, "cursor": cursor}
+        return self._call("GET", api_types.PREDICTION_LOG, PredictionPage, params=params)
 
     def present_tick(self) -> int:
         """See `Ledger.present_tick`."""
@@ -443,6 +451,17 @@ def _to_dict(record: Record) -> dict[str, Any]:
     if "segments" in plain:
         plain["segments"] = dict(plain["segments"])
     return plain
+
+
+def _format_predictions(predictions: Sequence[Prediction]) -> list[str]:
+    """Encode each prediction as a JSON record, all in one call if they are valid."""
+    if not can_keep_predictions(predictions):
+        return [_LINE.encode(_to_dict(one)) for one in predictions]
+    listed = _build_adapter(list[Prediction]).dump_json(
+        predictions, exclude_defaults=True, ensure_ascii=True
+    )
+    # Quotes inside a string are escaped, so this text occurs only between two records.
+    return listed[1:-1].replace(b'},{"request_id":', b'}\n{"request_id":').decode().split("\n")
 
 
 def _format_block(block: PredictionBlock) -> list[str]:

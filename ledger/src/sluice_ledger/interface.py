@@ -5,6 +5,7 @@ from typing import Protocol, Self
 
 from sluice_ledger.batch import BatchResult
 from sluice_ledger.monitoring import MonitoringStore
+from sluice_ledger.prediction_log import PredictionPage
 from sluice_ledger.query_methods import QueryMethods
 from sluice_ledger.records import (
     KpiEvent,
@@ -83,6 +84,16 @@ class Ledger(QueryMethods, MonitoringStore, ServedRowStore, Protocol):
         Raises:
             StoreError: Nothing was stored. A retry may help.
             RefusedError: Some records were permanently rejected. All others were stored.
+        """
+        ...
+
+    def read_predictions(self, deployment: str, cursor: int) -> PredictionPage:
+        """Return one page of the deployment's predictions after the cursor. Start with 0.
+
+        Each prediction is returned once, including mirrored ones, but without its subject.
+
+        Raises:
+            StoreError: The rows cannot be read.
         """
         ...
 

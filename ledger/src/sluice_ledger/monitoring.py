@@ -57,6 +57,8 @@ class DocumentKind(StrEnum):
     """The latest verdicts on served features. Named by revision and written by the monitor."""
     SKEW_PROBLEM = "skew-problem"
     """Why served features cannot be checked, as plain text. Named and written like `SKEW`."""
+    LOG_CURSOR = "log-cursor"
+    """How far the prediction log has been published. Named and written by its publisher."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

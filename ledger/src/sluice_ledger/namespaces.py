@@ -16,7 +16,7 @@ import copy
 import json
 from abc import ABC, abstractmethod
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from datetime import date
@@ -101,8 +101,16 @@ class ResolvedBatch:
 class KeyResolver:
     """Assigns keys in one transaction, which must hold the writer lock."""
 
-    def __init__(self, execute: Execute, dialect: KeyDialect, day: date) -> None:
+    def __init__(
+        self,
+        execute: Execute,
+        dialect: KeyDialect,
+        day: date,
+        find_stored: Callable[[Collection[str]], Collection[str]] = set,
+    ) -> None:
+        """Take `find_stored` to skip the request IDs that are known to have no prediction."""
         self._execute, self._dialect, self._day = execute, dialect, day
+        self._find_stored = find_stored
         self._namespaces: set[str] | None = None
         self._predicted: dict[str, str] = {}
         """The namespace of each unqualified request ID that this transaction will store."""
@@ -202,11 +210,12 @@ class KeyResolver:
         return qualified | ({one for one, _ in holders} - own)
 
     def _load_holders(self, requests: Collection[str]) -> list[tuple[str, str]]:
+        stored = self._find_stored(requests)
         return [
             (request, namespace)
             for table in self._dialect.request_tables
             for request, namespace in self._dialect.run(
-                self._execute, _HOLDERS, requests, table=table
+                self._execute, _HOLDERS, requests if table == "review" else stored, table=table
             )
         ]
 

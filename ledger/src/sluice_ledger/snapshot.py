@@ -31,7 +31,7 @@ class StoredErrors:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Snapshot(ABC):
-    """A read transaction. Only arrays and scores need code that differs by database."""
+    """A read transaction. Only arrays and predictions need code that differs by database."""
 
     last: int
     """Sequence number of the latest record."""
@@ -56,6 +56,10 @@ class Snapshot(ABC):
     @abstractmethod
     def read_latest_scores(self, score: Score, values: Values) -> tuple[Sequence[float], int]:
         """Return the scores of a revision's latest predictions, and how many have none."""
+
+    @abstractmethod
+    def read_log(self, values: Values) -> Rows:
+        """Return a deployment's first `most` predictions after the cursor, for `build_page`."""
 
     @abstractmethod
     def count_bins(self, bins: ScoreBins, values: Values) -> tuple[tuple[int, ...], int]:

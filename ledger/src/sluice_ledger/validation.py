@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial
 from itertools import chain
 from math import isfinite
+from operator import attrgetter
 from typing import Annotated, Any, Literal, TypeVar
 
 from pydantic import (
@@ -94,10 +95,12 @@ Inputs = Annotated[
 ]
 Subject = Annotated[str, Field(min_length=1, max_length=1024)]
 EntityDigest = Annotated[str, Field(pattern=f"^[0-9a-f]{{{DIGEST_LENGTH}}}$")]
-SegmentKey = Annotated[
-    str, Field(min_length=1, max_length=MAX_KEY_LENGTH), AfterValidator(_reject_nul)
-]
-SegmentName = Annotated[str, Field(max_length=MAX_SEGMENT_LENGTH), AfterValidator(_reject_nul)]
+_PlainKey = Annotated[str, Field(min_length=1, max_length=MAX_KEY_LENGTH)]
+_PlainSegment = Annotated[str, Field(max_length=MAX_SEGMENT_LENGTH)]
+SegmentKey = Annotated[_PlainKey, AfterValidator(_reject_nul)]
+SegmentName = Annotated[_PlainSegment, AfterValidator(_reject_nul)]
+_ShortName = Annotated[str, Field(min_length=1, max_length=MAX_NAME_BYTES // 4)]
+"""A character has at most four bytes in UTF-8."""
 Row = Annotated[int, Field(ge=0, le=MAX_ROW)]
 Number = Annotated[float, Field(allow_inf_nan=False)]
 
@@ -227,6 +230,43 @@ _BLOCK_TAGS = TypeAdapter(
 )
 
 
+_PREDICTION_COLUMNS: dict[str, TypeAdapter[Any]] = {
+    name: TypeAdapter(Annotated[list[kind], Field(fail_fast=True)], config=ConfigDict(strict=True))  # type: ignore[valid-type]  # built at run time
+    for name, kind in {
+        "request_id": _ShortName,
+        "row": Row,
+        "deployment": _ShortName,
+        "revision": _ShortName,
+        "prediction": Annotated[str, Field(max_length=MAX_TEXT_LENGTH)],
+        "confidence": Number | None,
+        "mirrored": bool,
+        "at": Number,
+        "segments": Annotated[dict[_PlainKey, _PlainSegment], Field(max_length=MAX_TAGS)] | None,
+        "subject": Subject | None,
+    }.items()
+}
+"""The rules of `PredictionRecord` that need no Python function."""
+
+
+def can_keep_predictions(records: Sequence[Any]) -> bool:
+    """Return whether all records are valid predictions, checking one column at a time.
+
+    This is several times faster than `PredictionRecord`, and slightly stricter. After False, the
+    caller must validate each record.
+    """
+    if set(map(type, records)) != {Prediction}:
+        return False
+    columns = {name: list(map(attrgetter(name), records)) for name in _PREDICTION_COLUMNS}
+    try:
+        for name, adapter in _PREDICTION_COLUMNS.items():
+            adapter.validate_python(columns[name])
+    except ValidationError:
+        return False
+    tags = chain.from_iterable(one.items() for one in columns["segments"] if one)
+    texts = [columns[name] for name in ("request_id", "deployment", "revision", "prediction")]
+    return not any("\x00" in "".join(column) for column in (*texts, *set(tags)))
+
+
 def can_keep_blocks(blocks: Sequence[PredictionBlock]) -> bool:
     """Return whether every row is a valid `PredictionRecord`, checking equal strings once."""
     names = {name for one in blocks for name in (one.request_id, one.deployment, one.revision)}
@@ -248,6 +288,9 @@ def can_keep_blocks(blocks: Sequence[PredictionBlock]) -> bool:
 
 def validate_records(records: Iterable[Kept]) -> tuple[list[Kept], tuple[Refusal, ...]]:
     """Return the valid records, and the reasons for rejecting the others."""
+    records = list(records)
+    if can_keep_predictions(records):
+        return records, ()
     fit: list[Kept] = []
     refusals = []
     for index, record in enumerate(records):

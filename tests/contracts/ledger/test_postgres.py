@@ -149,6 +149,15 @@ def test_pairs_of_a_dropped_day_no_longer_wait(ledger, calendar):
     assert unlabelled(ledger) == 0
 
 
+def test_the_request_index_finds_every_retained_request_and_stays_small(ledger, database, calendar):
+    for day in range(8):
+        ledger.maintain_partitions(2)
+        retained = [answered(f"r{one}") for one in range(max(day - 2, 0), day + 1)]
+        assert ledger.append_predictions(retained) == 1
+        assert raw(database, "SELECT COUNT(*) <= 6 FROM request_day") == [(True,)]
+        calendar.turn()
+
+
 def about(subject: str, *requests: str) -> RecordBatch:
     digest = sha256_digest(subject)
     return RecordBatch(

@@ -268,3 +268,32 @@ def test_a_version_8_database_keeps_its_records_and_stores_served_features(old, 
     with PostgresLedger(old, clock=clock) as ledger:
         assert ledger.last_arrival() == 210
         assert ledger.append_served([served("r1")]) == 1
+
+
+def test_a_version_9_database_finds_the_requests_of_indexed_and_earlier_days(old, clock):
+    today = datetime.now(UTC).date()
+    yesterday = today - timedelta(days=1)
+    insert = "INSERT INTO prediction VALUES (%s, %s, %s, 0, 'churn', 'churn-a', '1', 1, false, 1)"
+    with psycopg.connect(old.replace("+psycopg", "")) as raw:
+        raw.execute(
+            f"CREATE TABLE prediction_{yesterday:%Y%m%d} PARTITION OF prediction"
+            f" FOR VALUES FROM ('{yesterday}') TO ('{today}')".encode()
+        )
+        for later in range(2, 10):
+            raw.execute((_V1.parent / f"000{later}.sql").read_text().encode())
+            raw.execute("INSERT INTO ledger_version VALUES (%s)", (later,))
+        raw.execute(insert, (yesterday, 211, "earlier"))
+        raw.execute("UPDATE arrival SET last = 212")
+    days = [today]
+    with PostgresLedger(old, lambda: days[-1], clock) as ledger:
+        with psycopg.connect(old.replace("+psycopg", "")) as raw:
+            raw.execute(insert, (today, 212, "by-version-9"))
+        replayed = [answered(one) for one in ("earlier", "r40", "by-version-9")]
+        assert ledger.append_predictions(replayed) == 0
+        assert len(ledger.read_predictions("churn", 0).predictions) == 121
+
+        days.append(today + timedelta(days=1))
+        assert ledger.maintain_partitions(1) == (yesterday,)
+        assert ledger.append_predictions(replayed) == 1
+        taken = ledger.take_labels([truth("r0"), truth("r41")])
+        assert (taken.known, taken.new, taken.unanswered) == (1, 1, 0)

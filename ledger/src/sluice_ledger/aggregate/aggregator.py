@@ -4,7 +4,7 @@ Duplicates are dropped here and distinguished from conflicts. `Tally` counts wha
 """
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from sluice_ledger.aggregate.commit_rows import (
     Answer,
@@ -36,7 +36,11 @@ from sluice_ledger.ticks import NEW_USER
 class Aggregator:
     """Processes batches in order and collects the rows to write in `rows`."""
 
-    def __init__(self, existing: ExistingRows, position: LedgerPosition) -> None:
+    def __init__(
+        self, existing: ExistingRows, position: LedgerPosition, batches: Sequence[RecordBatch] = ()
+    ) -> None:
+        """Take all `batches` of the commit to find the predictions that need no join."""
+        self._unjoined = _find_unjoined(existing, batches)
         self._tally = Tally(existing, position.last)
         self.rows = self._tally.rows
         self._existing = existing
@@ -45,6 +49,8 @@ class Aggregator:
         self._refused: list[Refusal] = []
         self._unpredicted = self._expect_labels()
         self._answered_only = False
+        self._uncounted: list[tuple[str, str, int, tuple[tuple[str, str], ...]]] = []
+        """The deployment, revision, `seen` and segments of served, unjoined predictions."""
 
     @property
     def position(self) -> LedgerPosition:
@@ -58,6 +64,7 @@ class Aggregator:
         self._answered_only = batch.answered_only
         before = len(self.rows.conflicts)
         fates = Counter(self._add_records(batch))
+        self._count_unjoined()
         del fates["refused"]
         contradictions = self.rows.conflicts[before : before + MAX_REPORTED]
         return BatchResult(
@@ -83,12 +90,38 @@ class Aggregator:
             self._tally.count_unjoined(cohort._replace(seen=later), block, slice(1, None))
 
     def _add_records(self, batch: RecordBatch) -> Iterator[str]:
-        for prediction in batch.predictions:
-            yield self._add_prediction(prediction)
+        for one in batch.predictions:
+            is_unjoined = one.request_id in self._unjoined
+            yield self._add_unjoined(one) if is_unjoined else self._add_prediction(one)
         for index, label in enumerate(batch.labels):
             yield self._add_label(label, index)
         for event in batch.events:
             yield self._add_event(event)
+
+    def _add_unjoined(self, one: Prediction) -> str:
+        """Accept the only record of its request, which is several times faster than a join."""
+        seen = self._accept(one)
+        if not one.mirrored:
+            tags = tuple(one.segments.items()) if one.segments else ()
+            self._uncounted.append((one.deployment, one.revision, seen, tags))
+        return "new"
+
+    def _count_unjoined(self) -> None:
+        for (deployment, revision, seen, tags), count in Counter(self._uncounted).items():
+            cohort = CohortKey(deployment, revision, self._position.tick, seen)
+            self._tally.count_served(cohort, tags, count)
+        self._uncounted.clear()
+
+    def _accept(self, one: Prediction) -> int:
+        """Number a new prediction, and return its `Answer.seen`."""
+        self._tally.last = number = self._tally.last + 1
+        self.rows.predictions.append((number, one))
+        seen = self._note_visit(one) if one.subject else 0
+        if seen:
+            self.rows.seen[number] = seen
+        if self._existing.words:
+            self._existing.words.get((one.deployment, one.revision), set()).add(one.prediction)
+        return seen
 
     def _add_prediction(self, one: Prediction) -> str:
         if self._is_erased(one.request_id):
@@ -102,15 +135,10 @@ class Aggregator:
                 "prediction", key, one.revision, kept.prediction, one.prediction, one.at
             )
             return self._compare(refused)
-        number, seen = self._next_number(), self._note_visit(one)
-        self.rows.predictions.append((number, one))
-        if seen:
-            self.rows.seen[number] = seen
+        seen = self._accept(one)
         day, tick = self._position.day, self._position.tick
         arrived = (one.deployment, one.prediction, one.mirrored, day, tick)
         new = Answer(*arrived, one.confidence, one.at, seen, one.segments)
-        if (words := self._existing.words.get((one.deployment, one.revision))) is not None:
-            words.add(one.prediction)
         self._tally.count_prediction(key, one.revision, new)
         return "new"
 
@@ -203,6 +231,15 @@ class Aggregator:
     def _next_number(self) -> int:
         self._tally.last += 1
         return self._tally.last
+
+
+def _find_unjoined(existing: ExistingRows, batches: Sequence[RecordBatch]) -> set[str]:
+    """Return the requests that have one record in the batches, and nothing stored or erased."""
+    counts = Counter([one.request_id for batch in batches for one in batch.records])
+    single = {request for request, count in counts.items() if count == 1}
+    if existing.erased:
+        single = {one for one in single if sha256_digest(one) not in existing.erased}
+    return single - existing.list_requests()
 
 
 def _to_contradiction(one: Conflict) -> Contradiction:

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import date
+from itertools import chain
 from typing import NamedTuple
 
 from sluice_ledger.blocks import PredictionBlock
@@ -99,6 +100,10 @@ class ExistingRows:
         if event_id not in self.events:
             self.events[event_id] = event
             self.events_about.setdefault(event.key, []).append(event)
+
+    def list_requests(self) -> set[str]:
+        """Return the requests that have a prediction, a label or an event."""
+        return {key.request_id for key in chain(self.answers, self.labels, self.events_about)}
 
     def list_undeclared(self, predictions: Iterable[Prediction]) -> list[tuple[str, str]]:
         """Return the revisions of the stored and the new predictions that have no parser."""

@@ -5,7 +5,7 @@ it followed.
 """
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from datetime import date
 from functools import lru_cache
@@ -67,6 +67,12 @@ class Tally:
             for name, count in Counter(names[part]).items():
                 tag = cohort, key, name
                 self.rows.segments.cohorts.setdefault(tag, CohortSum()).answers += count
+
+    def count_served(self, cohort: CohortKey, tags: Iterable[tuple[str, str]], count: int) -> None:
+        """Count served predictions with the same segments that no other record refers to."""
+        self.rows.cohorts[cohort] += count
+        for key, name in tags:
+            self.rows.segments.cohorts.setdefault((cohort, key, name), CohortSum()).answers += count
 
     def join_prediction(self, key: RowKey, revision: str, new: Answer) -> None:
         """Count a new prediction with the label and the events that arrived before it."""

@@ -2,7 +2,9 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
+from pydantic import TypeAdapter
 from sqlalchemy import Connection, text
 
 from sluice_ledger.records import Prediction
@@ -15,33 +17,44 @@ MAX_CLASS_BYTES = 2048
 index entry of 2,704 bytes. Source: BTMaxItemSize in access/nbtree.h of PostgreSQL 15
 """
 _CLASSES = "SELECT deployment, prediction FROM class WHERE deployment = ANY(:deployments)"
+_NUMBERS = TypeAdapter(list[float]).serializer
+
+
+class _Scores(NamedTuple):
+    """The scores of the predictions that one row of `said` counts."""
+
+    numbers: list[float | None]
+    confidences: list[float | None]
 
 
 def count_classes(connection: Connection, predictions: Sequence[Prediction]) -> tuple[Rows, Rows]:
     """Return the new rows of `class`, and the rows of `said` without their sequence number."""
     if not predictions:
         return (), ()
-    known: dict[str, set[str]] = {one.deployment: set() for one in predictions}
+    equal = defaultdict[tuple[str, str, str], list[float | None]](list)
+    for one in predictions:
+        equal[one.deployment, one.revision, one.prediction].append(one.confidence)
+    known: dict[str, set[str]] = {deployment: set() for deployment, _, _ in equal}
     for deployment, name in connection.execute(text(_CLASSES), {"deployments": list(known)}):
         known[deployment].add(name)
     named = []
-    groups = defaultdict[tuple[str, str, str | None], list[Prediction]](list)
-    for one in predictions:
-        classes, name = known[one.deployment], one.prediction
+    groups = defaultdict[tuple[str, str, str | None], _Scores](lambda: _Scores([], []))
+    for (deployment, revision, name), confidences in equal.items():
+        classes = known[deployment]
         has_room = name not in classes and len(classes) < MAX_NAMED_CLASSES
         if has_room and len(name.encode()) <= MAX_CLASS_BYTES:
             classes.add(name)
-            named.append((one.deployment, name))
-        groups[one.deployment, one.revision, name if name in classes else None].append(one)
+            named.append((deployment, name))
+        group = groups[deployment, revision, name if name in classes else None]
+        group.numbers.extend([parse_score(name)] * len(confidences))
+        group.confidences.extend(confidences)
     counts = [
-        (
-            *(*key, len(group), _parse_scores(one.prediction for one in group)),
-            _parse_scores(one.confidence for one in group),
-        )
-        for key, group in groups.items()
+        (*key, len(group.numbers), *map(_format_array, group)) for key, group in groups.items()
     ]
     return named, counts
 
 
-def _parse_scores(values: Iterable[str | float | None]) -> list[float]:
-    return [score for score in map(parse_score, values) if score is not None]
+def _format_array(scores: Iterable[float | None]) -> str:
+    """Return the array literal of the scores that exist. The driver is much slower at this."""
+    listed = _NUMBERS.to_json([float(one) for one in scores if one is not None]).decode()
+    return f"{{{listed[1:-1]}}}"

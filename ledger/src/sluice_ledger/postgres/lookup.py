@@ -1,9 +1,11 @@
 """Loads the stored data for the rows that incoming records refer to, using key lookups only."""
 
 from collections.abc import Iterable, Sequence
+from datetime import date
 from itertools import chain
 from typing import Any
 
+from pydantic_core import to_json
 from sqlalchemy import Connection, text
 
 from sluice_ledger.aggregate.commit_rows import (
@@ -15,6 +17,7 @@ from sluice_ledger.aggregate.commit_rows import (
 )
 from sluice_ledger.batch import RecordBatch, sha256_digest
 from sluice_ledger.label_parser import LabelParser, parser_for
+from sluice_ledger.postgres.request_index import ASKED, RequestIndex
 from sluice_ledger.records import Target
 from sluice_ledger.tags import parse_tags
 from sluice_ledger.ticks import TICK_SECONDS
@@ -26,11 +29,12 @@ SELECT request_id, row_index, revision, deployment, prediction, mirrored, predic
        confidence, at, seen, segments
 FROM unnest(CAST(:requests AS text[]), CAST(:rows AS integer[])) AS asked (request_id, row_index)
 JOIN prediction USING (request_id, row_index) CROSS JOIN arrival
+WHERE day = ANY(CAST(:days AS date[]))
 """
 _LABELS = """
 SELECT request_id, row_index, label
 FROM unnest(CAST(:requests AS text[]), CAST(:rows AS integer[])) AS asked (request_id, row_index)
-JOIN label USING (request_id, row_index)
+JOIN label USING (request_id, row_index) WHERE day = ANY(CAST(:days AS date[]))
 """
 _REVIEWS = """
 SELECT request_id, row_index, label
@@ -40,20 +44,21 @@ JOIN review USING (request_id, row_index)
 _EVENTS_ABOUT = """
 SELECT event_id, request_id, row_index, name, value
 FROM unnest(CAST(:requests AS text[]), CAST(:rows AS integer[])) AS asked (request_id, row_index)
-JOIN event USING (request_id, row_index)
+JOIN event USING (request_id, row_index) WHERE day = ANY(CAST(:days AS date[]))
 """
 _EVENTS = """
 SELECT event_id, request_id, row_index, name, value
 FROM unnest(CAST(:events AS text[])) AS asked (event_id) JOIN event USING (event_id)
 """
-_ANY_EVENT = "SELECT EXISTS (SELECT FROM event)"
 _ANY_ERASED = "SELECT EXISTS (SELECT FROM erased)"
-_ERASED = """
-SELECT request FROM unnest(CAST(:digests AS bytea[])) AS asked (request) JOIN erased USING (request)
-"""
+_ERASED = f"""
+SELECT request FROM erased
+WHERE request = ANY(ARRAY(SELECT sha256(convert_to(id, 'UTF8')) FROM {ASKED}))
+"""  # noqa: S608 - built from constants
 _VISITS = """
-SELECT subject, deployment, tick
-FROM unnest(CAST(:subjects AS bytea[])) AS asked (subject) JOIN visit USING (subject)
+SELECT subject, deployment, tick FROM visit WHERE subject = ANY(ARRAY(
+    SELECT decode(value, 'hex') FROM json_array_elements_text(CAST(:subjects AS json))
+))
 """
 _TARGETS = """
 SELECT deployment, revision, classes, are_texts
@@ -82,19 +87,25 @@ def lock_writer(connection: Connection) -> LedgerPosition:
     return LedgerPosition(*connection.execute(text(LOCK_WRITER)).one())
 
 
-def load_existing_rows(connection: Connection, batches: Sequence[RecordBatch]) -> ExistingRows:
+def load_existing_rows(
+    connection: Connection, batches: Sequence[RecordBatch], index: RequestIndex
+) -> ExistingRows:
     """Load all stored data that is needed to process these batches."""
-    predicted = {RowKey(one.request_id, one.row) for batch in batches for one in batch.predictions}
+    records = [one for batch in batches for one in batch.records]
+    requests = {one.request_id for one in records}
+    stored, days = index.find_stored(requests), index.days
+    keys = {RowKey(one.request_id, one.row) for one in records if one.request_id in stored}
     labelled = {RowKey(one.request_id, one.row) for batch in batches for one in batch.labels}
-    followed = {RowKey(one.request_id, one.row) for batch in batches for one in batch.events}
-    keys = predicted | labelled | followed
     found = ExistingRows(
-        answers=load_answers(connection, keys),
-        labels=load_labels(connection, predicted | labelled),
-        erased=_load_erased(connection, {key.request_id for key in keys}),
+        answers=_load_answers(connection, keys, days),
+        labels={
+            RowKey(request, row): label
+            for request, row, label in _select_rows(connection, _LABELS, keys, days)
+        },
+        erased=_load_erased(connection, requests),
         visits=_load_visits(connection, batches),
     )
-    _load_events(connection, found, batches, predicted | followed)
+    _load_events(connection, found, batches, _select_rows(connection, _EVENTS_ABOUT, keys, days))
     if labelled or found.labels:
         _load_reviews(connection, found, labelled | found.labels.keys())
         found.parsers = _load_label_parsers(connection, batches, found)
@@ -103,10 +114,12 @@ def load_existing_rows(connection: Connection, batches: Sequence[RecordBatch]) -
     return found
 
 
-def load_answers(connection: Connection, keys: Iterable[RowKey]) -> dict[RowKey, dict[str, Answer]]:
+def _load_answers(
+    connection: Connection, keys: Iterable[RowKey], days: Sequence[date]
+) -> dict[RowKey, dict[str, Answer]]:
     """Load the predictions for these rows, by revision."""
     found: dict[RowKey, dict[str, Answer]] = {}
-    for request_id, row, revision, *rest in _select_rows(connection, _ANSWERS, keys):
+    for request_id, row, revision, *rest in _select_rows(connection, _ANSWERS, keys, days):
         found.setdefault(RowKey(request_id, row), {})[revision] = parse_answer(rest)
     return found
 
@@ -114,14 +127,6 @@ def load_answers(connection: Connection, keys: Iterable[RowKey]) -> dict[RowKey,
 def parse_answer(columns: Sequence[Any]) -> Answer:
     """Return the prediction whose columns are given in the order of the fields of `Answer`."""
     return Answer._make((*columns[:-1], parse_tags(columns[-1])))
-
-
-def load_labels(connection: Connection, keys: Iterable[RowKey]) -> dict[RowKey, str]:
-    """Load the labels of those rows that have one."""
-    return {
-        RowKey(request, row): label
-        for request, row, label in _select_rows(connection, _LABELS, keys)
-    }
 
 
 def _load_reviews(connection: Connection, found: ExistingRows, keys: set[RowKey]) -> None:
@@ -134,14 +139,15 @@ def _load_reviews(connection: Connection, found: ExistingRows, keys: set[RowKey]
 
 
 def _load_events(
-    connection: Connection, found: ExistingRows, batches: Sequence[RecordBatch], about: set[RowKey]
+    connection: Connection,
+    found: ExistingRows,
+    batches: Sequence[RecordBatch],
+    about: Iterable[Sequence[Any]],
 ) -> None:
-    """Load the stored events that are resubmitted or that refer to the same rows."""
+    """Add the stored events that are resubmitted, and those `about` the same rows."""
     ids = [one.event_id for batch in batches for one in batch.events]
-    if not ids and not connection.execute(text(_ANY_EVENT)).scalar_one():
-        return
     again = connection.execute(text(_EVENTS), {"events": ids}) if ids else ()
-    for row in chain(again, _select_rows(connection, _EVENTS_ABOUT, about)):
+    for row in chain(again, about):
         event_id, request, index, name, value = row
         found.add_event(event_id, KpiEventValue(RowKey(request, index), name, value))
 
@@ -188,24 +194,24 @@ def _load_visits(
     subjects = {one.subject for batch in batches for one in batch.predictions if one.subject}
     if not subjects:
         return {}
-    rows = connection.execute(text(_VISITS), {"subjects": list(map(sha256_digest, subjects))})
+    digests = to_json(list(map(sha256_digest, subjects)), bytes_mode="hex").decode()
+    rows = connection.execute(text(_VISITS), {"subjects": digests}).all()
     return {(bytes(subject), deployment): tick for subject, deployment, tick in rows}
 
 
 def _load_erased(connection: Connection, requests: set[str]) -> frozenset[bytes]:
     if not requests or not connection.execute(text(_ANY_ERASED)).scalar_one():
         return frozenset()
-    digests = [sha256_digest(request) for request in requests]
-    rows = connection.execute(text(_ERASED), {"digests": digests})
+    rows = connection.execute(text(_ERASED), {"requests": to_json(requests).decode()})
     return frozenset(bytes(request) for (request,) in rows)
 
 
 def _select_rows(
-    connection: Connection, query: str, keys: Iterable[RowKey]
+    connection: Connection, query: str, keys: Iterable[RowKey], days: Sequence[date] = ()
 ) -> Iterable[Sequence[Any]]:
     wanted = list(keys)
     if not wanted:
         return ()
     requests, rows = [key.request_id for key in wanted], [key.row for key in wanted]
-    values = {"requests": requests, "rows": rows, "seconds": TICK_SECONDS}
-    return connection.execute(text(query), values)
+    values = {"requests": requests, "rows": rows, "days": list(days), "seconds": TICK_SECONDS}
+    return connection.execute(text(query), values).all()

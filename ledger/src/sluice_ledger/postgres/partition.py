@@ -36,7 +36,7 @@ def drop_days(connection: Connection, before: date) -> tuple[date, ...]:
     for parent in PARTITIONED:
         for day in list_days(connection, parent):
             if day < before:
-                connection.execute(text(f"DROP TABLE {_name(parent, day)}"))
+                connection.execute(text(f"DROP TABLE {name_partition(parent, day)}"))
                 dropped.add(day)
     for name in BY_ROW:
         rows = table(name, column("day"))
@@ -56,13 +56,14 @@ def make_partition(connection: Connection, parent: str, day: date) -> None:
     after = day + timedelta(days=1)
     connection.execute(
         text(
-            f"CREATE TABLE {_name(parent, day)} PARTITION OF {parent}"
+            f"CREATE TABLE {name_partition(parent, day)} PARTITION OF {parent}"
             f" FOR VALUES FROM ('{day}') TO ('{after}')"
         )
     )
 
 
-def _name(parent: str, day: date) -> str:
+def name_partition(parent: str, day: date) -> str:
+    """Return the name of a table's partition."""
     return f"{parent}_{day:%Y%m%d}"
 
 

@@ -7,10 +7,12 @@ lower edge. Scores and edges are therefore negated for counting.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from datetime import date
 
 from sqlalchemy import Connection, text
 from typing_extensions import override
 
+from sluice_ledger.postgres.request_index import list_unindexed_days
 from sluice_ledger.records import Score, ScoreBins
 from sluice_ledger.score import MAX_SCORES
 from sluice_ledger.snapshot import OF_REVISION, Rows, Snapshot, StoredErrors, Values
@@ -40,6 +42,12 @@ FROM said CROSS JOIN LATERAL unnest({{0}}) AS given (score) WHERE {_NEW}
 GROUP BY 1
 """
 """Counts by the number of edges at or above the score. NULL counts predictions without a score."""
+_LOG = """
+SELECT sequence, request_id, row_index, revision, prediction, confidence, mirrored, at, segments
+FROM prediction
+WHERE deployment = :deployment AND sequence > :cursor AND sequence > 0 AND day > :unindexed
+ORDER BY sequence LIMIT :most
+"""
 _COLUMNS = {Score.NUMBER: "numbers", Score.CONFIDENCE: "confidences"}
 
 
@@ -80,6 +88,11 @@ class PostgresSnapshot(Snapshot):
         rows = self.select(_LATEST.format(_COLUMNS[score]), {**values, "since": since})
         scores = [one for _, some in rows for one in some]
         return scores, sum(answers for answers, _ in rows) - len(scores)
+
+    @override
+    def read_log(self, values: Values) -> Rows:
+        unindexed = max(list_unindexed_days(self.connection), default=date.min)
+        return self.select(_LOG, {**values, "unindexed": unindexed})
 
     @override
     def count_bins(self, bins: ScoreBins, values: Values) -> tuple[tuple[int, ...], int]:

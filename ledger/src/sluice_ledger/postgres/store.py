@@ -30,6 +30,7 @@ from sluice_ledger.postgres.erase import erase
 from sluice_ledger.postgres.migrate import migrate
 from sluice_ledger.postgres.monitoring import PostgresMonitoring, run_statement
 from sluice_ledger.postgres.partition import drop_days, make_days
+from sluice_ledger.postgres.request_index import RequestIndex, expire_requests
 from sluice_ledger.postgres.snapshot import PostgresSnapshot
 from sluice_ledger.postgres.write import PostgresWriter
 from sluice_ledger.records import (
@@ -83,9 +84,11 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
     def append(self, batches: Sequence[RecordBatch]) -> tuple[BatchResult, ...]:
         """See `DatabaseLedger.append`."""
         with self._write_transaction("write") as (connection, present):
-            resolved = self._build_resolver(connection, present).resolve_batches(batches)
+            index = RequestIndex(connection)
+            resolved = self._build_resolver(connection, present, index).resolve_batches(batches)
             batches = [one.batch for one in resolved]
-            aggregator = Aggregator(lookup.load_existing_rows(connection, batches), present)
+            existing = lookup.load_existing_rows(connection, batches, index)
+            aggregator = Aggregator(existing, present, batches)
             results = tuple(one.report(aggregator.add_batch(one.batch)) for one in resolved)
             writer = PostgresWriter(connection, present.day)
             writer.write_subjects(one for batch in batches for one in batch.subjects)
@@ -124,6 +127,7 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
             make_days(connection, present.day)
             first_day = present.day - timedelta(days=days)
             dropped = drop_days(connection, first_day)
+            expire_requests(connection, first_day, present.day)
         self._expire_monitoring(first_day)
         return dropped
 
@@ -167,8 +171,14 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
         with self._write_transaction("write") as (connection, present):
             yield self._build_resolver(connection, present)
 
-    def _build_resolver(self, connection: Connection, present: LedgerPosition) -> KeyResolver:
-        return KeyResolver(partial(run_statement, connection), self._KEY_DIALECT, present.day)
+    def _build_resolver(
+        self, connection: Connection, present: LedgerPosition, index: RequestIndex | None = None
+    ) -> KeyResolver:
+        execute, find_stored = (
+            partial(run_statement, connection),
+            (index or RequestIndex(connection)).find_stored,
+        )
+        return KeyResolver(execute, self._KEY_DIALECT, present.day, find_stored)
 
     @override
     def _store_tick(self, tick: int) -> None:

@@ -1,10 +1,13 @@
 """Writes the rows of one commit to PostgreSQL."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import asdict, dataclass
 from datetime import date
 from typing import ClassVar
 
+from psycopg import Copy
+from pydantic_core import to_json
 from sqlalchemy import Connection, text
 from typing_extensions import override
 
@@ -12,14 +15,22 @@ from sluice_ledger.aggregate.commit_rows import CommitRows, LedgerPosition, RowK
 from sluice_ledger.aggregate.write import CountWriter
 from sluice_ledger.batch import RequestSubject
 from sluice_ledger.postgres.classes import count_classes
+from sluice_ledger.postgres.partition import name_partition
+from sluice_ledger.postgres.request_index import ASKED, add_requests
 from sluice_ledger.snapshot import Rows, Values
 from sluice_ledger.tags import format_tags
 
+_PREDICTION_TYPES = (
+    *("date", "int8", "text", "int4", "text", "text", "text"),
+    *("float8", "bool", "float8", "int8", "int8", "text"),
+)
 _PRESENT = "UPDATE arrival SET last = :last, current_day = :day, tick = :tick"
 _VISITS = """
 INSERT INTO visit
-SELECT :day, subject, deployment, :tick
-FROM unnest(CAST(:subjects AS bytea[]), CAST(:deployments AS text[])) AS new (subject, deployment)
+SELECT :day, decode(subject, 'hex'), deployment, :tick FROM ROWS FROM (
+    json_array_elements_text(CAST(:subjects AS json)),
+    json_array_elements_text(CAST(:deployments AS json))
+) AS new (subject, deployment)
 ON CONFLICT (subject, deployment) DO UPDATE SET day = excluded.day, tick = excluded.tick
 """
 _CONFLICT = """
@@ -28,13 +39,13 @@ ON CONFLICT DO NOTHING
 """
 _SUBJECT = """
 INSERT INTO subject (day, subject, request_id)
-SELECT :day, asked.subject, asked.request_id
-FROM unnest(CAST(:subjects AS bytea[]), CAST(:requests AS text[])) AS asked (subject, request_id)
-WHERE NOT EXISTS (
-    SELECT FROM subject AS known
-    WHERE known.subject = asked.subject AND known.request_id = asked.request_id
-)
+SELECT :day, decode(subject, 'hex'), request_id FROM ROWS FROM (
+    json_array_elements_text(CAST(:subjects AS json)),
+    json_array_elements_text(CAST(:requests AS json))
+) AS new (subject, request_id)
+ON CONFLICT DO NOTHING
 """
+_REVIEWED = f"SELECT request_id FROM review WHERE request_id = ANY(ARRAY(SELECT id FROM {ASKED}))"  # noqa: S608
 COPY_REVIEW_SUBJECTS = """
 INSERT INTO review_subject
 SELECT request_id, row_index, deployment, subject FROM review JOIN subject USING (request_id)
@@ -79,11 +90,12 @@ class PostgresWriter(CountWriter):
         self.execute(_PRESENT, [now._asdict()])
 
     def write_subjects(self, subjects: Iterable[RequestSubject]) -> None:
-        """Record the subject of each request, skipping those that are already stored."""
+        """Record the subject of each request, once for each day on which a record names it."""
         if pairs := {(one.subject, one.request_id) for one in subjects}:
-            digests, requests = map(list, zip(*pairs, strict=True))
+            digests, requests = _format_columns(pairs)
             self.execute(_SUBJECT, [{"day": self.day, "subjects": digests, "requests": requests}])
-            self.execute(COPY_REVIEW_SUBJECTS, [{"requests": requests}])
+            if reviewed := self.connection.scalars(text(_REVIEWED), {"requests": requests}).all():
+                self.execute(COPY_REVIEW_SUBJECTS, [{"requests": list(reviewed)}])
 
     @override
     def execute(self, statement: str, rows: Sequence[Values]) -> None:
@@ -95,9 +107,7 @@ class PostgresWriter(CountWriter):
         """Insert rows with COPY, which is several times faster than INSERT for a batch."""
         if not rows:
             return
-        driver = self.connection.connection.driver_connection
-        assert driver is not None
-        with driver.cursor() as cursor, cursor.copy(f"COPY {table} FROM STDIN") as copy:
+        with self._copy(f"COPY {table} FROM STDIN") as copy:
             for row in rows:
                 copy.write_row((self.day, *row))
 
@@ -110,21 +120,44 @@ class PostgresWriter(CountWriter):
         values = {**key._asdict(), "revisions": list(revisions)}
         return int(self.connection.execute(text(_COMPLETION), values).scalar_one())
 
+    @contextmanager
+    def _copy(self, statement: str) -> Iterator[Copy]:
+        driver = self.connection.connection.driver_connection
+        assert driver is not None
+        with driver.cursor() as cursor, cursor.copy(statement) as copy:
+            yield copy
+
     def _write_predictions(self, commit: CommitRows, now: LedgerPosition) -> None:
-        rows = [
-            (
-                *(number, one.request_id, one.row, one.deployment, one.revision, one.prediction),
-                *(one.confidence, one.mirrored, one.at, now.tick, commit.seen.get(number, 0)),
-                format_tags(one.segments),
-            )
-            for number, one in commit.predictions
-        ]
-        self.insert("prediction", rows)
+        if not commit.predictions:
+            return
+        # PostgreSQL inserts in bulk only if it skips the trigger of the parent table.
+        add_requests(self.connection, {one.request_id for _, one in commit.predictions}, self.day)
+        partition = name_partition("prediction", self.day)
+        with self._copy(f"COPY {partition} FROM STDIN (FORMAT binary)") as copy:
+            copy.set_types(_PREDICTION_TYPES)
+            for number, one in sorted(commit.predictions, key=lambda new: new[1].request_id):
+                copy.write_row(
+                    (
+                        self.day,
+                        number,
+                        one.request_id,
+                        one.row,
+                        one.deployment,
+                        one.revision,
+                        one.prediction,
+                        one.confidence,
+                        one.mirrored,
+                        one.at,
+                        now.tick,
+                        commit.seen.get(number, 0),
+                        format_tags(one.segments),
+                    )
+                )
         named, counts = count_classes(self.connection, [one for _, one in commit.predictions])
         self.insert("class", named)
         self.insert("said", [(now.last, *row) for row in counts])
         if commit.visits:
-            subjects, deployments = map(list, zip(*commit.visits, strict=True))
+            subjects, deployments = _format_columns(commit.visits)
             values = {**now._asdict(), "subjects": subjects, "deployments": deployments}
             self.execute(_VISITS, [values])
 
@@ -143,3 +176,8 @@ class PostgresWriter(CountWriter):
         self.insert("labelled_answer", rows)
         for statement in _CORRECTIONS:
             self.execute(statement, [asdict(one) for one in commit.corrections])
+
+
+def _format_columns(rows: Iterable[tuple[bytes, str]]) -> list[str]:
+    """Return each column as a JSON array, with digests in hexadecimal."""
+    return [to_json(column, bytes_mode="hex").decode() for column in zip(*rows, strict=True)]

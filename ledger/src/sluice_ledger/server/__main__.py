@@ -1,6 +1,7 @@
 """Run the ledger service, or generate a token with `token NAME SCOPE...`."""
 
 import argparse
+import gc
 import json
 import logging
 import os
@@ -24,6 +25,8 @@ from sluice_ledger.server.handling import Service
 from sluice_ledger.server.metrics import Metrics
 from sluice_ledger.server.settings import Settings, settings_of
 
+GC_ALLOCATIONS = 50_000
+
 
 def main() -> int:
     """Run the service until it is stopped. Return 1 if the settings are invalid."""
@@ -39,6 +42,8 @@ def main() -> int:
     except LedgerError as error:
         sys.stderr.write(f"{error}\n")
         return 1
+    # A batch allocates thousands of objects without cycles, so collect garbage less often.
+    gc.set_threshold(GC_ALLOCATIONS)
     # uvicorn raises the signal again after a graceful shutdown, which is not a failure.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     uvicorn.run(

@@ -143,6 +143,14 @@ def _add_reads(app: FastAPI, service: Service) -> None:
             connection.ledger(namespace).read_labelled(deployment, revision, cursor)
         )
 
+    @app.get(api_types.PREDICTION_LOG, dependencies=monitor)
+    def prediction_log(
+        deployment: Named, cursor: Cursor, namespace: Namespace = ""
+    ) -> api_types.PredictionsOut:
+        return api_types.PredictionsOut(
+            connection.ledger(namespace).read_predictions(deployment, cursor)
+        )
+
     @app.get(api_types.REVIEWS, dependencies=[Depends(require_scope(service, Scope.REVIEW))])
     def reviews(
         deployment: Named, cursor: Cursor, *, labelled: bool, namespace: Namespace = ""

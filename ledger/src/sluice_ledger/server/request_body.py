@@ -7,9 +7,9 @@ Source: CloudEvents 1.0.2, JSON event format, sections 3 (envelope) and 4 (batch
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, fields, replace
-from typing import Any, Generic, TypeVar
+from typing import Annotated, Any, Generic, TypeVar
 
-from pydantic import BaseModel, ConfigDict, TypeAdapter, ValidationError
+from pydantic import BaseModel, ConfigDict, Field, TypeAdapter, ValidationError
 
 from sluice_ledger.api_types import (
     CLOUD_EVENT,
@@ -17,6 +17,7 @@ from sluice_ledger.api_types import (
     EVENTS,
     JSON,
     LABELS,
+    MAX_RECORDS,
     PREDICTIONS,
     KpiEventIn,
     LabelIn,
@@ -30,11 +31,12 @@ from sluice_ledger.server.auth import Scope
 from sluice_ledger.server.cloudevents import parse_event
 from sluice_ledger.server.errors import HttpError
 from sluice_ledger.server.json_items import parse_items
-from sluice_ledger.validation import build_refusal
+from sluice_ledger.validation import build_refusal, can_keep_predictions
 
 BODY_BYTES = 8 << 20
 """The default size limit of a body."""
 BODY_SECONDS = 30.0
+_MAX_VALUES_AT_ONCE = 10 * MAX_RECORDS
 Read = TypeVar("Read", bound=BaseModel)
 
 
@@ -44,6 +46,12 @@ class Batch(BaseModel, Generic[Read]):
     model_config = ConfigDict(extra="forbid", frozen=True)
 
     records: list[Read]
+
+
+class _WholePredictions(BaseModel):
+    model_config = ConfigDict(extra="forbid", strict=True)
+
+    records: Annotated[list[Prediction], Field(max_length=MAX_RECORDS, fail_fast=True)]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -111,6 +119,10 @@ def parse_body(record_type: RecordType, content_type: str, body: bytes) -> Parse
             code="UnsupportedContentType",
         )
 
+    if media == JSON and record_type.path == PREDICTIONS and (whole := _parse_predictions(body)):
+        batch = RecordBatch(predictions=tuple(whole), subjects=find_subjects(whole))
+        return ParsedBody(batch=batch, positions=tuple(range(len(whole))))
+
     def parse(item: Any) -> Any:
         values = item if media == JSON else parse_event(item, record_type.event_type)
         return record_type.record.validate_python(values)
@@ -119,6 +131,18 @@ def parse_body(record_type: RecordType, content_type: str, body: bytes) -> Parse
     return ParsedBody(
         batch=record_type.to_batch(list(fit.values())), refused=refused, positions=tuple(fit)
     )
+
+
+def _parse_predictions(body: bytes) -> list[Prediction] | None:
+    """Parse a body in one call if every record is complete and valid, or else return None."""
+    # The parser builds all values before it checks any, so their number limits its memory.
+    if sum(map(body.count, (b",", b"[", b"{"))) > _MAX_VALUES_AT_ONCE:
+        return None
+    try:
+        records = _WholePredictions.model_validate_json(body).records
+    except ValidationError:
+        return None
+    return records if can_keep_predictions(records) else None
 
 
 def describe_result(result: BatchResult, refused: Sequence[Refusal]) -> dict[str, Any]:

@@ -11,7 +11,7 @@ from sluice_ledger.aggregate.commit_rows import Answer, ExistingRows, KpiEventVa
 from sluice_ledger.batch import RecordBatch, sha256_digest
 from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.label_parser import LabelParser
-from sluice_ledger.records import KpiEvent, Label, Prediction, Score
+from sluice_ledger.records import Prediction, Score
 from sluice_ledger.sqlite.predictions import read_latest, unpack_blocks
 from sluice_ledger.tags import parse_tags
 
@@ -45,8 +45,7 @@ def load_for_batches(
     predictions = [one for batch in batches for one in batch.predictions]
     labels = [one for batch in batches for one in batch.labels]
     events = [one for batch in batches for one in batch.events]
-    records: list[Prediction | Label | KpiEvent] = [*predictions, *labels, *events]
-    spans = {(one.request_id, one.row, one.row + 1) for one in records}
+    spans = {(one.request_id, one.row, one.row + 1) for batch in batches for one in batch.records}
     found = _load_rows(connection, spans, parsers)
     _load_visits(connection, found, predictions)
     for one in events:

@@ -46,6 +46,17 @@ RETURNING sequence, request_id, first_row, deployment, revision, mirrored, at, p
 _UNPACK_TAGS = "DELETE FROM block_tag WHERE sequence = ? RETURNING seen, later, segments"
 _NEW = f"WHERE {OF_REVISION} AND sequence > :cursor"
 _LATEST = f"WHERE {OF_REVISION} ORDER BY sequence DESC LIMIT :most"
+# The unary plus makes SQLite follow the sequence numbers instead of sorting the deployment's rows.
+LOG_ROWS = """
+SELECT sequence, request_id, row, revision, prediction, confidence, mirrored, at, segments
+FROM prediction LEFT JOIN tag USING (sequence)
+WHERE +deployment = :deployment AND sequence > :cursor ORDER BY sequence
+"""
+LOG_BLOCKS = f"""
+SELECT sequence, request_id, first_row, revision, predictions, confidences, mirrored, at, segments
+FROM block LEFT JOIN block_tag USING (sequence)
+WHERE +deployment = :deployment AND sequence > :cursor - {BLOCK_ROWS} ORDER BY sequence
+"""
 _NUMBERS = TypeAdapter(list[float]).serializer
 """Faster than `to_json`, which determines the type of each element."""
 _SCORES = {Score.NUMBER: "prediction", Score.CONFIDENCE: "confidence"}
@@ -121,6 +132,26 @@ def read_latest(connection: sqlite3.Connection, score: Score, values: Values) ->
         packed = ((at, _parse_column(text, size)[::-1]) for at, size, text in blocks)
         runs = (run for _, run in heapq.merge(single, packed, reverse=True))
         return list(islice(chain.from_iterable(runs), values["most"]))
+
+
+def read_log(connection: sqlite3.Connection, values: Values) -> list[tuple[Any, ...]]:
+    """Return the first `most` predictions of a deployment after the cursor, packed or not."""
+    with (
+        closing(connection.execute(LOG_ROWS, values)) as rows,
+        closing(connection.execute(LOG_BLOCKS, values)) as blocks,
+    ):
+        packed = chain.from_iterable(map(_list_log_rows, blocks))
+        unread = (one for one in packed if one[0] > values["cursor"])
+        return list(islice(heapq.merge(rows, unread), values["most"]))
+
+
+def _list_log_rows(block: Sequence[Any]) -> Iterator[tuple[Any, ...]]:
+    sequence, request_id, first_row, revision, texts, numbers, mirrored, at, segments = block
+    predictions, columns = from_json(texts), from_json(segments or "{}")
+    scored = zip(predictions, _parse_column(numbers, len(predictions)), strict=True)
+    for place, values in enumerate(scored):
+        tags = format_tags({key: names[place] for key, names in columns.items()})
+        yield sequence + place, request_id, first_row + place, revision, *values, mirrored, at, tags
 
 
 def _parse_column(text: str | None, size: int) -> list[Any]:

@@ -50,6 +50,10 @@ class SqliteSnapshot(Snapshot):
         return scores, len(found) - len(scores)
 
     @override
+    def read_log(self, values: Values) -> Rows:
+        return predictions.read_log(self.connection, values)
+
+    @override
     def count_bins(self, bins: ScoreBins, values: Values) -> tuple[tuple[int, ...], int]:
         found = predictions.read_new(self.connection, bins.score, values)
         return count_by_bin(map(parse_score, found), bins.edges)

@@ -9,7 +9,7 @@ import threading
 import time
 from collections.abc import Callable, Generator, Iterable, Sequence
 from functools import partial
-from itertools import chain, groupby
+from itertools import groupby
 from pathlib import Path
 from typing import ClassVar
 
@@ -120,7 +120,7 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             resolved = self._build_resolver(connection).resolve_batches(batches)
             batches = [one.batch for one in resolved]
             existing = lookup.load_for_batches(connection, batches, self._parsers)
-            aggregator = Aggregator(existing, before)
+            aggregator = Aggregator(existing, before, batches)
             results = tuple(one.report(aggregator.add_batch(one.batch)) for one in resolved)
             SqliteWriter(connection).write_commit(aggregator.rows, before, aggregator.position)
         return results
@@ -243,8 +243,7 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
 
 def _find_joined(blocks: Iterable[PredictionBlock], existing: ExistingRows) -> set[str]:
     """Return the requests whose new rows have other records, whether stored or in these blocks."""
-    keys = chain(existing.answers, existing.labels, existing.events_about)
-    joined = {key.request_id for key in keys}
+    joined = existing.list_requests()
     ends: dict[str, int] = {}
     for block in blocks:
         if block.first_row < ends.get(block.request_id, 0):
