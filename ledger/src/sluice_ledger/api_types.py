@@ -53,15 +53,9 @@ class PredictionIn(PredictionRecord):
 class LabelIn(LabelRecord):
     """A label submitted to the service."""
 
-    subject: Subject | None = None
-    """Identifies the person that the request is about, for erasure. Only its digest is stored."""
-
 
 class KpiEventIn(KpiEventRecord):
     """A KPI event submitted to the service."""
-
-    subject: Subject | None = None
-    """Identifies the person that the request is about, for erasure. Only its digest is stored."""
 
 
 class TargetsIn(BaseModel):

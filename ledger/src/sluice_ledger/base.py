@@ -59,13 +59,16 @@ class DatabaseLedger(NamespacedStore, ClosableLedger):
     def take_labels(self, labels: Iterable[Label], *, answered_only: bool = False) -> BatchResult:
         """See `Ledger.take_labels`."""
         fit, refusals = validate_records(labels)
-        batch = RecordBatch(labels=tuple(fit), answered_only=answered_only)
+        batch = RecordBatch(
+            labels=tuple(fit), subjects=find_subjects(fit), answered_only=answered_only
+        )
         return self._append_one(batch, refusals)
 
     def take_events(self, events: Iterable[KpiEvent]) -> BatchResult:
         """See `Ledger.take_events`."""
         fit, refusals = validate_records(events)
-        return self._append_one(RecordBatch(events=tuple(fit)), refusals)
+        batch = RecordBatch(events=tuple(fit), subjects=find_subjects(fit))
+        return self._append_one(batch, refusals)
 
     @override
     def query(self, query: Query[Result]) -> Result:

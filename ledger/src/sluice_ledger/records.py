@@ -44,6 +44,8 @@ class Label:
     """Whether to replace an earlier label that has a different value."""
     by: str = ""
     """The source of the label, such as the name of a reviewer."""
+    subject: str | None = None
+    """Identifies the person that the request is about, for erasure."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -97,6 +99,8 @@ class KpiEvent:
     value: float
     at: float
     """When it happened, in seconds since the epoch (UTC)."""
+    subject: str | None = None
+    """Identifies the person that the request is about, for erasure."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -8,7 +8,7 @@ from functools import partial
 from itertools import chain
 from math import isfinite
 from operator import attrgetter
-from typing import Annotated, Any, Literal, TypeVar
+from typing import Annotated, Any, Literal, TypeVar, cast
 
 from pydantic import (
     AfterValidator,
@@ -142,6 +142,8 @@ class LabelRecord(_Record):
     at: Number
     correction: bool = False
     by: Annotated[str, Field(max_length=MAX_NAME_LENGTH), AfterValidator(_reject_nul)] = ""
+    subject: Subject | None = None
+    """Identifies the person that the request is about, for erasure. Only its digest is stored."""
 
 
 class TargetRecord(_Record):
@@ -163,6 +165,8 @@ class KpiEventRecord(_Record):
     value: Annotated[Number, Field(ge=-1e100, le=1e100)]
     """The event's value, bounded so that its square does not overflow."""
     at: Number
+    subject: Subject | None = None
+    """Identifies the person that the request is about, for erasure. Only its digest is stored."""
 
 
 class SummaryFields(_Record):
@@ -230,22 +234,23 @@ _BLOCK_TAGS = TypeAdapter(
 )
 
 
-_PREDICTION_COLUMNS: dict[str, TypeAdapter[Any]] = {
-    name: TypeAdapter(Annotated[list[kind], Field(fail_fast=True)], config=ConfigDict(strict=True))  # type: ignore[valid-type]  # built at run time
-    for name, kind in {
-        "request_id": _ShortName,
-        "row": Row,
-        "deployment": _ShortName,
-        "revision": _ShortName,
-        "prediction": Annotated[str, Field(max_length=MAX_TEXT_LENGTH)],
-        "confidence": Number | None,
-        "mirrored": bool,
-        "at": Number,
-        "segments": Annotated[dict[_PlainKey, _PlainSegment], Field(max_length=MAX_TAGS)] | None,
-        "subject": Subject | None,
-    }.items()
+_PREDICTION_FIELDS: dict[str, Any] = {
+    "request_id": _ShortName,
+    "row": Row,
+    "deployment": _ShortName,
+    "revision": _ShortName,
+    "prediction": Annotated[str, Field(max_length=MAX_TEXT_LENGTH)],
+    "confidence": Number | None,
+    "mirrored": bool,
+    "at": Number,
+    "segments": Annotated[dict[_PlainKey, _PlainSegment], Field(max_length=MAX_TAGS)] | None,
+    "subject": Subject | None,
 }
 """The rules of `PredictionRecord` that need no Python function."""
+_PREDICTION_COLUMNS: dict[str, TypeAdapter[Any]] = {
+    name: TypeAdapter(cast("Any", list)[kind], config=ConfigDict(strict=True))
+    for name, kind in _PREDICTION_FIELDS.items()
+}
 
 
 def can_keep_predictions(records: Sequence[Any]) -> bool:

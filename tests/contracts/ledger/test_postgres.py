@@ -353,3 +353,11 @@ def test_an_unavailable_database_is_an_error_without_the_password():
 def test_an_invalid_ledger_url_is_reported_with_an_example(url):
     with pytest.raises(LedgerError):
         open_ledger(url)
+
+
+def test_a_label_or_an_event_from_python_can_name_the_subject_of_its_request(ledger):
+    ledger.append_predictions([answered("r1"), answered("r2"), answered("r3")])
+    ledger.append_labels([replace(truth("r1"), subject="ann")])
+    ledger.append_events([replace(happened("e1", "r2"), subject="ann")])
+    gone = ledger.erase("ann")
+    assert (gone.predictions, gone.labels, gone.events) == (2, 1, 1)

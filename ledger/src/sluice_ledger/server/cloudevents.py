@@ -13,6 +13,7 @@ from pydantic import AwareDatetime, BaseModel, ConfigDict, Field, ValidationErro
 
 from sluice_ledger.validation import format_errors
 
+LABEL_TYPE, KPI_TYPE = "dev.sluice.label.v1", "dev.sluice.kpi.v1"
 NonEmpty = Annotated[str, Field(min_length=1)]
 
 
@@ -51,7 +52,7 @@ def _defaults(event: CloudEvent, event_type: str) -> dict[str, Any]:
     told: dict[str, Any] = {}
     if event.time is not None:
         told["at"] = _seconds(event.time)
-    if event_type == "dev.sluice.kpi.v1":
+    if event_type == KPI_TYPE:
         told["event_id"] = f"{event.source}#{event.id}"
     return told
 

@@ -28,7 +28,7 @@ from sluice_ledger.errors import Refusal
 from sluice_ledger.records import KpiEvent, Label, Prediction
 from sluice_ledger.server import json_items
 from sluice_ledger.server.auth import Scope
-from sluice_ledger.server.cloudevents import parse_event
+from sluice_ledger.server.cloudevents import KPI_TYPE, LABEL_TYPE, parse_event
 from sluice_ledger.server.errors import HttpError
 from sluice_ledger.server.json_items import parse_items
 from sluice_ledger.validation import build_refusal, can_keep_predictions
@@ -218,7 +218,7 @@ RECORD_TYPES = (
         name="label",
         path=LABELS,
         scope=Scope.LABEL,
-        event_type="dev.sluice.label.v1",
+        event_type=LABEL_TYPE,
         body_model=Batch[LabelIn],
         record=TypeAdapter(LabelIn),
         to_batch=_batch_factory("labels", Label),
@@ -227,7 +227,7 @@ RECORD_TYPES = (
         name="event",
         path=EVENTS,
         scope=Scope.LABEL,
-        event_type="dev.sluice.kpi.v1",
+        event_type=KPI_TYPE,
         body_model=Batch[KpiEventIn],
         record=TypeAdapter(KpiEventIn),
         to_batch=_batch_factory("events", KpiEvent),
