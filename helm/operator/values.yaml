@@ -151,6 +151,22 @@ secretUrls:
   mlflowTrackingKey: ''
   # Key of the ledger URL in the Secret. If empty, `settings.ledger` is used.
   ledgerKey: ''
+# Webhooks about rollouts.
+notifications:
+  # Secret with the key `receivers.yaml`, and with any files that it refers to.
+  existingSecret: ''
+# OpenTelemetry export of rollout traces, and of the operator's and monitor's metrics.
+telemetry:
+  # URL of an OTLP collector. If empty, nothing is exported.
+  endpoint: ''
+  # Protocol of the endpoint.
+  protocol: http/protobuf
+  # Secret with request headers, in the format `name=value,name=value`.
+  existingSecret: ''
+  # Key of the headers in the Secret.
+  headersKey: headers
+  # Additional `OTEL_*` environment variables, such as `OTEL_TRACES_SAMPLER`.
+  variables: {}
 # Additional environment variables, in the format of a container's `env`. For example, set
 # `HTTPS_PROXY` to reach Prometheus through a proxy.
 extraEnv: []

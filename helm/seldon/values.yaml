@@ -254,6 +254,18 @@ featureStore:
   existingSecret: ''
   # Key to read from the Secret.
   key: url
+# OpenTelemetry export of a span for each prediction request.
+telemetry:
+  # URL of an OTLP collector. If empty, nothing is exported.
+  endpoint: ''
+  # Protocol of the endpoint.
+  protocol: http/protobuf
+  # Secret with request headers, in the format `name=value,name=value`.
+  existingSecret: ''
+  # Key of the headers in the Secret.
+  headersKey: headers
+  # Additional `OTEL_*` environment variables, such as `OTEL_TRACES_SAMPLER`.
+  variables: {}
 # Log level of Seldon's agent.
 logLevel: info
 # PodDisruptionBudgets for the gateway and the model servers of the Server `sluice`.

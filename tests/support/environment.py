@@ -2,7 +2,7 @@
 
 from collections.abc import MutableMapping
 
-_PRODUCT_PREFIXES = ("SLUICE_", "MLFLOW_")
+_PRODUCT_PREFIXES = ("SLUICE_", "MLFLOW_", "OTEL_")
 _TEST_OPTIONS = frozenset(
     {
         "MLFLOW_DISABLE_TELEMETRY",
@@ -22,7 +22,7 @@ _LOOPBACK = ("127.0.0.1", "localhost")
 
 
 def isolate(environment: MutableMapping[str, str]) -> None:
-    """Remove the settings of Sluice, MLflow and kubectl, and bypass proxies for loopback."""
+    """Remove the settings of Sluice and its tools, and bypass proxies for loopback."""
     for name in list(environment):
         if name.startswith(_PRODUCT_PREFIXES) and name not in _TEST_OPTIONS:
             del environment[name]

@@ -19,6 +19,7 @@ from tools.chart.part import (
     Part,
     Port,
     Resources,
+    Telemetry,
     sized,
 )
 from tools.chart.process import settings_part
@@ -41,6 +42,7 @@ OperatorSettings: Any = settings_part(
         "prometheus_token_file",
         "prometheus_password_file",
         "prometheus_ca_file",
+        "receivers_file",
     },
     instead={
         "prometheus_url": NamespacedUrl,
@@ -121,6 +123,13 @@ class SecretUrls(Part):
     """Key of the ledger URL in the Secret. If empty, `settings.ledger` is used."""
 
 
+class Notifications(Part):
+    """Webhooks about rollouts."""
+
+    existing_secret: Filled = ""
+    """Secret with the key `receivers.yaml`, and with any files that it refers to."""
+
+
 class Gateways(Part):
     """Gateways that enforce `access`, `fallback` and `outputs` of ModelDeployments."""
 
@@ -166,6 +175,10 @@ class Values(Chart):
     """Private CA that signed Prometheus's certificate. By default, public CAs are trusted."""
     secret_urls: SecretUrls = SecretUrls()
     """URLs that contain a password. They override the URLs in `settings`."""
+    notifications: Notifications = Notifications()
+    """Webhooks about rollouts."""
+    telemetry: Telemetry = Telemetry()
+    """OpenTelemetry export of rollout traces, and of the operator's and monitor's metrics."""
     extra_env: tuple[dict[str, Any], ...] = ()
     """Additional environment variables, in the format of a container's `env`. For example, set
     `HTTPS_PROXY` to reach Prometheus through a proxy."""

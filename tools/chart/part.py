@@ -177,6 +177,21 @@ class PodMonitor(Monitor):
     """Namespaces whose Pods are scraped. Defaults to the release namespace."""
 
 
+class Telemetry(Part):
+    """OpenTelemetry export over OTLP."""
+
+    endpoint: Url = ""
+    """URL of an OTLP collector. If empty, nothing is exported."""
+    protocol: Literal["http/protobuf", "grpc"] = "http/protobuf"
+    """Protocol of the endpoint."""
+    existing_secret: Filled = ""
+    """Secret with request headers, in the format `name=value,name=value`."""
+    headers_key: str = "headers"
+    """Key of the headers in the Secret."""
+    variables: dict[str, str] = {}
+    """Additional `OTEL_*` environment variables, such as `OTEL_TRACES_SAMPLER`."""
+
+
 class Disruption(Part):
     """PodDisruptionBudget, which limits evictions during node drains."""
 

@@ -26,6 +26,7 @@ from tools.chart.part import (
     PodMonitor,
     Resources,
     SecretKeys,
+    Telemetry,
     Url,
     sized,
 )
@@ -170,6 +171,8 @@ class SeldonValues(Chart):
     """The model servers' ledger token."""
     feature_store: FeatureStore = FeatureStore()
     """The online store, which models with feature views require."""
+    telemetry: Telemetry = Telemetry()
+    """OpenTelemetry export of a span for each prediction request."""
     log_level: Literal["debug", "info", "warn", "error"] = "info"
     """Log level of Seldon's agent."""
     disruption_budget: Disruption = Disruption()

@@ -18,6 +18,7 @@ from sluice_cli.commands import (
     ledger,
     local,
     monitor,
+    notifications,
     open_ui,
     package,
     pipeline,
@@ -80,6 +81,7 @@ app.add_typer(pipeline.app, name="pipeline", cls=Group)
 app.add_typer(package.app, name="package", cls=Group)
 app.add_typer(ledger.app, name="ledger", cls=Group)
 app.add_typer(token.app, name="token", cls=Group)
+app.add_typer(notifications.app, name="notifications", cls=Group)
 app.add_typer(backup.app, name="backup", cls=Group)
 
 

@@ -27,6 +27,7 @@ _NOTES = {
     "RegistryUpdated": "registry",
     "MonitorOk": "monitor",
     "AccessEnforced": "access",
+    "NotificationsDelivered": "notifications",
 }
 """The conditions that are shown on their own line, with that line's label."""
 _VERDICT_STYLES = {"Harm": "bold red", "Safe": "bold green", "Inconclusive": "yellow"}
@@ -46,7 +47,7 @@ def render_rollout(view: RolloutView) -> RenderableType:
         for one in view["conditions"]
         if one["type"] in _NOTES
         and one["message"] not in view["message"]
-        and one["reason"] != "Compatible"
+        and one["reason"] not in {"Compatible", "NothingPending", "Sending"}
         and not (one["reason"] == "Incompatible" and view["phase"] == "Paused")
     )
     return TitledPanel(f"{view['name']} · attempt {view['attempt']}", *body)

@@ -302,3 +302,18 @@ sluice.dev/scrape: {{ . }}
       - downwardAPI:
           items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]
 {{- end }}
+
+{{- /* sluice.telemetry: the environment variables for OpenTelemetry, or nothing if there is no endpoint. */ -}}
+{{- define "sluice.telemetry" -}}
+{{- with .Values.telemetry }}{{- if .endpoint }}
+- {name: OTEL_EXPORTER_OTLP_ENDPOINT, value: {{ tpl .endpoint $ | quote }}}
+- {name: OTEL_EXPORTER_OTLP_PROTOCOL, value: {{ quote .protocol }}}
+{{- if .existingSecret }}
+- name: OTEL_EXPORTER_OTLP_HEADERS
+  valueFrom: {secretKeyRef: {name: {{ tpl .existingSecret $ | quote }}, key: {{ quote .headersKey }}}}
+{{- end }}
+{{- range $name, $value := .variables }}
+- {name: {{ quote $name }}, value: {{ quote $value }}}
+{{- end }}
+{{- end }}{{- end }}
+{{- end }}

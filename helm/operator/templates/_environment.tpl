@@ -52,6 +52,11 @@
 - name: SLUICE_LEDGER_TOKEN_FILE
   value: /etc/sluice/ledger/token
 {{- end }}
+{{- if .Values.notifications.existingSecret }}
+- name: SLUICE_RECEIVERS_FILE
+  value: /etc/sluice/receivers/receivers.yaml
+{{- end }}
+{{- include "sluice.telemetry" . }}
 {{- with .Values.extraEnv }}
 {{ toYaml . }}
 {{- end }}
@@ -65,6 +70,7 @@
 {{- $urls = append $urls (tpl . $) }}
 {{- end }}
 {{- end }}
+{{- with .Values.telemetry.endpoint }}{{ $urls = append $urls (tpl . $) }}{{ end }}
 {{- toJson $urls }}
 {{- end }}
 
@@ -100,6 +106,11 @@ urls:
 prometheus:
   secret: {secretName: {{ tpl .existingSecret $ }}}
 {{- end }}{{- end }}
+{{- with .Values.notifications.existingSecret }}
+{{- /* A missing Secret must not stop rollouts. The operator reports the missing file. */}}
+receivers:
+  secret: {secretName: {{ tpl . $ }}, optional: true}
+{{- end }}
 {{- with include "operator.authority" . }}
 prometheus-ca: {{- . | nindent 2 }}
 {{- end }}

@@ -16,6 +16,7 @@
 {{- /* The monitor gets only the ledger's credentials, and no scheduling rules that refer to the operator's Pods. */}}
 {{- $_ = set $values "secretUrls" (pick .Values.secretUrls "existingSecret" "ledgerKey") }}
 {{- $_ = set $values "gateway" (dict "enabled" false) }}
+{{- $_ = set $values "notifications" dict }}
 {{- $_ = set $values "extraEnv" $own.extraEnv }}
 {{- $_ = set $values.pod "affinity" (pick .Values.pod.affinity "nodeAffinity") }}
 {{- $_ = unset $values.pod "topologySpreadConstraints" }}

@@ -63,6 +63,7 @@ env:
   - {name: SLUICE_LEDGER_TOKEN_FILE, value: /etc/sluice/ledger/token}
 {{- end }}
 {{- include "seldon.featureStore" . }}
+{{- with include "sluice.telemetry" . }}{{ trim . | nindent 2 }}{{ end }}
 # Relax the ServerConfig's probes for busy nodes.
 startupProbe: {failureThreshold: 60}
 livenessProbe: {timeoutSeconds: 5, failureThreshold: 6}
@@ -111,6 +112,7 @@ env:
   - {name: SLUICE_LEDGER_TOKEN_FILE, value: /etc/sluice/ledger/token}
   {{- end }}
   {{- include "seldon.featureStore" . }}
+  {{- with include "sluice.telemetry" . }}{{ trim . | nindent 2 }}{{ end }}
 ports:
   - {name: server-http, containerPort: 9000}
   - {name: server-grpc, containerPort: 9500}

@@ -46,3 +46,4 @@ from .errors import WaitTimeoutError as WaitTimeoutError
 from .services.features.results import FeatureValues as FeatureValues
 from .services.features.results import FeatureView as FeatureView
 from .services.model_version import ModelVersion as ModelVersion
+from .services.notifications import NotificationResult as NotificationResult

@@ -4,6 +4,7 @@ from sluice._batches import Batches
 from sluice._deployments import Deployments
 from sluice._features import Features
 from sluice._monitoring import Monitoring
+from sluice._notifications import Notifications
 from sluice._operations import Operations
 from sluice._predictions import Predictions
 from sluice._reviews import Reviews
@@ -12,7 +13,16 @@ from sluice._training import Training
 
 
 class Client(
-    Training, Features, Batches, Deployments, Predictions, Monitoring, Reviews, Tokens, Operations
+    Training,
+    Features,
+    Batches,
+    Deployments,
+    Predictions,
+    Monitoring,
+    Reviews,
+    Tokens,
+    Notifications,
+    Operations,
 ):
     """A client for one installation of Sluice: local mode, or a namespace of a cluster.
 

@@ -47,6 +47,7 @@ from sluice_serving.model_threads import has_too_many_abandoned_threads, shield_
 from sluice_serving.request_id import USER_HEADER, generate_request_id
 from sluice_serving.settings import OnRefusedPackage, read_on_refused_package
 from sluice_serving.shortcut import Shortcut
+from sluice_serving.telemetry import patch_tracing
 from sluice_serving.text import encode_header, format_value
 from sluice_serving.trace import TraceLog
 
@@ -77,6 +78,7 @@ def patch_mlserver() -> None:
     _patch_http()
     patch_http_parser()
     _patch_route()
+    patch_tracing()
     _patch_grpc_cancellation()
     dataplane.DataPlane.live = _is_live
     _tune_interpreter()

@@ -9,8 +9,9 @@ from prometheus_client.parser import text_string_to_metric_families
 from sluice_core.api.incident import Incident
 from sluice_core.api.modelmonitor import MonitorStatus
 from sluice_core.api.monitor import Monitor
+from sluice_core.controller.health import MetricsServer
 from sluice_monitor.controller import Watched
-from sluice_monitor.server.metrics import serve_metrics
+from sluice_monitor.server.metrics import MonitorCollector, build_registry
 
 NOW = datetime(2026, 3, 1, 9, 17, tzinfo=UTC)
 STATUS = {
@@ -48,7 +49,8 @@ def build_watched(name: str = "churn", state: str = "Alarm") -> Watched:
 
 
 def scrape(source: Snapshot) -> dict[str, list]:
-    with closing(serve_metrics(source, 0, flags="--home /srv/models")) as server:
+    collector = MonitorCollector(get_controller=lambda: source, flags="--home /srv/models")
+    with closing(MetricsServer(("127.0.0.1", 0), build_registry(collector))) as server:
         text = httpx.get(f"http://127.0.0.1:{server.port}/metrics", trust_env=False).text
     families = text_string_to_metric_families(text)
     return {

@@ -281,6 +281,39 @@ class RegistryStatus(StatusModel):
     """The outcome written for it. A promotion that is undone during the bake is written again."""
 
 
+MAX_NOTIFICATIONS = 50
+"""Undelivered notifications in the status of one deployment."""
+
+
+class NotificationStatus(StatusModel):
+    """A notification that at least one receiver has not accepted yet."""
+
+    id: Word = ""
+    """ID of the event, which is the same for every receiver and retry."""
+    type: Word = ""
+    """started, waiting, promoted, rolled_back or failed."""
+    time: Instant | None = None
+    """Time of the decision."""
+    attempt: Count = 0
+    """Number of the attempt."""
+    revision: Word = ""
+    """The candidate revision."""
+    model: Word = ""
+    """Name and version of the candidate for display, such as `churn/3`."""
+    baseline: Word = ""
+    """The model that was stable before the attempt. Empty for the first model."""
+    peak_weight: Percent = 0
+    """Highest weight that the candidate has had."""
+    outcome: Word = ""
+    """For rolled_back: RolledBack, Superseded, Reverted or Undone."""
+    reason: Word = ""
+    """Stable identifier of the cause, such as `GateHarm` or `Approval`."""
+    message: Text = ""
+    """Explanation of the decision."""
+    delivered_to: tuple[Word, ...] = Field(default=(), max_length=200)
+    """The receivers that have accepted it."""
+
+
 class ModelDeploymentStatus(StatusModel):
     """The observed state of the deployment. Only the operator writes it."""
 
@@ -351,6 +384,8 @@ class ModelDeploymentStatus(StatusModel):
     """Finished attempts, newest last."""
     registry: RegistryStatus | None = None
     """Registry models: the alias's version, and which outcomes were written back."""
+    notifications: tuple[NotificationStatus, ...] = Field(default=(), max_length=MAX_NOTIFICATIONS)
+    """Undelivered notifications, oldest first."""
     conditions: tuple[ConditionStatus, ...] = Field(
         default=(), max_length=32, json_schema_extra={"x-kubernetes-list-map-keys": ["type"]}
     )

@@ -29,6 +29,7 @@ from sluice_core.api.gate import (
 )
 from sluice_core.api.metric import Comparison, GateRole, Metric
 from sluice_core.api.monitor import Monitor
+from sluice_core.api.notifications import Notifications
 from sluice_core.api.outputs import Outputs
 from sluice_core.api.retraining import Retraining
 from sluice_core.api.scalars import DIGEST, Duration, Name, Percent, Quantity, SecretName, Uri
@@ -356,6 +357,8 @@ class Spec(ApiModel):
     """Load-based scaling of replicas in a cluster."""
     stream: Stream | None = Field(default=None, repr=False)
     """Kafka topics to score, and topics for labels, business events and the prediction log."""
+    notifications: Notifications | None = Field(default=None, repr=False)
+    """Additional receivers of webhooks about this deployment's rollouts."""
     suspend: bool = False
     """Suspends the rollout. A candidate that is proven harmful is still rolled back."""
     progress_deadline: Annotated[Duration, Field(ge=timedelta(seconds=30))] = timedelta(minutes=10)

@@ -1618,6 +1618,20 @@ spec:
                     || self.labels != self.events) && (!has(self.labels) || !has(self.log) || self.labels
                     != self.log) && (!has(self.events) || !has(self.log) || self.events != self.log)
                   message: two fields name the same topic; use a separate topic for each
+              notifications:
+                description: Additional receivers of webhooks about this deployment's rollouts.
+                type: object
+                properties:
+                  receivers:
+                    description: Names of opt-in receivers. Other receivers are notified without being
+                      listed.
+                    type: array
+                    default: []
+                    items:
+                      type: string
+                      maxLength: 63
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    maxItems: 8
               suspend:
                 description: Suspends the rollout. A candidate that is proven harmful is still rolled
                   back.
@@ -2341,6 +2355,66 @@ spec:
                       is written again.
                     type: string
                     maxLength: 128
+              notifications:
+                description: Undelivered notifications, oldest first.
+                type: array
+                items:
+                  description: A notification that at least one receiver has not accepted yet.
+                  type: object
+                  properties:
+                    id:
+                      description: ID of the event, which is the same for every receiver and retry.
+                      type: string
+                      maxLength: 128
+                    type:
+                      description: started, waiting, promoted, rolled_back or failed.
+                      type: string
+                      maxLength: 128
+                    time:
+                      description: Time of the decision.
+                      type: string
+                      format: date-time
+                    attempt:
+                      description: Number of the attempt.
+                      type: integer
+                      minimum: 0
+                    revision:
+                      description: The candidate revision.
+                      type: string
+                      maxLength: 128
+                    model:
+                      description: Name and version of the candidate for display, such as `churn/3`.
+                      type: string
+                      maxLength: 128
+                    baseline:
+                      description: The model that was stable before the attempt. Empty for the first model.
+                      type: string
+                      maxLength: 128
+                    peakWeight:
+                      description: Highest weight that the candidate has had.
+                      type: integer
+                      maximum: 100
+                      minimum: 0
+                    outcome:
+                      description: 'For rolled_back: RolledBack, Superseded, Reverted or Undone.'
+                      type: string
+                      maxLength: 128
+                    reason:
+                      description: Stable identifier of the cause, such as `GateHarm` or `Approval`.
+                      type: string
+                      maxLength: 128
+                    message:
+                      description: Explanation of the decision.
+                      type: string
+                      maxLength: 4096
+                    deliveredTo:
+                      description: The receivers that have accepted it.
+                      type: array
+                      items:
+                        type: string
+                        maxLength: 128
+                      maxItems: 200
+                maxItems: 50
               conditions:
                 description: Conditions for users, `kubectl wait` and GitOps tools.
                 type: array

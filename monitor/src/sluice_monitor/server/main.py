@@ -12,6 +12,7 @@ from sluice_core.controller.leader_election import MAX_UNSEEN_SECONDS, LeaderEle
 from sluice_core.controller.log import configure_logging
 from sluice_core.controller.settings import read_settings
 from sluice_core.errors import SpecError
+from sluice_core.telemetry.export import export_metrics
 from sluice_core.text import format_message
 from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.errors import SluiceError
@@ -87,6 +88,7 @@ def _start_servers(settings: Settings, replica: Replica, servers: ExitStack) -> 
         runbook=settings.runbook_url,
     )
     host, registry = settings.bind, build_registry(collector)
+    servers.enter_context(export_metrics(registry, "sluice-monitor"))
     try:
         servers.enter_context(closing(MetricsServer((host, settings.metrics_port), registry)))
         servers.enter_context(closing(HealthServer((host, settings.health_port), probes)))

@@ -15,7 +15,7 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 from sluice_core.api.incident import Incident
 from sluice_core.api.modelmonitor import NOT_PROVEN, SkewShares
-from sluice_core.controller.health import MOST_DEPLOYMENTS, MetricsServer
+from sluice_core.controller.health import MOST_DEPLOYMENTS
 from sluice_core.text import format_message, to_one_line
 from typing_extensions import override
 
@@ -128,18 +128,6 @@ def build_registry(collector: MonitorCollector) -> CollectorRegistry:
     registry = CollectorRegistry()
     registry.register(collector)
     return registry
-
-
-def serve_metrics(
-    controller: SnapshotSource, port: int, host: str = "127.0.0.1", flags: str = ""
-) -> MetricsServer:
-    """Serve `/metrics` in local mode until closed. `flags` is appended to commands in alerts.
-
-    Raises:
-        OSError: The port is in use.
-    """
-    collector = MonitorCollector(get_controller=lambda: controller, flags=flags)
-    return MetricsServer((host, port), build_registry(collector))
 
 
 def _describe(incident: Incident) -> dict[str, str]:

@@ -12,6 +12,7 @@ from typing import Protocol
 
 from sluice_core.controller.health import HealthServer, MetricsServer
 from sluice_core.controller.leader_only_client import LeaderOnlyClient
+from sluice_core.telemetry.export import export_metrics
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import ClusterError
 from sluice_kube.interface import KubernetesApi
@@ -22,16 +23,19 @@ from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.metrics import Metrics
 from sluice_operator.controller.monitor_states import MonitorWatch
 from sluice_operator.controller.namesakes import Namesakes
+from sluice_operator.controller.notifier import Notifier
 from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.reconciler import Dependencies, Reconciler, is_active
 from sluice_operator.controller.recorder import RunRecorder
 from sluice_operator.controller.relist import Relister
 from sluice_operator.controller.settings import Settings
+from sluice_operator.controller.tracing import export_traces
 from sluice_operator.controller.watch import WATCHED_KINDS, watch
 from sluice_operator.controller.workers import Workers
 from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import missing_permissions
+from sluice_operator.notifications.receivers import ReceiversFile
 from sluice_operator.rollout.users import find_user_traffic
 
 LEAD_SECONDS = 0.5
@@ -47,6 +51,8 @@ OUTAGE_SECONDS = 5.0
 """The interval between checks for deployments that reject or fail nearly all requests."""
 LEADING, STOPPED = "Became the leader as %s", "Stopped %s"
 """Log messages, with the identity of the replica."""
+SERVICE = "sluice-operator"
+"""The default service name in traces and metrics."""
 NOT_READY = "the operator has not been able to read from the API server yet"
 
 _log = logging.getLogger(__name__)
@@ -125,15 +131,19 @@ class Operator:
             notify=self.queue.add,
             has_user_counts=self._has_user_counts,
         )
+        receivers = self.settings.receivers_file
+        notifier = Notifier(ReceiversFile(receivers) if receivers else None)
+        self.metrics.registry.register(notifier)
         dependencies = replace(
             self.build_dependencies(fenced, self.store, self.pending_actions),
             gateway=lambda body, _: (
                 self.gateways.build_conditions(body) + self.gateways.build_user_conditions(body)
             ),
             is_unguarded=self.gateways.is_unguarded,
+            notifier=notifier,
             namesakes=Namesakes(self.store, self.settings.sharing, self.queue.add).build_conditions,
         )
-        dependencies.monitors.notify = self.queue.add
+        dependencies.monitors.notify = notifier.notify = self.queue.add
         for registry in dependencies.all_registries:
             registry.notify = self.queue.add
         self._dependencies = dependencies
@@ -151,6 +161,14 @@ class Operator:
 
     def run(self) -> None:
         """Run the operator until `stop` is called."""
+        with (
+            export_traces(SERVICE) as self.recorder.on_run,
+            export_metrics(self.metrics.registry, SERVICE),
+            self._dependencies.notifier.run(self.may_write),
+        ):
+            self._run()
+
+    def _run(self) -> None:
         workers = Workers(
             reconciler=self.reconciler,
             recorder=self.recorder,

@@ -6,7 +6,7 @@ server rejects the status write.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 
 from sluice_core.controller.metadata import generation
@@ -31,10 +31,14 @@ from typing_extensions import override
 
 from sluice_operator.controller.correction import Specs, collect_specs
 from sluice_operator.controller.intervals import PollIntervals
+from sluice_operator.controller.model_names import name_model
+from sluice_operator.controller.notifier import Notifier
 from sluice_operator.controller.reconcile_result import ReconcileResult
-from sluice_operator.controller.state import DeploymentState, jitter, persistent_part
+from sluice_operator.controller.state import DeploymentState, PendingWrites, jitter, persistent_part
 from sluice_operator.controller.status import observed_weight, phase_shown
 from sluice_operator.kube.cache import ObjectCache
+from sluice_operator.notifications.events import Transition, build_notifications
+from sluice_operator.notifications.outbox import Outbox
 from sluice_operator.rollout.reconcile import Memory, Reconciliation
 from sluice_operator.seldon.server_capacity import read_sizes
 
@@ -72,6 +76,7 @@ class ObjectMemory(Memory):
     waiting: Sequence[Object]
     """The pending RolloutActions of the deployment."""
     format_query: Callable[[GateQuery], str]
+    notifier: Notifier
     result: ReconcileResult = field(init=False)
     inputs: EngineInputs = field(init=False)
     """The engine's inputs before it was called."""
@@ -88,6 +93,8 @@ class ObjectMemory(Memory):
             ClusterError: A required write failed, so the decision does not take effect.
         """
         state, intervals, now = self.state, self.intervals, result.seen.now
+        key = namespace_of(self.body), name_of(self.body)
+        outbox = self._prepare_outbox(key, result)
         done = self.result = ReconcileResult(
             spec=result.spec,
             before=result.before,
@@ -97,7 +104,11 @@ class ObjectMemory(Memory):
             queries=result.queries,
             format_query=self.format_query,
             stall=state.stall_reason,
-            external=state.external,
+            external=replace(
+                state.external,
+                conditions=state.external.conditions + outbox.conditions,
+                notifications=outbox.entries,
+            ),
         )
         status = done.after
         state.observed_weight = observed_weight(status, done.seen)
@@ -114,7 +125,20 @@ class ObjectMemory(Memory):
         self.is_due = self._is_due(done, now)
         if matters or unread or not told or self.is_due:
             self._write(done, headline, matters=matters)
-        state.status = status
+        state.status, state.notifications = status, outbox.entries
+        self.notifier.commit(key, outbox)
+        state.buffer.note(PendingWrites(events=outbox.build_events(now)))
+
+    def _prepare_outbox(self, key: tuple[str, str], result: Reconciliation) -> Outbox:
+        """Add this pass's notifications. Each comes with a change that requires a status write."""
+        transition = Transition(
+            spec=result.spec,
+            before=result.before,
+            decision=result.decision,
+            name_model=lambda revision: name_model(revision, self.state.external.registry),
+        )
+        entries = *self.state.notifications, *build_notifications(transition)
+        return self.notifier.prepare(key, result.spec, entries, result.seen.now)
 
     def _write(self, done: ReconcileResult, headline: tuple[object, ...], *, matters: bool) -> None:
         state, status = self.state, done.after

@@ -31,6 +31,7 @@ from sluice_operator.controller.desired_spec import resolve_desired_spec, uses_t
 from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.monitor_states import MonitorStates
 from sluice_operator.controller.namesakes import NAME_TAKEN
+from sluice_operator.controller.notifier import Notifier
 from sluice_operator.controller.object_memory import TRAFFIC_KINDS, ObjectMemory, write_status
 from sluice_operator.controller.pending_actions import PendingActions, parse_action
 from sluice_operator.controller.reconcile_result import (
@@ -46,6 +47,7 @@ from sluice_operator.controller.urgent import UrgentPasses
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.message import Message, get_code
+from sluice_operator.notifications.outbox import restore_notifications
 from sluice_operator.registry.follow import remember_pinned
 from sluice_operator.registry.sync import RegistrySync
 from sluice_operator.rollout.conditions import (
@@ -95,6 +97,7 @@ class Dependencies:
     namesakes: Callable[[Key], tuple[Condition, ...]] = lambda _key: ()
     """Returns the condition of a deployment whose names another namespace also uses."""
     monitors: MonitorStates = field(default_factory=MonitorStates)
+    notifier: Notifier = field(default_factory=Notifier)
     gateway: Callable[[Object, Spec], tuple[Condition, ...]] = lambda _body, _spec: ()
     """Returns the access and fallback conditions. Called in each pass before any routing."""
     is_unguarded: Callable[[Object], bool] = lambda _body: False
@@ -139,6 +142,7 @@ class Reconciler:
         """Discard all state on a change of leader. It is reloaded when this replica leads."""
         for key in tuple(self._states):
             self._deps.registry_of(key).forget(key)
+        self._deps.notifier.forget_all()
         self._states.clear()
 
     def urgent_keys(self) -> tuple[Key, ...]:
@@ -164,6 +168,7 @@ class Reconciler:
             self._states.pop(key, None)
             self._problems.pop(key, None)
             self._deps.registry_of(key).forget(key)
+            self._deps.notifier.forget(key)
             return None
         problems: list[str] = []
         try:
@@ -300,6 +305,7 @@ class Reconciler:
             body=body,
             waiting=self._deps.pending_actions.waiting(key),
             format_query=clients.evidence.format_query,
+            notifier=self._deps.notifier,
         )
 
     def _settle(self, memory: ObjectMemory, clients: Clients, *, deleted: bool) -> float:
@@ -330,6 +336,7 @@ class Reconciler:
         state = DeploymentState(uid=uid, status=status, saved=status, known=known, next_pass=due)
         state.kept = recall.spec if uses_templates(body) else None
         state.registry = restore_registry(body, status)
+        state.notifications = restore_notifications(body)
         state.sure = status.phase is Phase.PENDING or not is_active(state)
         state.buffer = buffer or state.buffer
         self._states[key] = state

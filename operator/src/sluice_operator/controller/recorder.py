@@ -49,6 +49,7 @@ from sluice_operator.controller.journal import append_block as added
 from sluice_operator.controller.model_names import name_model
 from sluice_operator.controller.restore import dump_checkpoint
 from sluice_operator.controller.state import PROOF, DeploymentState, PendingWrites
+from sluice_operator.controller.tracing import RunListener, ignore_run
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.rollout.revision import run_name
@@ -85,6 +86,7 @@ class RunRecorder:
         announce: Callable[[Status, Event], None] | None = None,
     ) -> None:
         """Without `announce`, events are created as objects that `kubectl describe` shows."""
+        self.on_run: RunListener = ignore_run
         self._announce = announce
         self._cluster = cluster
         self._store = store
@@ -158,6 +160,7 @@ class RunRecorder:
         state.runs = {attempt: written}
         state.last_line = lines[-1].text if lines else last_line
         state.encoder.size = len(shown.get("journal", ""))
+        self.on_run(run, written)
 
     def _append_journal(
         self, run: Object, shown: Plain, lines: Sequence[JournalEntry], last_line: bytes

@@ -92,6 +92,8 @@ class Settings(PrometheusSettings):
 
     This applies to namespaces that share a ledger or registry.
     """
+    receivers_file: Path | None = None
+    """YAML file that defines the receivers of notifications. Changes apply without a restart."""
     workers: Annotated[int, Field(ge=1, le=64)] = 8
     """Number of deployments reconciled in parallel."""
     poll_seconds: Annotated[float, Field(ge=0.2, le=300)] = 5.0

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 
-from sluice_core.api.status import RegistryStatus
+from sluice_core.api.status import NotificationStatus, RegistryStatus
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.types import Event
 from sluice_kube.interface import Plain
@@ -65,6 +65,7 @@ class ExternalStatus:
     """Whether the spec is not yet observed, so that `Healthy` is not mistaken for its outcome."""
     alias_error: str = ""
     """Why no version was ever found for the spec."""
+    notifications: tuple[NotificationStatus, ...] = ()
 
 
 def jitter(uid: str) -> float:
@@ -183,6 +184,8 @@ class DeploymentState:
     """The previous process's spec, if it used templates. They may no longer exist."""
     registry: RegistryStatus = field(default_factory=RegistryStatus)
     external: ExternalStatus = field(default_factory=ExternalStatus)
+    notifications: tuple[NotificationStatus, ...] = ()
+    """The notifications that were undelivered in the last pass."""
     headline: tuple[object, ...] = ()
     """The conditions and observed traffic as last written."""
     headline_seen: tuple[object, ...] = ()

@@ -21,10 +21,13 @@ from sluice_kube.resources import (
 
 from sluice_operator.controller.event_handler import EventHandler
 from sluice_operator.controller.intervals import PollIntervals
+from sluice_operator.controller.metrics import Deployments
 from sluice_operator.controller.monitor_states import MonitorState, MonitorStates
+from sluice_operator.controller.notifier import Notifier
 from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.reconciler import Dependencies, Reconciler
 from sluice_operator.controller.recorder import RunRecorder
+from sluice_operator.controller.tracing import RunListener, ignore_run
 from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.folder_watch import FolderWatch
@@ -72,6 +75,8 @@ class Controller:
         registry: ModelRegistry | None = None,
         *,
         gateway: GatewaySync | None = None,
+        notifier: Notifier | None = None,
+        on_run: RunListener = ignore_run,
     ) -> None:
         """`tell` receives every event, and is retried if it raises. `clock` must be monotonic."""
         self.tell = tell
@@ -88,7 +93,8 @@ class Controller:
         )
         self._monitor_watch = FolderWatch(home.objects, (MODEL_MONITOR,))
         self.registry, self._monitors = RegistrySync(registry), MonitorStates()
-        self.registry.notify = self._monitors.notify = self._queue.add
+        self._notifier = notifier or Notifier()
+        self.registry.notify = self._monitors.notify = self._notifier.notify = self._queue.add
         dependencies = Dependencies(
             cluster=home.objects,
             store=store,
@@ -98,16 +104,20 @@ class Controller:
             last_heartbeat=self._last_heartbeat(),
             registry=self.registry,
             monitors=self._monitors,
+            notifier=self._notifier,
             gateway=gateway.apply if gateway else lambda *_: (),
         )
         self._reconciler = Reconciler(dependencies, POLL_INTERVALS)
         self._recorder = RunRecorder(
             home.objects, store, self._reconciler.state, announce=self._announce
         )
+        self._recorder.on_run = on_run
+        self.collectors = Deployments(lambda: self._reconciler.states_by_key), self._notifier
+        """The controller's Prometheus metrics."""
 
     def run(self, stop: threading.Event) -> None:
         """Run until `stop` is set."""
-        with self.registry.run(REGISTRY_SECONDS):
+        with self.registry.run(REGISTRY_SECONDS), self._notifier.run():
             while not stop.is_set():
                 self.reconcile_due()
                 stop.wait(WATCH_SECONDS)

@@ -55,7 +55,7 @@ KINDS = (
 KNOWN_FILES = (
     *("objects", "runs", "spool", "logs", "envoy", "servers", "lock", "looked", "endpoint.json"),
     *("ledger.db*", "earlier", "deployments", "templates", "actions", "status", "view", "tokens"),
-    "features.db*",
+    *("features.db*", "receivers.yaml"),
 )
 """All entries of a state directory, including those of earlier versions."""
 MAX_FINISHED_ACTIONS = 100

@@ -17,8 +17,11 @@ from pathlib import Path
 from threading import Event, Thread
 from typing import Final
 
+from prometheus_client import CollectorRegistry
 from sluice_components.serving_test.runtime import find_serving_python
 from sluice_components.workspace import make_workspace
+from sluice_core.controller.health import MetricsServer
+from sluice_core.telemetry.export import export_metrics
 from sluice_core.text import LineFormatter
 from sluice_features.online import STORE_VARIABLE, find_store_url
 from sluice_kube.errors import ExternalError
@@ -26,9 +29,11 @@ from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.url import open_ledger
 from sluice_monitor.controller import ControllerSettings, MonitorController
 from sluice_monitor.retraining.process import build_local_retrainer
-from sluice_monitor.server.metrics import serve_metrics
+from sluice_monitor.server.metrics import MonitorCollector
 from sluice_operator.controller.clock import SteadyClock
+from sluice_operator.controller.notifier import Notifier
 from sluice_operator.controller.settings import prometheus_settings
+from sluice_operator.controller.tracing import export_traces
 from sluice_operator.evidence.by_metric import EvidenceByMetric
 from sluice_operator.evidence.by_user import EvidenceByUser
 from sluice_operator.evidence.comparison import UnknownInterface, compare_models
@@ -54,11 +59,14 @@ from sluice.services.error_messages import KNOWN_ERRORS, format_error
 from sluice.services.local_labels import run_label_server
 from sluice.services.local_views import fill_on_resolve
 from sluice.services.model_registry import WorkspaceRegistry, build_resolver, tracking_uri
+from sluice.services.notifications import find_receivers_file
 
 PROMETHEUS_SECONDS = 2.0
 """The timeout per query. It is short because the only local controller blocks on it."""
 MONITOR_SETTINGS: Final = ControllerSettings(poll_seconds=1)
 MONITOR_STOP_SECONDS: Final = 10
+SERVICE: Final = "sluice"
+"""The default service name in traces and metrics."""
 
 
 def serve(
@@ -96,11 +104,22 @@ def serve(
         with (
             run_label_server(home, exposed=place.is_exposed) as labels,
             LocalEngine(replace(place, label_port=labels), runtime, resolve) as engine,
-            _run_monitor(home, workspace, metrics_port),
+            _run_monitor(home, workspace, metrics_port) as metrics,
+            export_metrics(metrics, SERVICE),
+            export_traces(SERVICE) as on_run,
         ):
             clients = _build_clients(engine, home)
             gateway = GatewaySync(home, engine.configure, exposed=place.is_exposed)
-            controller = Controller(home, clients, registry=WorkspaceRegistry(uri), gateway=gateway)
+            controller = Controller(
+                home,
+                clients,
+                registry=WorkspaceRegistry(uri),
+                gateway=gateway,
+                notifier=Notifier(find_receivers_file(home.root)),
+                on_run=on_run,
+            )
+            for collector in controller.collectors:
+                metrics.register(collector)
             controller.reconcile_due()  # refresh any status left by an earlier process
             endpoint = {"port": port, "pid": os.getpid(), "workspace": str(workspace.resolve())}
             named = {} if host == LOOPBACK else {"host": host}
@@ -143,8 +162,10 @@ def build_prometheus_sources(environment: Mapping[str, str]) -> dict[str, Eviden
 
 
 @contextmanager
-def _run_monitor(home: Home, workspace: Path, metrics_port: int | None) -> Iterator[None]:
-    """Monitor every local deployment for the duration of the block.
+def _run_monitor(
+    home: Home, workspace: Path, metrics_port: int | None
+) -> Iterator[CollectorRegistry]:
+    """Monitor every local deployment during the block, and yield the registry of the metrics.
 
     Raises:
         ExternalError: The metrics port is unavailable.
@@ -153,10 +174,11 @@ def _run_monitor(home: Home, workspace: Path, metrics_port: int | None) -> Itera
         ledger = stack.enter_context(closing(open_ledger(home.ledger_url)))
         retrainer = stack.enter_context(closing(build_local_retrainer(home, workspace)))
         controller = MonitorController(home.objects, ledger, MONITOR_SETTINGS, retrainer)
+        metrics, flags = CollectorRegistry(), shlex.join(["--home", str(home.root.absolute())])
+        metrics.register(MonitorCollector(get_controller=lambda: controller, flags=flags))
         if metrics_port:
-            flags = shlex.join(["--home", str(home.root.absolute())])
             try:
-                stack.enter_context(closing(serve_metrics(controller, metrics_port, flags=flags)))
+                stack.enter_context(closing(MetricsServer((LOOPBACK, metrics_port), metrics)))
             except OSError as error:
                 raise ExternalError(
                     f"--metrics-port {metrics_port}: {error.strerror}; choose a free port",
@@ -167,7 +189,7 @@ def _run_monitor(home: Home, workspace: Path, metrics_port: int | None) -> Itera
         thread.start()
         stack.callback(thread.join, MONITOR_STOP_SECONDS)
         stack.callback(stop.set)
-        yield
+        yield metrics
 
 
 def main() -> None:

@@ -1,0 +1,1 @@
+"""Export of traces and metrics over OTLP, configured by the standard `OTEL_*` variables."""

@@ -1,0 +1,1 @@
+"""Webhook notifications about rollouts: their receivers, payloads and delivery."""

@@ -1,0 +1,97 @@
+"""Derives the notifications of a reconcile pass from its decision."""
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+from uuid import uuid4
+
+from sluice_core.api.status import NotificationStatus
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.phase import Outcome
+from sluice_core.text import format_message
+from sluice_core.types import Event, Revision
+
+from sluice_operator.message import get_code
+from sluice_operator.rollout.decide import Decision
+from sluice_operator.rollout.status import Status
+
+
+class EventType(StrEnum):
+    """What a notification reports."""
+
+    STARTED = "started"
+    WAITING = "waiting"
+    PROMOTED = "promoted"
+    ROLLED_BACK = "rolled_back"
+    FAILED = "failed"
+
+
+TEST = "test"
+"""The type of a test notification, which is sent regardless of a receiver's `events`."""
+_REMOVALS = frozenset(Outcome) - {Outcome.PROMOTED}
+_TYPES: Mapping[str, EventType] = {
+    "Initializing": EventType.STARTED,
+    "RolloutStarted": EventType.STARTED,
+    "Paused": EventType.WAITING,
+    "Adopted": EventType.PROMOTED,
+    "Promoted": EventType.PROMOTED,
+    "Failed": EventType.FAILED,
+    **dict.fromkeys(_REMOVALS, EventType.ROLLED_BACK),
+}
+"""The type for each event reason. A removal is reported once the router confirms it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Transition:
+    """One decision about a deployment."""
+
+    spec: Spec
+    before: Status
+    decision: Decision
+    name_model: Callable[[Revision], str]
+
+
+def build_notifications(transition: Transition) -> Iterator[NotificationStatus]:
+    """Yield a notification for each event of the decision that users are notified about."""
+    before, after = transition.before, transition.decision.status
+    for event in transition.decision.events:
+        described = _describe(event, transition.spec, after)
+        revision = after.candidate or before.candidate
+        if described is None or revision is None:
+            continue
+        kind, reason, message = described
+        is_undo = before.going_back if kind is EventType.PROMOTED else after.going_back
+        baseline = before.stable if kind is EventType.PROMOTED else after.stable
+        yield NotificationStatus(
+            id=create_id(),
+            type=kind,
+            time=event.at,
+            attempt=after.attempt,
+            revision=revision.name,
+            model=format_message(transition.name_model(revision)),
+            baseline=format_message(transition.name_model(baseline)) if baseline else "",
+            outcome=event.reason if kind is EventType.ROLLED_BACK else "",
+            reason="Undo" if is_undo and kind is not EventType.WAITING else reason,
+            message=format_message(message),
+            peak_weight=100 if kind is EventType.PROMOTED else after.peak_weight,
+        )
+
+
+def create_id() -> str:
+    """Return an ID without the dots that separate the parts of a signed message."""
+    return f"msg_{uuid4().hex}"
+
+
+def _describe(event: Event, spec: Spec, after: Status) -> tuple[EventType, str, str] | None:
+    """Return the type, reason and message of the event's notification, if it has one."""
+    if event.reason == "StepStarted" and spec.strategy.plan[after.step].approval is not None:
+        command = f"sluice rollout promote {after.deployment}"
+        return EventType.WAITING, "Approval", f"{event.message}; approve with `{command}`"
+    kind = _TYPES.get(event.reason)
+    if kind is None:
+        return None
+    if kind is EventType.WAITING and after.pause is not None:
+        return kind, after.pause.reason.value, event.message
+    is_end = kind in {EventType.PROMOTED, EventType.ROLLED_BACK}
+    cause = after.history[-1].cause if is_end else event.message
+    return kind, get_code(cause) or event.reason, event.message

@@ -1,0 +1,34 @@
+"""Test notifications."""
+
+from typing import TYPE_CHECKING
+
+from sluice._base import ClientBase, PathLike, make_absolute
+from sluice._boundary import public
+from sluice.errors import InvalidInputError
+
+if TYPE_CHECKING:
+    from sluice.services.notifications import NotificationResult
+
+
+class Notifications(ClientBase):
+    """The methods of `Client` for notifications."""
+
+    @public
+    def test_notifications(
+        self, *receivers: str, file: PathLike | None = None
+    ) -> "list[NotificationResult]":
+        """Send a test notification from this machine, and return the result for each receiver.
+
+        Args:
+            receivers: The names of the receivers. Defaults to all.
+            file: The receivers file. Defaults to that of local mode.
+        """
+        from sluice.services.notifications import send_test_notifications
+
+        if file is None and self._target.is_cluster:
+            raise InvalidInputError(
+                "only the operator can read the receivers of a cluster; pass a copy as `file`",
+                code="NoReceivers",
+            )
+        path = None if file is None else make_absolute(file)
+        return send_test_notifications(self._target.home, receivers, path)
