@@ -6,7 +6,7 @@ An `Executor` decides where a step runs: `LocalSteps` in a child process, `PodSt
 import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import CancelledError, Future, as_completed
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
 from itertools import groupby
@@ -55,6 +55,8 @@ class FinishedRun:
     outputs: Values
     steps: tuple[Step, ...]
     log: Path
+    task_outputs: Mapping[str, Values] = field(default_factory=dict)
+    """The outputs of every task, by its name."""
 
 
 def run_graph(
@@ -97,7 +99,7 @@ def run_graph(
         finally:
             run.log.interrupt()
     outputs = {name: run.resolve(output) for name, output in graph.outputs.items()}
-    return FinishedRun(outputs=outputs, steps=run.log.steps, log=path)
+    return FinishedRun(outputs=outputs, steps=run.log.steps, log=path, task_outputs=run.outputs)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -71,7 +71,7 @@ class TrainingResult:
     baseline: Mapping[str, float] = field(default_factory=dict)
     """The same metrics for a constant prediction."""
     warnings: tuple[str, ...] = ()
-    """Evaluation findings that do not block registration."""
+    """Findings about the sources and from the evaluation that do not block registration."""
     dropped: tuple[str, ...] = ()
     """Uninformative features that were dropped from the model."""
     compilation: str = ""
@@ -181,6 +181,7 @@ def build_result(
     if runner is None or runner.run(command, lambda _: None):
         write_spreadsheet_of(outputs["quarantine"].path, quarantine)  # raises any error here
     told = outputs["verdict"].metadata
+    raw = run.task_outputs["ingest"]["raw"].metadata
     refit_rows = outputs["package"].metadata.get("refit_rows")
     files = ("report", "verdict", "quarantine", "train", "holdout")
     return TrainingResult(
@@ -197,7 +198,7 @@ def build_result(
         seconds={step.name: step.seconds for step in run.steps},
         log=run.log,
         baseline=dict(told.get("baseline", {})),
-        warnings=tuple(told.get("warnings", ())),
+        warnings=(*raw.get("warnings", ()), *told.get("warnings", ())),
         dropped=tuple(told.get("dropped", ())),
         compilation=outputs["package"].metadata.get("compilation", ""),
         serving=unpack_report(ServingReport, facts.get("serving")),

@@ -69,7 +69,8 @@ def list_ids(batches):
 
 
 def test_every_kind_is_covered():
-    assert {name.partition("-")[0] for name in KINDS} == set(SourceKind)
+    """A topic only grows and needs a broker, so its tests are in `tests/contracts/streams`."""
+    assert {name.partition("-")[0] for name in KINDS} == set(SourceKind) - {SourceKind.KAFKA}
 
 
 def test_source_has_columns_and_batches_with_origins(table):

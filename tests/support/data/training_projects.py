@@ -89,7 +89,8 @@ def wine_project(folder: Path, **changes: Any) -> Project:
 
 def _written(folder: Path, rows: pd.DataFrame, sections: dict[str, Any]) -> Path:
     folder.mkdir(parents=True, exist_ok=True)
-    rows.to_csv(folder / sections["source"]["path"], index=False)
+    if "://" not in (path := sections["source"]["path"]):
+        rows.to_csv(folder / path, index=False)
     file = folder / "sluice.yaml"
     file.write_text(yaml.safe_dump(sections, sort_keys=False), encoding="utf-8")
     return file

@@ -98,7 +98,9 @@ class Cluster:
         first = self._list_offsets(topic, partitions, spec.earliest())
         end = self._list_offsets(topic, partitions, spec.latest())
         offsets = {one: (first[one], max(first[one], end[one])) for one in partitions}
-        return TopicState(id=str(found.topic_id), offsets=offsets)
+        # Kafka's own tools show the id in the URL-safe alphabet.
+        topic_id = str(found.topic_id).replace("+", "-").replace("/", "_")
+        return TopicState(id=topic_id, offsets=offsets)
 
     def find_offsets(
         self, topic: str, partitions: Iterable[int], milliseconds: int

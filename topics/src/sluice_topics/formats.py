@@ -1,9 +1,13 @@
 """Decodes the value of a record: JSON, Avro with a given schema, or either with a registry."""
 
 import io
+import json
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import lru_cache, partial
+from graphlib import CycleError, TopologicalSorter
+from importlib import import_module
 from typing import Any, Final
 
 import orjson
@@ -15,6 +19,9 @@ MAX_RECORD_BYTES: Final = 2**20
 """The default limit of a value, which is also Kafka's default limit of a compressed batch."""
 _HEADER_BYTES: Final = 5
 """Confluent's framing: a zero byte, then the schema id as a big-endian integer."""
+_DIGITS_AS_ZEROS: Final = bytes.maketrans(b"123456789", b"000000000")
+_LONG_NUMBER: Final = b"0" * 19
+_INT64: Final = range(-(2**63), 2**63)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,7 +65,7 @@ class Decoder:
             TopicError: The schema or the registry's address is invalid.
         """
         self._max_bytes = max_bytes
-        self._schema = None if schema is None else parse_avro_schema(schema, {})
+        self._avro = None if schema is None else _build_avro_format(schema, {})
         self._registry = None
         if read_setting(environment, "REGISTRY_URL"):
             from sluice_topics.registry import SchemaRegistry  # noqa: PLC0415 - imports ssl
@@ -70,6 +77,7 @@ class Decoder:
         """Return the fields of a value, or the reason why it has none.
 
         Avro's logical types become `datetime`, `date`, `time`, `Decimal` and `UUID` values.
+        A JSON integer beyond 64 bits becomes text, which keeps its digits.
 
         Raises:
             TopicError: The registry is unavailable or refuses the credentials. Retry the record.
@@ -79,8 +87,8 @@ class Decoder:
         if len(value) > self._max_bytes:
             reason = f"The value has {len(value):,} bytes, and the limit is {self._max_bytes:,}"
             return BadRecord(code="RecordTooLarge", reason=reason)
-        if self._schema is not None:
-            return _decode_avro(self._schema, value)
+        if self._avro is not None:
+            return self._avro(value)
         if len(value) < _HEADER_BYTES or value[0]:
             return _decode_json(value)
         found = self._find_format(int.from_bytes(value[1:_HEADER_BYTES]))
@@ -100,7 +108,7 @@ class Decoder:
             reason = f"Schema {schema_id} has the type {kind}, but only Avro and JSON are supported"
             return BadRecord(code="UnsupportedSchema", reason=reason)
         try:
-            return partial(_decode_avro, self._parse_entry(entry, {}, set()))
+            return self._parse_entry(entry, {}, set())
         except TopicError as error:
             if error.code != "InvalidAvroSchema":
                 raise
@@ -108,7 +116,7 @@ class Decoder:
 
     def _parse_entry(
         self, entry: Mapping[str, Any], named: dict[str, Any], seen: set[tuple[str, int]]
-    ) -> Any:
+    ) -> Callable[[bytes], Decoded]:
         """Parse a schema after the schemas that it refers to."""
         for reference in entry.get("references") or ():
             version = reference["subject"], reference["version"]
@@ -116,10 +124,10 @@ class Decoder:
                 seen.add(version)
                 if found := self._registry.fetch_version(*version):
                     self._parse_entry(found, named, seen)
-        return parse_avro_schema(entry["schema"], named)
+        return _build_avro_format(entry["schema"], named)
 
 
-def parse_avro_schema(text: str, named: dict[str, Any]) -> Any:
+def _build_avro_format(text: str, named: dict[str, Any]) -> Callable[[bytes], Decoded]:
     """Parse a schema that may use the types in `named`, and add its own types to them.
 
     Raises:
@@ -128,10 +136,26 @@ def parse_avro_schema(text: str, named: dict[str, Any]) -> Any:
     import fastavro  # noqa: PLC0415 - JSON topics do not need it
 
     try:
-        return fastavro.parse_schema(orjson.loads(text), named)
+        schema = fastavro.parse_schema(orjson.loads(text), named)
     except Exception as error:  # noqa: BLE001 - fastavro raises many built-in types
         message = f"The Avro schema is invalid ({type(error).__name__}: {error})"
         raise TopicError(message, code="InvalidAvroSchema") from None
+    # The compiled reader overflows the stack where the Python one raises RecursionError.
+    reader = import_module("fastavro._read_py" if _has_cycle(named) else "fastavro")
+    return partial(_decode_avro, reader.schemaless_reader, schema)
+
+
+def _has_cycle(named: Mapping[str, Any]) -> bool:
+    """Return whether a record can contain a record of its own type."""
+    uses = {
+        name: set(re.findall(r"[\w.]+", str([one["type"] for one in found.get("fields", ())])))
+        for name, found in named.items()
+    }
+    try:
+        TopologicalSorter(uses).prepare()
+    except CycleError:
+        return True
+    return False
 
 
 def _decode_json(value: bytes) -> Decoded:
@@ -140,15 +164,26 @@ def _decode_json(value: bytes) -> Decoded:
     except orjson.JSONDecodeError as error:
         reason = f"The value is not valid JSON ({error.msg}, at character {error.pos + 1})"
         return BadRecord(code="NotJson", reason=reason)
+    if _LONG_NUMBER in value.translate(_DIGITS_AS_ZEROS):  # orjson rounds integers beyond 64 bits
+        try:
+            fields = json.loads(value, parse_int=_parse_integer)
+        except RecursionError:
+            return BadRecord(code="NotJson", reason="The value is nested too deeply")
     return fields if isinstance(fields, dict) else _NOT_AN_OBJECT
 
 
-def _decode_avro(schema: Any, value: bytes) -> Decoded:
-    from fastavro import schemaless_reader  # noqa: PLC0415 - JSON topics do not need it
+def _parse_integer(text: str) -> int | str:
+    return int(text) if len(text) <= len(_LONG_NUMBER) + 1 and int(text) in _INT64 else text
 
+
+def _decode_avro(read: Callable[..., Any], schema: Any, value: bytes) -> Decoded:
     stream = io.BytesIO(value)
     try:
-        fields = schemaless_reader(stream, schema, None)
+        fields = read(stream, schema, None)
+    except RecursionError:
+        return BadRecord(code="NotAvro", reason="The value is nested too deeply")
+    except OverflowError:
+        return BadRecord(code="NotAvro", reason="A time or a length in the value is out of range")
     except Exception:  # noqa: BLE001 - fastavro raises many built-in types
         return BadRecord(code="NotAvro", reason="The value does not match the Avro schema")
     if extra := len(value) - stream.tell():

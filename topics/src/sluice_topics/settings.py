@@ -21,17 +21,29 @@ _TLS_SETTINGS: Final = {
     "KEY": "ssl.key.pem",
     "KEY_PASSWORD": "ssl.key.password",
 }
+_REGISTRY_SETTINGS: Final = ("REGISTRY_URL", "REGISTRY_USERNAME", "REGISTRY_PASSWORD")
+VARIABLES: Final = tuple(
+    PREFIX + name
+    for name in (
+        "USERNAME",
+        "PASSWORD",
+        "MECHANISM",
+        *_TLS_SETTINGS,
+        *_REGISTRY_SETTINGS,
+        "TIMEOUT",
+    )
+)
+"""All variables. Each is optional."""
 
 
 def read_setting(environment: Mapping[str, str], name: str) -> str:
-    """Return `SLUICE_KAFKA_<name>`, or the text of the file at `SLUICE_KAFKA_<name>_FILE`.
+    """Return the text of the file at `SLUICE_KAFKA_<name>_FILE`, or else `SLUICE_KAFKA_<name>`.
 
     Raises:
         TopicError: The file cannot be read.
     """
-    value, file = environment.get(PREFIX + name), environment.get(f"{PREFIX}{name}_FILE")
-    if value or not file:
-        return (value or "").rstrip("\r\n")
+    if not (file := environment.get(f"{PREFIX}{name}_FILE")):
+        return environment.get(PREFIX + name, "").rstrip("\r\n")
     try:
         return Path(file).read_text(encoding="utf-8").rstrip("\r\n")
     except (OSError, UnicodeDecodeError) as error:

@@ -18,6 +18,8 @@ from sluice_components.project.config import Source
 from sluice_components.table.format import FileType
 from sluice_components.table.profile import ColumnProfile, TableProfile, profile_table
 from sluice_components.table.read import choose_type
+from sluice_components.table.topic_columns import METADATA, TIMESTAMP
+from sluice_components.table.topic_file import list_warnings
 from sluice_components.table.workbook import check_error_cells
 
 
@@ -50,6 +52,7 @@ def infer_project(  # noqa: PLR0913 - the last two are optional
         files = ((file, table.source) for table in tables for file in table.files)
         books = (file for file, stated in files if choose_type(file, stated) is FileType.EXCEL)
         warnings = [warning for book in books for warning in check_error_cells(book)]
+        warnings += list_warnings(file for table in tables for file in table.files)
         if linked:
             goal = target or find_target(main.profile, None).name
             related = link_tables(main, linked, goal.strip(), base, now)
@@ -67,8 +70,20 @@ def _profile_tables(sources: Sequence[Source], base: Path | str) -> list[Table]:
         profile = profile_table(files, source)
         if isinstance(source.location, dict):  # not a file, so there is no file format to state
             profile = replace(profile, format=profile.format.model_copy(update={"format": None}))
+        if source.is_topic:
+            profile = _hide_metadata(profile, is_linked=bool(tables))
         tables.append(Table(name=name, source=source, files=files, profile=profile))
     return tables
+
+
+def _hide_metadata(profile: TableProfile, *, is_linked: bool) -> TableProfile:
+    """Leave out a topic's metadata, except for the time of events that have none of their own."""
+    own = [column for column in profile.columns if column.name not in METADATA]
+    if is_linked and all(column.type is not ColumnType.TIMESTAMP for column in own):
+        own += [column for column in profile.columns if column.name == TIMESTAMP]
+    names = [column.name for column in own]
+    doubts = tuple(doubt for doubt in profile.doubts if doubt.column not in METADATA)
+    return replace(profile, columns=tuple(own), sample=profile.sample.select(names), doubts=doubts)
 
 
 def _keep_text(profile: TableProfile, target: str | None) -> Iterator[ColumnProfile]:

@@ -15,7 +15,7 @@ from sluice_components.environment import digest_json, environment, source_diges
 from sluice_components.errors import ComponentError, SourceError
 from sluice_components.ingest.open_source import digest_files, watch_files
 from sluice_components.ingest.snapshot import keep_note, keep_snapshots, read_note
-from sluice_components.ingest.source_kind import find_kind, find_versions, list_source
+from sluice_components.ingest.source_kind import find_kind, list_source
 from sluice_components.parameter import unpack
 from sluice_components.project.source import Source, SourceKind
 
@@ -56,9 +56,7 @@ def fingerprint_plain(base: str, sources: list[Any]) -> str:
 
 
 @contextmanager
-def require_unchanged(
-    base: Path | str, sources: Sequence[Source], content: str
-) -> Iterator[dict[str, str]]:
+def require_unchanged(base: Path | str, sources: Sequence[Source], content: str) -> Iterator[None]:
     """Require the source files to match their recorded digests until the block ends.
 
     Databases and HTTP servers are not checked, because live ones never return the same data twice.
@@ -67,9 +65,6 @@ def require_unchanged(
         base: The base location for relative source paths.
         sources: The sources, in the order in which `fingerprint_plain` received them.
         content: The result of `fingerprint_plain`, if it has run.
-
-    Yields:
-        The version at which each source that has versions is read, by its title.
 
     Raises:
         SourceError: The files have changed.
@@ -90,11 +85,11 @@ def require_unchanged(
                     "completely written, and train again",
                     code="SourceChanged",
                 )
-        yield find_versions(base, sources)
+        yield
 
 
 def _name_source(source: Source) -> str:
-    if source.version is not None or source.is_named_elsewhere:
+    if source.version is not None or source.is_named_elsewhere or source.is_topic:
         return source.title
     return " ".join(filter(None, (source.path, source.query)))
 

@@ -8,13 +8,21 @@ import pyarrow.parquet as pq
 
 from sluice_components.errors import SourceError
 from sluice_components.table.arrow_types import join_types, to_text
+from sluice_components.table.batches import exceeds_floats
 from sluice_components.table.declared import declare_field, find_declared
 from sluice_components.table.duplicates import remove_marks
 from sluice_components.table.file import LEAST_LIMIT, format_size
 from sluice_components.table.width import require_width
 
 
-def write_pieces(pieces: Iterable[pa.Table], to: Path, name: str, limit: int | None) -> None:
+def write_pieces(
+    pieces: Iterable[pa.Table],
+    to: Path,
+    name: str,
+    limit: int | None,
+    *,
+    mixes_numbers: bool = False,
+) -> None:
     """Write table chunks to a Parquet file, holding one chunk in memory at a time.
 
     Args:
@@ -23,12 +31,13 @@ def write_pieces(pieces: Iterable[pa.Table], to: Path, name: str, limit: int | N
         to: The file to write.
         name: The source's name for messages.
         limit: The maximum total size in bytes, or None for the default limit.
+        mixes_numbers: Whether a column with integer chunks and float chunks has floats, not text.
 
     Raises:
         SourceError: There are no rows, or they exceed the size limit.
     """
     parts, types = list[Path](), dict[str, set[pa.DataType]]()
-    declared = dict[str, pa.Field]()
+    declared, inexact = dict[str, pa.Field](), set[str]()
     size, largest = 0, limit or LEAST_LIMIT
     for piece in pieces:
         size += piece.nbytes
@@ -44,6 +53,7 @@ def write_pieces(pieces: Iterable[pa.Table], to: Path, name: str, limit: int | N
             found.update([field.type] if column.null_count < len(column) else [])
             if find_declared(field):
                 declared.setdefault(field.name, field)
+        inexact.update(_list_inexact(piece) if mixes_numbers else ())
         require_width(name, types)
         parts.append(to.with_name(f"{to.name}-{len(parts)}"))
         pq.write_table(piece, parts[-1])
@@ -51,6 +61,9 @@ def write_pieces(pieces: Iterable[pa.Table], to: Path, name: str, limit: int | N
         raise SourceError(
             f"{name}: the source returned no rows; check the query or the URL", code="NoRows"
         )
+    if mixes_numbers:
+        mixed = (key for key, found in types.items() if found == {pa.int64(), pa.float64()})
+        types |= {key: {pa.float64()} for key in mixed if key not in inexact}
     schema = pa.schema(
         [
             _build_field(name, found, declared.get(name))
@@ -63,6 +76,12 @@ def write_pieces(pieces: Iterable[pa.Table], to: Path, name: str, limit: int | N
         for part in parts:
             writer.write_table(_fit(pq.read_table(part), schema).rename_columns(written.names))
             part.unlink()
+
+
+def _list_inexact(piece: pa.Table) -> list[str]:
+    """Return the integer columns that floats cannot hold."""
+    pairs = zip(piece.column_names, piece.columns, strict=True)
+    return [name for name, column in pairs if column.type == pa.int64() and exceeds_floats(column)]
 
 
 def _is_leaf(name: str, names: Iterable[str]) -> bool:

@@ -16,6 +16,7 @@ from sluice_components.ingest.source_file import join_address
 from sluice_components.ingest.stores import find_store, is_in_store, refuse_missing_extra
 from sluice_components.ingest.table_log import name_format
 from sluice_components.project.source import Source, SourceKind
+from sluice_components.table.topic_file import TopicFile
 
 
 def find_kind(base: Path | str, source: Source) -> SourceKind:
@@ -69,9 +70,18 @@ def list_source(base: Path | str, source: Source, version: str = "") -> Listing:
 
 
 def find_versions(base: Path | str, sources: Iterable[Source]) -> dict[str, str]:
-    """Return the pinned version of each source that has versions, by its title."""
+    """Return the pinned version of each source that has versions, by its title.
+
+    The version of a topic that has been read includes the number of its records.
+    """
     versioned = (source for source in sources if find_kind(base, source).has_versions)
-    return {source.title: list_source(base, source).version for source in versioned}
+    return {source.title: _complete_version(list_source(base, source)) for source in versioned}
+
+
+def _complete_version(listing: Listing) -> str:
+    file = listing.files[0]
+    report = file.read_report() if isinstance(file, TopicFile) else {}
+    return str(report.get("version", listing.version))
 
 
 @contextmanager

@@ -24,6 +24,7 @@ from sluice_components.ingest.memory import fits_in_memory, require_memory
 from sluice_components.ingest.open_source import open_files
 from sluice_components.ingest.reader import column_names, read_source
 from sluice_components.ingest.snapshot import keep_snapshots
+from sluice_components.ingest.source_kind import find_versions
 from sluice_components.parameter import shorten_names, unpack
 from sluice_components.personal import find_personal
 from sluice_components.project.config import UNREADABLE, Join, Source
@@ -33,6 +34,7 @@ from sluice_components.retry import retry
 from sluice_components.step_failure import report_permanent_failure
 from sluice_components.table.origin import save_origin
 from sluice_components.table.read import LoadedTable
+from sluice_components.table.topic_file import list_warnings
 
 Plain = dict[str, Any]
 
@@ -99,12 +101,9 @@ def ingest_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
     sources = [main, *(join.source for join in joined), *(view.source for view in views.views)]
     columns = [Column.model_validate(column) for column in unpack(schema)]
 
-    versions = dict[str, str]()
-
-    def attempt() -> TableSummary:
-        with require_unchanged(base, sources, content) as pinned:
-            versions.update(pinned)
-            return ingest(
+    def attempt() -> dict[str, Any]:
+        with require_unchanged(base, sources, content):
+            summary = ingest(
                 main,
                 joined,
                 columns,
@@ -114,10 +113,17 @@ def ingest_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
                 engine=settings,
                 may_switch=may_switch,
             )
+            topics = [file for one in sources if one.is_topic for file in open_files(base, one)]
+            read = {*summary.columns, *(name for join in joined for name in join.columns)}
+            read.update(*(spec.types for spec in views.build_specs(columns)))
+            warnings = list_warnings(topics, read)
+            notes = {"versions": find_versions(base, sources), "warnings": warnings}
+        for warning in warnings:
+            print(f"warning: {warning}", flush=True)  # noqa: T201 - to the step's log
+        found = {**summary.as_dict(), "columns": shorten_names(list(summary.columns))}
+        return found | {key: value for key, value in notes.items() if value}
 
-    summary = retry(attempt, StoreUnavailableError)
-    found = {**summary.as_dict(), "columns": shorten_names(list(summary.columns))}
-    return found | ({"versions": versions} if versions else {})
+    return retry(attempt, StoreUnavailableError)
 
 
 def parse_joins(entries: Sequence[Plain]) -> tuple[list[Join], ViewJoin]:

@@ -35,6 +35,7 @@ from sluice_components.table.times import (
     is_time,
     to_safe_zone,
 )
+from sluice_components.table.topic_file import list_warnings
 from sluice_components.table.workbook import check_error_cells, find_further_sheets
 
 _ANY_SIZE: Final = 2**62
@@ -101,6 +102,7 @@ def read_rows(
             types.merge(reading.types)
             warnings += reading.warnings
             contents += reading.digests
+        warnings += list_warnings(files, [*needed, *training.list_optional()])
     if not types.has_values:
         lacking = "only empty rows" if pieces.rows else "no rows"
         raise SourceError(

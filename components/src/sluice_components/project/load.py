@@ -7,6 +7,7 @@ from typing import Final
 from sluice_components.errors import ProjectError
 from sluice_components.parameter import LONGEST_PACKED, packed_size
 from sluice_components.problem import Problem
+from sluice_components.project.avro_schemas import inline_schemas
 from sluice_components.project.config import Project, as_parameter
 from sluice_components.project.own_function import read_function
 from sluice_components.project.parse import parse_sections
@@ -35,13 +36,14 @@ def build_project(document: Document, folder: Path) -> Project:
         ProjectError: As for `load_project`.
     """
     shared = inline_views(document.values, folder)
-    shape = parse_sections(shared.values)
+    values, unread = inline_schemas(shared.values, folder)
+    shape = parse_sections(values)
     sections, unfit = dict(shape.sections), list[Problem]()
     if "features" in sections:
         sections["features"], unfit = read_function(sections["features"], folder)
     problems = [
         *find_repeated_keys(document.root),
-        *shared.locate([*shape.problems, *unfit, *find_conflicts(sections)]),
+        *shared.locate([*unread, *shape.problems, *unfit, *find_conflicts(sections)]),
     ]
     if problems:
         problems = _sort_problems(document, problems)

@@ -8,6 +8,7 @@ from typing import Any
 
 from sluice_components.errors import ProjectError
 from sluice_components.problem import Problem
+from sluice_components.project.avro_schemas import is_schema_file
 from sluice_components.project.yaml_document import (
     Document,
     find_repeated_keys,
@@ -106,7 +107,9 @@ def _rebase(view: dict[str, Any], file: str) -> dict[str, Any]:
     if not isinstance(source, dict) or not isinstance(path, str):
         return view
     local = path.removeprefix("sqlite:///")
-    if not local or "://" in local:
-        return view
-    moved = posixpath.normpath(posixpath.join(posixpath.dirname(file), local))
-    return view | {"source": source | {"path": moved}}
+    paths = {"path": local} if local and "://" not in local else {}
+    if is_schema_file(source.get("avro_schema")):
+        paths["avro_schema"] = source["avro_schema"]
+    folder = posixpath.dirname(file)
+    moved = {key: posixpath.normpath(posixpath.join(folder, one)) for key, one in paths.items()}
+    return view | {"source": source | moved}

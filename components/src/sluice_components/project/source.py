@@ -1,17 +1,23 @@
 """The `source` section: where a table is, and which kind of source reads it."""
 
 import re
+from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Annotated, Any, Final, Self
+from typing import Annotated, Any, Final, Literal, Self
 
 from pydantic import Field, StrictInt, field_validator, model_validator
+from sluice_topics.address import Topic, is_topic
+from sluice_topics.errors import TopicError
+from sluice_topics.settings import VARIABLES
 
 from sluice_components.credentials import find_variables, shows_secret, strip_login
 from sluice_components.errors import InvalidValueError
-from sluice_components.project.field_types import ByteCount, Section
-from sluice_components.table.format import TableFormat
+from sluice_components.project.field_types import ByteCount, Moment, Section
+from sluice_components.table.format import FileType, TableFormat
 
+KAFKA_VARIABLES: Final = VARIABLES
+"""The variables of a topic. Unlike those that other sources reference, each is optional."""
 _SECRET_PROPERTY: Final = re.compile(
     r"(token|credential|secret|password|key|authorization)$", re.IGNORECASE
 )
@@ -27,6 +33,7 @@ class SourceKind(StrEnum):
     DELTA = "delta"
     ICEBERG = "iceberg"
     DVC = "dvc"
+    KAFKA = "kafka"
 
     @property
     def has_versions(self) -> bool:
@@ -56,6 +63,8 @@ class _Variant:
 
 
 _LAYOUT: Final = ("format", "encoding", "separator", "skip", "header", "sheet")
+_BOUNDS: Final = ("since", "until", "offsets")
+_TOPIC_KEYS: Final = (*_BOUNDS, "avro_schema", "max_record", "bad_records")
 _VARIANTS: Final = {
     SourceKind.FILES: _Variant(keys=_LAYOUT, path="^sample://"),
     SourceKind.DATABASE: _Variant(keys=("query",)),
@@ -67,6 +76,7 @@ _VARIANTS: Final = {
         log="Apache Iceberg",
     ),
     SourceKind.DVC: _Variant(keys=("version", "repo", *_LAYOUT)),
+    SourceKind.KAFKA: _Variant(keys=("version", "format", *_TOPIC_KEYS)),
 }
 NAMING_KEYS: Final = {"catalog": SourceKind.ICEBERG, "repo": SourceKind.DVC}
 """The keys that name where `path` is looked up, and the kind that each implies."""
@@ -74,6 +84,9 @@ NAMING_KEYS: Final = {"catalog": SourceKind.ICEBERG, "repo": SourceKind.DVC}
 
 def _is_none(value: object) -> bool:
     return value is None
+
+
+_Offset = Annotated[int, Field(ge=0, lt=2**53)]
 
 
 class Pages(Section):
@@ -106,11 +119,12 @@ class _Located(Section):
     `https://…`, or a database: `postgresql://reader:$SHOP_PASSWORD@host/shop`.
     `$SHOP_PASSWORD` is read from that environment variable, or from the file named by
     `SHOP_PASSWORD_FILE`. `sample://breast-cancer` and `sample://diabetes` are built-in tables.
+    A Kafka topic is `kafka://host:9092/topic`, or `kafkas://…` with TLS.
     """
     version: Annotated[StrictInt, Field(ge=0)] | Annotated[str, Field(min_length=1)] | None = Field(
         default=None, exclude_if=_is_none
     )
-    """A Delta version, an Iceberg snapshot ID, tag or branch, or a Git revision for DVC.
+    """A Delta version, an Iceberg snapshot ID, tag or branch, a DVC revision, or a topic's offsets.
 
     Defaults to the latest version when the run starts. The model's lineage records it.
     """
@@ -132,10 +146,27 @@ class _Located(Section):
     """Path to the rows in an API response, such as `data.items`. Defaults to the only list."""
     pages: Pages | None = None
     """Pagination settings for an API."""
+    since: Moment | None = Field(default=None, exclude_if=_is_none)
+    """Read the records of a topic whose timestamp is at or after this time, in UTC."""
+    until: Moment | None = Field(default=None, exclude_if=_is_none)
+    """Read the records of a topic whose timestamp is before this time, in UTC."""
+    offsets: dict[_Offset, tuple[_Offset, _Offset]] | None = Field(
+        default=None, exclude_if=_is_none
+    )
+    """The first offset and the one after the last, for each partition: `{0: [0, 500]}`."""
+    avro_schema: str | None = Field(default=None, min_length=1, exclude_if=_is_none)
+    """The `.avsc` file, or its text, for a topic with Avro values and no schema registry."""
+    max_record: ByteCount | None = Field(default=None, exclude_if=_is_none)
+    """Maximum size of a value in a topic, such as `8MiB`. Defaults to 1 MiB."""
+    bad_records: Literal["fail", "skip"] | None = Field(default=None, exclude_if=_is_none)
+    """`skip` leaves out, and counts, a topic's tombstones and the records that cannot be decoded.
+
+    By default, the first such record is an error.
+    """
 
 
 class Source(TableFormat, _Located):
-    """A table in files, a lake, a database or an API. Omitted settings are detected."""
+    """A table in files, a lake, a database, an API or a topic. Omitted settings are detected."""
 
     max_unpacked: ByteCount | None = None
     """Maximum size of a decompressed source, or of the rows from a database or an API.
@@ -146,6 +177,8 @@ class Source(TableFormat, _Located):
     @field_validator("path")
     @classmethod
     def _has_no_login(cls, value: str) -> str:
+        if is_topic(value):
+            return _require_topic(value)
         if not shows_secret(value):
             return value.removeprefix("sqlite:///")  # an SQLite database is an ordinary file
         if value.startswith("s3://"):
@@ -217,11 +250,39 @@ class Source(TableFormat, _Located):
             )
         return self
 
+    @model_validator(mode="after")
+    def _topic_keys_agree(self) -> Self:
+        if message := next(self._list_topic_conflicts(), ""):
+            raise InvalidValueError(message, code="ConflictingFields")
+        return self
+
+    def _list_topic_conflicts(self) -> Iterator[str]:
+        stated = [key for key in _TOPIC_KEYS if getattr(self, key) is not None]
+        if not self.is_topic and (stated or self.kind is SourceKind.KAFKA):
+            yield f"`{(*stated, 'kind: kafka')[0]}` needs a `path` such as kafka://host:9092/topic"
+        if self.is_topic and self.stated_kind is not SourceKind.KAFKA:
+            yield f"the path is a Kafka topic, so the kind cannot be `{self.stated_kind}`"
+        if self.is_topic and self.format not in {None, FileType.JSON, FileType.AVRO}:
+            yield "the `format` of a topic must be `json` or `avro`"
+        if self.avro_schema and self.format is FileType.JSON:
+            yield "`avro_schema` does not apply to `format: json`; remove one of them"
+        if self.since and self.until and self.since >= self.until:
+            yield "`since` must be before `until`"
+        if self.offsets is not None and self.version is not None:
+            yield "`version` includes the offsets; remove `offsets` or `version`"
+        reversed_ = (number for number, (a, b) in (self.offsets or {}).items() if a > b)
+        yield from (f"the `offsets` of partition {n} end before they start" for n in reversed_)
+
+    @property
+    def is_topic(self) -> bool:
+        """Whether `path` is a Kafka topic."""
+        return is_topic(self.path)
+
     @property
     def stated_kind(self) -> SourceKind | None:
-        """The kind, if `kind` or another key determines it."""
+        """The kind, if `kind`, another key or the address of a topic determines it."""
         implied = (kind for key, kind in NAMING_KEYS.items() if getattr(self, key) is not None)
-        return self.kind or next(implied, None)
+        return self.kind or next(implied, SourceKind.KAFKA if self.is_topic else None)
 
     @property
     def is_named_elsewhere(self) -> bool:
@@ -231,6 +292,8 @@ class Source(TableFormat, _Located):
     @property
     def variables(self) -> tuple[str, ...]:
         """The environment variables that hold the credentials for this source."""
+        if self.is_topic:
+            return KAFKA_VARIABLES
         properties = self.catalog if isinstance(self.catalog, dict) else {}
         texts = [self.path, *(self.http_headers or {}).values(), *properties.values()]
         return find_variables(" ".join(texts))
@@ -260,4 +323,15 @@ class Source(TableFormat, _Located):
             address = f"{address} in {strip_login(place)}"
         if self.version is not None:
             address = f"{address}@{self.version}"
+        for key, bound in self.model_dump(mode="json", include=set(_BOUNDS)).items():
+            text = {int(n): bound[n] for n in sorted(bound, key=int)} if key == "offsets" else bound
+            address += f" {key} {text}".removesuffix("T00:00:00")
         return address if self.query is None else f"{address}: {' '.join(self.query.split())}"
+
+
+def _require_topic(path: str) -> str:
+    try:
+        Topic.parse(path)
+    except TopicError as error:
+        raise InvalidValueError(str(error), code=error.code) from None
+    return path

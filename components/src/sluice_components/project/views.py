@@ -22,6 +22,7 @@ from sluice_package.schema import Column, ColumnType
 from sluice_components.errors import InvalidValueError
 from sluice_components.project.field_types import ColumnName, Duration, Section
 from sluice_components.project.source import Source
+from sluice_components.table.topic_columns import TIMESTAMP
 
 ALL_EVENTS: Final = "*"
 MICROSECOND: Final = timedelta(microseconds=1)
@@ -229,7 +230,10 @@ class View(Section):
     time: ColumnName | None = None
     """When each event happened. Without it, all rows are visible and `latest` needs unique keys."""
     known_at: ColumnName | None = None
-    """When each event became known, if that can be later than `time`."""
+    """When each event became known, if that can be later than `time`.
+
+    For a Kafka topic, it defaults to the record's timestamp, `_kafka_timestamp`.
+    """
     id: ColumnName | None = None
     """Identifies an event, so that repeated deliveries count once."""
     inclusive: bool = Field(default=False, exclude_if=_is_unset)
@@ -257,6 +261,13 @@ class View(Section):
         return pair_keys(self.key)
 
     @property
+    def arrival(self) -> str | None:
+        """The column with the time at which each event became known, stated or by default."""
+        if self.known_at is None and self.source.is_topic and self.time not in {None, TIMESTAMP}:
+            return TIMESTAMP
+        return self.known_at
+
+    @property
     def names(self) -> tuple[str, ...]:
         """The names of the features, latest values first."""
         latest = (self.rename.get(column, column) for column in self.latest)
@@ -268,7 +279,7 @@ class View(Section):
         for name, column in (*self.keys.items(), *latest):
             if name in schema:
                 yield column, schema[name].value
-        yield from ((column, "timestamp") for column in (self.time, self.known_at) if column)
+        yield from ((column, "timestamp") for column in (self.time, self.arrival) if column)
         yield from ((column, kind.value) for column, kind in self.types.items())
 
     def build_spec(self, schema: Mapping[str, ColumnType]) -> ViewSpec:
@@ -303,9 +314,10 @@ class View(Section):
                 ],
                 "max_age": to_microseconds(self.max_age),
                 "aggregates": aggregates,
+                "known_at": self.arrival,
                 "tile": to_microseconds(self.tile) or 1,
             }
-            | self.model_dump(include={"time", "known_at", "id", "inclusive"})
+            | self.model_dump(include={"time", "id", "inclusive"})
         )
 
 

@@ -20,6 +20,7 @@ from sluice_components.errors import SourceError
 from sluice_components.table.file import TableFile
 from sluice_components.table.format import FileType
 from sluice_components.table.partition import FolderFile
+from sluice_components.table.topic_file import TopicFile
 
 FIELD_ID: Final = b"PARQUET:field_id"
 _NAMES: Final = b"sluice.names"
@@ -133,6 +134,8 @@ def map_field(field: pa.Field, names: Sequence[str], field_id: int | None = None
 
 def number_rows(file: TableFile, start: int, count: int) -> NDArray[np.int64]:
     """Return the numbers in the file of some consecutive rows, which skip the deleted ones."""
+    if isinstance(file, TopicFile):
+        return file.number_rows(start, count)
     places = np.arange(start, start + count)
     if isinstance(file, LakeFile) and len(file.deleted):
         places += np.searchsorted(file.deleted - np.arange(len(file.deleted)), places, "right")

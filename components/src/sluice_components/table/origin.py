@@ -10,8 +10,10 @@ from typing import Any, Final
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
+from sluice_topics.address import is_topic
 
 from sluice_components.table.read import LoadedTable
+from sluice_components.table.topic_file import format_places
 
 ORIGIN_KEY: Final = "source"
 
@@ -35,6 +37,8 @@ def read_origin(frame: pd.DataFrame, rows: Any = slice(None)) -> "pd.Series[str]
     while not all(name.startswith(kept["files"][0][:start]) for name in kept["files"]):
         start = kept["files"][0].rfind("/", 0, start - 1) + 1  # keep the names of subfolders
     names = np.array([name[start:] for name in kept["files"]], dtype=object)
+    if is_topic(kept["files"][0]):
+        return names[0] + pd.Series(format_places(_unpack(kept["line"])[rows]), dtype="str")
     lines: pd.Series[Any] = pd.Series(_unpack(kept["line"])[rows]).astype("str")
     files = pd.Series(names[_unpack(kept["file"])[rows]], dtype="str")
     return files.where(lines == "0", files + ":" + lines).astype("str")

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from sluice_components.errors import ProjectError
 from sluice_components.problem import format_path
+from sluice_components.project.avro_schemas import is_schema_file, read_schema
 from sluice_components.project.field_types import require_dns_label
 from sluice_components.project.json_schema import project_json_schema
 from sluice_components.project.parse import parse_sections
@@ -52,8 +53,9 @@ def write_project_file(file: Path, text: str) -> None:
     schema.write_text(json.dumps(project_json_schema(), indent=2) + "\n")
 
 
-_TEXTS: Final = frozenset({"path", "query", "version", "repo"})
+_TEXTS: Final = frozenset({"path", "query", "version", "repo", "avro_schema"})
 """Keys whose values are used verbatim instead of being parsed as YAML."""
+_OF_ONE_TOPIC: Final = frozenset({"version", "offsets", "avro_schema", "since", "until"})
 _SYMBOLS: Final = frozenset({"separator", "decimal", "thousands", "dates", "sheet"})
 """Keys whose text, such as `,` or `%d.%m.%Y`, is not YAML once the shell has removed its quotes."""
 
@@ -77,6 +79,7 @@ def write_draft(
         DataError: The table cannot be read, or has nothing to predict.
     """
     from sluice_components.draft.infer import infer_project  # noqa: PLC0415 - slow to import
+    from sluice_components.draft.yaml_text import write_value  # noqa: PLC0415 - slow to import
     from sluice_components.project.load import load_project  # noqa: PLC0415 - slow to import
 
     require_name(name)
@@ -84,10 +87,16 @@ def write_draft(
     shared = dict(source)
     if isinstance(main.version, int):
         shared = {key: text for key, text in shared.items() if key != "version"}
+    if main.is_topic:
+        shared = {key: text for key, text in shared.items() if key not in _OF_ONE_TOPIC}
     paths = (path for path in dict.fromkeys(others) if path != source["path"])
     linked = [parse_source({**shared, "path": path}, file.parent) for path in paths]
     draft = infer_project(name, main, file.parent, target, others=linked)
-    write_project_file(file, draft.text)
+    text = draft.text
+    if main.avro_schema and is_schema_file(path := source["avro_schema"]):
+        stated = write_value(os.path.relpath(path, file.parent))
+        text = text.replace(write_value(main.avro_schema), stated)
+    write_project_file(file, text)
     load_project(file)
     return list(draft.findings)
 
@@ -112,6 +121,8 @@ def parse_source(given: Mapping[str, str], folder: Path) -> Source:
     values = {key: _parse_option(key, text) for key, text in given.items()}
     if "://" not in values["path"] and values.keys().isdisjoint(NAMING_KEYS):
         values["path"] = os.path.relpath(values["path"], folder)
+    if is_schema_file(values.get("avro_schema")):
+        values["avro_schema"] = read_schema(Path(), values["avro_schema"])
     found = parse_sections({"source": values})
     if problems := [problem for problem in found.problems if problem.path[0] == "source"]:
         lines = (f"{format_path(problem.path)}: {problem.message}" for problem in problems)

@@ -10,6 +10,7 @@ from sluice_components.errors import ProjectError, SecretError
 from sluice_components.problem import format_path
 from sluice_components.project.config import Source
 from sluice_components.project.parse import parse_sections
+from sluice_components.project.source import KAFKA_VARIABLES
 from sluice_components.project.yaml_document import find_repeated_keys, parse_value
 
 
@@ -86,7 +87,7 @@ def require_variables(names: tuple[str, ...]) -> None:
         SecretError: A variable is not set.
     """
     for name in names:
-        if not os.environ.get(name):
+        if not os.environ.get(name) and name not in KAFKA_VARIABLES:
             raise SecretError(
                 f"the source needs the variable {name}; add it to the Secret sluice-pipeline and to"
                 " the Helm value kfp.pipelines.sourceVariables",

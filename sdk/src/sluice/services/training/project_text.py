@@ -14,9 +14,10 @@ from sluice_components.draft.infer import infer_project
 from sluice_components.draft.project import Draft
 from sluice_components.draft.yaml_text import write_value
 from sluice_components.errors import ProjectError
+from sluice_components.project.avro_schemas import list_schema_files
 from sluice_components.project.config import Project
 from sluice_components.project.load import build_project
-from sluice_components.project.shared_views import list_view_files
+from sluice_components.project.shared_views import inline_views, list_view_files
 from sluice_components.project.yaml_document import Document, parse_document, read_text
 
 from sluice.services.cluster.sources import list_local_files, list_local_tables
@@ -143,9 +144,10 @@ def save_project(text: str, base: Path, folder: Path) -> Path:
         SourceError: A source no longer exists.
     """
     document, file = parse_document(text, FILE), folder / FILE
-    project, views = build_project(document, base), list_view_files(document.values).values()
+    project, shared = build_project(document, base), inline_views(document.values, base).values
+    inlined = [*list_view_files(document.values).values(), *list_schema_files(shared).values()]
     is_there = base.resolve() == folder.resolve()
-    copies = {} if is_there else _list_copies(project, views, base, folder)
+    copies = {} if is_there else _list_copies(project, inlined, base, folder)
     taken = [to for to, source in copies.items() if to.exists() and not cmp(source, to, False)]  # noqa: FBT003 - compares the content
     if file.exists() and file.read_bytes() != text.encode():
         taken.append(file)
@@ -164,12 +166,12 @@ def save_project(text: str, base: Path, folder: Path) -> Path:
 
 
 def _list_copies(
-    project: Project, views: Iterable[str], base: Path, folder: Path
+    project: Project, inlined: Iterable[str], base: Path, folder: Path
 ) -> dict[Path, Path]:
     """Return the source of each file that the folder needs. Absolute paths need no copy."""
     own = project.features.function
     tables = [source.path for source in list_local_tables(project, base)]
-    paths = [*list_local_files(project, base), *tables, *views, *([own.file] if own else [])]
+    paths = [*list_local_files(project, base), *tables, *inlined, *([own.file] if own else [])]
     needed = [path for path in paths if (base / path).resolve() != (folder / path).resolve()]
     if outside := [path for path in needed if ".." in Path(path).parts or path in tables]:
         raise ProjectError(

@@ -1,0 +1,69 @@
+"""The records of a Kafka topic as a Parquet file, which is written when it is first opened."""
+
+import json
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, ClassVar, Final
+
+import numpy as np
+import pyarrow.parquet as pq
+from numpy.typing import NDArray
+from typing_extensions import override
+
+from sluice_components.table.file import TableFile
+from sluice_components.table.format import FileType
+from sluice_components.table.topic_columns import OFFSET, PARTITION
+
+_OFFSET_BITS: Final = 46
+_MOST_WARNINGS: Final = 10
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TopicFile(TableFile):
+    """A range of records. Its `size` is a placeholder, because the records may still be unread."""
+
+    known_type: ClassVar[FileType | None] = FileType.PARQUET
+    identity: str
+    """A digest of the topic's id, the offsets, and the settings that turn records into rows."""
+    report: Path
+    """A JSON file with `version` and `warnings`, which exists once the records have been read."""
+
+    @override
+    def digest(self) -> str:
+        """Return the identity. No record is read."""
+        return self.identity
+
+    def read_report(self) -> dict[str, Any]:
+        """Return what reading the records showed, or nothing if they have not been read."""
+        return dict(json.loads(self.report.read_bytes())) if self.report.exists() else {}
+
+    def number_rows(self, start: int, count: int) -> NDArray[np.int64]:
+        """Return the partition and offset of consecutive rows, each packed into one number."""
+        with self.open() as stream:
+            reader = pq.ParquetFile(stream)
+            sizes = [reader.metadata.row_group(n).num_rows for n in range(reader.num_row_groups)]
+            bounds = np.cumsum([0, *sizes])
+            groups = np.flatnonzero((bounds[1:] > start) & (bounds[:-1] < start + count))
+            table = reader.read_row_groups(groups.tolist(), [PARTITION, OFFSET])
+        rows = table.slice(start - bounds[groups[0]], count)
+        return np.asarray(rows[PARTITION].to_numpy() << _OFFSET_BITS | rows[OFFSET].to_numpy())
+
+
+def format_places(numbers: NDArray[np.int64]) -> list[str]:
+    """Format the results of `number_rows` as `[PARTITION]:OFFSET`."""
+    return ["[{}]:{}".format(*divmod(one, 1 << _OFFSET_BITS)) for one in numbers.tolist()]
+
+
+def list_warnings(files: Iterable[TableFile], columns: Collection[str] | None = None) -> list[str]:
+    """Return the warnings about topics that were read, except those about other columns."""
+    reports = (file.read_report() for file in files if isinstance(file, TopicFile))
+    found = [
+        text
+        for report in reports
+        for column, text in report.get("warnings", ())
+        if not column or columns is None or column in columns
+    ]
+    if len(found := list(dict.fromkeys(found))) > _MOST_WARNINGS:
+        found[_MOST_WARNINGS:] = [f"{len(found) - _MOST_WARNINGS:,} more columns have changed"]
+    return found
