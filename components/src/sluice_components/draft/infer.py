@@ -64,7 +64,7 @@ def infer_project(  # noqa: PLR0913 - the last two are optional
 
 
 def _profile_tables(sources: Sequence[Source], base: Path | str) -> list[Table]:
-    tables = []
+    tables = list[Table]()
     for name, source in zip(name_tables(sources), sources, strict=True):
         files = open_files(base, source)
         profile = profile_table(files, source)

@@ -38,7 +38,7 @@ def read_origin(frame: pd.DataFrame, rows: Any = slice(None)) -> "pd.Series[str]
         start = kept["files"][0].rfind("/", 0, start - 1) + 1  # keep the names of subfolders
     names = np.array([name[start:] for name in kept["files"]], dtype=object)
     if is_topic(kept["files"][0]):
-        return names[0] + pd.Series(format_places(_unpack(kept["line"])[rows]), dtype="str")
+        return pd.Series(format_places(names[0], _unpack(kept["line"])[rows]), dtype="str")
     lines: pd.Series[Any] = pd.Series(_unpack(kept["line"])[rows]).astype("str")
     files = pd.Series(names[_unpack(kept["file"])[rows]], dtype="str")
     return files.where(lines == "0", files + ":" + lines).astype("str")

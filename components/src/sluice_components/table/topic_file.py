@@ -50,9 +50,9 @@ class TopicFile(TableFile):
         return np.asarray(rows[PARTITION].to_numpy() << _OFFSET_BITS | rows[OFFSET].to_numpy())
 
 
-def format_places(numbers: NDArray[np.int64]) -> list[str]:
-    """Format the results of `number_rows` as `[PARTITION]:OFFSET`."""
-    return ["[{}]:{}".format(*divmod(one, 1 << _OFFSET_BITS)) for one in numbers.tolist()]
+def format_places(topic: str, numbers: NDArray[np.int64]) -> list[str]:
+    """Format the results of `number_rows` as `TOPIC[PARTITION]:OFFSET`."""
+    return ["{}[{}]:{}".format(topic, *divmod(one, 1 << _OFFSET_BITS)) for one in numbers.tolist()]
 
 
 def list_warnings(files: Iterable[TableFile], columns: Collection[str] | None = None) -> list[str]:
