@@ -6,11 +6,13 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import asdict, replace
 from http import HTTPStatus
+from typing import Any
 
 from fastapi import Depends, FastAPI, Request
 from fastapi.exceptions import RequestValidationError
 from fastapi.responses import JSONResponse, PlainTextResponse, Response
 from starlette.exceptions import HTTPException
+from typing_extensions import override
 
 from sluice_ledger import api_types
 from sluice_ledger.errors import StoreError
@@ -35,6 +37,16 @@ from sluice_ledger.server.request_body import RECORD_TYPES, RecordType, parse_bo
 logger = logging.getLogger(__name__)
 
 
+class _Application(FastAPI):
+    """Adds the request bodies, which the routes parse themselves, to the OpenAPI document."""
+
+    @override
+    def openapi(self) -> dict[str, Any]:
+        document = super().openapi()
+        document["components"]["schemas"].update(body_schemas()[1]["$defs"])
+        return document
+
+
 def make_app(service: Service) -> FastAPI:
     """Create the application, which runs the service from startup to shutdown."""
 
@@ -44,7 +56,7 @@ def make_app(service: Service) -> FastAPI:
         yield
         await asyncio.to_thread(service.close)
 
-    app = FastAPI(
+    app = _Application(
         title="Sluice ledger",
         openapi_url="/v1/openapi.json",
         docs_url=None,
@@ -60,7 +72,6 @@ def make_app(service: Service) -> FastAPI:
     _add_health(app, service)
     _add_error_handlers(app)
     _count_requests(app, service.metrics)
-    app.openapi()["components"]["schemas"].update(body_schemas()[1]["$defs"])
     return app
 
 
