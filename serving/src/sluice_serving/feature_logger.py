@@ -80,9 +80,10 @@ class FeatureLogger:
         self, answered: AnsweredRequest, features: ServedFeatures, rows: list[int]
     ) -> list[ServedRow]:
         fills = [LoggedFill.model_validate(view.status or view) for view in features.views]
-        user = [answered.subject[:DIGEST_LENGTH]] if answered.subject else []
         logged = []
         for row in rows:
+            request_id, place, subject = answered.identify(row)
+            user = [subject[:DIGEST_LENGTH]] if subject else []
             keys = {name: cells[row] for name, cells in features.keys.items()}
             lookups = {
                 view.name: LoggedLookup(
@@ -96,8 +97,8 @@ class FeatureLogger:
             entities = (digest_entity(str(key)) for key in keys.values() if key is not None)
             logged.append(
                 ServedRow(
-                    request_id=answered.request_id,
-                    row=row,
+                    request_id=request_id,
+                    row=place,
                     deployment=self._settings.deployment,
                     revision=self._settings.revision,
                     body=LoggedRow(keys=keys, views=lookups).model_dump_json(exclude_defaults=True),

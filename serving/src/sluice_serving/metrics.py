@@ -111,9 +111,10 @@ class FeatureMetrics:
             view: [counter.labels(*self._labels, view) for counter in counters] for view in views
         }
 
-    def count(self, features: ServedFeatures, seconds: float) -> None:
-        """Count a successful lookup."""
-        self._seconds.observe(seconds)
+    def count(self, features: ServedFeatures, seconds: float | None) -> None:
+        """Count a successful lookup. One for stream records has no time of its own."""
+        if seconds is not None:
+            self._seconds.observe(seconds)
         for view in features.views:
             rows, unknown, ahead = self._views[view.name]
             rows.inc(len(view.found))

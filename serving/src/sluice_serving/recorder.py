@@ -62,6 +62,14 @@ class AnsweredRequest(NamedTuple):
     at: float
     segments: dict[str, list[str]] | None = None
     subject: str | None = None
+    records: tuple[Sequence[str], Sequence[str | None]] | None = None
+    """The request ID and subject of each row, if the rows are separate records of a stream."""
+
+    def identify(self, row: int) -> tuple[str, int, str | None]:
+        """Return the request ID, row and subject under which the ledger stores a row."""
+        if self.records is None:
+            return self.request_id, row, self.subject
+        return self.records[0][row], 0, self.records[1][row]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -14,6 +14,8 @@ REQUEST_ID_HEADER = "x-request-id"
 MIRROR_HEADER = "x-sluice-mirror"
 FALLBACK_HEADER = "x-sluice-fallback"
 DEADLINE_HEADER = "x-sluice-deadline"
+RECORDS_HEADER = "x-sluice-records"
+"""Marks a micro-batch from the stream scorer."""
 USER_HEADER = "x-sluice-user"
 MAX_ID_LENGTH = 256
 

@@ -73,9 +73,10 @@ class ReviewSampler:
 
     def _build_row(self, answered: AnsweredRequest, row: int, selected: SelectedRow) -> ReviewRow:
         confidences = answered.answer.confidences
+        request_id, place, _ = answered.identify(row)
         return ReviewRow(
-            request_id=answered.request_id,
-            row=row,
+            request_id=request_id,
+            row=place,
             deployment=self._labels.deployment,
             revision=self._labels.revision,
             inputs=selected.inputs,

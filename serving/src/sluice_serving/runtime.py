@@ -44,6 +44,7 @@ from sluice_serving.model_service import (
     read_identity,
 )
 from sluice_serving.openapi import build_openapi
+from sluice_serving.record_batch import RecordBatch, build_document, record_traffic
 from sluice_serving.request_id import FALLBACK_HEADER
 from sluice_serving.response import (
     build_parameters,
@@ -140,6 +141,21 @@ class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
             if not read_headers(payload).get(FALLBACK_HEADER):
                 service.metrics.count(outcome, max(ended - started, late))
         return response
+
+    async def score_records(self, batch: RecordBatch) -> Any:
+        """Return the results of a batch of stream records, or why it must be sent again."""
+        if not self.ready or self._service is None or self._scheduler is None:
+            return _describe_outage(code="ModelNotReady", reason=self.refused or "it is loading")
+        try:
+            scored = await self._scheduler.score(batch)
+        except FailedModelError as error:
+            self._trace.note(f"A batch of records failed: {error}", error.__cause__ or error)
+            return _describe_outage(code=error.code, reason=str(error))
+        if failed := [one for one in scored.problems if one.outcome is Outcome.FAILED]:
+            line = f"Record {batch.ids[failed[0].row]} failed: {failed[0].reason}"
+            self._trace.note(line, failed[0].error.__cause__ or failed[0].error)
+        record_traffic(self._service, batch, scored)
+        return build_document(self._service, batch, scored)
 
     async def predict_stream(
         self, payloads: AsyncIterator[InferenceRequest]
@@ -265,3 +281,7 @@ class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
     def _extra_parameters(self) -> dict[str, object]:
         parameters = self._settings.parameters
         return (parameters.extra if parameters is not None else None) or {}
+
+
+def _describe_outage(*, code: str, reason: str) -> dict[str, str]:
+    return {"code": code, "error": reason}

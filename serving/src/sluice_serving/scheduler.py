@@ -12,6 +12,7 @@ from sluice_serving.errors import FeaturesUnavailableError, MissedDeadlineError
 from sluice_serving.feature_lookup import CompletedInputs, FeatureLookup
 from sluice_serving.model_service import ModelService, PredictedRows
 from sluice_serving.model_threads import ModelThreads, shield_quietly
+from sluice_serving.record_batch import BatchScorer, RecordBatch, ScoredBatch
 from sluice_serving.request_id import RequestIdentity
 
 MAX_SMALL_ROWS = 128
@@ -28,6 +29,8 @@ LOOKUP_THREADS = 8
 LOOKUP_WAIT_FACTOR = 2
 """A lookup may wait for a thread for as long as it may wait for the store."""
 ROWS_PER_LOOKUP_TIMEOUT = 1_000
+SEARCH_SHARE = 0.25
+"""The share of its timeout that a batch of records may spend on finding the bad ones."""
 
 
 class Scheduler:
@@ -70,6 +73,33 @@ class Scheduler:
                     return await shield_quietly(running)
         except TimeoutError:
             raise MissedDeadlineError from None
+
+    async def score(self, batch: RecordBatch) -> ScoredBatch:
+        """Score a batch of stream records in a thread for large requests.
+
+        Raises:
+            FailedModelError: The model or the online store is unavailable, or the call timed out.
+        """
+        service, started = self._service, time.perf_counter()
+        seconds = service.settings.timeout_seconds
+
+        def score() -> ScoredBatch:
+            return BatchScorer(service, batch, seconds * SEARCH_SHARE).score()
+
+        try:
+            with service.metrics.in_flight.track_inprogress():
+                scored = await shield_quietly(self._large.run(score, seconds))
+        except FeaturesUnavailableError as error:
+            assert service.lookup is not None
+            service.lookup.metrics.count_error(error.code)
+            raise
+        finally:
+            service.metrics.busy_seconds.inc(time.perf_counter() - started)
+        scored.seconds = time.perf_counter() - started
+        for _, predicted in scored.parts:
+            if service.lookup and predicted.features:
+                service.lookup.metrics.count(predicted.features, None)
+        return scored
 
     def close(self) -> None:
         """Stop the threads that do not hang."""

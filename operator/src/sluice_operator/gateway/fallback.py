@@ -20,7 +20,7 @@ from sluice_operator.gateway.envoy_api import Json
 FILTER = "sluice.fallback"
 FALLBACK_HEADER = "x-sluice-fallback"
 """On a request, the reason for the fallback. On a response, the source of the response."""
-GATEWAY_HEADERS = (FALLBACK_HEADER, "x-sluice-deadline", "x-sluice-outputs")
+GATEWAY_HEADERS = (FALLBACK_HEADER, "x-sluice-deadline", "x-sluice-outputs", "x-sluice-records")
 """Model servers trust these headers, so clients must not be able to send them."""
 STATS_TAGS = (
     {"tag_name": "deployment", "regex": r"\.sluice_fallbacks(\.deployment=([^.]+))"},

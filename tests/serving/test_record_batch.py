@@ -1,0 +1,119 @@
+"""Each record of a micro-batch gets its own result or problem."""
+
+import asyncio
+
+import pytest
+from mlserver import ModelSettings
+from mlserver.settings import ModelParameters
+from sklearn.linear_model import LogisticRegression
+from sluice_features.online import open_store, write_values
+from sluice_serving.record_batch import BatchScorer, RecordBatch
+from sluice_serving.recorder import AnsweredRequest
+from sluice_serving.runtime import SluiceModel
+from support.models.packages import loan_model, loan_package
+from support.models.view_packages import DEBTS, debt_package
+
+LOAN = {"amount": 5000.0, "age": 40, "region": "north", "member": True}
+
+
+class Fragile:
+    """Raises for the age 99, and for everything while `is_broken`."""
+
+    is_broken = False
+
+    def __init__(self):
+        self.model = loan_model(LogisticRegression())
+        self.classes_ = self.model.classes_
+
+    def predict(self, frame):
+        if Fragile.is_broken or (frame["age"] == 99).any():
+            raise ArithmeticError("too old")
+        return self.model.predict(frame)
+
+
+def build_batch(records, **more):
+    ids = [f"id-{row}" for row in range(len(records))]
+    return RecordBatch(records=records, ids=ids, subjects=[None] * len(records), **more)
+
+
+def run(folder, work, **extra):
+    async def load_and_work():
+        parameters = ModelParameters(uri=str(folder), extra={"revision": "loans-1", **extra})
+        settings = ModelSettings(name="loans", implementation=SluiceModel, parameters=parameters)
+        model = SluiceModel(settings)
+        model.ready = await model.load()
+        try:
+            return await work(model)
+        finally:
+            await model.unload()
+
+    return asyncio.run(load_and_work())
+
+
+@pytest.fixture(scope="module")
+def fragile(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("fragile")
+    loan_package(folder, Fragile())
+    return folder
+
+
+def test_bad_records_do_not_fail_their_batch(fragile):
+    records = [LOAN] * 20
+    records[3], records[7], records[19] = LOAN | {"age": 99}, LOAN | {"age": "old"}, {"amount": 1}
+
+    reply = run(fragile, lambda model: model.score_records(build_batch(records)))
+
+    assert sorted(reply["rows"]) == [row for row in range(20) if row not in {3, 7, 19}]
+    assert len(reply["outputs"]["prediction"]) == len(reply["recorded"]["prediction"]) == 17
+    problems = {row: (outcome, reason) for row, outcome, _, reason in reply["problems"]}
+    assert [problems[row][0] for row in (3, 7, 19)] == ["failed", "rejected", "rejected"]
+    assert problems[7][1].startswith("age: 'old'")
+
+
+def test_model_that_fails_on_its_example_is_an_outage(fragile, monkeypatch):
+    async def break_and_score(model):
+        monkeypatch.setattr(Fragile, "is_broken", True)
+        return [await model.score_records(build_batch(records)) for records in ([LOAN], [])]
+
+    assert [reply["code"] for reply in run(fragile, break_and_score)] == ["ModelRaised"] * 2
+
+
+def test_search_without_time_left_still_makes_progress(fragile):
+    async def score(model):
+        return BatchScorer(model._service, build_batch([{}] * 100), seconds=-1).score()
+
+    assert [problem.row for problem in run(fragile, score).problems] == [0]
+
+
+def test_replaced_output_is_recorded_unchanged(fragile):
+    spec = '{"classes": ["0"], "action": "Replace"}'
+    batch = build_batch([LOAN | {"amount": 90_000.0}], outputs=spec)
+    reply = run(fragile, lambda model: model.score_records(batch))
+    assert (reply["outputs"]["prediction"], reply["outputs"]["replaced"]) == ([0], [True])
+    assert reply["recorded"]["prediction"] == ["1"]
+
+
+def test_views_apply_per_record_and_a_stale_store_rejects_nothing(tmp_path):
+    debt_package(tmp_path / "package")
+    url, then = f"sqlite:///{tmp_path}/features.db", "1970-01-01T00:00:01"
+    with open_store(url) as store:
+        write_values(
+            store, DEBTS, {"customer": [1, 2], "amount": [9.0, -5.0]}, as_of=1, event_time=0
+        )
+    timely = [LOAN | {"customer": customer, "asked_at": then} for customer in (1, 2, 3)]
+
+    async def score(model):
+        batches = (timely, [LOAN | {"customer": 1}])
+        return [await model.score_records(build_batch(records)) for records in batches]
+
+    scored, stale = run(tmp_path / "package", score, feature_store=url)
+
+    assert (scored["rows"], scored["outputs"]["unknown_entity"]) == ([0, 2], [False, True])
+    assert [problem[:2] for problem in scored["problems"]] == [(1, "rejected")]
+    assert stale["code"] == "ViewOutOfDate"
+
+
+def test_reviews_and_served_features_name_each_record():
+    request = AnsweredRequest("request", mirrored=False, answer=None, at=0.0, subject="user")
+    stream = request._replace(records=(["a", "b"], [None, "other"]))
+    assert (request.identify(1), stream.identify(1)) == (("request", 1, "user"), ("b", 0, "other"))
