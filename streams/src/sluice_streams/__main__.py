@@ -12,6 +12,8 @@ from sluice_kube.errors import SluiceError
 
 from sluice_streams.deployment import DeploymentWatch, open_source
 from sluice_streams.host import Host
+from sluice_streams.scoring.recorder import record_results
+from sluice_streams.scoring.scorer import Scorer
 from sluice_streams.settings import load_settings
 from sluice_streams.status_server import serve_status
 from sluice_streams.worker import Context, Worker
@@ -20,7 +22,11 @@ from sluice_streams.worker import Context, Worker
 def list_workers(context: Context) -> dict[str, Worker]:
     """Return the workers that `spec.stream` requires, by name."""
     workers: dict[str, Worker] = {}
-    del context
+    if context.stream.input:
+        scorer = Scorer(context)
+        workers |= {"scorer": scorer.run, "shadow": scorer.shadow.run}
+        if context.settings.ledger:
+            workers["recorder"] = record_results
     return workers
 
 

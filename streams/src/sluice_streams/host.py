@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
+from prometheus_client import Gauge
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 from typing_extensions import override
@@ -100,6 +101,11 @@ class Host(Collector):
             yield from context.registry.collect()
 
     def _start_workers(self, context: Context) -> None:
+        text = "When the workers and their counters started, in seconds since the epoch"
+        started = Gauge(
+            "sluice_stream_start_time_seconds", text, ["deployment"], registry=context.registry
+        )
+        started.labels(context.deployment).set_to_current_time()
         running = {}
         for name, worker in self._list_workers(context).items():
             status = WorkerStatus(name)

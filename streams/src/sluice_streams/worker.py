@@ -46,6 +46,8 @@ class WorkerStatus:
     def __init__(self, name: str, clock: Callable[[], float] = time.time) -> None:
         self.name = name
         self.lag_records = 0
+        self.partitions = 0
+        """The last known size of the worker's topic, which outlives its Kafka clients."""
         self._clock = clock
         self._report = Report(State.STARTING)
         self._notice, self._notice_until = Report(State.RUNNING), 0.0
@@ -131,7 +133,7 @@ def supervise(worker: Worker, context: Context, status: WorkerStatus) -> None:
     while not context.stop.is_set():
         try:
             worker(context, status)
-        except Exception as error:  # noqa: BLE001 - reported, and the worker runs again
+        except BaseException as error:  # noqa: BLE001 - a KafkaError is not an Exception
             if status.report.state is State.RUNNING:
                 delay = FIRST_RETRY_SECONDS
             if isinstance(code := getattr(error, "code", None), str):

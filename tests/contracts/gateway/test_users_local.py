@@ -21,6 +21,8 @@ from sluice_operator.local.envoy import Envoy
 from sluice_operator.local.envoy_config import EnvoyLayout, GatewaySettings
 from sluice_operator.local.free_ports import PortPool
 from sluice_operator.rollout.users import format_rollout_id
+from sluice_streams.scoring import routes as stream_routes
+from sluice_streams.scoring.records import Record
 from support.eventually import eventually
 from support.gateway.scripted_server import ScriptedServer
 
@@ -155,6 +157,15 @@ def test_rising_weights_only_add_users_and_a_rollback_moves_all(gateway):
     gateway.start_attempt(10, candidate=OTHER)
     assert len(few & gateway.find_candidate_users()) < len(few) / 2
     assert "example.com" not in gateway.read_stats()
+
+
+def test_stream_scorer_assigns_users_as_the_gateway_does(gateway):
+    gateway.start_attempt(30)
+    users = [*USERS[:60], *(f"Zoë-{number}" for number in range(20))]
+    routes = stream_routes.Routes(deployment="churn", candidate=CANDIDATE, weight=30)
+    records = [Record(None, "id", b"{}", user) for user in users]
+    _, share = stream_routes.split_records(records, routes, stream_routes.UserHash(routes.salt))
+    assert {record.user for record in share} == gateway.find_candidate_users(users)
 
 
 def test_counts_equal_those_that_the_clients_saw(gateway):

@@ -1,0 +1,1 @@
+"""Scores the input topic exactly once. See docs/internals/stream-scoring.md."""

@@ -1,0 +1,85 @@
+"""Writes messages and the offsets of their input in one Kafka transaction.
+
+Only retriable errors are handled here. After any other, the worker starts again with new clients:
+`init_transactions` then completes or aborts the open transaction, and the committed offsets show
+which. That also covers a commit whose outcome is unknown.
+
+Source: "Transactional producer API" in librdkafka's rdkafka.h, and KIP-447 for fencing.
+"""
+
+import os
+import time
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from functools import partial
+
+from confluent_kafka import KafkaException, Producer
+from sluice_topics.settings import build_producer_settings, read_timeout
+
+from sluice_streams.reader import Reader
+from sluice_streams.scoring.messages import LEDGER_HEADER, Outgoing
+
+TRANSACTION_SECONDS = 10
+"""How long a dead scorer's transaction can block readers. It opens only after scoring."""
+_RETRY_SECONDS = 0.1
+
+
+class TransactionalWriter:
+    """The producer of one scorer."""
+
+    def __init__(self, reader: Reader, transactional_id: str) -> None:
+        """Fence the previous producer with this ID, and end its transaction."""
+        self._reader = reader
+        settings = build_producer_settings(
+            reader.brokers, os.environ, transactional_id=transactional_id
+        )
+        tuning = {"transaction.timeout.ms": TRANSACTION_SECONDS * 1000, "retry.backoff.ms": 10}
+        self._producer = Producer(settings | tuning | {"delivery.report.only.error": True})
+        self._producer.init_transactions(read_timeout(os.environ))
+
+    def commit(self, messages: Mapping[str, Iterable[Outgoing]]) -> None:
+        """Write the messages of each topic, and commit the reader's last batch with them."""
+        producer, reader = self._producer, self._reader
+        deadline = time.monotonic() + TRANSACTION_SECONDS
+        producer.begin_transaction()
+        try:
+            for topic, outgoing in messages.items():
+                self._produce(topic, outgoing)
+            send_offsets = partial(
+                producer.send_offsets_to_transaction,
+                reader.offsets,
+                reader.group_metadata,
+                TRANSACTION_SECONDS,
+            )
+            _retry(send_offsets, deadline)
+            _retry(producer.commit_transaction, deadline)
+        except KafkaException as error:
+            if error.args[0].txn_requires_abort():
+                with suppress(KafkaException):  # only releases the readers sooner
+                    producer.abort_transaction(TRANSACTION_SECONDS)
+            raise
+        reader.mark_done()
+
+    def _produce(self, topic: str, messages: Iterable[Outgoing]) -> None:
+        produce = self._producer.produce
+        for key, value, entry in messages:
+            headers: list[tuple[str, str | bytes | None]] = (
+                [(LEDGER_HEADER, entry)] if entry else []
+            )
+            try:
+                produce(topic, value, key, headers=headers)
+            except BufferError:
+                self._producer.flush()  # ends with the transaction's timeout at the latest
+                produce(topic, value, key, headers=headers)
+
+
+def _retry(call: Callable[[], object], deadline: float) -> None:
+    while True:
+        try:
+            call()
+        except KafkaException as error:
+            if not error.args[0].retriable() or time.monotonic() > deadline:
+                raise
+            time.sleep(_RETRY_SECONDS)
+        else:
+            return

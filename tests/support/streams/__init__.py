@@ -1,0 +1,1 @@
+"""Runs the stream process against model servers, without an operator."""
