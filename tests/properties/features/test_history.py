@@ -2,11 +2,14 @@
 
 import math
 import random
+from contextlib import closing
 
 import pyarrow as pa
 import pytest
 from sluice_components.ingest.views.history import add_rows, open_session, read_features
 from sluice_features.definition import Condition
+from sluice_features.sql import buckets
+from sluice_features.sql.duckdb_session import DuckDbSession
 from sluice_features.sql.events import select_events
 from support.features.oracle import (
     DAY,
@@ -74,6 +77,25 @@ def test_features_equal_those_of_the_oracle(session, seed, changes):
     case.rows.append({"customer": 1, "at": None})
 
     assert_agrees(session, make_spec(**changes), case)
+
+
+@pytest.mark.parametrize("keys", [2, 40], ids=["empty buckets", "full buckets"])
+def test_views_that_exceed_the_memory_are_computed_in_buckets(monkeypatch, tmp_path, keys):
+    case = generate(3, events=1500, rows=600, keys=keys)
+    specs = [
+        make_spec(known_at=None, aggregates=aggregates("sum", over=DAY)),
+        make_spec(latest=(), max_age=None, aggregates=aggregates("count")),
+        make_spec(latest=(), max_age=None, aggregates=aggregates("max", over=HOUR), known_at=None),
+    ]
+    monkeypatch.setattr(buckets, "MEMORY_SHARE", 2**17 / 2**30)
+
+    with closing(DuckDbSession(memory=2**30, spill=tmp_path)) as session:
+        found = run(session, specs, case)
+        (result,) = tmp_path.glob("*/stored_*")  # intermediate tables are deleted
+        assert not list(result.parent.glob("bucket_*"))
+
+    expected = [a | b | c for a, b, c in zip(*(compute(s, *case) for s in specs), strict=True)]
+    assert find_differences(expected, found)[:5] == []
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,8 @@ from pathlib import Path
 import numpy as np
 import pandas as pd
 import pyarrow as pa
+from sluice_features.sql.buckets import prepare_history
 from sluice_features.sql.events import quote_column
-from sluice_features.sql.history import build_history
 from sluice_package.schema import Column
 
 from sluice_components.dataset import ROW_ID, Dataset, find_dtype
@@ -139,7 +139,7 @@ class _PartBuilder:
                 engine, view.source, spec, rows="view_rows", events=events[-1], time=join.time
             )
         report_progress("computing the features")
-        query = build_history(specs, "view_rows", events, join.time, ROW_ID)
+        query = prepare_history(engine, specs, "view_rows", events, join.time, ROW_ID)
         files = engine.write(query.order_by(quote_column(ROW_ID)), f"{engine.scratch()}/rows")
         return self._attach(rows, files, [name for spec in specs for name in spec.features])
 

@@ -9,7 +9,8 @@ from functools import partial
 import numpy as np
 import pyarrow as pa
 from sluice_features.definition import ViewSpec
-from sluice_features.sql.history import ROW, build_history
+from sluice_features.sql.buckets import prepare_history
+from sluice_features.sql.history import ROW
 from sluice_features.sql.session import SqlSession
 from sqlglot import exp
 
@@ -125,7 +126,7 @@ def _stream_features(
     session: SqlSession, specs: Sequence[ViewSpec], events: Sequence[str]
 ) -> Callable[[int], pa.Table]:
     """Return a function that returns the features of the next so many rows."""
-    history = build_history(specs, _ROWS, events, _TIME).subquery("history")
+    history = prepare_history(session, specs, _ROWS, events, _TIME).subquery("history")
     batches = session.read(exp.select("*").from_(history).order_by(exp.Literal.number(1)))
     types = {name: ARROW_TYPES[kind] for spec in specs for name, kind in spec.features.items()}
     waiting = batches.schema.empty_table()

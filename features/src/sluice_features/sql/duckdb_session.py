@@ -1,12 +1,16 @@
 """The embedded SQL engine. DuckDB spills to disk when a query exceeds its memory limit."""
 
+# ruff: noqa: S608 - names and paths are quoted
+
 import glob
 import re
-from collections.abc import Iterator, Sequence
+import shutil
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from tempfile import gettempdir, mkdtemp
 from typing import Final
+from uuid import uuid4
 
 import duckdb
 import pyarrow as pa
@@ -17,6 +21,8 @@ from sluice_features.errors import NO_ROOM, FeatureError
 from sluice_features.scratch import SPILL_PREFIX, ScratchFolder
 
 BATCH_ROWS: Final = 2**16
+_BUCKET_GROUP_ROWS: Final = 2**14
+"""The writer of each bucket holds one row group in memory."""
 _MEMORY_SHARE: Final = 0.5
 """The default limit, as a share of DuckDB's own: 80% of the cgroup's or the machine's memory.
 Python and Arrow need the rest."""
@@ -84,9 +90,8 @@ class DuckDbSession:
         """Make Parquet files with one schema available to queries, as one table."""
         self._tables.pop(name, None)
         paths = ", ".join(_quote(glob.escape(str(file))) for file in files)
-        view = exp.to_identifier(name, quoted=True).sql("duckdb")
         self._connection.execute(
-            f"CREATE OR REPLACE VIEW {view} AS "  # noqa: S608 - the names are quoted
+            f"CREATE OR REPLACE VIEW {_quote_name(name)} AS "
             f"SELECT * FROM read_parquet([{paths}], hive_partitioning = false)"
         )
 
@@ -109,6 +114,51 @@ class DuckDbSession:
             file.parent.mkdir(parents=True, exist_ok=True)
             cursor.execute(f"COPY ({query.sql('duckdb')}) TO {_quote(str(file))} (FORMAT parquet)")
         return [str(file)]
+
+    def count_rows(self, name: str) -> int:
+        """Return the number of rows in a table."""
+        with self._open_cursor() as cursor:
+            return int(cursor.execute(f"SELECT COUNT(*) FROM {_quote_name(name)}").fetchall()[0][0])
+
+    def store(self, queries: Iterable[exp.Query]) -> str:
+        """Run queries in turn, and return the name of a table with all of their rows."""
+        name = f"stored_{uuid4().hex}"
+        folder = Path(self._folder.name) / name
+        files = [self.write(query, f"{folder}/{number}")[0] for number, query in enumerate(queries)]
+        self.add_files(name, files)
+        return name
+
+    def drop(self, name: str) -> None:
+        """Delete a table that `store` has returned."""
+        self._connection.execute(f"DROP VIEW {_quote_name(name)}")
+        shutil.rmtree(Path(self._folder.name) / name)
+
+    @contextmanager
+    def split(self, name: str, keys: Sequence[str], count: int) -> Iterator[list[str]]:
+        """Divide a table into `count` temporary ones, by a hash of columns, and yield their names.
+
+        Equal keys of the same types get the same position in the list, whatever the table.
+        """
+        if count == 1:
+            yield [name]
+            return
+        bucket, source = f"bucket_{uuid4().hex}", _quote_name(name)
+        folder, hashed = Path(self._folder.name) / bucket, ", ".join(map(_quote_name, keys))
+        empty, names = folder / "empty.parquet", [f"{bucket}_{number}" for number in range(count)]
+        with self._open_cursor() as cursor, self._explain_failure(self._spill):
+            cursor.execute(
+                f"COPY (SELECT *, hash({hashed}) % {count:d} AS {bucket} FROM {source}) "
+                f"TO {_quote(str(folder))} (FORMAT parquet, COMPRESSION lz4, "
+                f"PARTITION_BY ({bucket}), ROW_GROUP_SIZE {_BUCKET_GROUP_ROWS});"
+                f"COPY (FROM {source} LIMIT 0) TO {_quote(str(empty))} (FORMAT parquet)"
+            )
+        for number, table in enumerate(names):
+            files = list((folder / f"{bucket}={number}").glob("*")) or [empty]
+            self.add_files(table, list(map(str, files)))
+        try:
+            yield names
+        finally:
+            shutil.rmtree(folder)
 
     def close(self) -> None:
         """Release the connection and its temporary files."""
@@ -147,6 +197,10 @@ class DuckDbSession:
                     code="InsufficientMemory",
                 ) from error
             raise
+
+
+def _quote_name(name: str) -> str:
+    return exp.to_identifier(name, quoted=True).sql("duckdb")
 
 
 def _quote(text: str) -> str:

@@ -9,8 +9,9 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 from sluice_features.definition import ViewSpec
+from sluice_features.sql.buckets import prepare_history
 from sluice_features.sql.duckdb_session import DuckDbSession
-from sluice_features.sql.history import ROW, build_history
+from sluice_features.sql.history import ROW
 from sluice_features.sql.session import SqlSession
 from sluice_package.schema import Column
 
@@ -100,7 +101,7 @@ def read_features(
         DataError: The disk is full, or the memory limit is too low.
     """
     with convert_feature_errors(", ".join(f"view {spec.name!r}" for spec in specs)):
-        found = session.read(build_history(specs, rows, events, time)).read_all()
+        found = session.read(prepare_history(session, specs, rows, events, time)).read_all()
     order = np.empty(len(found), np.int64)
     order[found.column(0).to_numpy()] = np.arange(len(found))
     types = {name: kind for spec in specs for name, kind in spec.features.items()}
