@@ -10,6 +10,7 @@ from typing import Final
 import pyarrow as pa
 import pyarrow.parquet as pq
 from sluice_features.definition import ValueType, ViewSpec
+from sluice_features.sql.buckets import prepare_history
 from sluice_features.sql.changes import build_change_times, build_changes
 from sluice_features.sql.duckdb_session import DuckDbSession
 
@@ -115,7 +116,8 @@ def _write_view(session: DuckDbSession, view: OnlineView, scratch: Path) -> Path
     with convert_feature_errors(f"view {spec.name!r}"), pq.ParquetWriter(file, schema) as writer:
         times = session.write(build_change_times(spec, events, TIME), str(scratch / name))
         session.add_files("change_times", times)
-        for batch in session.read(build_changes(spec, "change_times", events, TIME)):
+        history = prepare_history(session, [spec], "change_times", [events], TIME)
+        for batch in session.read(build_changes(spec, "change_times", history, TIME)):
             writer.write_batch(batch.cast(schema))
     return file
 

@@ -3,6 +3,7 @@
 import pytest
 from sluice_features.definition import Aggregate, Key, Latest
 from sluice_features.online import StoreError, fill
+from sluice_features.sql import buckets
 from support.features.online import fill_from_events, read_rows, select_known
 from support.features.oracle import (
     DAY,
@@ -36,6 +37,7 @@ def pay(customer, at, amount, **changes):
 @pytest.mark.parametrize("name", VIEWS)
 def test_reads_equal_the_oracle_at_any_time_after_the_fill(store, name, monkeypatch):
     monkeypatch.setattr(fill, "BATCH_ROWS", 17)  # the tiles of one key span several batches
+    monkeypatch.setattr(buckets, "_count_buckets", lambda _: 3)  # as for a view beyond the memory
     spec, start = VIEWS[name], -3 * DAY  # the windows begin before 1970
     events, rows = generate(len(name), events=1500, rows=900, keys=12, start=start)
     as_of = start + 60 * HOUR

@@ -3,7 +3,8 @@
 Every fill computes the whole view again, so it picks up late, corrected and deleted events.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator
+from contextlib import closing
 from typing import Any
 
 import numpy as np
@@ -17,6 +18,7 @@ from sluice_features.online.layout import Layout
 from sluice_features.online.status import ViewStatus
 from sluice_features.online.store import OnlineStore
 from sluice_features.online.writer import write_view
+from sluice_features.sql.buckets import split_events
 from sluice_features.sql.events import name_column
 from sluice_features.sql.online import build_counts, build_values
 from sluice_features.sql.session import SqlSession
@@ -58,13 +60,22 @@ def fill_store(
         counts = {name: counts[name] for name in ("events", "checksum")}
     elif previous and previous.source == request.source:
         counts["late_events"] = max(earlier - previous.events, 0)
-    with session.read(build_values(spec, table, request.as_of)) as rows:
+    with closing(_read_values(session, spec, table, request.as_of)) as rows:
         return write_view(
             store.backend,
             request.model_copy(update=counts),
             _pack(spec, rows),
             replace_source=replace_source,
         )
+
+
+def _read_values(
+    session: SqlSession, spec: ViewSpec, table: str, as_of: int
+) -> Generator[pa.RecordBatch, None, None]:
+    with split_events(session, spec, table) as buckets:
+        for bucket in buckets:
+            with session.read(build_values(spec, bucket, as_of)) as rows:
+                yield from rows
 
 
 def _pack(

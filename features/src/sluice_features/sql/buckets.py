@@ -1,11 +1,12 @@
-"""Computes a large history in buckets of keys.
+"""Computes large views in buckets of keys.
 
 DuckDB spills one sort or join reliably, but can run out of memory in a query with many of them. A
 bucket that fits in memory avoids that, and its cost per event does not depend on the table's size.
 """
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial, reduce
 from typing import Final
 
@@ -48,7 +49,7 @@ def prepare_history(  # noqa: PLR0913, PLR0917 - the session, and the arguments 
         return build_history(specs, rows, events, time, row_id)
     results = []
     for spec, table, share in zip(specs, events, shares, strict=True):
-        count = min(math.ceil(share), _MAX_BUCKETS)
+        count = _count_buckets(share)
         with (
             session.split(rows, [key.name for key in spec.keys], count) as row_buckets,
             session.split(table, [key.column for key in spec.keys], count) as event_buckets,
@@ -57,6 +58,21 @@ def prepare_history(  # noqa: PLR0913, PLR0917 - the session, and the arguments 
             queries = (build_history([spec], one, [other], time, row_id) for one, other in pairs)
             results.append(session.store(queries))
     return _select_all(reduce(partial(_join_results, session, row_id), results))
+
+
+@contextmanager
+def split_events(session: SqlSession, spec: ViewSpec, events: str) -> Iterator[list[str]]:
+    """Yield tables that each have all events of some keys, and fit in memory."""
+    if not isinstance(session, DuckDbSession):
+        yield [events]
+        return
+    share = _estimate_bytes(spec, 0, session.count_rows(events)) / (session.memory * MEMORY_SHARE)
+    with session.split(events, [key.column for key in spec.keys], _count_buckets(share)) as tables:
+        yield tables
+
+
+def _count_buckets(share: float) -> int:
+    return min(max(1, math.ceil(share)), _MAX_BUCKETS)
 
 
 def _estimate_bytes(spec: ViewSpec, rows: int, events: int) -> int:

@@ -18,7 +18,7 @@ from sluice_features.sql.events import (
     quote_column,
     quote_table,
 )
-from sluice_features.sql.history import ROW, build_history
+from sluice_features.sql.history import ROW
 
 
 def build_change_times(spec: ViewSpec, events: str, time: str) -> exp.Select:
@@ -52,9 +52,8 @@ def build_change_times(spec: ViewSpec, events: str, time: str) -> exp.Select:
     )
 
 
-def build_changes(spec: ViewSpec, times: str, events: str, time: str) -> exp.Select:
-    """Return the keys, the time and the features for the rows of `build_change_times`."""
-    history = build_history([spec], times, [events], time)
+def build_changes(spec: ViewSpec, times: str, history: exp.Query, time: str) -> exp.Select:
+    """Return the keys and times of `build_change_times` with the features of their history."""
     names = (*(key.name for key in spec.keys), time, *spec.features)
     return (
         exp.select(*map(quote_column, names))
