@@ -29,6 +29,7 @@ from sluice_cli.commands import (
     review,
     rollout,
     runs,
+    task,
     token,
     verify,
 )
@@ -69,7 +70,7 @@ for command in (
     *(project.init, project.train, runs.runs, verify.verify),
     *(local.up, local.down, local.apply, local.delete),
     *(ask.ask, predict.predict, monitor.monitor, retrain.retrain, impact.impact),
-    *(rehearse.rehearse, doctor.doctor, demo.demo),
+    *(rehearse.rehearse, doctor.doctor, demo.demo, task.task),
 ):
     app.command()(command)
 app.command("open")(open_ui.open_components)

@@ -29,5 +29,17 @@ class UnavailableError(SluiceError):
     """A server is not running, is unreachable or is overloaded. A retry may succeed."""
 
 
+class TaskError(SluiceError):
+    """A task of an orchestrator failed.
+
+    Attributes:
+        is_final: Whether a retry would fail in the same way, as after a rollback.
+    """
+
+    def __init__(self, *args: object, code: str = "", is_final: bool = False) -> None:
+        super().__init__(*args, code=code)
+        self.is_final = is_final
+
+
 class SluiceWarning(UserWarning):
     """A problem that did not stop the operation."""

@@ -11,6 +11,7 @@ from sluice._pipeline import TrainingPipeline
 from sluice._rollout import show_progress
 from sluice._run import Run, Verification
 from sluice.errors import InvalidInputError
+from sluice.services.idempotency import digest_key
 from sluice.services.model_version import ModelVersion
 
 if TYPE_CHECKING:
@@ -30,12 +31,16 @@ class Training(ClientBase):
         estimator: Any = None,
         params: Mapping[str, Any] | None = None,
         config: Mapping[str, Any] | None = None,
+        idempotency_key: str = "",
         progress: bool = False,
     ) -> Run:
         """Train, evaluate and register a model, as `sluice.train` does.
 
         In a cluster, local data is uploaded, and the pipeline runs in Kubeflow if it is installed
         and otherwise in a Job. An interrupt stops the wait, but not the run in the cluster.
+
+        A call with the `idempotency_key` of an earlier call returns the version of that call, even
+        if the data has changed. In a cluster, it waits for that call's run if it is still active.
         """
         from sluice._helper import SHARED, call_once
         from sluice._training_request import describe_estimator, locate_data, require_mapping
@@ -51,6 +56,7 @@ class Training(ClientBase):
         workspace = self._workspace
         request = locate_data(data, target, name, workspace)
         request = replace(request, config={**request.config, **changes}, params=parameters)
+        request = replace(request, key=digest_key(idempotency_key))
         with show_progress(is_shown=progress):
             run: Run = (
                 call_once("train_in_cluster", request, workspace, self._target)

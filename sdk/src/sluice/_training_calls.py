@@ -1,7 +1,9 @@
 """The functions that run in a helper process."""
 
 import re
+from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from sluice_components.errors import ProjectError
@@ -14,8 +16,9 @@ from sluice._run import Run, Verification
 from sluice._run_records import add_evaluation, read_run
 from sluice._training_request import PROJECT_FILE, Table, TrainingRequest
 from sluice.errors import NotFoundError
+from sluice.services.idempotency import KEY_TAG
 from sluice.services.model_version import ModelVersion
-from sluice.services.notices import show_steps, warn
+from sluice.services.notices import inform, show_steps, warn
 from sluice.services.python_wording import reword
 from sluice.services.registry_access import open_registry
 from sluice.services.target import Target
@@ -29,11 +32,48 @@ from sluice.services.training.project_text import (
 
 def train_here(request: TrainingRequest, workspace: Path, runner: ModuleRunner) -> Run:
     """Train on this machine."""
+    return _train_once(request, workspace, Target(), partial(_run_here, request, workspace, runner))
+
+
+def train_in_cluster(request: TrainingRequest, workspace: Path, target: Target) -> Run:
+    """Train in Kubeflow if the installation has it, and otherwise in a Job."""
+    train = partial(_run_in_cluster, request, workspace, target)
+    return _train_once(request, workspace, target, train)
+
+
+def _train_once(
+    request: TrainingRequest,
+    workspace: Path,
+    target: Target,
+    train: Callable[[PreparedProject], Run],
+) -> Run:
+    """Train, unless a version already has the idempotency key of the request."""
+    prepared = _prepare(request)
+    if not request.key:
+        return train(prepared)
+    name = prepared.project.registered_name
+    if target.is_cluster or (workspace / "mlflow.db").exists():
+        with open_registry(target, workspace, None, store=False) as registry:
+            query = f"name='{name}' and tag.`{KEY_TAG}` = '{request.key}'"
+            known = registry.connect().search_model_versions(query)
+        for version in known:
+            uri = f"models:/{name}/{version.version}"
+            inform(f"an earlier try has already registered {uri}")
+            run = read_run(target, workspace, uri)
+            return replace(run, project=prepared.text, _base=request.base)
+    run = train(prepared)
+    with open_registry(target, workspace, None, store=False) as registry:
+        registry.connect().set_model_version_tag(name, str(run.model.version), KEY_TAG, request.key)
+    return run
+
+
+def _run_here(
+    request: TrainingRequest, workspace: Path, runner: ModuleRunner, prepared: PreparedProject
+) -> Run:
     from sluice_pipelines.runner import run_local
 
     from sluice.services.training.summary import summarize
 
-    prepared = _prepare(request)
     with show_steps() as on_progress:
         result = run_local(
             prepared.project,
@@ -76,12 +116,12 @@ def train_here(request: TrainingRequest, workspace: Path, runner: ModuleRunner) 
     )
 
 
-def train_in_cluster(request: TrainingRequest, workspace: Path, target: Target) -> Run:
-    """Train in Kubeflow if the installation has it, and otherwise in a Job."""
+def _run_in_cluster(
+    request: TrainingRequest, workspace: Path, target: Target, prepared: PreparedProject
+) -> Run:
     from sluice.services.training.installation import train_in_installation
     from sluice.services.training.remote import PipelineOptions, RemoteMode
 
-    prepared = _prepare(request)
     settings = (Path.cwd() if request.base == workspace else request.base) / SETTINGS_FILE
     options = PipelineOptions(
         file=request.base / PROJECT_FILE,
@@ -89,7 +129,7 @@ def train_in_cluster(request: TrainingRequest, workspace: Path, target: Target) 
         settings=settings if settings.exists() else None,
         target=target,
     )
-    result = train_in_installation(options, RemoteMode(workspace=workspace))
+    result = train_in_installation(options, RemoteMode(workspace=workspace, key=request.key))
     if "model" not in result or options.load_cluster().settings.tracking_uri:
         raise NotFoundError(
             f"run {result['run']} succeeded, but its model is not in the installation's registry;"

@@ -36,6 +36,8 @@ class TrainingRequest:
     """The folder that paths are relative to."""
     config: Mapping[str, Any] = field(default_factory=dict)
     params: Mapping[str, Any] = field(default_factory=dict)
+    key: str = ""
+    """The digest of the idempotency key, if there is one."""
 
 
 def locate_data(

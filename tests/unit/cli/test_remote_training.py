@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from sluice.services.training.remote import PipelineOptions, train_in_kubeflow
 from sluice_cli.main import app
 from sluice_components.errors import ProjectError, SourceError
 from sluice_components.ingest.fingerprint import content_digests
@@ -50,6 +51,17 @@ def test_a_started_run_is_reported_with_its_url(double, project) -> None:
     assert told["address"] == f"{double.url}/#/runs/details/{told['run']}"
     (started,) = double.runs.values()
     assert started["service_account"] == "pipeline-runner"
+
+
+def test_a_retry_follows_the_run_with_its_key_unless_that_has_failed(double, project) -> None:
+    def start(key: str) -> str:
+        options = PipelineOptions(file=project, settings=None)
+        return train_in_kubeflow(options, wait=False, key=key)["run"]
+
+    first = start("monday")
+    assert start("monday") == first
+    double.paint(first, "FAILED")
+    assert len({first, start("monday"), start("tuesday")}) == len(double.runs) == 3
 
 
 def test_mlflow_credentials_are_omitted_from_the_compiled_pipeline(project) -> None:

@@ -4,12 +4,17 @@ import json
 from dataclasses import dataclass, field
 
 import pytest
-from sluice.services.training.job import TrainingJob
+from sluice.services.training.job import TrainingJob, start_job
 from sluice.services.training.worker import MARK
+from sluice_components.project.load import load_project
 from sluice_kube.errors import UnavailableError
-from sluice_kube.resources import POD
+from sluice_kube.resources import CONFIG_MAP, JOB, POD
 from sluice_pipelines.errors import PipelineError
 from sluice_pipelines.pod.executor import PodTimeouts
+from sluice_pipelines.settings import ClusterSettings
+from sluice_pipelines.train import ClusterTarget
+from support.data.training_projects import write_tumour_project
+from support.kube.memory_api_server import MemoryApiServer
 from support.kube.pod_node import killed_for_memory
 from support.messages import raises
 
@@ -108,3 +113,22 @@ def test_a_job_that_cannot_start_is_deleted(status, refusal, stuck, named):
     with raises(PipelineError, "PodFailed", "ml/train-1", named):
         follow(api, stuck=stuck)
     assert api.deleted == ["train-1"]
+
+
+class JobApi(MemoryApiServer):
+    post = MemoryApiServer.create
+
+
+def test_a_retry_follows_the_job_with_its_key_unless_that_cannot_succeed(tmp_path):
+    api, project = JobApi(), load_project(write_tumour_project(tmp_path))
+    cluster = ClusterTarget(settings=ClusterSettings(namespace="ml"), manifest={})
+
+    def start(key):
+        return start_job(api, project, cluster, "", key)
+
+    first = start("monday")
+    assert start("monday") == first
+    api.paint(JOB, "ml", first, {"failed": 1})
+    second = start("monday")
+    api.delete(CONFIG_MAP, "ml", second)
+    assert len({first, second, start("monday"), start("tuesday"), start(""), start("")}) == 6

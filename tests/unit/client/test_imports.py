@@ -16,6 +16,7 @@ LIMIT_BYTES = 30_000_000
     [
         ("import sluice; sluice.Client(); sluice.train", {"httpx"}),
         ("from sluice_client import *", {"sluice", "sluice_ledger", "pydantic"}),
+        ("import sluice_client.tasks", {"sluice", "httpx"}),
     ],
 )
 def test_no_large_library_is_imported(code, unwanted):

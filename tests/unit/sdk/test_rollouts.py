@@ -27,6 +27,7 @@ from support.eventually import eventually
 from support.kube.forwarding_api import ForwardingApi
 from support.local.simulated import FAILING, HEALTHY, NAME, PLAN, SimulatedLaptop, wanted
 from support.models.package_making import trip_package
+from support.orchestrators.in_process import InProcessRunner
 from support.serving.process import free_ports
 
 FIRST, GOOD, BAD, BROKEN = (f"file:///models/{one}" for one in ("first", "good", "bad", "broken"))
@@ -420,6 +421,18 @@ def test_a_deployment_follows_an_alias_until_another_version_is_deployed(client,
     with pytest.warns(sluice.SluiceWarning, match="no longer follows"):
         client.deploy(versions[1])
     assert laptop.until(Phase.PREPARING).status.candidate.uri == versions[1].uri
+
+
+@pytest.mark.integration
+def test_a_task_is_superseded_if_the_alias_moves_before_the_controller_reads_it(
+    client, laptop, versions
+):
+    workspace = versions[0].workspace
+    runner = InProcessRunner(home=laptop.home.root, workspace=workspace)
+    rollout = runner.deploy(f"models:/{NAME}@challenger", policy=PLAN)
+    assert runner.check(rollout) is None
+    connect(tracking_uri(workspace)).set_registered_model_alias(NAME, "challenger", "2")
+    assert versions[1].uri in fail(sluice.SluiceError, "Superseded", runner.check, rollout)
 
 
 @pytest.mark.integration

@@ -57,6 +57,14 @@ def test_training_in_a_thread_is_silent_and_reuses_the_version(first, client, ca
     assert dict(os.environ) == before
 
 
+def test_a_retry_with_the_same_key_returns_its_version_although_the_data_changed(first, client):
+    tries = [
+        client.train(one, target="Benign", idempotency_key="it's 1") for one in (ROWS, ROWS[9:])
+    ]
+
+    assert [(run.model, run.checks) for run in tries] == [(first.model, first.checks)] * 2
+
+
 def test_progress_shows_each_step(first, client, capfd):
     client.train(ROWS, target="Benign", progress=True)
 

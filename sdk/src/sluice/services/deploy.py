@@ -47,6 +47,8 @@ class DeployRequest:
     has_labels: bool
     policy: Mapping[str, Any]
     """Fields of the spec that replace the default or current ones. None removes a field."""
+    annotate: Callable[[Object, Model], Mapping[str, str]] = lambda _body, _model: {}
+    """Returns annotations to write with the spec, for the current object and the exact model."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,7 +83,7 @@ def deploy_model(target: Target, workspace: Path, request: DeployRequest) -> tup
         ModelNotFoundError: The model is not registered.
         RegistrationError: The registry has another package under the model's URI.
     """
-    name = _choose_name(request)
+    name = choose_name(request)
     fields = request.policy.get("model") or {}
     if not isinstance(fields, Mapping) or {"uri", "digest"} & fields.keys():
         raise SpecError(
@@ -101,7 +103,8 @@ def deploy_model(target: Target, workspace: Path, request: DeployRequest) -> tup
     return name, release.model
 
 
-def _choose_name(request: DeployRequest) -> str:
+def choose_name(request: DeployRequest) -> str:
+    """Return the name of the deployment."""
     uri = str(request.model)
     named = parse_version(uri) or parse_alias(uri)
     if named is None and (uri.startswith(REGISTRY_PREFIX) or "://" not in uri):
@@ -195,7 +198,7 @@ def _create(place: _Place, name: str, release: _Release, request: DeployRequest)
     # With the digest, a version number that a recreated registry reuses is another revision.
     digest = "" if parse_alias(release.uri) else release.model.digest
     spec = _merge_spec({**spec, "model": {}}, request.policy, Model(uri=release.uri, digest=digest))
-    wanted = _parse({"name": name}, spec)
+    wanted = _parse({"name": name, "annotations": request.annotate({}, release.model)}, spec)
     if not target.is_cluster:
         local.apply_documents(wanted, target.home, Path.cwd())
         return
@@ -217,12 +220,15 @@ def _update(place: _Place, name: str, release: _Release, request: DeployRequest)
             )
         model = _choose_model(place, body, release)
         spec = _merge_spec(body["spec"], request.policy, model)
-        kept = {key: body["metadata"].get(key) for key in ("name", "labels", "annotations")}
+        metadata = body["metadata"]
+        if added := request.annotate(body, release.model):
+            metadata = metadata | {"annotations": {**metadata.get("annotations", {}), **added}}
+        kept = {key: metadata.get(key) for key in ("name", "labels", "annotations")}
         wanted = _parse(kept, spec)
         if target.is_cluster:
             objects = ClusterObjects(target)
             objects.in_force(wanted.deployments[0].spec, wanted.gates)  # checks its templates
-            objects.api.replace(MODEL_DEPLOYMENT, {"metadata": body["metadata"], "spec": spec})
+            objects.api.replace(MODEL_DEPLOYMENT, {"metadata": metadata, "spec": spec})
         else:
             local.apply_documents(wanted, target.home, Path.cwd())
         if parse_alias(before := body["spec"]["model"]["uri"]) and model.uri != before:

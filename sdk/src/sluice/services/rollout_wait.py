@@ -73,10 +73,11 @@ def find_attempt(body: Object, model: Model) -> int:
     status = body.get("status") or {}
     if model.matches(status.get("candidate")):
         return int(status["attempt"])
-    return int(_find_last_ended(body, model).get("number", 0))
+    return int(find_last_ended(body, model).get("number", 0))
 
 
-def _find_last_ended(body: Object, model: Model) -> Object:
+def find_last_ended(body: Object, model: Model) -> Object:
+    """Return the model's latest finished attempt, which is empty if it has none."""
     history = reversed((body.get("status") or {}).get("history", ()))
     return next((past for past in history if model.matches(past["revision"])), {})
 
@@ -239,7 +240,7 @@ def _stable_has_all_traffic(view: RolloutView) -> bool:
 
 
 def _raise_ending(body: Object, view: RolloutView, model: Model) -> NoReturn:
-    name, past = name_of(body), _find_last_ended(body, model)
+    name, past = name_of(body), find_last_ended(body, model)
     subject = f"{name}: {_format_model(model)}"
     if past and past["revision"]["name"] in view["rejected"]:
         was_promoted = past["outcome"] == Outcome.PROMOTED

@@ -133,7 +133,7 @@ class ClusterTraining:
         if is_kubeflow:
             return self._train_in_kubeflow(options, project)
         commit = find_commit(options.file.parent)
-        name = start_job(installation.api, project, options.load_cluster(), commit)
+        name = start_job(installation.api, project, options.load_cluster(), commit, mode.key)
         return self._follow_job(name, options)
 
     def _uses_kubeflow(self, options: PipelineOptions) -> bool:
@@ -173,7 +173,7 @@ class ClusterTraining:
         settings = options.load_cluster().settings
         if settings.pages == KUBEFLOW_PAGES:
             inform(f"to see the run, use `{options.target.format_command('open', 'kubeflow')}`")
-        result = train_in_kubeflow(options, wait=self.mode.wait)
+        result = train_in_kubeflow(options, wait=self.mode.wait, key=self.mode.key)
         if not self.mode.wait or settings.tracking_uri:
             return result
         return result | self._find_model(project, result["run"])

@@ -23,6 +23,7 @@ from sluice_pipelines.settings import ClusterSettings, StepSettings
 from sluice_pipelines.train import ClusterTarget
 
 from sluice.services.doctor.images import PULL_ERRORS, is_pull_hopeless
+from sluice.services.idempotency import KEY_LABEL
 from sluice.services.training.worker import MARK
 
 Plain = dict[str, Any]
@@ -36,11 +37,20 @@ _LONGEST_NAME: Final = 63
 _TIMEOUTS: Final = PodTimeouts(poll=1.0)
 
 
-def start_job(api: KubernetesClient, project: Project, cluster: ClusterTarget, commit: str) -> str:
-    """Create the Job and the ConfigMap with its request, and return their name."""
+def start_job(
+    api: KubernetesClient, project: Project, cluster: ClusterTarget, commit: str, key: str = ""
+) -> str:
+    """Create the Job and the ConfigMap with its request, and return their name.
+
+    If a Job has the digest of an idempotency key and has not failed, its name is returned instead.
+    """
     settings, suffix = cluster.settings, f"-{uuid4().hex[:6]}"
     pipeline = f"train-{project.name}"[: _LONGEST_NAME - len(suffix)].rstrip("-")
-    labels = MANAGED_BY | {PIPELINE_LABEL: pipeline}
+    labels = MANAGED_BY | {PIPELINE_LABEL: pipeline} | ({KEY_LABEL: key} if key else {})
+    selector = f"{PIPELINE_LABEL}={pipeline},{KEY_LABEL}={key}"
+    for earlier in api.list(JOB, settings.namespace, selector=selector) if key else ():
+        if _can_succeed(api, earlier):
+            return name_of(earlier)
     metadata = {"name": pipeline + suffix, "namespace": settings.namespace, "labels": labels}
     request = {
         "project": as_parameter(project),
@@ -58,6 +68,13 @@ def start_job(api: KubernetesClient, project: Project, cluster: ClusterTarget, c
         api.force_delete(JOB, settings.namespace, name_of(job))
         raise
     return name_of(job)
+
+
+def _can_succeed(api: KubernetesClient, job: Object) -> bool:
+    if job.get("status", {}).get("failed") or _has_condition(job, {"Failed"}):
+        return False
+    # A client that was killed between the two requests left a Job that cannot start.
+    return api.get(CONFIG_MAP, job["metadata"]["namespace"], name_of(job)) is not None
 
 
 def _build_job(metadata: Plain, settings: ClusterSettings, longest_step: str) -> Plain:
@@ -168,7 +185,7 @@ class TrainingJob:
                     raise
             else:
                 last_seen = time.monotonic()
-                if job is None or (not pods and _has_finished(job)):
+                if job is None or (not pods and _has_condition(job, {"Complete", "Failed"})):
                     return
                 yield pods[0] if pods else None
             time.sleep(self.timeouts.poll)
@@ -220,9 +237,9 @@ class TrainingJob:
         )
 
 
-def _has_finished(job: Object) -> bool:
+def _has_condition(job: Object, types: set[str]) -> bool:
     conditions = job.get("status", {}).get("conditions", ())
-    return any(c["type"] in {"Complete", "Failed"} and c["status"] == "True" for c in conditions)
+    return any(c["type"] in types and c["status"] == "True" for c in conditions)
 
 
 def _parse_step(step: Plain) -> Step:

@@ -106,6 +106,8 @@ class RemoteMode:
     """Whether Kubeflow is required."""
     run: str = ""
     """The Kubeflow run or Job to follow, or empty to start a new one."""
+    key: str = ""
+    """The digest of an idempotency key. A run or Job that has it is followed, unless it failed."""
     wait: bool = True
     workspace: Path = DEFAULT_WORKSPACE
 
@@ -135,7 +137,7 @@ def train_in_pods(options: PipelineOptions, workspace: Path, api: KubernetesClie
     return summary.data
 
 
-def train_in_kubeflow(options: PipelineOptions, *, wait: bool) -> Plain:
+def train_in_kubeflow(options: PipelineOptions, *, wait: bool, key: str = "") -> Plain:
     """Start a Kubeflow training run, optionally wait for it, and return its URL and state."""
     project, cluster = options.load_project(), options.load_cluster()
     require_remote_sources(project, cluster.settings.base)
@@ -148,10 +150,11 @@ def train_in_kubeflow(options: PipelineOptions, *, wait: bool) -> Plain:
         parameters,
         wait=wait,
         target=options.target,
+        key=key,
     )
 
 
-def start_run(  # noqa: PLR0913 - two are keyword-only
+def start_run(  # noqa: PLR0913 - three are keyword-only
     settings: ClusterSettings,
     name: str,
     text: str,
@@ -159,11 +162,17 @@ def start_run(  # noqa: PLR0913 - two are keyword-only
     *,
     wait: bool,
     target: Target = NO_TARGET,
+    key: str = "",
 ) -> Plain:
     """Upload and start a compiled pipeline, optionally wait, and return the run's URL and state."""
     kubeflow = _connect(settings)
-    uploaded = kubeflow.upload(name, text)
-    run = kubeflow.start(uploaded, parameters, experiment=name, account=settings.service_account)
+    for earlier in kubeflow.list_runs(name) if key else ():
+        if earlier.name.endswith(key) and earlier.state not in {"FAILED", "CANCELING", "CANCELED"}:
+            inform(f"following run {earlier.id}, which an earlier try started")
+            return _follow_run(kubeflow, earlier.id, target, wait=wait)
+    uploaded, account = kubeflow.upload(name, text), settings.service_account
+    title = f"{name}-{key}" if key else ""
+    run = kubeflow.start(uploaded, parameters, experiment=name, account=account, name=title)
     inform(f"{uploaded.name}: run {run}")
     return _follow_run(kubeflow, run, target, wait=wait)
 

@@ -1,0 +1,1 @@
+"""Keep tests from contacting other hosts."""

@@ -1,0 +1,1 @@
+"""Airflow and Prefect, each in an environment of its own."""
