@@ -17,6 +17,7 @@ pytest_plugins = [
     "support.lazy_certificates",
     "support.memory_folder",
     "support.messages",
+    "support.network.plugin",
     "support.seeded_properties",
     "support.staggered_collection",
     "support.tiers",
