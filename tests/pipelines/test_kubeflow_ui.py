@@ -17,7 +17,10 @@ from sluice_pipelines.settings import STEPS, ClusterSettings, StepSettings
 from support.kubeflow.local_runner import use_local_kubeflow
 from support.kubeflow.metadata import pass_metadata_like_the_backend
 
-pytestmark = pytest.mark.filterwarnings("ignore:.*(no effect|ignored|not supported).*")
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.filterwarnings("ignore:.*(no effect|ignored|not supported).*"),
+]
 
 
 class Form:
