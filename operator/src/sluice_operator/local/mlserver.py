@@ -63,7 +63,7 @@ class MlServerRuntime:
         folder.mkdir(parents=True, exist_ok=True)
         _write(folder / "settings.json", build_settings(spec))
         _write(folder / "model-settings.json", build_model_settings(spec))
-        server = (str(self.python), str(self.python.with_name("mlserver")))
+        server = (str(self.python), "-P", "-m", "sluice_serving.launcher")
         return ("/usr/bin/env", ONE_THREAD, GATEWAY_ONLY, *server, "start", str(folder))
 
 

@@ -25,7 +25,8 @@ PLACEMENT = ModelServerSpec(
 
 def test_mlserver_is_configured_as_documented(tmp_path):
     command = MlServerRuntime(python=Path("/venv/bin/python")).prepare(tmp_path / "s", PLACEMENT)
-    server = ("/venv/bin/python", "/venv/bin/mlserver", "start", str(tmp_path / "s"))
+    launcher = ("/venv/bin/python", "-P", "-m", "sluice_serving.launcher")
+    server = (*launcher, "start", str(tmp_path / "s"))
     assert command == ("/usr/bin/env", "OMP_NUM_THREADS=1", "SLUICE_GATEWAY_ONLY=1", *server)
     settings = json.loads((tmp_path / "s" / "settings.json").read_text())
     assert (settings["host"], settings["http_port"], settings["metrics_port"]) == (
