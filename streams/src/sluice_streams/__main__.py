@@ -12,6 +12,8 @@ from sluice_kube.errors import SluiceError
 
 from sluice_streams.deployment import DeploymentWatch, open_source
 from sluice_streams.host import Host
+from sluice_streams.ledger.consumer import list_consumers
+from sluice_streams.ledger.publisher import LogPublisher
 from sluice_streams.scoring.recorder import record_results
 from sluice_streams.scoring.scorer import Scorer
 from sluice_streams.settings import load_settings
@@ -27,7 +29,9 @@ def list_workers(context: Context) -> dict[str, Worker]:
         workers |= {"scorer": scorer.run, "shadow": scorer.shadow.run}
         if context.settings.ledger:
             workers["recorder"] = record_results
-    return workers
+    if context.stream.log:
+        workers["log"] = LogPublisher(context, context.stream.log).run
+    return workers | list_consumers(context)
 
 
 def main() -> int:

@@ -259,7 +259,7 @@ def open_reader(
         with closing(Reader(context, status, topic, *others)) as reader:
             yield reader
     except KafkaException as error:
-        raise _explain(error.args[0], brokers) from None
+        raise explain_group_error(error.args[0], brokers) from None
 
 
 def name_instance(context: Context) -> str:
@@ -286,7 +286,8 @@ def _read_time(message: Message) -> float:
     return milliseconds / 1000 if milliseconds > 0 else time.time()
 
 
-def _explain(error: KafkaError, brokers: Brokers) -> TopicError:
+def explain_group_error(error: KafkaError, brokers: Brokers) -> TopicError:
+    """Convert an error of a group member or of its transactional producer."""
     name, detail = error.name(), error.str().rstrip(". ")
     if name in _RESTART_CODES or name == "_MAX_POLL_EXCEEDED":
         message = f"The consumer lost its partitions ({detail}), and is joining its group again"

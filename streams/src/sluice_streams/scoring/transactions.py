@@ -12,11 +12,12 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import partial
+from typing import Any, Protocol
 
-from confluent_kafka import KafkaException, Producer
+from confluent_kafka import KafkaException, Producer, TopicPartition
+from sluice_topics.address import Brokers
 from sluice_topics.settings import build_producer_settings, read_timeout
 
-from sluice_streams.reader import Reader
 from sluice_streams.scoring.messages import LEDGER_HEADER, Outgoing
 
 TRANSACTION_SECONDS = 10
@@ -24,10 +25,24 @@ TRANSACTION_SECONDS = 10
 _RETRY_SECONDS = 0.1
 
 
-class TransactionalWriter:
-    """The producer of one scorer."""
+class Position(Protocol):
+    """The member of a consumer group whose offsets a transaction commits, such as a `Reader`."""
 
-    def __init__(self, reader: Reader, transactional_id: str) -> None:
+    brokers: Brokers
+    group_metadata: Any
+
+    @property
+    def offsets(self) -> list[TopicPartition]:
+        """The offsets to commit."""
+
+    def mark_done(self) -> None:
+        """Report that the offsets have been committed."""
+
+
+class TransactionalWriter:
+    """The producer of one worker."""
+
+    def __init__(self, reader: Position, transactional_id: str) -> None:
         """Fence the previous producer with this ID, and end its transaction."""
         self._reader = reader
         settings = build_producer_settings(
