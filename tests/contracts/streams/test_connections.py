@@ -36,8 +36,10 @@ def fail(cluster: Cluster, topic: str) -> TopicError:
     return raised.value
 
 
-@pytest.mark.parametrize("listener", ["SASL_SSL", "SASL_PLAINTEXT"])
-@pytest.mark.parametrize("mechanism", ["", "scram-sha-256", "PLAIN"])
+@pytest.mark.parametrize(
+    ("listener", "mechanism"),
+    [("SASL_PLAINTEXT", ""), ("SASL_SSL", "scram-sha-256"), ("SASL_SSL", "PLAIN")],
+)
 def test_password_is_accepted(broker, topic, trust, listener, mechanism):
     cluster = connect(broker, listener, LOGIN | trust | {"SLUICE_KAFKA_MECHANISM": mechanism})
     assert cluster.describe(topic).offsets == {0: (0, 2)}

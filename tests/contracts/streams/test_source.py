@@ -103,6 +103,15 @@ def test_rows_have_fields_metadata_and_origins(broker, tmp_path, monkeypatch):
     assert read_origin(frame, []).tolist() == []
 
 
+def test_table_in_parts_has_the_same_rows_and_origins(orders, tmp_path):
+    orders.add(1, {"n": "two"}, 3)
+    source, engine = as_parameter(Source(path=orders.path)), [{"engine": {}}]
+    ingest_plain(str(tmp_path), source, engine, SCHEMA, str(tmp_path / "parts"))
+    (part,) = map(pd.read_parquet, (tmp_path / "parts").rglob("*.parquet"))
+    assert part["n"].equals(ingest(tmp_path, source)[1]["n"])
+    assert read_origin(part, [1]).tolist() == [f"{orders.name}[0]:1"]
+
+
 def test_only_committed_records_are_read(broker, orders):
     orders.add(1, 2, producer=(committed := broker.begin_transaction()))
     committed.commit_transaction()

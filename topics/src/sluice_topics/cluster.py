@@ -54,6 +54,8 @@ def explain_error(error: KafkaError, brokers: Brokers, topic: str = "") -> Topic
     if error.name() == "_INVALID_ARG":
         message = f"The {PREFIX}* settings for {where} are invalid: {detail}"
         return TopicError(message, code="InvalidKafkaSetting")
+    if error.name() == "_ALL_BROKERS_DOWN":  # its text counts brokers, sometimes as "0/2"
+        detail = "no broker accepted the connection"
     return TopicError(
         f"{where} is unavailable ({detail}). Check that the broker is running at this address, "
         f"and whether it requires TLS (kafkas://) or {PREFIX}USERNAME",

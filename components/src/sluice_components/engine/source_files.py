@@ -13,6 +13,7 @@ from sluice_components.credentials import hide_passwords
 from sluice_components.engine.protocol import Engine
 from sluice_components.errors import SourceError, StoreUnavailableError
 from sluice_components.table.file import TableFile
+from sluice_components.table.topic_file import TopicFile
 
 TASK_BYTES: Final = 2**24
 """Small files share a task until they reach this size. A file is never divided."""
@@ -25,6 +26,8 @@ def assign_files(engine: Engine, files: Sequence[TableFile]) -> list[list[TableF
     Raises:
         StoreUnavailableError: The files are in an object store that tasks cannot read.
     """
+    if isinstance(files[0], TopicFile):  # read it here, because workers have no Kafka settings
+        files[0].open().close()
     is_remote = files[0].name.startswith(_STORES)
     probed = files[:1] if is_remote else files
     (found,) = engine.map(_identify_files, [probed])
