@@ -124,6 +124,12 @@ featureFill:
   enabled: true
   # Cron schedule, in UTC. The interval plus a fill's duration must be below each `max_lag`.
   schedule: '*/5 * * * *'
+  # Continuous updates from topics.
+  follow:
+    # Create the Deployment RELEASE-feature-fill. It has the Pod settings of the CronJob.
+    enabled: false
+    # Number of Pods. One updates each view, and another takes over 2 seconds after it stops.
+    replicas: 1
   # Timeout in seconds. A fill that takes longer is stopped and counts as failed.
   deadlineSeconds: 3600
   # Where relative source paths start. Defaults to `training.settings.base`, or else to the base of

@@ -1129,6 +1129,12 @@ spec:
                     x-kubernetes-validations:
                     - rule: duration(self) <= duration('8760h')
                       message: the duration is longer than a year; use at most 8760h
+                  minNewRecords:
+                    description: Number of new records on Kafka topics from which `NewData` starts a run.
+                      Defaults to 1.
+                    type: integer
+                    maximum: 2147483647
+                    minimum: 1
                   timeout:
                     description: Time after which a run is stopped.
                     type: string

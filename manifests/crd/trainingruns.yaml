@@ -131,6 +131,10 @@ spec:
                     type: string
                     default: ''
                     maxLength: 128
+                  records:
+                    description: Sum of the end offsets of the Kafka topics. `data` does not change with
+                      their records.
+                    type: integer
             x-kubernetes-validations:
             - rule: self == oldSelf
               message: the spec of a TrainingRun is immutable; create a new TrainingRun instead
@@ -197,6 +201,10 @@ spec:
                     description: Digest of the values in the project file.
                     type: string
                     maxLength: 128
+                  records:
+                    description: Sum of the end offsets of the Kafka topics. `data` does not change with
+                      their records.
+                    type: integer
               stable:
                 description: The stable model when the run started.
                 type: string

@@ -59,6 +59,17 @@ def test_an_external_store_is_filled_with_the_settings_of_pipeline_steps():
     assert fill["volumeMounts"][-1]["name"] == pod["volumes"][-1]["name"]
 
 
+def test_topics_are_followed_with_the_settings_of_the_scheduled_fill():
+    follow = ("featureFill.follow.enabled=true", 'seldon.featureStore.url="redis://cache.data"')
+    objects = rendered(profile("test", *follow))
+    job, spec = find_job(objects), named(objects, "Deployment", "sluice-feature-fill")["spec"]
+    (fill,), (follower,) = job["spec"]["containers"], spec["template"]["spec"]["containers"]
+    assert follower == fill | {"args": ["--follow", *fill["args"]]}
+    selector = spec["selector"]["matchLabels"].items()
+    assert selector <= spec["template"]["metadata"]["labels"].items()
+    assert not selector <= job["metadata"]["labels"].items()
+
+
 def test_pipelines_get_the_secret_of_the_store():
     settings = named(rendered(BUNDLED, NAMESPACE), "ConfigMap", "sluice-training")["data"]
     assert "feature_store_secret: sluice-valkey" in settings["cluster.yaml"]

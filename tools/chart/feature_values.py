@@ -52,6 +52,15 @@ class ValkeyValues(Chart):
     its namespace can connect."""
 
 
+class FollowValues(Part):
+    """The Deployment that keeps the views whose source is a Kafka topic fresh."""
+
+    enabled: bool = False
+    """Create the Deployment RELEASE-feature-fill. It has the Pod settings of the CronJob."""
+    replicas: Annotated[int, Field(ge=1, le=5)] = 1
+    """Number of Pods. One updates each view, and another takes over 2 seconds after it stops."""
+
+
 class FeatureFillValues(Part):
     """The scheduled fill of the online store."""
 
@@ -59,6 +68,8 @@ class FeatureFillValues(Part):
     """Create the CronJob RELEASE-feature-fill, if `seldon.featureStore` names a store."""
     schedule: Annotated[str, Field(min_length=1)] = "*/5 * * * *"
     """Cron schedule, in UTC. The interval plus a fill's duration must be below each `max_lag`."""
+    follow: FollowValues = FollowValues()
+    """Continuous updates from topics."""
     deadline_seconds: Annotated[int, Field(ge=60, le=86_400)] = 3600
     """Timeout in seconds. A fill that takes longer is stopped and counts as failed."""
     base: Annotated[str, Field(pattern=r"^((s3://|/).+)?$")] = ""

@@ -19,7 +19,7 @@ RESTORED = "Backup {name} is restored"
 
 
 @contextmanager
-def _exit_on_sigterm() -> Iterator[None]:
+def exit_on_sigterm() -> Iterator[None]:
     """Exit on SIGTERM, which PID 1 in a container would ignore until killed without cleanup."""
     before = signal.signal(signal.SIGTERM, lambda number, _frame: sys.exit(128 + number))
     try:
@@ -28,7 +28,7 @@ def _exit_on_sigterm() -> Iterator[None]:
         signal.signal(signal.SIGTERM, before)
 
 
-@_exit_on_sigterm()
+@exit_on_sigterm()
 def create(
     location: str,
     installation: tasks.Installation,
@@ -67,7 +67,7 @@ def show(location: str, max_age_hours: float | None, output: Output) -> None:
         tasks.require_recent(entries, max_age_hours)
 
 
-@_exit_on_sigterm()
+@exit_on_sigterm()
 def verify(location: str, name: str, method: Method, output: Output) -> None:
     """Verify a backup, and print which kind of verification was done."""
     backup = tasks.find(location, name)
@@ -78,7 +78,7 @@ def verify(location: str, name: str, method: Method, output: Output) -> None:
         print_line(view.format_verification(backup.name, verification))
 
 
-@_exit_on_sigterm()
+@exit_on_sigterm()
 def restore(location: str, name: str, installation: tasks.Installation, output: Output) -> None:
     """Restore all parts that are not skipped."""
     restored, results = tasks.restore(location, name, installation)

@@ -36,6 +36,9 @@ def print_views(views: Sequence[FeatureView], output: Output) -> None:
         print_json(list(map(_to_dict, views)))
     elif views:
         console.print(render_table(_HEAD, map(_format_row, views)))
+        for view in (view for view in views if view.skipped_records):
+            count = format_count(view.skipped_records or 0, "record")
+            print_text(f"{_name(view)} skipped {count}; the last one is at {view.last_skipped}")
     else:
         print_text("There are no feature views. Define them under `views` in sluice.yaml.")
 
@@ -48,7 +51,8 @@ def print_fills(views: Iterable[FeatureView], output: Output, *, is_endless: boo
             if output is Output.TEXT:
                 late = f" ({view.late_events:,} late)" if view.late_events else ""
                 print_text(
-                    f"Filled {_name(view)} as of {_format_time(view.as_of)}: "
+                    f"{'Following' if view.followed and is_endless else 'Filled'} {_name(view)} "
+                    f"as of {_format_time(view.as_of)}: "
                     f"{format_count(view.keys or 0, 'key')} from "
                     f"{format_count(view.events or 0, 'row')}{late}"
                 )

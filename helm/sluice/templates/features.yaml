@@ -1,4 +1,4 @@
-{{- /* Exists if the model servers have an online store: where commands find it, and the CronJob that fills it. */ -}}
+{{- /* Exists if the model servers have an online store: where commands find it, and the workloads that fill it. */ -}}
 {{- $store := default dict .Values.seldon.featureStore }}
 {{- $secret := tpl (default "" $store.existingSecret) . }}
 {{- $url := tpl (default "" $store.url) . }}
@@ -17,8 +17,8 @@ data: {{ empty $secret | ternary (dict "url" $url) (dict "secret" $secret "key" 
 {{- $name := include "sluice.fullname" $chart }}
 {{- $labels := include "sluice.labels" $chart }}
 {{- $steps := .Values.training.settings }}
-{{- $claims := default dict $steps.claims }}
 {{- $registry := tpl .Values.operator.settings.mlflowUrl . | replace "{namespace}" .Release.Namespace }}
+{{- $pod := dict "chart" $chart "steps" $steps "registry" $registry "secret" $secret "key" $store.key "url" $url }}
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -44,47 +44,32 @@ spec:
           labels: {{- include "sluice.podLabels" $chart | nindent 12 }}
           annotations: {{- toYaml $values.pod.annotations | nindent 12 }}
         spec:
-          {{- include "sluice.pod" (list $chart (include "sluice.account" $chart) 0) | nindent 10 }}
           restartPolicy: Never
-          containers:
-            - name: fill
-              image: {{ include "sluice.image" (list $chart $values.image) }}
-              imagePullPolicy: {{ $values.image.pullPolicy }}
-              command: [sluice, features, fill]
-              args:
-                - --namespace={{ .Release.Namespace }}
-                {{- /* Without a registry, deployments name their packages by URL, and nothing opens this one. */}}
-                - {{ printf "--registry=%s" (default "sqlite:////tmp/mlflow.db" $registry) | quote }}
-                {{- with default $steps.base $values.base }}
-                - {{ printf "--base=%s" . | quote }}
-                {{- end }}
-              envFrom:
-                - configMapRef: {name: {{ default "sluice-pipeline" $steps.config_map }}, optional: true}
-                - secretRef: {name: {{ default "sluice-pipeline" $steps.secret }}, optional: true}
-              env:
-                - name: SLUICE_FEATURE_STORE
-                  {{- if $secret }}
-                  valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: {{ quote $store.key }}}}
-                  {{- else }}
-                  value: {{ quote $url }}
-                  {{- end }}
-              terminationMessagePolicy: FallbackToLogsOnError
-              resources: {{- toYaml $values.resources | nindent 16 }}
-              securityContext: {{- include "sluice.containerSecurity" $chart | nindent 16 }}
-              volumeMounts:
-                - {name: api-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
-                - {name: tmp, mountPath: /tmp}
-                {{- range $path, $claim := $claims }}
-                - {name: claim-{{ sha256sum $claim | trunc 8 }}, mountPath: {{ quote $path }}, readOnly: true}
-                {{- end }}
-          volumes:
-            {{- include "sluice.apiToken" $chart | nindent 12 }}
-            - name: tmp
-              emptyDir: {}
-            {{- range values $claims | uniq | sortAlpha }}
-            - name: claim-{{ sha256sum . | trunc 8 }}
-              persistentVolumeClaim: {claimName: {{ . }}}
-            {{- end }}
+          {{- include "sluice.featureFillPod" $pod | nindent 10 }}
+{{- if ($values.follow).enabled }}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- $labels | nindent 4 }}
+spec:
+  # One replica writes each view, and the others take over if it stops.
+  replicas: {{ int $values.follow.replicas }}
+  selector:
+    matchLabels:
+      {{- include "sluice.selector" $chart | nindent 6 }}
+      app.kubernetes.io/component: follow
+  template:
+    metadata:
+      labels:
+        {{- include "sluice.podLabels" $chart | nindent 8 }}
+        app.kubernetes.io/component: follow
+      annotations: {{- toYaml $values.pod.annotations | nindent 8 }}
+    spec:
+      {{- include "sluice.featureFillPod" (merge (dict "follow" true) $pod) | nindent 6 }}
+{{- end }}
 ---
 {{- include "sluice.serviceAccount" $chart }}
 ---
@@ -109,4 +94,52 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
 subjects:
   - {kind: ServiceAccount, name: {{ include "sluice.account" $chart }}, namespace: {{ .Release.Namespace }}}
 {{- end }}
+{{- end }}
+
+{{- /* sluice.featureFillPod: the Pod spec of the CronJob and of the Deployment that follows topics. */}}
+{{- define "sluice.featureFillPod" -}}
+{{- $chart := .chart }}{{- $values := $chart.Values }}{{- $steps := .steps }}{{- $claims := default dict $steps.claims }}
+{{- include "sluice.pod" (list $chart (include "sluice.account" $chart) 0) }}
+containers:
+  - name: fill
+    image: {{ include "sluice.image" (list $chart $values.image) }}
+    imagePullPolicy: {{ $values.image.pullPolicy }}
+    command: [sluice, features, fill]
+    args:
+      {{- if .follow }}
+      - --follow
+      {{- end }}
+      - --namespace={{ $chart.Release.Namespace }}
+      {{- /* Without a registry, deployments name their packages by URL, and nothing opens this one. */}}
+      - {{ printf "--registry=%s" (default "sqlite:////tmp/mlflow.db" .registry) | quote }}
+      {{- with default $steps.base $values.base }}
+      - {{ printf "--base=%s" . | quote }}
+      {{- end }}
+    envFrom:
+      - configMapRef: {name: {{ default "sluice-pipeline" $steps.config_map }}, optional: true}
+      - secretRef: {name: {{ default "sluice-pipeline" $steps.secret }}, optional: true}
+    env:
+      - name: SLUICE_FEATURE_STORE
+        {{- if .secret }}
+        valueFrom: {secretKeyRef: {name: {{ quote .secret }}, key: {{ quote .key }}}}
+        {{- else }}
+        value: {{ quote .url }}
+        {{- end }}
+    terminationMessagePolicy: FallbackToLogsOnError
+    resources: {{- toYaml $values.resources | nindent 6 }}
+    securityContext: {{- include "sluice.containerSecurity" $chart | nindent 6 }}
+    volumeMounts:
+      - {name: api-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+      - {name: tmp, mountPath: /tmp}
+      {{- range $path, $claim := $claims }}
+      - {name: claim-{{ sha256sum $claim | trunc 8 }}, mountPath: {{ quote $path }}, readOnly: true}
+      {{- end }}
+volumes:
+  {{- include "sluice.apiToken" $chart | nindent 2 }}
+  - name: tmp
+    emptyDir: {}
+  {{- range values $claims | uniq | sortAlpha }}
+  - name: claim-{{ sha256sum . | trunc 8 }}
+    persistentVolumeClaim: {claimName: {{ . }}}
+  {{- end }}
 {{- end }}

@@ -1,6 +1,6 @@
 """Feature views and the online store."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Generator, Mapping, Sequence
 from datetime import datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -43,6 +43,7 @@ class Features(ClientBase):
         at: datetime | str | None = None,
         base: PathLike | None = None,
         replace_source: bool = False,
+        rebuild: bool = False,
         store: str = "",
     ) -> "list[FeatureView]":
         """Fill the online store with the views of the project and of all deployed models.
@@ -56,20 +57,52 @@ class Features(ClientBase):
             at: Use only the events that were known at this time. The default is now.
             base: Where relative source paths start.
             replace_source: Whether to replace a copy that was filled from another location.
+            rebuild: Whether to read each topic from its start, instead of only its new records.
             store: The URL of the online store.
         """
         from sluice.services.features.filling import FillRequest, fill_features
 
-        chosen = models if isinstance(models, list | tuple) else [models]
         request = FillRequest(
             names=to_names(views),
-            models=[to_location(getattr(model, "uri", model), "models") for model in chosen],
+            models=_to_uris(models),
             at=at,
             replace_source=replace_source,
+            rebuild=rebuild,
         )
         scope = self._build_scope(project, store, "" if base is None else to_location(base, "base"))
         with translate_errors(_ARGUMENTS):
             return list(fill_features(scope, request))
+
+    @public
+    def follow_features(
+        self,
+        views: Sequence[str] = (),
+        *,
+        project: PathLike | None = None,
+        models: Sequence[object] = (),
+        store: str = "",
+    ) -> "Generator[FeatureView]":
+        """Keep the views whose source is a topic fresh, and yield each once it is up to date.
+
+        The iteration never ends. It follows the topics from its first step until it is closed.
+
+        Args:
+            views: Follow only the views with these names.
+            project: The project file.
+            models: Follow the views of these models instead.
+            store: The URL of the online store.
+        """
+        from sluice.services.features.filling import FillRequest
+        from sluice.services.features.following import follow_features
+
+        request = FillRequest(names=to_names(views), models=_to_uris(models))
+        scope = self._build_scope(project, store)
+
+        def follow() -> "Generator[FeatureView]":
+            with translate_errors(_ARGUMENTS):
+                yield from follow_features(scope, request)
+
+        return follow()
 
     @public
     def get_features(
@@ -156,3 +189,8 @@ class Features(ClientBase):
             store=store,
             base=base,
         )
+
+
+def _to_uris(models: Sequence[object]) -> list[str]:
+    chosen = models if isinstance(models, list | tuple) else [models]
+    return [to_location(getattr(model, "uri", model), "models") for model in chosen]

@@ -22,14 +22,19 @@ DEPENDENCY = """<dependency><groupId>{}</groupId><artifactId>{}</artifactId><ver
 
 
 @cache
-def find_jars() -> Path:
+def find_jars(listing: Path = JARS) -> Path:
     """Return the folder of the jars. The first call on a machine downloads 43 MB."""
-    key = hashlib.sha256(JARS.read_bytes()).hexdigest()[:12]
+    key = hashlib.sha256(listing.read_bytes()).hexdigest()[:12]
     folder = CACHE / f"jars-{key}"
     if not (folder / ".installed").exists():
         maven = _find_maven()
-        install_once(folder, lambda _: _install_jars(maven, folder))
+        install_once(folder, lambda _: _install_jars(maven, listing, folder))
     return folder
+
+
+def find_spark_connector() -> Path:
+    """Return the folder of the jars with which Spark reads topics."""
+    return find_jars(JARS.with_name("spark-jars.txt"))
 
 
 def _find_maven() -> str:
@@ -45,8 +50,8 @@ def _find_maven() -> str:
     raise RuntimeError("Installing Kafka needs Maven: put `mvn` or `micromamba` in PATH")
 
 
-def _install_jars(maven: str, folder: Path) -> None:
-    pinned = [line.split() for line in JARS.read_text().splitlines() if not line.startswith("#")]
+def _install_jars(maven: str, listing: Path, folder: Path) -> None:
+    pinned = [line.split() for line in listing.read_text().splitlines() if not line.startswith("#")]
     folder.mkdir()
     listed = "".join(DEPENDENCY.format(*name.split(":")) for name, _ in pinned)
     (folder / "pom.xml").write_text(PROJECT.format(listed))
@@ -56,7 +61,7 @@ def _install_jars(maven: str, folder: Path) -> None:
     found = {hashlib.sha256(jar.read_bytes()).hexdigest() for jar in folder.glob("*.jar")}
     if found != {digest for _, digest in pinned}:
         wrong = [name for name, digest in pinned if digest not in found]
-        raise RuntimeError(f"The downloaded jars differ from the checksums in {JARS}: {wrong}")
+        raise RuntimeError(f"The downloaded jars differ from the checksums in {listing}: {wrong}")
 
 
 if __name__ == "__main__":

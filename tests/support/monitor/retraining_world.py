@@ -148,7 +148,7 @@ class RetrainingWorld(Deployed):
             view = self.reconcile(self.retrainer, self.now)
         return view
 
-    def change(self, **inputs: str) -> None:
+    def change(self, **inputs: str | int) -> None:
         self.launcher.inputs = (self.launcher.inputs or Fingerprints()).model_copy(update=inputs)
 
     def end_training(self, state: str = "Succeeded", version: int = 0) -> RetrainingView:

@@ -59,6 +59,14 @@ def test_a_changed_input_starts_a_run_if_it_is_a_trigger(part) -> None:
     assert world.story == ["Baseline Skipped", f"{trigger} Running"]
 
 
+def test_new_records_start_a_run_once_there_are_enough() -> None:
+    world = RetrainingWorld(triggers=["NewData"], minNewRecords=1000)
+    for records, story in ((500, []), (1499, []), (1500, ["NewData Running"])):
+        world.change(records=records)
+        world.advance(minutes=20)
+        assert world.story == ["Baseline Skipped", *story]
+
+
 def test_inputs_are_checked_once_in_an_interval() -> None:
     world = RetrainingWorld(triggers=["NewData"])
     for _ in range(40):

@@ -84,6 +84,12 @@ def fill(  # noqa: PLR0913, PLR0917 - the command's options
         str | None,
         typer.Option(metavar="DURATION", help="keep running, and fill at this interval: 5m"),
     ] = None,
+    follow: Annotated[
+        bool, typer.Option("--follow", help="keep running, and apply new records of topics at once")
+    ] = False,
+    rebuild: Annotated[
+        bool, typer.Option("--rebuild", help="read each topic from its start again")
+    ] = False,
     at: Annotated[
         str | None,
         typer.Option(metavar="TIME", help="use only the events that were known at this time"),
@@ -111,9 +117,16 @@ def fill(  # noqa: PLR0913, PLR0917 - the command's options
         target=target, project=file, workspace=workspace, registry=registry, store=store, base=base
     )
     request = FillRequest(
-        names=views or (), models=model or (), at=at, replace_source=replace_source
+        names=views or (), models=model or (), at=at, replace_source=replace_source, rebuild=rebuild
     )
-    if every is None:
+    if follow:
+        from sluice.services.features.following import follow_features
+
+        from sluice_cli.backup import exit_on_sigterm
+
+        with exit_on_sigterm():
+            print_fills(follow_features(scope, request, every), output, is_endless=True)
+    elif every is None:
         print_fills(fill_features(scope, request), output)
     else:
         print_fills(fill_repeatedly(scope, request, every), output, is_endless=True)

@@ -2,11 +2,12 @@
 
 import logging
 import os
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import closing
-from dataclasses import dataclass
+import threading
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from sluice_features.errors import FeatureError
 from sluice_features.online import STORE_VARIABLE, OnlineStore, StoreError, ViewStatus, open_store
@@ -24,6 +25,10 @@ from sluice_components.materialize.views import OnlineView, drop_repeats, list_p
 from sluice_components.project.engine import DuckDbSettings
 from sluice_components.step_failure import report_permanent_failure
 
+if TYPE_CHECKING:
+    from sluice_components.materialize.topic_job import TopicJob
+
+logger: Final = logging.getLogger("sluice")
 FILL_TIMEOUT_SECONDS: Final = 30.0
 """How long maintenance waits for the store, which is longer than a prediction can."""
 
@@ -38,7 +43,12 @@ class FillResult:
 
 
 def fill_view(
-    store: OnlineStore, view: OnlineView, at: int | None = None, *, replace_source: bool = False
+    store: OnlineStore,
+    view: OnlineView,
+    at: int | None = None,
+    *,
+    replace_source: bool = False,
+    rebuild: bool = False,
 ) -> ViewStatus | None:
     """Replace a view's copy with the events that its source has now.
 
@@ -47,6 +57,7 @@ def fill_view(
         view: The view.
         at: Use only the events that were known at this time, in microseconds since 1970.
         replace_source: Whether to accept a copy that was filled from another source.
+        rebuild: Whether to read a whole topic, instead of the records that the copy lacks.
 
     Returns:
         The stored status, or None if the store has a more recent copy.
@@ -55,6 +66,9 @@ def fill_view(
         ComponentError: The source cannot be read, or has invalid cells.
         FeatureError: The store failed or refused the fill. The previous copy is unchanged.
     """
+    if view.is_live and at is None:
+        with open_topic_job(store, replace(view, spark=None), replace_source) as job:
+            return job.fill(rebuild=rebuild)
     now, previous = read_clock(), store.status(view.spec)
     if at is not None and at > now:
         raise StoreError(
@@ -65,15 +79,9 @@ def fill_view(
     view = view.locate(previous.base if previous else "")
     if not replace_source:
         check_source(previous, view.address)
-    request = ViewStatus(
-        spec=view.spec,
-        source=view.address,
-        base=view.base,
-        owner=view.owner or (previous.owner if previous else None),
-        max_lag=view.max_lag,
-        as_of=now if at is None else at,
-        started_at=now,
-    ).add_aliases(view.key_aliases)
+    request = view.build_request(previous, now).model_copy(
+        update={} if at is None else {"as_of": at}
+    )
     if previous and not request.supersedes(previous):
         return None
     limits = view.duckdb or DuckDbSettings()
@@ -83,17 +91,41 @@ def fill_view(
         return fill_store(store, session, table, request, replace_source=replace_source)
 
 
+@contextmanager
+def open_topic_job(
+    store: OnlineStore,
+    view: OnlineView,
+    replace_source: bool = False,
+    stop: threading.Event | None = None,
+    warn: Callable[[str], None] = logger.warning,
+) -> Iterator["TopicJob"]:
+    """Open the job of a view that `is_live`. Only this imports the Kafka client."""
+    from sluice_components.materialize.spark_feed import SparkFeed  # noqa: PLC0415
+    from sluice_components.materialize.topic_feed import ConsumerFeed  # noqa: PLC0415
+    from sluice_components.materialize.topic_job import TopicJob  # noqa: PLC0415
+
+    view = view.locate()
+    with (
+        closing(SparkFeed(view, view.spark) if view.spark else ConsumerFeed(view)) as feed,
+        closing(DuckDbSession()) as session,
+    ):
+        yield TopicJob(
+            store, view, feed, session, replace_source=replace_source, stop=stop, warn=warn
+        )
+
+
 def fill_views(
     store: OnlineStore,
     views: Iterable[OnlineView],
     at: int | None = None,
     *,
     replace_source: bool = False,
+    rebuild: bool = False,
 ) -> Iterator[FillResult]:
     """Fill each distinct view. A view that fails does not keep the others from being filled."""
     for view in drop_repeats(views):
         try:
-            status = fill_view(store, view, at, replace_source=replace_source)
+            status = fill_view(store, view, at, replace_source=replace_source, rebuild=rebuild)
         except (ComponentError, FeatureError) as error:
             yield FillResult(view=view, error=error)
         else:
@@ -136,7 +168,7 @@ def fill_package_plain(folder: str, base: str) -> int:
     """Fill the store in `SLUICE_FEATURE_STORE`, if it is set, and return the number of keys."""
     views = list_package_views(ModelPackage.open(Path(folder)), fallback_base=base or ".")
     if not (url := os.environ.get(STORE_VARIABLE)):
-        logging.getLogger("sluice").warning(
+        logger.warning(
             "The views were not filled, because the Secret in `feature_store_secret` has no key "
             "`url`. The rollout fails unless the online store already has them."
         )

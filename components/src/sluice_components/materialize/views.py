@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from sluice_features.definition import Key, ViewSpec
+from sluice_features.online import ViewStatus
 from sluice_features.packaged import parse_spec
 from sluice_package.package import ModelPackage
 
@@ -14,6 +15,7 @@ from sluice_components.personal import find_personal
 from sluice_components.project.config import Project
 from sluice_components.project.engine import DuckDbSettings
 from sluice_components.project.source import Source
+from sluice_components.project.spark import SparkSettings
 from sluice_components.project.views import to_microseconds
 
 
@@ -32,6 +34,8 @@ class OnlineView:
     is_personal: bool = False
     """Whether error messages must not quote cells."""
     duckdb: DuckDbSettings | None = None
+    spark: SparkSettings | None = None
+    """The cluster that reads a followed topic."""
     key_aliases: tuple[Key, ...] = ()
     """The keys as the other users of this definition name them."""
 
@@ -41,11 +45,37 @@ class OnlineView:
         return replace(self, base=base if "://" in base else str(Path(base).resolve()))
 
     @property
+    def is_live(self) -> bool:
+        """Whether the events come from a topic without a fixed end, which a job can follow."""
+        return is_open_topic(self.source) and self.spec.time is not None
+
+    def skip_bad_records(self) -> "OnlineView":
+        """Return the view of a topic as a job reads it, which one record must never stop."""
+        return replace(self, source=self.source.model_copy(update={"bad_records": "skip"}))
+
+    def build_request(self, previous: ViewStatus | None, now: int) -> ViewStatus:
+        """Return the status with which a fill starts."""
+        return ViewStatus(
+            spec=self.spec,
+            source=self.address,
+            base=self.base,
+            owner=self.owner or (previous.owner if previous else None),
+            max_lag=self.max_lag,
+            as_of=now,
+            started_at=now,
+        ).add_aliases(self.key_aliases)
+
+    @property
     def address(self) -> str:
         """The resolved location of the source, without credentials."""
         path = join_address(self.base, self.source.path)
         path = path if "://" in path else os.path.normpath(path)
         return self.source.model_copy(update={"path": path}).title
+
+
+def is_open_topic(source: Source) -> bool:
+    """Return whether a source is a topic whose future records belong to it."""
+    return source.is_topic and (source.until, source.offsets, source.version) == (None,) * 3
 
 
 def list_project_views(project: Project, base: Path | str) -> list[OnlineView]:
@@ -59,6 +89,7 @@ def list_project_views(project: Project, base: Path | str) -> list[OnlineView]:
             max_lag=to_microseconds(view.max_lag),
             is_personal=not find_personal(project.columns).isdisjoint([*view.keys, *view.names]),
             duckdb=project.engine.duckdb if project.engine else None,
+            spark=project.engine.spark if project.engine else None,
         )
         for view, spec in zip(project.views, project.view_specs, strict=True)
     ]

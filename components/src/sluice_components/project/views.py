@@ -28,7 +28,7 @@ ALL_EVENTS: Final = "*"
 MICROSECOND: Final = timedelta(microseconds=1)
 _LONGEST: Final = timedelta(days=36_525)
 _EXACT_INTEGER: Final = 2**53
-_NOT_READ_OPTIONS: Final = {"http_headers", "max_unpacked"}
+_NOT_READ_OPTIONS: Final = {"bad_records", "http_headers", "max_unpacked"}
 
 _Names: TypeAlias = tuple[ColumnName, ...]
 _Pairs: TypeAlias = dict[ColumnName, ColumnName]

@@ -111,6 +111,12 @@ def _explain(server: str, message: str) -> SparkError:
             "every worker has",
             code="SparkWorkerEnvironment",
         )
+    if "Failed to find data source: kafka" in message:
+        return SparkError(
+            f"{server}: Spark has no Kafka connector; start the Connect server with `--packages "
+            "org.apache.spark:spark-sql-kafka-0-10_2.13:VERSION`, where VERSION is Spark's",
+            code="SparkKafkaMissing",
+        )
     if _FULL_DISK in message:
         return SparkError(
             f"{server}: the disk of a worker is full; give `spark.local.dir` more space, or add "

@@ -5,7 +5,7 @@ import pickle
 import re
 import shutil
 import threading
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import count
@@ -24,6 +24,7 @@ from sluice_components.spark.connection import SETTINGS, connect, convert_errors
 from sluice_components.spark.errors import SparkError, SparkUnavailableError
 from sluice_components.spark.read_ahead import read_ahead
 from sluice_components.spark.staging import ADVICE, create_staging
+from sluice_components.spark.stream import CHECKPOINT, Stream, build_sink
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame
@@ -159,6 +160,24 @@ class SparkSession:
             for number, part in enumerate(parts)
         ]
 
+    def start_stream(
+        self,
+        source: str,
+        options: Mapping[str, str],
+        columns: Sequence[str],
+        function: Callable[[worker.Batches], Any],
+    ) -> Stream:
+        """Start a query that calls a function with each partition of each micro-batch."""
+        folder, patience = self.scratch(), self._settings.start_timeout.total_seconds()
+        with convert_errors(self._settings):
+            rows = self._remote.readStream.format(source).options(**options).load()
+            results = rows.selectExpr(*columns).mapInArrow(
+                self._build_task(function), worker.RESULT
+            )
+            writer = results.writeStream.option("checkpointLocation", f"file:{folder / CHECKPOINT}")
+            query = writer.foreachBatch(build_sink(folder, patience)).start()
+        return Stream(query, folder, self._settings, self._unpack)
+
     def close(self) -> None:
         """Cancel any running jobs, release the session and delete its staging folder."""
         self._remote.release_session_on_close = self._is_connected
@@ -184,9 +203,7 @@ class SparkSession:
 
     def _run(self, rows: "DataFrame", function: Callable[[worker.Batches], Any]) -> Iterator[Any]:
         """Call a function with the Arrow batches of each partition, and yield the results."""
-        job = self.scratch() / "job"
-        _dump(function, job)
-        task = worker.build_task(job, worker.describe_environment())
+        task = self._build_task(function)
         try:
             with convert_errors(self._settings):
                 for problem, result in rows.mapInArrow(task, worker.RESULT).toLocalIterator():
@@ -194,6 +211,10 @@ class SparkSession:
         except SparkUnavailableError:
             self._is_connected = False
             raise
+
+    def _build_task(self, function: Callable[[worker.Batches], Any]) -> Any:
+        _dump(function, job := self.scratch() / "job")
+        return worker.build_task(job, worker.describe_environment())
 
     def _unpack(self, problem: str, result: bytes) -> Any:
         if problem:

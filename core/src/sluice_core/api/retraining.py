@@ -47,6 +47,8 @@ class Retraining(ApiModel):
     """
     check_interval: Duration = timedelta(minutes=15)
     """Time between two checks for changed data, code, packages and parameters."""
+    min_new_records: Annotated[int, Field(ge=1, le=2**31 - 1)] | None = None
+    """Number of new records on Kafka topics from which `NewData` starts a run. Defaults to 1."""
     timeout: Duration = timedelta(hours=6)
     """Time after which a run is stopped."""
     max_runs_per_incident: Annotated[int, Field(ge=1, le=10)] = 3

@@ -59,6 +59,8 @@ class Fingerprints(StatusModel):
     """Digest of the Python and package versions, and the image of the steps."""
     parameters: Word = ""
     """Digest of the values in the project file."""
+    records: int | None = Field(default=None, exclude_if=lambda records: records is None)
+    """Sum of the end offsets of the Kafka topics. `data` does not change with their records."""
 
 
 class TrainingRunSpec(ApiModel):

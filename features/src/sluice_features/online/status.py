@@ -18,6 +18,7 @@ class StreamStatus(BaseModel):
 
     cutoff: int
     """The copy has the events that were read and are visible at this time, from `as_of` on."""
+    topic_id: str = ""
     is_followed: bool = False
     """Whether a continuously running job made the last change."""
     waiting: int = 0

@@ -56,7 +56,7 @@ class Batch:
     events: Sequence[KeyedEvent] = ()
     """The result of `select_events`."""
     offsets: Mapping[int, int]
-    now: int
+    now: int = 0
     as_of: int | None = None
     """When the topic had no further records, if it had none."""
     rows: int = 0
@@ -107,11 +107,11 @@ class StreamCopy:
         return cls(backend, table, stored, status)
 
     @classmethod
-    def begin(cls, backend: Backend, request: ViewStatus) -> Self:
+    def begin(cls, backend: Backend, request: ViewStatus, topic_id: str = "") -> Self:
         """Return an empty copy, which model servers do not read until it is published."""
         drop_abandoned_fills(backend, request.started_at)
         table = f"{FILL_PREFIX}{request.spec.digest}:{secrets.token_hex(8)}"
-        stream = StreamStatus(cutoff=request.as_of)
+        stream = StreamStatus(cutoff=request.as_of, topic_id=topic_id)
         return cls(backend, table, None, request.model_copy(update={"stream": stream}))
 
     @property

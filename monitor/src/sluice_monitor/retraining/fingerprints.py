@@ -1,12 +1,16 @@
 """Computes digests of all inputs of a training run. Runs where the data is readable."""
 
+import os
 from pathlib import Path
 
 from sluice_components.environment import digest_json, environment, source_digest
 from sluice_components.ingest.open_source import open_files
+from sluice_components.materialize.views import is_open_topic
 from sluice_components.project.config import Project, as_parameter
+from sluice_components.project.source import Source
 from sluice_components.reviews.ledger import digest_reviews
 from sluice_core.api.trainingrun import Fingerprints
+from sluice_topics.address import Topic
 
 
 def take_fingerprints(project: Project, base: Path | str, image: str = "") -> Fingerprints:
@@ -21,6 +25,11 @@ def take_fingerprints(project: Project, base: Path | str, image: str = "") -> Fi
         SourceError: A source cannot be read.
     """
     data = [[file.digest() for file in open_files(base, source)] for source in project.sources]
+    ends = {}
+    for place, source in enumerate(project.sources):
+        if is_open_topic(source):  # retention also changes its digest, but adds nothing to learn
+            topic_id, ends[place] = _describe_topic(source)
+            data[place] = [topic_id]
     if project.review_source is not None:
         data.append([digest_reviews(base, project.review_source)])
     parameters = as_parameter(project)
@@ -30,4 +39,17 @@ def take_fingerprints(project: Project, base: Path | str, image: str = "") -> Fi
         code=digest_json([function, source_digest()]),
         packages=digest_json([environment()["digest"], image]),
         parameters=digest_json(parameters),
+        # The events of a view are often far more numerous than the rows of the main source.
+        records=ends.get(0, sum(ends.values())) if ends else None,
     )
+
+
+def _describe_topic(source: Source) -> tuple[str, int]:
+    """Return a topic's id and the sum of its end offsets, without reading records."""
+    from sluice_components.ingest.kinds.kafka import convert_topic_errors  # noqa: PLC0415
+    from sluice_topics.cluster import Cluster  # noqa: PLC0415 - both import the Kafka client
+
+    topic = Topic.parse(source.path)
+    with convert_topic_errors():
+        state = Cluster(topic.brokers, os.environ).describe(topic.name)
+    return state.id, sum(end for _, end in state.offsets.values())

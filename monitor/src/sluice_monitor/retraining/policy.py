@@ -260,7 +260,13 @@ def _find_change(seen: Observation, inputs: Fingerprints) -> tuple[Cause, str] |
         if getattr(inputs, _INPUTS[trigger]) != getattr(last.fingerprints, _INPUTS[trigger])
     ]
     names = ", ".join(_INPUTS[trigger] for trigger in changed)
-    return (Cause(changed[0]), f"{names} changed since run {last.name}") if changed else None
+    if changed:
+        return Cause(changed[0]), f"{names} changed since run {last.name}"
+    assert last.fingerprints
+    added = (inputs.records or 0) - (last.fingerprints.records or 0)
+    if Trigger.NEW_DATA in watched and added >= (seen.retraining.min_new_records or 1):
+        return Cause.NEW_DATA, f"new records since run {last.name}: {added:,}"
+    return None
 
 
 def list_waiting(runs: Sequence[Run]) -> list[Run]:

@@ -25,6 +25,8 @@ _DOUBTS: Final = {
     SourceState.SAME: "some keys were erased from the online store",
     SourceState.LATE: "late or changed rows reached the source after the fill; fill more often",
     SourceState.REWRITTEN: "source rows were changed or deleted after the fill; fill more often",
+    SourceState.TRIMMED: "the topic no longer has all records of a feature; increase its retention",
+    SourceState.UNSEARCHED: "some keys have too many events to check each of their lookups",
     SourceState.BEHIND: (
         "the monitor's source lacks the newest events of the online store; make sure that the"
         " monitor and the fill read the same data"

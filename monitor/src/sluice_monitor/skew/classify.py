@@ -36,6 +36,10 @@ class SourceState(Enum):
     """Events were changed or deleted, so the fill's values cannot be reproduced."""
     BEHIND = auto()
     """The source ends before the newest event of the fill."""
+    TRIMMED = auto()
+    """The topic no longer has all records that the feature depends on."""
+    UNSEARCHED = auto()
+    """The key has too many events to reproduce each state of a copy that follows a topic."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -92,7 +96,8 @@ def classify(
     if state is SourceState.LATE:
         _excuse_late_events(spec, suspects.values(), late)
     # The rows of a lookup table are updated in place, so an added row does not rule out a change.
-    if state is SourceState.REWRITTEN or (state is SourceState.LATE and not spec.time):
+    is_unknown = state in {SourceState.REWRITTEN, SourceState.UNSEARCHED}
+    if is_unknown or (state is SourceState.LATE and not spec.time):
         for found in verdicts:
             _replace_wrong(found, SkewVerdict.UNKNOWN)
     if rows:

@@ -44,15 +44,20 @@ def find_aggregate(spec: ViewSpec, feature: str) -> Aggregate | None:
     return next((one for one in spec.aggregates if one.name == feature), None)
 
 
-def select_cells(spec: ViewSpec, feature: str, events: Sequence[Event], at: int) -> list[Cell]:
-    """Return the cells that a feature depends on at a time, in the order of the events."""
+def find_start(spec: ViewSpec, feature: str, at: int) -> float:
+    """Return the time of the earliest events that can affect a feature at a time."""
     now, aggregate = at + spec.inclusive, find_aggregate(spec, feature)
     if aggregate is None:
-        start = -math.inf if spec.max_age is None else now - spec.max_age
-        return [one.cells[feature] for one in events if one.happened >= start]
-    over = aggregate.over
-    start = -math.inf if over is None else (now - over) // spec.tile * spec.tile
-    cells = (one.cells[feature] for one in events if one.happened >= start)
+        return -math.inf if spec.max_age is None else now - spec.max_age
+    return -math.inf if aggregate.over is None else (now - aggregate.over) // spec.tile * spec.tile
+
+
+def select_cells(spec: ViewSpec, feature: str, events: Sequence[Event], at: int) -> list[Cell]:
+    """Return the cells that a feature depends on at a time, in the order of the events."""
+    start = find_start(spec, feature, at)
+    cells = [one.cells[feature] for one in events if one.happened >= start]
+    if find_aggregate(spec, feature) is None:
+        return cells
     return [cell for cell in cells if cell is not None]
 
 

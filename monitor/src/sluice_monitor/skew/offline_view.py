@@ -32,8 +32,8 @@ from sluice_monitor.skew.late_events import Event
 MAX_KEY_EVENTS: Final = 2000
 MAX_EVENTS: Final = 200_000
 """The events of one key, and of all keys, that are searched for late events."""
-_TIME, _CUTOFF = "sluice:at", "sluice:cutoff"
-_NEVER: Final = 2**62
+_TIME, CUTOFF = "sluice:at", "sluice:cutoff"
+NEVER: Final = 2**62
 
 
 class CheckedLookup(NamedTuple):
@@ -52,11 +52,19 @@ class OfflineView:
         FeatureError: DuckDB lacks memory or disk space.
     """
 
-    def __init__(self, session: SqlSession, view: OnlineView) -> None:
+    def __init__(
+        self,
+        session: SqlSession,
+        view: OnlineView,
+        further: Mapping[str, definition.ValueType] | None = None,
+    ) -> None:
+        """`further` has the types of columns that are needed besides those of the view."""
         self._session, self._spec = session, view.spec
+        spec = view.spec.model_copy(update={"types": {**(further or {}), **view.spec.types}})
         with keep_snapshots(), watch_files(view.base, view.source):
-            self._snapshot = open_source(view.base, view.source).snapshot()
-            self._table = load_events(session, view.source, view.spec, view.base)
+            opened = open_source(view.base, view.source)
+            self._snapshot, self._version = opened.snapshot(), opened.version
+            self._table = load_events(session, view.source, spec, view.base)
 
     def check(self, lookups: Sequence[tuple[Key, LoggedLookup]]) -> list[CheckedLookup]:
         """Classify lookups, given with their keys in the order of the view's."""
@@ -86,10 +94,10 @@ class OfflineView:
     def _find_cutoff(self, fill: LoggedFill) -> int:
         """Return the time before which all events of a fill were known."""
         if not self._spec.time:
-            return _NEVER
+            return NEVER
         if not fill.snapshot:  # the values were not computed from a source
             return fill.as_of + self._spec.inclusive
-        return -_NEVER if fill.newest_known is None else fill.newest_known + 1
+        return -NEVER if fill.newest_known is None else fill.newest_known + 1
 
     def _inspect(self, fill: LoggedFill) -> tuple[SourceState, int]:
         """Return how the source has changed since a fill, and the number of late events."""
@@ -97,7 +105,7 @@ class OfflineView:
             return SourceState.SAME, 0
         counts = self._count(self._find_cutoff(fill))
         if fill.newest_known is not None and counts["newest_known"] != fill.newest_known:
-            newest = self._count(_NEVER)["newest_known"]
+            newest = self._count(NEVER)["newest_known"]
             is_behind = newest is None or newest < fill.newest_known
             return SourceState.BEHIND if is_behind else SourceState.REWRITTEN, 0
         if (late := counts["events"] - fill.events) > 0:
@@ -112,26 +120,34 @@ class OfflineView:
         return counts
 
     def _recompute(self, lookups: Sequence[tuple[Key, LoggedLookup]]) -> list[Recomputed]:
-        """Compute each lookup twice in one query, with the cutoff as one more key."""
         spec = self._spec
-        both = [(*key, _NEVER) for key, _ in lookups]
-        both += [(*key, self._find_cutoff(lookup.fill)) for key, lookup in lookups]
+        cutoffs = [self._find_cutoff(lookup.fill) for _, lookup in lookups]
         columns = [exp.alias_(name_column(spec, name), name, quoted=True) for name in spec.types]
-        copies = self._select_copies(spec, both).select(
-            *columns, exp.alias_("cutoff", _CUTOFF, quoted=True), append=False
+        copies = self._select_copies(spec, _list_both(lookups, cutoffs)).select(
+            *columns, exp.alias_("cutoff", CUTOFF, quoted=True), append=False
         )
+        return self._compute_twice(lookups, cutoffs, copies)
+
+    def _compute_twice(
+        self,
+        lookups: Sequence[tuple[Key, LoggedLookup]],
+        cutoffs: Sequence[int],
+        copies: exp.Select,
+    ) -> list[Recomputed]:
+        """Compute each lookup for `NEVER` and for its cutoff, which is one more key of `copies`."""
+        spec, both = self._spec, _list_both(lookups, cutoffs)
         events = f"copies_{uuid4().hex}"
         self._session.add_batches(events, self._session.read(copies))
         keyed = spec.model_copy(
             update={
-                "keys": (*spec.keys, definition.Key(name=_CUTOFF, column=_CUTOFF)),
-                "types": spec.types | {_CUTOFF: "integer"},
+                "keys": (*spec.keys, definition.Key(name=CUTOFF, column=CUTOFF)),
+                "types": spec.types | {CUTOFF: "integer"},
             }
         )
         times = pa.array([lookup.at for _, lookup in lookups] * 2, pa.timestamp("us"))
         table = self._build_keys(both, [key.name for key in keyed.keys]).append_column(_TIME, times)
         rows = add_rows(self._session, [keyed], table, _TIME)
-        values = _to_records(read_features(self._session, [keyed], rows, [events], _TIME))
+        values = to_records(read_features(self._session, [keyed], rows, [events], _TIME))
         return [
             Recomputed(key=key, lookup=lookup, offline=offline, at_fill=at_fill)
             for (key, lookup), offline, at_fill in zip(
@@ -158,7 +174,7 @@ class OfflineView:
         query = parse_select(f"SELECT * WHERE place <= {most + 1} ORDER BY place")
         found = defaultdict[Key, list[dict[str, Any]]](list)
         reader = self._session.read(query.from_(numbered.subquery("numbered")))
-        for row in _to_records(reader.read_all()):
+        for row in to_records(reader.read_all()):
             key = (*(row[name_column(spec, key.column)] for key in spec.keys), row["cutoff"])
             found[key].append(row)
         return {
@@ -186,6 +202,11 @@ class OfflineView:
         return pa.table([pa.array(cells, kind) for cells, kind in columns], names=list(names))
 
 
+def _list_both(lookups: Sequence[tuple[Key, LoggedLookup]], cutoffs: Sequence[int]) -> list[Key]:
+    own = ((*key, cutoff) for (key, _), cutoff in zip(lookups, cutoffs, strict=True))
+    return [*((*key, NEVER) for key, _ in lookups), *own]
+
+
 def _drop_repeats(
     spec: definition.ViewSpec, rows: Sequence[Mapping[str, Any]]
 ) -> list[Event] | None:
@@ -206,7 +227,7 @@ def _to_event(spec: definition.ViewSpec, row: Mapping[str, Any]) -> Event:
     return Event(row["happened"], cells)
 
 
-def _to_records(table: pa.Table) -> list[dict[str, Any]]:
+def to_records(table: pa.Table) -> list[dict[str, Any]]:
     """Return the rows, with timestamps in microseconds as the online store has them."""
     columns = [
         one.cast(pa.timestamp("us")).cast(pa.int64()) if pa.types.is_timestamp(one.type) else one

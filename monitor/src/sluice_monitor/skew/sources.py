@@ -15,6 +15,7 @@ from sluice_package.logged_features import LoggedLookup
 from sluice_package.views import PackagedView
 
 from sluice_monitor.skew.classify import Key
+from sluice_monitor.skew.offline_topic import OfflineTopic
 from sluice_monitor.skew.offline_view import CheckedLookup, OfflineView
 
 
@@ -58,7 +59,8 @@ class OfflineViews:
         key = spec.model_dump_json(), located.address
         if key not in self._loaded:
             _require_allowed(located, self._allowed)
-            self._loaded[key] = OfflineView(self._session, located)
+            kind = OfflineTopic if located.is_live else OfflineView
+            self._loaded[key] = kind(self._session, located)
         return self._loaded[key]
 
 

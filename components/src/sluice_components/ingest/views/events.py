@@ -1,7 +1,8 @@
 """Streams the source of a view into an SQL session, converting and checking its cells."""
 
-from collections import defaultdict
-from collections.abc import Iterable, Iterator
+import json
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
@@ -22,14 +23,25 @@ from sluice_components.engine.protocol import ClusterEngine
 from sluice_components.errors import ContractError, DataError, JoinError
 from sluice_components.ingest.open_source import open_source
 from sluice_components.ingest.source_tasks import SourceTasks
+from sluice_components.ingest.topic_rows import Skipped
 from sluice_components.ingest.views.errors import convert_feature_errors
+from sluice_components.plural import format_count
 from sluice_components.project.source import Source
-from sluice_components.table.convert import SettledFormat, convert_without_doubt, find_deciding_key
+from sluice_components.table.convert import (
+    SettledFormat,
+    convert_column,
+    convert_without_doubt,
+    find_deciding_key,
+)
+from sluice_components.table.file import TableFile
 from sluice_components.table.read import LoadedTable
-from sluice_components.table.settle import collect_evidence, count_evidence
+from sluice_components.table.settle import ColumnEvidence, collect_evidence, count_evidence
 from sluice_components.table.spool import open_spool
 from sluice_components.table.times import ZONE_PATTERN
+from sluice_components.table.topic_columns import OFFSET, PARTITION
+from sluice_components.table.topic_file import TopicFile
 
+UNREADABLE: Final = "UnreadableEvent"
 ARROW_TYPES: Final[dict[ValueType, pa.DataType]] = {
     "integer": pa.int64(),
     "float": pa.float64(),
@@ -57,17 +69,60 @@ def load_events(session: SqlSession, source: Source, spec: ViewSpec, base: Path 
     """
     table, where = f"events_{uuid4().hex}", name_view(source, spec)
     converter, opened = _Converter(source, spec), open_source(base, source)
+    columns = converter.records.columns if converter.records else list(spec.types)
     with convert_feature_errors(where):
         if isinstance(session, ClusterEngine):
-            tasks = SourceTasks(session, opened, list(spec.types))
+            tasks = SourceTasks(session, opened, columns)
             session.add_files(table, converter.convert_in_tasks(tasks, session.scratch()))
         else:
-            batches = converter.convert(one.table for one in opened.batches(list(spec.types)))
+            batches = converter.convert(one.table for one in opened.batches(columns))
             session.add_batches(table, pa.RecordBatchReader.from_batches(converter.schema, batches))
         converter.require_keys_and_times()
+        converter.report_skipped(opened.files)
         if spec.time is None and spec.latest:
             _require_unique_keys(session, spec, table, where)
     return table
+
+
+class RecordConverter:
+    """Converts the rows of a topic one by one, so that a job and training skip the same records.
+
+    The format of numbers and dates is the stated one. It is never inferred from other records.
+    """
+
+    def __init__(self, source: Source, spec: ViewSpec) -> None:
+        self._source, self._spec = source, spec
+        self.format = ColumnEvidence().settle(source)
+        self.columns = list(dict.fromkeys((*spec.types, PARTITION, OFFSET)))
+        """The columns that `convert` needs."""
+        self.schema = pa.schema({name: ARROW_TYPES[kind] for name, kind in spec.types.items()})
+
+    def convert(self, piece: pa.Table) -> tuple[pa.Table, list[Skipped]]:
+        """Return the readable rows, and the records that are unreadable or lack a key or a time."""
+        spec, columns = self._spec, {}
+        unreadable, incomplete = dict[int, tuple[str, str]](), dict[int, tuple[str, str]]()
+        for name, kind in spec.types.items():
+            where = f"the field {name!r}"
+            found = convert_without_doubt(piece[name], ColumnType(kind), where, self.format)
+            columns[name] = found.values
+            is_missing = pc.is_in(found.unreadable, pa.array(self._source.missing, pa.string()))
+            rows = _list_true(pc.and_not(found.unreadable.is_valid(), is_missing))
+            problem = UNREADABLE, f"The field {name!r} is not of type {kind}"
+            unreadable |= dict.fromkeys(rows, problem)
+        for name in filter(None, (spec.known_at, spec.time, *(key.column for key in spec.keys))):
+            problem = "IncompleteEvent", f"The field {name!r} is missing"
+            incomplete |= dict.fromkeys(_list_true(columns[name].is_null()), problem)
+        table = pa.table(columns, schema=self.schema)
+        if unreadable:
+            table = table.filter([row not in unreadable for row in range(len(table))])
+        return table, [
+            Skipped(piece[PARTITION][row].as_py(), piece[OFFSET][row].as_py(), *problem)
+            for row, problem in sorted((incomplete | unreadable).items())
+        ]
+
+
+def _list_true(flags: pa.ChunkedArray) -> list[int]:
+    return list(pc.indices_nonzero(flags).to_pylist())
 
 
 class _Converter:
@@ -78,6 +133,9 @@ class _Converter:
         self._types = {name: ColumnType(kind) for name, kind in spec.types.items()}
         self._zones = defaultdict[str, set[bool]](set)
         self._filled = set[str]()
+        self.records = RecordConverter(source, spec) if source.is_topic else None
+        self._skipped, self._examples = Counter[str](), dict[str, Skipped]()
+        """For each reason, the number of a topic's records that do not count, and one of them."""
         self.schema = pa.schema({name: ARROW_TYPES[kind] for name, kind in spec.types.items()})
 
     def convert(self, pieces: Iterable[pa.Table]) -> Iterator[pa.RecordBatch]:
@@ -104,6 +162,18 @@ class _Converter:
                     code="ViewMatchesNothing",
                 )
 
+    def report_skipped(self, files: Sequence[TableFile]) -> None:
+        """Add the records that do not count to the warnings of their topic."""
+        for file in files:
+            if isinstance(file, TopicFile) and (report := file.read_report()):
+                for reason, one in self._examples.items():
+                    count = format_count(self._skipped[reason], "such record")
+                    report["warnings"].append(("", f"{self._locate(one)}; skipped {count}"))
+                file.report.write_text(json.dumps(report))
+
+    def _locate(self, one: Skipped) -> str:
+        return f"{self._where}, partition {one.partition}, offset {one.offset}: {one.reason}"
+
     @contextmanager
     def _explain_full_disk(self) -> Iterator[None]:
         try:
@@ -120,29 +190,32 @@ class _Converter:
     def convert_in_tasks(self, tasks: SourceTasks, folder: Path) -> list[str]:
         """Return Parquet files with the typed rows, which the tasks of a cluster have written."""
         parsed = {n: self._types[n] for n in tasks.texts if self._types[n] is not ColumnType.STRING}
-        evidence = collect_evidence(tasks.map_tables, parsed, self._source) if parsed else {}
+        is_needed = parsed and not self.records
+        evidence = collect_evidence(tasks.map_tables, parsed, self._source) if is_needed else {}
         formats = self._settle_formats(())
         formats |= {name: one.settle(self._source) for name, one in evidence.items()}
         files = []
-        for path, zones, filled in tasks.map(partial(self._write_file, formats, folder)):
+        for path, other in tasks.map(partial(self._write_file, formats, folder)):
             files.append(path)
-            self._filled |= filled
-            for name, found in zones.items():
+            self._filled |= other._filled  # noqa: SLF001 - the task's copy of this object
+            self._skipped += other._skipped  # noqa: SLF001
+            self._examples = other._examples | self._examples  # noqa: SLF001
+            for name, found in other._zones.items():  # noqa: SLF001
                 self._add_zones(name, found)
         return files
 
     def _write_file(
         self, formats: dict[str, SettledFormat], folder: Path, batches: Iterable[LoadedTable]
-    ) -> Iterator[tuple[str, dict[str, set[bool]], set[str]]]:
+    ) -> Iterator[tuple[str, "_Converter"]]:
         path = f"{folder}/{uuid4().hex}.parquet"
         with pq.ParquetWriter(path, self.schema) as writer:
             for batch in batches:
                 converted = self._convert_piece(batch.table, formats)
                 writer.write_table(pa.Table.from_batches(converted, self.schema))
-        yield path, self._zones, self._filled
+        yield path, self
 
     def _needs_parsing(self, piece: pa.Table) -> bool:
-        return any(
+        return not self.records and any(
             pa.types.is_string(field.type) and self._types[field.name] is not ColumnType.STRING
             for field in piece.schema
         )
@@ -154,21 +227,47 @@ class _Converter:
     def _convert_piece(
         self, piece: pa.Table, formats: dict[str, SettledFormat]
     ) -> list[pa.RecordBatch]:
-        columns = []
+        if self.records:
+            table, skipped = self.records.convert(piece)
+            self._count_skipped(skipped)
+        else:
+            columns = [
+                self._convert_column(piece[name], name, formats[name]) for name in self._types
+            ]
+            table = pa.table(columns, schema=self.schema)
         for name, kind in self._types.items():
-            where = f"{self._where}: the column {name!r}"
-            found = convert_without_doubt(piece[name], kind, where, formats[name])
-            if found.unreadable.null_count < len(found.unreadable):
-                self._require_missing(name, found.unreadable, where)
-            if found.values.null_count < len(found.values):
+            if table[name].null_count < len(table):
                 self._filled.add(name)
             if kind is ColumnType.TIMESTAMP and pa.types.is_string(piece[name].type):
-                has_zones = pc.unique(
-                    pc.match_substring_regex(piece[name], ZONE_PATTERN)
-                ).drop_null()
+                texts = self._drop_unreadable(piece[name]) if self.records else piece[name]
+                has_zones = pc.unique(pc.match_substring_regex(texts, ZONE_PATTERN)).drop_null()
                 self._add_zones(name, has_zones.to_pylist())
-            columns.append(found.values)
-        return list(pa.table(columns, schema=self.schema).to_batches())
+        return list(table.to_batches())
+
+    def _drop_unreadable(self, times: pa.ChunkedArray) -> pa.ChunkedArray:
+        assert self.records
+        found = convert_column(times, ColumnType.TIMESTAMP, self._where, self.records.format)
+        return times.filter(found.values.is_valid())
+
+    def _convert_column(
+        self, cells: pa.ChunkedArray, name: str, written: SettledFormat
+    ) -> pa.ChunkedArray:
+        where = f"{self._where}: the column {name!r}"
+        found = convert_without_doubt(cells, self._types[name], where, written)
+        if found.unreadable.null_count < len(found.unreadable):
+            self._require_missing(name, found.unreadable, where)
+        return found.values
+
+    def _count_skipped(self, records: Iterable[Skipped]) -> None:
+        for one in records:
+            if one.code == UNREADABLE and self._source.bad_records != "skip":
+                raise ContractError(
+                    f"{self._locate(one)}; state its format under the view's source, such as "
+                    "`dates` or `decimal`, or set `bad_records: skip` to leave such records out",
+                    code="UnreadableEvent",
+                )
+            self._skipped[one.reason] += 1
+            self._examples.setdefault(one.reason, one)
 
     def _require_missing(self, name: str, unreadable: pa.ChunkedArray, where: str) -> None:
         """The reader applies `missing` only to text, and not to a float such as inf."""

@@ -9,7 +9,7 @@ from typing import Final
 from sluice_components.materialize.stage import FillResult, fill_views, require_success
 from sluice_components.materialize.views import OnlineView
 from sluice_features.errors import FeatureError
-from sluice_features.online import OnlineStore
+from sluice_features.online import OnlineStore, ViewStatus
 from sluice_features.online.writer import read_clock
 from sluice_operator.laptop.home import Home
 
@@ -27,6 +27,7 @@ from sluice.services.features.store_access import open_target_store
 from sluice.services.home import report_new_home
 from sluice.services.monitor.objects import suggest_names
 from sluice.services.notices import warn
+from sluice.services.text import format_count
 
 LARGE_VALUE_BYTES: Final = 2**20
 
@@ -39,6 +40,7 @@ class FillRequest:
     models: Sequence[str] = ()
     at: datetime | str | None = None
     replace_source: bool = False
+    rebuild: bool = False
 
 
 def fill_features(scope: Scope, request: FillRequest) -> Iterator[FeatureView]:
@@ -57,12 +59,13 @@ def fill_features(scope: Scope, request: FillRequest) -> Iterator[FeatureView]:
         for gap in found.gaps:
             if not gap.is_required:
                 warn(gap.message)
-        if views := _select(found, request.names):
-            _prepare(scope, store)
-        for result in fill_views(store, views, at, replace_source=request.replace_source):
+        if views := select_views(found, request.names):
+            prepare_store(scope, store)
+        options = {"replace_source": request.replace_source, "rebuild": request.rebuild}
+        for result in fill_views(store, views, at, **options):
             results.append(result if at is None else _require_replay(result))
             if result.status:
-                _warn_about(result)
+                warn_about_fill(result)
                 view = describe_view(result.view.spec, result.status, read_clock())
                 yield replace(view, used_by=tuple(found.users[view.digest]))
             elif not results[-1].error:
@@ -84,23 +87,35 @@ def fill_repeatedly(
     Raises:
         InvalidInputError: The interval is invalid, or the request has a fixed time.
     """
+    seconds = parse_interval(request, every)
+    while True:
+        began = time.monotonic()
+        yield from fill_or_warn(scope, request)
+        request = replace(request, replace_source=False, rebuild=False)
+        sleep(max(began + seconds - time.monotonic(), 0))
+
+
+def parse_interval(request: FillRequest, every: timedelta | str) -> float:
+    """Return the seconds between two fills, or raise `InvalidInputError`."""
     seconds = parse_length(every) / 1e6
     if request.at is not None or seconds <= 0:
         raise InvalidInputError(
             "--every needs a duration of at least 1s, and cannot be combined with --at",
             code="ConflictingArguments",
         )
-    while True:
-        began = time.monotonic()
-        try:
-            yield from fill_features(scope, request)
-        except KNOWN_ERRORS as error:
-            warn(format_error(error))
-        request = replace(request, replace_source=False)
-        sleep(max(began + seconds - time.monotonic(), 0))
+    return seconds
 
 
-def _select(found: Inventory, names: Sequence[str]) -> list[OnlineView]:
+def fill_or_warn(scope: Scope, request: FillRequest) -> Iterator[FeatureView]:
+    """Like `fill_features`, but a failure causes a warning."""
+    try:
+        yield from fill_features(scope, request)
+    except KNOWN_ERRORS as error:
+        warn(format_error(error))
+
+
+def select_views(found: Inventory, names: Sequence[str]) -> list[OnlineView]:
+    """Return the views with these names, or all views. An unknown name is an error."""
     known = {view.spec.name for view in found.views}
     for name in names:
         if name not in known and not any(gap.is_required for gap in found.gaps):
@@ -110,7 +125,8 @@ def _select(found: Inventory, names: Sequence[str]) -> list[OnlineView]:
     return [view for view in found.views if not names or view.spec.name in names]
 
 
-def _prepare(scope: Scope, store: OnlineStore) -> None:
+def prepare_store(scope: Scope, store: OnlineStore) -> None:
+    """Create the state directory of a local store, and warn about unsafe settings."""
     if store.address.startswith(f"sqlite:///{scope.target.home.absolute()}/"):
         with report_new_home(scope.target):
             Home(root=scope.target.home).create()
@@ -128,9 +144,21 @@ def _require_replay(result: FillResult) -> FillResult:
     return replace(result, error=FeatureError(message, code="NewerCopyExists"))
 
 
-def _warn_about(result: FillResult) -> None:
+def describe_skipped(status: ViewStatus) -> str:
+    """Return the warning about the records of a topic that do not count."""
+    assert status.stream
+    return (
+        f"view {status.spec.name}: skipped {format_count(status.stream.skipped, 'record')}, as "
+        f"training does; the last one is at {status.stream.last_skipped}"
+    )
+
+
+def warn_about_fill(result: FillResult) -> None:
+    """Warn about what a successful fill has left out, and about settings that need a change."""
     assert result.status
     status, view = result.status, f"view {result.view.spec.name}"
+    if status.stream and status.stream.skipped:
+        warn(describe_skipped(status))
     if status.erased_keys:
         warn(
             f"{view}: left out {status.erased_keys:,} of its keys because they were erased; delete "
@@ -142,9 +170,10 @@ def _warn_about(result: FillResult) -> None:
             "predictions; set `tile` on the view, for example to 1h"
         )
     if status.late_events and not status.spec.known_at:
+        late = "over a minute late" if status.stream else "after the fill that should have had them"
         warn(
-            f"{view}: {status.late_events:,} of its events arrived after the fill that should have "
-            "had them; set `known_at`, so that training does not use events before they are known"
+            f"{view}: {status.late_events:,} of its events arrived {late}; set `known_at`, so that "
+            "training does not use events before they are known"
         )
     if result.view.source.version is not None and status.spec.time:
         warn(f"{view}: its source sets `version`, so the store does not receive newer events")

@@ -94,9 +94,14 @@ def open_scope_registry(scope: Scope) -> Iterator[Registry]:
         yield registry
 
 
-def take_inventory(scope: Scope, registry: Registry, models: Sequence[str] = ()) -> Inventory:
+def take_inventory(
+    scope: Scope,
+    registry: Registry,
+    models: Sequence[str] = (),
+    reader: "ModelReader | None" = None,
+) -> Inventory:
     """Find the views of some models, or else those of the project and of every deployment."""
-    found, reader = Inventory(), _ModelReader(scope, registry)
+    found, reader = Inventory(), reader or ModelReader(scope, registry)
     for uri in models:
         found.add(hide_passwords(uri), reader.read(ModelChoice(uri=uri)))
     if models:
@@ -118,7 +123,7 @@ def _list_deployments(target: Target) -> dict[str, Object | DamagedError]:
 
 
 def _add_deployment(
-    found: Inventory, reader: "_ModelReader", name: str, body: Object | DamagedError
+    found: Inventory, reader: "ModelReader", name: str, body: Object | DamagedError
 ) -> None:
     if isinstance(body, DamagedError):
         raise body
@@ -143,14 +148,19 @@ def _add_deployment(
             found.add(f"{name} ({role})", views)
 
 
-class _ModelReader:
+class ModelReader:
     """Reads the views of verified packages. It downloads only the packages that have views."""
 
     def __init__(self, scope: Scope, registry: Registry) -> None:
         self._scope, self._registry = scope, registry
         self._read: dict[tuple[str, str], list[OnlineView]] = {}
 
+    def forget_aliases(self) -> None:
+        """Read a model again next time if its URI is an alias, which may have moved."""
+        self._read = {key: one for key, one in self._read.items() if key[1] or "@" not in key[0]}
+
     def read(self, choice: ModelChoice) -> list[OnlineView]:
+        """Return the views of a model."""
         key = choice.uri, choice.digest
         if key not in self._read:
             self._read[key] = self._open(choice) if self._has_views(choice.uri) else []

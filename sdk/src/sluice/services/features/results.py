@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from typing import Any, Literal
+from typing import Any, Final, Literal
 
 from sluice_features.definition import ViewSpec
 from sluice_features.online import ViewStatus
@@ -10,6 +10,8 @@ from sluice_features.online.keys import MICROSECOND, to_datetime
 from sluice_features.online.status import shorten_digest
 
 State = Literal["ok", "stale", "missing"]
+STOPPED_AFTER: Final = 60 * 1_000_000
+"""The age in microseconds from which a followed view without `max_lag` is stale."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -20,7 +22,7 @@ class FeatureView:
         name: The name of the view. Each change of its definition has the same name.
         digest: Identifies the definition.
         state: `missing` if the store has no copy, `stale` if the copy is older than `max_lag`, and
-            otherwise `ok`.
+            otherwise `ok`. For a followed view without `max_lag`, the limit is one minute.
         owner: The team or person who maintains the view.
         key: The names of the key columns.
         features: The names of the features.
@@ -31,6 +33,10 @@ class FeatureView:
         keys: The number of entities in the copy.
         events: The number of source rows that were known at `as_of`.
         late_events: The events from before the previous fill that were missing in that fill.
+            For a topic, the events that arrived over a minute after their time.
+        followed: Whether the last update came from a job that follows the view's topic.
+        skipped_records: The records of the topic that are unreadable, or lack a key or a time.
+        last_skipped: The position and the problem of the last of them.
         used_by: The project file, the deployed revisions and the registered models that use it.
     """
 
@@ -47,6 +53,9 @@ class FeatureView:
     keys: int | None = None
     events: int | None = None
     late_events: int | None = None
+    followed: bool = False
+    skipped_records: int | None = None
+    last_skipped: str | None = None
     used_by: tuple[str, ...] = ()
 
     @property
@@ -84,12 +93,16 @@ def describe_view(
     copy: dict[str, Any] = {"state": "missing"}
     if status:
         owner, max_lag = owner or status.owner, max_lag or status.max_lag
-        newest = status.newest_event
+        newest, stream = status.newest_event, status.stream
+        limit = max_lag or (STOPPED_AFTER if stream and stream.is_followed else None)
         copy = status.model_dump(include={"source", "keys", "events", "late_events"}) | {
-            "state": "stale" if max_lag and now - status.as_of > max_lag else "ok",
+            "state": "stale" if limit and now - status.as_of > limit else "ok",
             "as_of": to_datetime(status.as_of),
             "newest_event": None if newest is None else to_datetime(newest),
         }
+        if stream:
+            copy["followed"], copy["skipped_records"] = stream.is_followed, stream.skipped
+            copy["last_skipped"] = stream.last_skipped or None
     return FeatureView(
         name=spec.name,
         digest=spec.digest,
