@@ -140,6 +140,7 @@ SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = 
     "bench/features/feast_exchange.py": ("bench/features-feast.json", claims),
     "bench/features/online.py": ("bench/features-online.json", claims),
     "bench/features/agreement.py": ("bench/features-agreement.json", claims),
+    "bench/streams/features.py": ("bench/streams-features.json", claims),
     "bench/engine/detection.py": ("bench/detection.json", claims),
     "bench/engine/outcomes.py": ("bench/outcomes.json", claims),
     "bench/engine/weight_change.py": ("bench/engine.json", weight_change),
