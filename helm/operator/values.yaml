@@ -307,3 +307,56 @@ monitor:
       cpu: '1'
       # Memory, in bytes.
       memory: 2Gi
+# The Pods that consume `spec.stream`. They share the operator's settings for the ledger, logs,
+# nodes, NetworkPolicy and ServiceMonitor.
+streams:
+  # Allow `spec.stream`. This lets the operator create Deployments in `namespaces`.
+  enabled: true
+  # Namespaces that may have streams. Defaults to `settings.namespaces`, or to the release namespace
+  # if that is empty.
+  namespaces: []
+  # Image of the stream processes. Pipeline steps use the same image.
+  image:
+    # Image registry. Defaults to the operator's.
+    registry: ''
+    # Image repository. Defaults to `sluice-components` under the same path as the operator's.
+    repository: ''
+    # Image tag. Defaults to the operator's.
+    tag: ''
+    # Image digest. If set, it is used instead of the tag.
+    digest: ''
+  # URL of Seldon's Envoy, as a Pod in the deployment's namespace reaches it.
+  modelUrl: http://seldon-mesh
+  # The ledger token of the stream processes.
+  ledgerToken:
+    # Secret with the token, in each of the namespaces. Defaults to the name of the operator's.
+    existingSecret: ''
+    # Key of the token in the Secret. It requires the scopes `write`, `label` and `monitor`.
+    key: streams-token
+  # Additional environment variables, in the format of a container's `env`.
+  extraEnv: []
+  # ServiceAccount of the Pods. It can only get the ModelDeployments of its namespace.
+  serviceAccount:
+    # Create the ServiceAccount. If false, the one in `name` must exist.
+    create: true
+    # Name of the ServiceAccount. Defaults to the name of the chart's objects.
+    name: ''
+    # Annotations of the ServiceAccount, for example to bind it to a cloud IAM role.
+    annotations: {}
+  # Resources of each replica. Memory use does not grow with the backlog.
+  resources:
+    # Resource requests.
+    requests:
+      # CPU, in cores.
+      cpu: 100m
+      # Memory, in bytes.
+      memory: 256Mi
+    # Resource limits.
+    limits:
+      # CPU, in cores.
+      cpu: '1'
+      # Memory, in bytes.
+      memory: 1Gi
+  # Ports of your brokers and schema registry. If set, the NetworkPolicy allows only these, DNS, the
+  # API server, Seldon's Envoy and the ledger. If empty, it allows every port.
+  egressPorts: []

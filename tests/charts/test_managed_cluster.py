@@ -159,7 +159,7 @@ def test_the_namespace_of_prometheus_can_scrape(url: str, namespaces: set[str]) 
         for namespace in rule["from"][0]["namespaceSelector"]["matchLabels"].values()
         for port in rule["ports"]
     }
-    ports = (("operator", 8080), ("monitor", 8080), ("ledger", 8080))
+    ports = (("operator", 8080), ("monitor", 8080), ("streams", 8080), ("ledger", 8080))
     ports += (("servers", 9006), ("servers", 8082))
     assert admitted == {
         (f"sluice-{name}-metrics", namespace, port)

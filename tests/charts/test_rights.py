@@ -38,6 +38,7 @@ def roles(objects: Iterable[Object], kind: str, *, namespace: str = "") -> list[
         and one["metadata"].get("namespace", "") == namespace
         and one["metadata"].get("labels", {}).get("app.kubernetes.io/name") == "operator"
         and one["metadata"]["name"] != GATEWAY_ROLE
+        and not one["metadata"]["name"].endswith("-streams")
     ]
 
 
@@ -68,6 +69,18 @@ def test_the_gateway_role_covers_only_named_secrets_and_exists_only_with_a_gatew
     ]
     without = rendered(alone("operator", "gateway.enabled=false"))
     assert not [one for one in without if "gateway" in one["metadata"]["name"]]
+
+
+def test_the_operator_can_create_deployments_only_where_streams_are_enabled() -> None:
+    def find_places(*sets: str) -> set[str | None]:
+        objects = rendered(alone("operator", *sets))
+        every = (one for one in objects if one["kind"] in {"Role", "ClusterRole"})
+        allowed = (one for one in every if ("apps", "deployments", "create") in rights([one]))
+        return {one["metadata"].get("namespace") for one in allowed}
+
+    assert find_places() == {"sluice"}
+    assert find_places('streams.namespaces=["shop"]') == {"shop"}
+    assert find_places("streams.enabled=false") == set()
 
 
 @pytest.mark.parametrize("places", [(), PLACES], ids=["everywhere", "in-namespaces"])

@@ -129,6 +129,7 @@ def test_each_ledger_token_grants_its_intended_access(tmp_path: Path) -> None:
         "label-token": (Scope.LABEL,),
         "erase-token": (Scope.ERASE,),
         "monitor-token": (Scope.READ, Scope.MONITOR),
+        "streams-token": (Scope.WRITE, Scope.LABEL, Scope.MONITOR),
         "review-token": (Scope.REVIEW, Scope.LABEL),
         "training-token": (Scope.REVIEW,),
     }

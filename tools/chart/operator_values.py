@@ -23,6 +23,7 @@ from tools.chart.part import (
     sized,
 )
 from tools.chart.process import settings_part
+from tools.chart.stream_values import StreamValues
 
 OperatorSettings: Any = settings_part(
     "OperatorSettings",
@@ -201,4 +202,7 @@ class Values(Chart):
     """Scraping through the Prometheus Operator."""
     monitor: MonitorValues = MonitorValues()
     """The monitor. It shares the operator's settings for the ledger, namespaces, logs, ports,
+    nodes, NetworkPolicy and ServiceMonitor."""
+    streams: StreamValues = StreamValues()
+    """The Pods that consume `spec.stream`. They share the operator's settings for the ledger, logs,
     nodes, NetworkPolicy and ServiceMonitor."""

@@ -1,5 +1,8 @@
 """Renders a rollout's view: desired and observed traffic, and each gate's evidence."""
 
+from collections.abc import Iterator, Mapping
+from typing import Any
+
 from rich.console import RenderableType
 from rich.table import Table
 from rich.text import Text
@@ -40,6 +43,8 @@ def render_rollout(view: RolloutView) -> RenderableType:
         body.append(_render_gates(view))
     if any("segments" in gate for gate in view["gates"]):
         body.append(_segments_table(view))
+    if "stream" in view:
+        body += _render_stream(view["stream"])
     if view["error"]:
         body.append(Text(f"engine: {view['error']}", style="red"))
     body += (
@@ -107,6 +112,19 @@ def _render_gates(view: RolloutView) -> RenderableType:
         verdict = Text(gate["verdict"], _VERDICT_STYLES[gate["verdict"]])
         table.add_row(gate["name"], gate["role"], verdict, Text(gate["explanation"]))
     return table
+
+
+def _render_stream(stream: Mapping[str, Any]) -> Iterator[RenderableType]:
+    style = {True: "red", False: "", None: "yellow"}[stream["lagging"]]
+    yield Text(f"stream: {stream['message']}", style=style)
+    table = Table(box=None, padding=(0, 2, 0, 0))
+    for column in ("worker", "state", "records waiting", "lag"):
+        table.add_column(column, style="bold" if column == "worker" else "")
+    for one in stream["workers"]:
+        state = f"{one['state']} ({one['code']})" if one["code"] else one["state"]
+        table.add_row(one["name"], state, f"{one['lagRecords']:,}", f"{one['lagSeconds']:,.1f}s")
+    if table.rows:
+        yield table
 
 
 def _segments_table(view: RolloutView) -> Table:

@@ -64,6 +64,9 @@ def show_all(target: Target, output: Output) -> None:
     for view in views:
         if view["outage"]:
             console.print(Text(f"{view['name']}: outage: {view['outage']}", "red"), soft_wrap=True)
+        if view.get("stream", {}).get("lagging"):
+            text = f"{view['name']}: stream: {view['stream']['message']}"
+            console.print(Text(text, "red"), soft_wrap=True)
 
 
 def show(target: Target, name: str, output: Output) -> int:

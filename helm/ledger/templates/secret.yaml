@@ -3,7 +3,7 @@
 {{- $name := include "sluice.fullname" . }}
 {{- $holders := list }}
 {{- $tokens := dict }}
-{{- range $who, $scopes := dict "serving" "write" "label" "label" "operator" "read" "erase" "erase" "monitor" "read monitor" "review" "review label" "training" "review" }}
+{{- range $who, $scopes := dict "serving" "write" "label" "label" "operator" "read" "erase" "erase" "monitor" "read monitor" "review" "review label" "training" "review" "streams" "write label monitor" }}
 {{- $token := include "sluice.kept" (list $ $name (printf "%s-token" $who) 43) }}
 {{- $_ := set $tokens (printf "%s-token" $who) $token }}
 {{- $holders = append $holders (dict "name" $who "sha256" ($token | b64dec | sha256sum) "scopes" (splitList " " $scopes)) }}

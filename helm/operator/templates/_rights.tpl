@@ -171,3 +171,29 @@
   - list
   - patch
 {{- end }}
+
+{{- define "operator.streamRules" -}}
+- apiGroups:
+  - ''
+  resources:
+  - podtemplates
+  verbs:
+  - get
+  resourceNames:
+  - sluice-streams
+- apiGroups:
+  - apps
+  resources:
+  - deployments
+  verbs:
+  - create
+  - delete
+  - get
+  - patch
+- apiGroups:
+  - ''
+  resources:
+  - pods
+  verbs:
+  - list
+{{- end }}

@@ -52,6 +52,16 @@ groups:
             {{- range printf "topk(1, sluice_revision_info{namespace=%q,deployment=%q,role='candidate'})" $labels.namespace $labels.deployment | query }} (model {{ .Labels.model }}){{ end }}
           description: Clients get no predictions. See the ModelDeployment's Stalled condition for the cause.
           runbook_url: docs/operations/runbook.md#sluicefirstmodelfails
+      - alert: SluiceStreamLagging
+        expr: |-
+          max by (namespace, deployment) (last_over_time(sluice_deployment_stream_lagging[3m])) == 1
+            unless on (namespace, deployment) sluice_deployment_stream_lagging == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The stream of {{ $labels.namespace }}/{{ $labels.deployment }} is behind, or is not being consumed
+          description: Results, labels or events are delayed. See the ModelDeployment's StreamLagging condition for the cause.
+          runbook_url: docs/operations/runbook.md#sluicestreamlagging
       - alert: SluiceRolledBack
         expr: |-
           time() - (

@@ -16,6 +16,9 @@ spec:
     - from:
         - podSelector:
             matchLabels: {{- include "seldon.gatewayLabels" . | nindent 14 }}
+        # Stream processes send their micro-batches to one revision at a time.
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: sluice-streams}
         {{- with .Values.networkPolicy.callers }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

@@ -13,6 +13,9 @@
 {{- range $name := list "operator" "monitor" }}
 {{- $_ := set $targets $name (list (dict "matchLabels" (dict "app.kubernetes.io/name" $name "app.kubernetes.io/instance" $.Release.Name)) (list $.Values.operator.settings.metricsPort)) }}
 {{- end }}
+{{- if and .streams.enabled (not .monitorOnly) }}
+{{- $_ := set $targets "streams" (list (dict "matchLabels" (dict "app.kubernetes.io/name" "sluice-streams")) (list 8080)) }}
+{{- end }}
 {{- end }}{{- end }}
 {{- with .Subcharts.ledger }}{{- if .Values.networkPolicy.enabled }}
 {{- $_ := set $targets "ledger" (list (dict "matchLabels" (include "sluice.selector" . | fromYaml)) (list 8080)) }}

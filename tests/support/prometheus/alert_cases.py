@@ -106,6 +106,16 @@ CASES = {
         minutes=5,
         labels=DEPLOYMENT,
     ),
+    "SluiceStreamLagging": Case(
+        series=tuple(
+            of_leader(
+                f'sluice_deployment_stream_lagging{{{OF_DEPLOYMENT},reason="{why}"}}', *values
+            )
+            for why, values in {"UpToDate": (0, None), "NotRunning": (None, 1)}.items()
+        ),
+        minutes=5,
+        labels=DEPLOYMENT,
+    ),
     "SluiceRolledBack": Case(
         series=tuple(
             of_leader(

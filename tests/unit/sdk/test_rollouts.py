@@ -117,6 +117,13 @@ def test_a_wait_can_include_the_bake_period_and_print_its_progress(client, lapto
     assert f"{GOOD} serves all requests" in capsys.readouterr().err
 
 
+def test_a_policy_adds_a_stream_without_starting_a_rollout(client, laptop, first):
+    stream = {"brokers": "kafka://broker.invalid:9092", "labels": "chargebacks"}
+    status = finish(laptop, client.deploy(FIRST, name=NAME, policy={"stream": stream}))
+    assert (status.phase, status.details["attempt"]) == ("Healthy", 1)
+    assert laptop.home.wanted(NAME).spec.stream.labels == "chargebacks"
+
+
 def test_a_worse_model_is_rolled_back_until_it_is_retried(client, laptop, first):
     rollout = client.deploy(BAD, name=NAME)
     assert "errors" in fail(sluice.RolloutError, "RolledBack", finish, laptop, rollout)

@@ -314,6 +314,34 @@ class NotificationStatus(StatusModel):
     """The receivers that have accepted it."""
 
 
+class StreamWorkerStatus(StatusModel):
+    """One consumer or publisher of `spec.stream`, over all replicas."""
+
+    name: Word = ""
+    """`scorer`, `shadow`, `recorder` (of results, in the ledger), `labels`, `events` or `log`."""
+    state: Word = ""
+    """Starting, Running or Waiting."""
+    code: Word = ""
+    """Stable identifier of `message`."""
+    message: Line = ""
+    """Why the worker is waiting, or a recent event that did not stop it."""
+    lag_records: Count = 0
+    """Records that wait for the worker."""
+    lag_seconds: float = 0.0
+    """Age of the oldest of those records."""
+
+
+class StreamStatus(StatusModel):
+    """What the processes that consume `spec.stream` report."""
+
+    replicas: Count = 0
+    """Processes that respond."""
+    workers: tuple[StreamWorkerStatus, ...] = Field(default=(), max_length=16)
+    """State and lag of each worker. Empty if no process responds."""
+    changed_at: Instant | None = None
+    """When these values last changed. In a cluster, lag is updated at most every 30 seconds."""
+
+
 class ModelDeploymentStatus(StatusModel):
     """The observed state of the deployment. Only the operator writes it."""
 
@@ -386,6 +414,8 @@ class ModelDeploymentStatus(StatusModel):
     """Registry models: the alias's version, and which outcomes were written back."""
     notifications: tuple[NotificationStatus, ...] = Field(default=(), max_length=MAX_NOTIFICATIONS)
     """Undelivered notifications, oldest first."""
+    stream: StreamStatus | None = None
+    """State and lag of the consumers of `spec.stream`."""
     conditions: tuple[ConditionStatus, ...] = Field(
         default=(), max_length=32, json_schema_extra={"x-kubernetes-list-map-keys": ["type"]}
     )

@@ -8,6 +8,8 @@ from pydantic import Field
 from sluice_core.api.base import ApiModel
 from sluice_core.api.scalars import Duration, SecretName
 
+STREAM_LAGGING = "StreamLagging"
+"""The type of the condition."""
 _BROKER = r"([A-Za-z0-9_][-._A-Za-z0-9]*|\[[0-9A-Fa-f:]+\]):[1-9][0-9]{0,4}"
 BROKERS = f"^kafkas?://{_BROKER}(,{_BROKER})*$"
 """Has no place for a user name or password, so that none can get into a spec."""

@@ -2421,6 +2421,52 @@ spec:
                         maxLength: 128
                       maxItems: 200
                 maxItems: 50
+              stream:
+                description: State and lag of the consumers of `spec.stream`.
+                type: object
+                properties:
+                  replicas:
+                    description: Processes that respond.
+                    type: integer
+                    minimum: 0
+                  workers:
+                    description: State and lag of each worker. Empty if no process responds.
+                    type: array
+                    items:
+                      description: One consumer or publisher of `spec.stream`, over all replicas.
+                      type: object
+                      properties:
+                        name:
+                          description: '`scorer`, `shadow`, `recorder` (of results, in the ledger), `labels`,
+                            `events` or `log`.'
+                          type: string
+                          maxLength: 128
+                        state:
+                          description: Starting, Running or Waiting.
+                          type: string
+                          maxLength: 128
+                        code:
+                          description: Stable identifier of `message`.
+                          type: string
+                          maxLength: 128
+                        message:
+                          description: Why the worker is waiting, or a recent event that did not stop
+                            it.
+                          type: string
+                          maxLength: 512
+                        lagRecords:
+                          description: Records that wait for the worker.
+                          type: integer
+                          minimum: 0
+                        lagSeconds:
+                          description: Age of the oldest of those records.
+                          type: number
+                    maxItems: 16
+                  changedAt:
+                    description: When these values last changed. In a cluster, lag is updated at most
+                      every 30 seconds.
+                    type: string
+                    format: date-time
               conditions:
                 description: Conditions for users, `kubectl wait` and GitOps tools.
                 type: array

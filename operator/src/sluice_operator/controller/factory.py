@@ -162,6 +162,9 @@ class SharedClients:
         if spec.fallback is not None:
             # Seldon's agents attribute fallback requests to the revision and omit timeouts
             return RUNTIME
+        if spec.stream is not None and spec.stream.input is not None:
+            # Seldon's agents count micro-batches, and have no series before a first request
+            return RUNTIME
         backend = spec.backend.type
         return SERIES[backend, self.series if backend is BackendType.SELDON_V2 else ""]
 

@@ -37,6 +37,8 @@ from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import missing_permissions
 from sluice_operator.notifications.receivers import ReceiversFile
 from sluice_operator.rollout.users import find_user_traffic
+from sluice_operator.streams.watch import StreamIntervals, StreamWatch
+from sluice_operator.streams.workload import ClusterStreams
 
 LEAD_SECONDS = 0.5
 """The interval between lease checks. A standby takes over within this time after a release."""
@@ -49,6 +51,8 @@ FLUSH_SECONDS = 0.3
 """How long to wait for pending records at shutdown."""
 OUTAGE_SECONDS = 5.0
 """The interval between checks for deployments that reject or fail nearly all requests."""
+STREAM_STATUS_SECONDS = 30.0
+"""The shortest interval between status writes that only update a stream's lag."""
 LEADING, STOPPED = "Became the leader as %s", "Stopped %s"
 """Log messages, with the identity of the replica."""
 SERVICE = "sluice-operator"
@@ -99,6 +103,7 @@ class Operator:
     recorder: RunRecorder = field(init=False)
     relister: Relister = field(init=False)
     gateways: Gateways = field(init=False)
+    streams: StreamWatch = field(init=False)
     _dependencies: Dependencies = field(init=False)
     _acting: bool = False
     _prepared: bool = False
@@ -134,11 +139,19 @@ class Operator:
         receivers = self.settings.receivers_file
         notifier = Notifier(ReceiversFile(receivers) if receivers else None)
         self.metrics.registry.register(notifier)
+        seconds = self.settings.poll_seconds
+        self.streams = StreamWatch(
+            ClusterStreams(fenced_record),
+            self.store,
+            StreamIntervals(active=seconds / 2, idle=seconds * 2, status=STREAM_STATUS_SECONDS),
+            self.queue.add,
+        )
         dependencies = replace(
             self.build_dependencies(fenced, self.store, self.pending_actions),
             gateway=lambda body, _: (
                 self.gateways.build_conditions(body) + self.gateways.build_user_conditions(body)
             ),
+            streams=self.streams,
             is_unguarded=self.gateways.is_unguarded,
             notifier=notifier,
             namesakes=Namesakes(self.store, self.settings.sharing, self.queue.add).build_conditions,
@@ -205,6 +218,7 @@ class Operator:
             seconds = self.settings.mlflow_poll_seconds
             for registry in self._dependencies.all_registries:
                 running.enter_context(registry.run(seconds, self.may_write))
+            running.enter_context(self.streams.run(self.may_write))
             self._stop.wait()
         self.relister.close()
         self._shut_down((lease, leader), threads)

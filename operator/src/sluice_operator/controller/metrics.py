@@ -8,6 +8,7 @@ from itertools import islice
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, Info, Metric
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
+from sluice_core.api.stream import STREAM_LAGGING
 from sluice_core.controller.health import MOST_DEPLOYMENTS
 from sluice_core.phase import DEGRADED, Phase
 from sluice_core.types import Revision
@@ -78,11 +79,32 @@ class Deployments(Collector):
                 model = name_model(revision, state.registry)
                 revisions.add_metric((*key, revision.name, model, role), 1)
         yield from (phase, wanted, observed, ended, gates, revisions)
+        yield from _collect_streams(islice(sorted(self.known().items()), MOST_DEPLOYMENTS))
         yield from collect_autoscaling(
             (key, state.wanted.spec, state.status)
             for key, state in sorted(self.known().items())
             if state.wanted
         )
+
+
+def _collect_streams(states: Iterable[tuple[Key, DeploymentState]]) -> Iterator[Metric]:
+    lagging = GaugeMetricFamily(
+        "sluice_deployment_stream_lagging",
+        "1 while a stream is behind by more than maxLag or cannot be consumed, and otherwise 0.",
+        labels=(*_WHO, "reason"),
+    )
+    seconds = GaugeMetricFamily(
+        "sluice_deployment_stream_lag_seconds",
+        "Age of the oldest record that waits for a stream worker. Absent if unknown.",
+        labels=(*_WHO, "worker"),
+    )
+    for key, state in states:
+        for one in state.external.conditions:
+            if one.type == STREAM_LAGGING and one.status is not None:
+                lagging.add_metric((*key, one.reason), int(one.status))
+        for worker in state.external.stream.workers if state.external.stream else ():
+            seconds.add_metric((*key, worker.name), worker.lag_seconds)
+    yield from (lagging, seconds)
 
 
 def _find_roles(status: Status) -> dict[Revision, str]:

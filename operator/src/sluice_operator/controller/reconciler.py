@@ -65,6 +65,8 @@ from sluice_operator.rollout.reconcile import (
 )
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.timers import shift_times
+from sluice_operator.streams.clients import add_stream
+from sluice_operator.streams.watch import StreamWatch
 
 UNSETTLED_SECONDS = 3.0
 """The interval between passes while the engine is cleaning up after a rollout."""
@@ -102,6 +104,7 @@ class Dependencies:
     """Returns the access and fallback conditions. Called in each pass before any routing."""
     is_unguarded: Callable[[Object], bool] = lambda _body: False
     """Returns whether a model started now would serve callers that its spec does not allow."""
+    streams: StreamWatch | None = None
 
     def registry_of(self, key: Key) -> RegistrySync:
         """Return the registry of one deployment."""
@@ -233,8 +236,10 @@ class Reconciler:
         known = state.registry = resolved.known
         is_reported = registry.writes_back and _uses_registry(spec, state.status)
         conditions = resolved.conditions + deps.gateway(body, spec) + deps.namesakes(key)
+        lagging, stream = deps.streams.describe(body) if deps.streams else ((), None)
         state.external = ExternalStatus(
-            conditions=conditions + deps.monitors.build_conditions(key),
+            conditions=conditions + deps.monitors.build_conditions(key) + lagging,
+            stream=stream,
             registry=known if known.alias or known.pinned or is_reported else None,
             is_resolving=resolved.is_resolving,
             alias_error=resolved.error,
@@ -270,6 +275,8 @@ class Reconciler:
         deleted = is_deleted(body) or state.status.phase is Phase.TERMINATING
         body = body if deleted else self._ensure_finalizer(body)
         clients = self._deps.clients(body, spec)
+        if self._deps.streams is not None:
+            clients = add_stream(self._deps.streams, clients, body, spec)
         memory = self._create_memory(key, state, body, clients)
         actions = (action for action in memory.waiting if is_new(action, state))
         desired = DesiredState(

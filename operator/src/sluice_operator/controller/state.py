@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 
-from sluice_core.api.status import NotificationStatus, RegistryStatus
+from sluice_core.api.status import NotificationStatus, RegistryStatus, StreamStatus
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.types import Event
 from sluice_kube.interface import Plain
@@ -57,10 +57,11 @@ class StallReason:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExternalStatus:
-    """The registry, gateway and monitor status of a deployment. No rollout rule reads it."""
+    """The registry, gateway, monitor and stream status. No rollout rule reads it."""
 
     conditions: tuple[Condition, ...] = ()
     registry: RegistryStatus | None = None
+    stream: StreamStatus | None = None
     is_resolving: bool = False
     """Whether the spec is not yet observed, so that `Healthy` is not mistaken for its outcome."""
     alias_error: str = ""

@@ -89,7 +89,8 @@ class StatusView:
         troubles = (_FIGURE.sub("", c.message) for c in external.conditions if c.status is False)
         failures = self.seen.serving.error, self.stall.message, *troubles
         access = (c.message for c in external.conditions if c.type == ACCESS_ENFORCED)
-        return (*facts, weight, external.registry, external.notifications, *failures, *access)
+        reports = external.registry, external.notifications, external.stream
+        return (*facts, weight, *reports, *failures, *access)
 
     def to_dict(self, body: Object) -> Plain:
         """Return the status subresource as plain JSON, omitting fields without a value."""
@@ -133,6 +134,7 @@ class StatusView:
             "history": [_attempt(past) for past in status.history] or None,
             "registry": registry.to_dict() if registry else None,
             "notifications": [one.to_dict() for one in self.external.notifications] or None,
+            "stream": self.external.stream.to_dict() if self.external.stream else None,
             "conditions": _with_transition_times(
                 self._keep_checks(body), seen.now, body, generation
             ),

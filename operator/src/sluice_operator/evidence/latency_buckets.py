@@ -11,6 +11,10 @@ from sluice_kube.errors import ExternalError
 SLOW_SHARE = 0.01
 """The share of stable's responses that should exceed the main edge: its 99th percentile."""
 MAX_EDGES = 5
+NO_STABLE_TRAFFIC = (
+    "cannot choose a latency threshold: the stable model has served no requests yet; wait, or set"
+    " threshold on the gate"
+)
 _HALF = 0.5
 """An edge that no response exceeds is treated as exceeded by half a response."""
 
@@ -29,11 +33,7 @@ def edges_near_p99(fast: Mapping[float, float]) -> tuple[float, ...]:
     total = fast.get(math.inf, 0.0)
     edges = sorted(edge for edge in fast if math.isfinite(edge))
     if total <= 0 or not edges:
-        raise ExternalError(
-            "cannot choose a latency threshold: the stable model has served no requests yet; wait,"
-            " or set threshold on the gate",
-            code="NoStableTraffic",
-        )
+        raise ExternalError(NO_STABLE_TRAFFIC, code="NoStableTraffic")
     main = min(range(len(edges)), key=lambda place: (_distance(fast[edges[place]], total), place))
     order = sorted(range(len(edges)), key=lambda place: (abs(place - main), place))
     return tuple(edges[place] for place in order[:MAX_EDGES])

@@ -3,7 +3,8 @@
 PERMISSIONS is the complete table. The roles in `manifests/` are generated from it, and the operator
 checks each entry at startup. Creation uses server-side apply, so it needs both `create` and
 `patch`. `tests/apiserver/test_operator_rights.py` compares the table with the requests that an
-operator makes. Namespaces with a gateway also need `build_gateway_rules`.
+operator makes. Namespaces with a gateway also need `build_gateway_rules`, and those with
+streams need `build_stream_rules`.
 """
 
 from collections.abc import Iterable, Iterator
@@ -15,6 +16,7 @@ from sluice_kube.resources import (
     AUTOSCALER,
     CLUSTER_GATE_TEMPLATE,
     CRD,
+    DEPLOYMENT,
     EVENT,
     GATE_TEMPLATE,
     LEASE,
@@ -37,6 +39,8 @@ from sluice_kube.resources import (
 NAMESPACE = Kind(group="", version="v1", kind="Namespace", plural="namespaces", namespaced=False)
 ROLE_NAME = "sluice-operator"
 GATEWAY_SECRET = "sluice-gateway-config"  # noqa: S105 - a name
+POD_TEMPLATE = Kind(group="", version="v1", kind="PodTemplate", plural="podtemplates")
+STREAM_TEMPLATE = "sluice-streams"
 
 
 WATCH = ("list", "watch")
@@ -109,6 +113,18 @@ def build_gateway_rules() -> list[Plain]:
         )
     )
     return [secrets | {"resourceNames": [GATEWAY_SECRET]}, pods]
+
+
+def build_stream_rules() -> list[Plain]:
+    """Return the rules for a namespace whose deployments may have `spec.stream`."""
+    templates, *others = build_rules(
+        (
+            Permission(kind=POD_TEMPLATE, verbs=("get",)),
+            Permission(kind=DEPLOYMENT, verbs=("get", "create", "patch", "delete")),
+            Permission(kind=POD, verbs=("list",)),
+        )
+    )
+    return [templates | {"resourceNames": [STREAM_TEMPLATE]}, *others]
 
 
 def _namespaces(permission: Permission, watched: tuple[str, ...], own: str) -> tuple[str, ...]:

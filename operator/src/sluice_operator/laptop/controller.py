@@ -5,6 +5,7 @@ import math
 import threading
 import time
 from collections.abc import Callable
+from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta
 
 from sluice_core.types import Event
@@ -37,6 +38,7 @@ from sluice_operator.registry.interface import ModelRegistry
 from sluice_operator.registry.sync import RegistrySync
 from sluice_operator.rollout.interfaces import Clients
 from sluice_operator.rollout.status import Status
+from sluice_operator.streams.watch import StreamIntervals, StreamRunner, StreamWatch
 
 WATCHED_KINDS = (GATE_TEMPLATE, CLUSTER_GATE_TEMPLATE, MODEL_DEPLOYMENT, ROLLOUT_ACTION)
 WATCH_SECONDS = 0.1
@@ -53,6 +55,7 @@ POLL_INTERVALS = PollIntervals(
     keeps_all=True,
 )
 """Local mode has no watch on model servers or the router, and file access is cheap."""
+STREAM_INTERVALS = StreamIntervals(active=0.4, idle=2.0, status=2.0)
 HEARTBEAT_INTERVAL = timedelta(seconds=1)
 """The interval between writes of the controller's heartbeat."""
 BUG_RETRY_SECONDS = 5.0
@@ -75,6 +78,7 @@ class Controller:
         registry: ModelRegistry | None = None,
         *,
         gateway: GatewaySync | None = None,
+        streams: StreamRunner | None = None,
         notifier: Notifier | None = None,
         on_run: RunListener = ignore_run,
     ) -> None:
@@ -95,6 +99,9 @@ class Controller:
         self.registry, self._monitors = RegistrySync(registry), MonitorStates()
         self._notifier = notifier or Notifier()
         self.registry.notify = self._monitors.notify = self._notifier.notify = self._queue.add
+        self._streams = (
+            StreamWatch(streams, store, STREAM_INTERVALS, self._queue.add) if streams else None
+        )
         dependencies = Dependencies(
             cluster=home.objects,
             store=store,
@@ -104,6 +111,7 @@ class Controller:
             last_heartbeat=self._last_heartbeat(),
             registry=self.registry,
             monitors=self._monitors,
+            streams=self._streams,
             notifier=self._notifier,
             gateway=gateway.apply if gateway else lambda *_: (),
         )
@@ -117,7 +125,8 @@ class Controller:
 
     def run(self, stop: threading.Event) -> None:
         """Run until `stop` is set."""
-        with self.registry.run(REGISTRY_SECONDS), self._notifier.run():
+        streams = self._streams.run() if self._streams else nullcontext()
+        with self.registry.run(REGISTRY_SECONDS), streams, self._notifier.run():
             while not stop.is_set():
                 self.reconcile_due()
                 stop.wait(WATCH_SECONDS)

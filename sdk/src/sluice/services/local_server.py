@@ -53,6 +53,7 @@ from sluice_operator.local.free_ports import LOOPBACK
 from sluice_operator.local.mlserver import MlServerRuntime
 from sluice_operator.rollout.interfaces import Clients, EvidenceSource
 from sluice_operator.rollout.model_interface import ModelInterface
+from sluice_operator.streams.local import LocalStreams
 from sluice_package.atomic_write import write_text_atomically
 
 from sluice.services.error_messages import KNOWN_ERRORS, format_error
@@ -107,6 +108,7 @@ def serve(
             _run_monitor(home, workspace, metrics_port) as metrics,
             export_metrics(metrics, SERVICE),
             export_traces(SERVICE) as on_run,
+            closing(LocalStreams(home.root, home.ledger_url)) as streams,
         ):
             clients = _build_clients(engine, home)
             gateway = GatewaySync(home, engine.configure, exposed=place.is_exposed)
@@ -115,6 +117,7 @@ def serve(
                 clients,
                 registry=WorkspaceRegistry(uri),
                 gateway=gateway,
+                streams=streams,
                 notifier=Notifier(find_receivers_file(home.root)),
                 on_run=on_run,
             )

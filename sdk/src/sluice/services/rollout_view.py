@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
+from sluice_core.api.stream import STREAM_LAGGING
 from sluice_core.model_name import format_model
 from sluice_core.phase import TRIAL_PHASES
 from sluice_kube.resources import Object, name_of
@@ -43,10 +44,26 @@ def build_view(body: Object) -> RolloutView:
         "error": _find_error(traffic, conditions),
         "outage": _find_outage(status, conditions),
         "modelNames": _collect_model_names(status, roles),
+        **({"stream": stream} if (stream := _describe_stream(status)) else {}),
     }
 
 
 ROLES = ("stable", "candidate", "previous")
+
+
+def _describe_stream(status: Mapping[str, Any]) -> dict[str, Any] | None:
+    """Return the state of `spec.stream`. `lagging` is None while that is unknown."""
+    found = next((one for one in status["conditions"] if one["type"] == STREAM_LAGGING), None)
+    if found is None:
+        return None
+    return {
+        "lagging": {"True": True, "False": False}.get(found["status"]),
+        "reason": found["reason"],
+        "message": found["message"],
+        "replicas": 0,
+        "workers": [],
+        **status.get("stream", {}),
+    }
 
 
 def _collect_model_names(status: Mapping[str, Any], roles: Sequence[str]) -> dict[str, str]:

@@ -184,6 +184,9 @@ def mark_if_stopped(view: RolloutView, home: Home) -> RolloutView:
         "Sluice is not running, so no requests are served; run `sluice up` (last status:"
         f" {view['message']})"
     )
+    if "stream" in view:
+        stopped = {"reason": "NotRunning", "message": "Sluice is not running", "workers": []}
+        view = view | {"stream": {"lagging": True, "replicas": 0, **stopped}}
     return view | {
         "phase": STOPPED,
         "message": message,

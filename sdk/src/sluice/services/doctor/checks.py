@@ -16,6 +16,7 @@ from sluice.services.doctor import (
     seldon,
     service,
     storage,
+    streams,
     versions,
     workloads,
 )
@@ -39,6 +40,7 @@ CHECKS: Mapping[Group, Callable[[Installation], Iterable[CheckResult]]] = Mappin
         Group.OPERATOR: operator.check,
         Group.GATEWAY: gateway.check,
         Group.MONITOR: monitor.check,
+        Group.STREAMS: streams.check,
         Group.FRONT: front.check,
     }
 )

@@ -20,4 +20,5 @@ class Group(StrEnum):
     OPERATOR = "operator"
     GATEWAY = "gateway"
     MONITOR = "monitor"
+    STREAMS = "streams"
     FRONT = "front"

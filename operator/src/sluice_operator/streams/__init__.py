@@ -1,0 +1,1 @@
+"""Runs and observes the processes that consume the topics in `spec.stream`."""

@@ -1,0 +1,148 @@
+"""Combines the counts of HTTP requests and of stream records into one window for each gate.
+
+Both kinds of traffic are split by the same weights, so their counts can be added. Latency is the
+exception: the scorer times equally many records of both revisions. Adding those to requests would
+make a healthy candidate look slow whenever records are slower than requests. A latency window
+therefore holds one kind of traffic, and the two take turns.
+"""
+
+import json
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+from sluice_core.api.v1alpha1 import Metric
+from sluice_core.types import Arm, CategoryCounts, GateQuery, Window
+
+from sluice_operator.evidence.latency_buckets import NO_STABLE_TRAFFIC
+from sluice_operator.rollout.interfaces import EvidenceSource
+from sluice_operator.streams.evidence import RECORD_METRICS, has_counts
+
+MIN_ALARMING_FAILURES, MIN_ALARMING_RATE, MIN_ALARMING_RATIO = 10, 0.05, 2.0
+_SEPARATOR = " records "
+_REQUESTS, _RECORDS = 0, 1
+
+
+class _Cursor(NamedTuple):
+    sources: tuple[str, str]
+    """The cursors of requests and of records."""
+    last: int = _RECORDS
+    """The source of the last latency window."""
+    names: tuple[str, ...] = ()
+    """The names of the latency edges in the gate's evidence."""
+
+    @property
+    def text(self) -> str:
+        rest = json.dumps([self.sources[_RECORDS], self.last, self.names], separators=(",", ":"))
+        return f"{self.sources[_REQUESTS]}{_SEPARATOR}{rest}"
+
+
+def _parse_cursor(text: str) -> _Cursor:
+    requests, _, rest = text.partition(_SEPARATOR)
+    try:
+        records, last, names = json.loads(rest)
+        return _Cursor((requests, str(records)), int(last), tuple(map(str, names)))
+    except (ValueError, TypeError):
+        return _Cursor((requests, ""))
+
+
+@dataclass(frozen=True, slots=True)
+class CombinedEvidence:
+    """An `EvidenceSource` that adds records to the gates on requests."""
+
+    requests: EvidenceSource
+    records: EvidenceSource | None
+    """None without an input topic. A gate that has counted records then continues without them."""
+
+    def windows(self, name: str, questions: tuple[GateQuery, ...]) -> tuple[Window, ...]:
+        """See `EvidenceSource.windows`."""
+        windows = self.requests.windows(name, tuple(_address(one, _REQUESTS) for one in questions))
+        if self.records is None:
+            return windows
+        counted = tuple(
+            _address(one, _RECORDS) for one in questions if one.metric in RECORD_METRICS
+        )
+        records = {window.gate: window for window in self.records.windows(name, counted)}
+        return tuple(
+            _combine(question, window, records[window.gate]) if window.gate in records else window
+            for question, window in zip(questions, windows, strict=True)
+        )
+
+    def format_query(self, question: GateQuery) -> str:
+        """See `EvidenceSource.format_query`."""
+        query = self.requests.format_query(_address(question, _REQUESTS))
+        if self.records is None or question.metric not in RECORD_METRICS:
+            return query
+        return f"{query} # and records: {self.records.format_query(_address(question, _RECORDS))}"
+
+
+def _address(question: GateQuery, source: int) -> GateQuery:
+    """Return the query for one source. Timed records are a sample, so they count no users."""
+    if source == _REQUESTS and _SEPARATOR not in question.cursor:
+        return question
+    is_sample = source == _RECORDS and question.metric == Metric.LATENCY_EXCEEDANCE
+    cursor = _parse_cursor(question.cursor).sources[source]
+    return replace(question, cursor=cursor, rollout="" if is_sample else question.rollout)
+
+
+def _combine(question: GateQuery, *windows: Window) -> Window:
+    """Return one window. A source that is left out keeps its cursor, so no counts are lost."""
+    cursor = _parse_cursor(question.cursor)
+    used = {source: one for source, one in enumerate(windows) if not one.error}
+    missing = [one for one in windows if one.error and one.error != NO_STABLE_TRAFFIC]
+    if not used or (missing and not any(map(_is_alarming, used.values()))):
+        away = any(one.away for one in windows)
+        return question.no_data((missing or windows)[0].error, away=away)
+    if question.metric == Metric.LATENCY_EXCEEDANCE:
+        return _choose_latency(cursor, used)
+    first, *others = used.values()
+    for other in others:
+        first = replace(
+            first,
+            stable=_add_arms(first.stable, other.stable),
+            candidate=_add_arms(first.candidate, other.candidate),
+            by_user=first.by_user or other.by_user,
+        )
+    return replace(first, cursor=_advance(cursor, used).text)
+
+
+def _is_alarming(window: Window) -> bool:
+    """Return whether the counts must be judged although the other source is missing.
+
+    A broker outage must not protect a candidate that fails its HTTP requests.
+    """
+    stable, candidate = window.stable, window.candidate
+    if candidate is None or candidate.bad < MIN_ALARMING_FAILURES:
+        return False
+    usual = stable.bad / stable.total if stable and stable.total else 0.0
+    return candidate.bad > candidate.total * max(MIN_ALARMING_RATE, MIN_ALARMING_RATIO * usual)
+
+
+def _add_arms(one: Arm | None, other: Arm | None) -> Arm | None:
+    if one is None or other is None:
+        return one
+    return Arm(total=one.total + other.total, bad=one.bad + other.bad)
+
+
+def _advance(cursor: _Cursor, used: dict[int, Window]) -> _Cursor:
+    requests, records = (
+        used[source].cursor if source in used else kept
+        for source, kept in enumerate(cursor.sources)
+    )
+    return cursor._replace(sources=(requests, records))
+
+
+def _choose_latency(cursor: _Cursor, used: dict[int, Window]) -> Window:
+    """Return the window whose turn it is. Each source has the edges around its own p99."""
+    chosen = max(used, key=lambda source: (has_counts(used[source]), source != cursor.last))
+    window, table = used[chosen], used[chosen].table
+    counted = {key: one for key, one in used.items() if key == chosen or not has_counts(one)}
+    names = cursor.names or next((one.table.names for one in used.values() if one.table), ())
+    if table is not None:
+        padding = (0,) * len(names)
+        table = CategoryCounts(
+            names=names,
+            stable=(*table.stable, *padding)[: len(names)],
+            candidate=(*table.candidate, *padding)[: len(names)],
+        )
+    after = _advance(cursor, counted)._replace(last=chosen, names=names)
+    return replace(window, cursor=after.text, table=table)
