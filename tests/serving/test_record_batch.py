@@ -1,12 +1,16 @@
 """Each record of a micro-batch gets its own result or problem."""
 
 import asyncio
+from contextlib import closing
 
 import pytest
 from mlserver import ModelSettings
 from mlserver.settings import ModelParameters
+from prometheus_client import REGISTRY
 from sklearn.linear_model import LogisticRegression
 from sluice_features.online import open_store, write_values
+from sluice_ledger.url import open_ledger
+from sluice_package.summary import Summary
 from sluice_serving.record_batch import BatchScorer, RecordBatch
 from sluice_serving.recorder import AnsweredRequest
 from sluice_serving.runtime import SluiceModel
@@ -117,3 +121,29 @@ def test_reviews_and_served_features_name_each_record():
     request = AnsweredRequest("request", mirrored=False, answer=None, at=0.0, subject="user")
     stream = request._replace(records=(["a", "b"], [None, "other"]))
     assert (request.identify(1), stream.identify(1)) == (("request", 1, "user"), ("b", 0, "other"))
+
+
+def test_monitor_counts_each_record_but_no_request_is_counted(fragile, tmp_path):
+    url = f"sqlite:///{tmp_path}/ledger.db"
+    batches = [build_batch([LOAN] * 5 + [{}], mirrored=mirrored) for mirrored in (False, True)]
+
+    async def score(model):
+        return [await model.score_records(batch) for batch in batches]
+
+    run(
+        fragile,
+        score,
+        deployment="loans",
+        revision="loans-9",
+        ledger=url,
+        spool=str(tmp_path / "spool"),
+    )
+
+    with closing(open_ledger(url)) as ledger:
+        bodies = ledger.read_summaries("loans", "loans-9", 0).bodies
+        assert ledger.predicted_classes("loans", "loans-9", 0).counts == ()
+    summaries = [Summary.model_validate_json(body) for body in bodies]
+    assert sum(one.rows for one in summaries) == 5
+    assert sum(one.refused for one in summaries) == 1
+    labels = {"deployment": "loans", "revision": "loans-9", "outcome": "ok"}
+    assert REGISTRY.get_sample_value("sluice_requests_total", labels) == 0

@@ -78,6 +78,9 @@ class StreamHome:
         self.stop(kill=True)
         self._client.close()
 
+    def is_listening(self) -> bool:
+        return bool(self._get("/healthz"))
+
     def read_worker(self, name: str = "scorer") -> dict[str, Any]:
         """Return a worker's entry in `/status`, or nothing while the process starts."""
         workers = json.loads(self._get("/status") or "{}").get("workers", ())
