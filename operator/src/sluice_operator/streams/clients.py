@@ -26,7 +26,7 @@ def add_stream(watch: StreamWatch, clients: Clients, body: Object, spec: Spec) -
     reading, serving = watch.read(key), clients.serving
     if status.get("phase") == Phase.ROLLING_BACK:
         epoch = status.get("traffic", {}).get("epoch", 0)
-        if any(_may_use_old_routes(report, epoch) for report in reading.reports):
+        if reading.is_pending or any(_may_use_old_routes(one, epoch) for one in reading.reports):
             serving = _UnconfirmedEngine(serving)
     counted = RecordEvidence(reading)
     records = EvidenceByUser(counted, counted)

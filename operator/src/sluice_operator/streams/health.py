@@ -31,6 +31,8 @@ class Reading:
     reports: tuple[Report, ...] = ()
     problem: str = ""
     """Why a process that should run is missing from `reports`."""
+    is_pending: bool = False
+    """Whether the processes have not been polled yet, as after a change of leader."""
 
 
 def merge_workers(reports: Iterable[Report]) -> tuple[StreamWorkerStatus, ...]:

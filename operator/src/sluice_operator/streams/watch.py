@@ -11,7 +11,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Generator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Protocol
 
@@ -105,7 +105,7 @@ class StreamIntervals:
 class _Tracked:
     """What is known about one deployment's stream. One thread at a time polls it."""
 
-    reading: Reading = field(default_factory=Reading)
+    reading: Reading = field(default_factory=lambda: Reading(is_pending=True))
     shown: tuple[Condition, StreamStatus | None] = (STARTS, None)
     shown_at: float = -math.inf
     polled_at: float = -math.inf
@@ -214,6 +214,7 @@ class StreamWatch:
         except Exception:  # noqa: BLE001 - the next poll may succeed
             _log.exception("%s/%s: unexpected error while polling the stream process", *key)
         finally:
+            tracked.reading = replace(tracked.reading, is_pending=False)
             tracked.polled_at, tracked.is_polling = self._clock(), False
 
     def _update(self, key: Key, body: Object, tracked: _Tracked) -> None:

@@ -181,6 +181,7 @@ def test_a_stable_model_that_rejects_every_record_has_an_outage(world: World) ->
 @pytest.mark.parametrize("ending", ["confirms", "dies"])
 def test_a_rollback_waits_only_for_a_live_scorer(world: World, ending: str) -> None:
     world.put({"phase": "RollingBack", "traffic": {"epoch": 2}}, stream=STREAM)
+    assert world.build_clients().serving.observe("churn").routes is None, "not polled yet"
     world.poll()
     serving = world.build_clients().serving.observe("churn")
     assert (serving.routes, serving.error) == (None, STILL_SCORING)
