@@ -142,7 +142,9 @@ def test_scrapes_have_the_interval_and_labels_that_gates_need(values: ChartValue
 def test_the_metrics_port_of_a_model_server_is_found_by_any_address(host: str) -> None:
     objects = rendered(profile("kind")) + rendered(profile("prod"))
     monitors = [one["spec"] for one in objects if one["kind"] == "PodMonitor"]
-    rules = [r for m in monitors for e in m["podMetricsEndpoints"] for r in e["relabelings"]]
+    rules = [
+        r for m in monitors for e in m["podMetricsEndpoints"] for r in e.get("relabelings", ())
+    ]
     jobs = config_of(rendered(profile("kind")))["scrape_configs"]
     rules += [rule for job in jobs for rule in job["relabel_configs"]]
     moving = [r for r in rules if "__address__" in (r.get("targetLabel"), r.get("target_label"))]
