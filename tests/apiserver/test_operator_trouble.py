@@ -1,14 +1,15 @@
 """The operator process under faults: crashes, outages, missing permissions and wrong responses.
 
 The tests depend on each other and run in this order. One replica starts with every installation
-fault, and the tests repair them one by one. Then one rollout survives two crashes.
+fault, and the tests repair them one by one. Then one rollout survives two crashes, while
+the receiver of its notifications is down.
 """
 
 import re
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Generator, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 import httpx
@@ -31,6 +32,8 @@ from support.operator.stage import (
     stage_on,
 )
 from support.operator.statuses import condition, in_phase
+from support.servers.otlp import read_attributes, read_metrics, read_spans
+from support.servers.receiver import Endpoint, run_endpoint
 
 pytestmark = pytest.mark.stress
 
@@ -49,12 +52,32 @@ class Installation:
     stage: Stage
     health: str
     """The URL of the first replica's probes."""
+    receiver: Endpoint
+    collector: Endpoint
+
+
+@contextmanager
+def reporting_to(stage: Stage, collector: Endpoint) -> Generator[None]:
+    """Make the replicas that start in the block send notifications and telemetry."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("SLUICE_RECEIVERS_FILE", str(stage.folder / "receivers.yaml"))
+        patch.setenv("OTEL_EXPORTER_OTLP_ENDPOINT", collector.origin)
+        patch.setenv("OTEL_METRIC_EXPORT_INTERVAL", "2000")
+        patch.setenv("OTEL_BSP_SCHEDULE_DELAY", "200")
+        yield
+
+
+def define_receiver(stage: Stage, url: str) -> None:
+    receiver = {"name": "hook", "url": url, "signingKey": f"whsec_{'A' * 32}"}
+    (stage.folder / "receivers.yaml").write_text(yaml.safe_dump({"receivers": [receiver]}))
 
 
 @pytest.fixture(scope="module")
 def installation(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Installation]:
     """Permissions and one Seldon CRD are missing, and the Prometheus URL points to Envoy."""
     with (
+        run_endpoint() as receiver,
+        run_endpoint() as collector,
         borrow_control_plane() as plane,
         stage_on(plane, tmp_path_factory.mktemp("stage"), has_metrics=False) as stage,
     ):
@@ -66,12 +89,15 @@ def installation(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Installat
         spec = CANARY | {"model": {"uri": GOOD}}
         stage.cluster.create(MODEL_DEPLOYMENT, {"metadata": metadata, "spec": spec})
         stage.apply("churn", GOOD, progressDeadline="10m")
-        health = stage.launch_operator(
-            KUBECONFIG=str(plane.kubeconfig_for(USER)),
-            PROMETHEUS_URL=stage.envoy_url,
-            NAMESPACES=NAMESPACE,
-        )
-        yield Installation(stage, health)
+        receiver.status = 503
+        define_receiver(stage, receiver.origin)
+        with reporting_to(stage, collector):
+            health = stage.launch_operator(
+                KUBECONFIG=str(plane.kubeconfig_for(USER)),
+                PROMETHEUS_URL=stage.envoy_url,
+                NAMESPACES=NAMESPACE,
+            )
+        yield Installation(stage, health, receiver, collector)
 
 
 @pytest.fixture
@@ -159,10 +185,11 @@ def test_nothing_is_written_to_other_namespaces(stage):
     assert ("status" in body, "finalizers" in body["metadata"]) == (False, False)
 
 
-def test_a_standby_continues_what_a_killed_leader_began(stage):
+def test_a_standby_continues_what_a_killed_leader_began(stage, installation):
     leader = stage.operators[0]
     stage.apply("churn", BETTER, strategy=PAUSING, gates=[])
-    stage.start_operator()
+    with reporting_to(stage, installation.collector):
+        stage.start_operator()
     candidate = stage.until("churn", is_paused_at(10))["candidate"]["name"]
     leader.kill()
     stage.ask("churn", "Promote", candidate)
@@ -177,6 +204,33 @@ def test_a_rollout_survives_an_api_server_crash(stage):
     stage.until("churn", in_phase("Healthy", BETTER))
     outcome = eventually(lambda: stage.run_of("churn", status["attempt"]).get("outcome"), every=0.2)
     assert outcome == "Promoted"
+
+
+def test_no_notification_was_lost_in_the_crashes_and_the_receiver_outage(stage, installation):
+    def has_reason(reason: str):
+        return lambda status: condition(status, "NotificationsDelivered")["reason"] == reason
+
+    stage.until("churn", has_reason("DeliveryFailed"))
+    installation.receiver.status = 200
+    define_receiver(stage, f"{installation.receiver.origin}/new")  # ends the backoff
+    stage.until("churn", has_reason("NothingPending"))
+    events = {one.json["id"]: one.json for one in installation.receiver.accepted}.values()
+    ours = (one for one in events if one["data"]["namespace"] == NAMESPACE)
+    assert [one["type"].rpartition(".")[2] for one in ours] == [
+        *("started", "promoted", "started", "rolled_back"),
+        *("started", "waiting", "waiting", "promoted"),
+    ]
+
+
+def test_the_second_leader_exports_the_trace_and_its_metrics(installation):
+    def find_outcomes() -> set[tuple[int, str]]:
+        spans = (one for one in read_spans(installation.collector) if one.name == "rollout")
+        found = (read_attributes(one.attributes) for one in spans)
+        return {(one["sluice.attempt"], one["sluice.outcome"]) for one in found}
+
+    eventually(lambda: (3, "Promoted") in find_outcomes(), every=0.2)
+    metrics = read_metrics(installation.collector)
+    assert {"sluice_turn_seconds", "sluice_notifications_total"} <= metrics.keys()
 
 
 def promote(stage: Stage, revision: str) -> str:

@@ -137,7 +137,7 @@ class ReceiversFile:
             document = _Document.model_validate(yaml.safe_load(text) or {})
         except ValidationError as invalid:
             problem = _describe_field_error(invalid.errors()[0])
-        except (yaml.YAMLError, ValueError, RecursionError) as error:
+        except Exception as error:  # noqa: BLE001 - PyYAML raises many types, and quotes the text
             mark = getattr(error, "problem_mark", None)
             where = f" in line {mark.line + 1}, column {mark.column + 1}" if mark else ""
             problem = f"invalid YAML{where}"

@@ -131,6 +131,8 @@ def test_an_invalid_secret_is_reported_without_its_value(post, hook, fields):
         "receivers: [&a {name: a, url: s3cret, format: Slack}, *a]",
         "receivers: [{name: a, url: *s3cret}]",
         "s3cret",
+        "receivers: !!bool s3cret",
+        "receivers: [{2026-01-01: s3cret}]",
     ],
 )
 def test_an_invalid_file_is_reported_without_its_values(tmp_path, text):
