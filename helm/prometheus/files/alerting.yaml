@@ -40,6 +40,13 @@ groups:
           summary: Deployments wait over a minute in the work queue of the operator in {{ $labels.namespace }}
           description: Rollouts and rollbacks are delayed. Check the API server's latency, or increase `settings.workers` or `settings.pollSeconds`.
           runbook_url: docs/operations/runbook.md#sluiceworkerslate
+      - alert: SluiceNotificationsUndelivered
+        expr: count_over_time((max by (namespace, receiver) (last_over_time(sluice_notifications_pending[75s])) > 0)[20m:15s]) > 40
+        labels: {severity: warning}
+        annotations:
+          summary: The operator in {{ $labels.namespace }} cannot deliver notifications to the receiver {{ $labels.receiver }}
+          description: Rollouts are not affected. See the NotificationsDelivered condition of the ModelDeployments for the cause.
+          runbook_url: docs/operations/runbook.md#sluicenotificationsundelivered
       - alert: SluiceFirstModelFails
         expr: |-
           max by (namespace, deployment) (last_over_time(sluice_deployment_phase{phase="Failed"}[3m]))

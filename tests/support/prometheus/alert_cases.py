@@ -98,6 +98,11 @@ CASES = {
         series=(gauge("sluice_queue_oldest_seconds{}", 0, 90, at_start=(0, 0, 15, 30, 45, 60)),),
         minutes=5,
     ),
+    "SluiceNotificationsUndelivered": Case(
+        series=(gauge('sluice_notifications_pending{receiver="audit"}', 0, 2, at_start=(0, 0)),),
+        minutes=10,
+        labels={"receiver": "audit"},
+    ),
     "SluiceFirstModelFails": Case(
         series=(
             of_leader(f'sluice_deployment_phase{{{OF_DEPLOYMENT},phase="Healthy"}}', 1, None),
