@@ -219,19 +219,22 @@ def run(given: argparse.Namespace) -> list[dict[str, Any]]:
         return [
             compare(versions, backend, workload, given)
             for backend in ("service", "sqlite")
-            for workload in WORKLOADS
+            for workload in given.workloads
         ]
 
 
 def report(results: list[dict[str, Any]], given: argparse.Namespace) -> int:
     """Print and save the results. Return 1 if a claim does not hold."""
-    claims = {
-        "every prediction is recorded once": all(one["exact"] for one in results),
-        f"at most {TARGET_MICROSECONDS:.0f} microseconds through the service": results[0]["new"][
-            "total"
-        ]
-        <= TARGET_MICROSECONDS,
-    }
+    claims = {"every prediction is recorded once": all(one["exact"] for one in results)}
+    for one in results:
+        total, text = one["new"]["total"], "{backend}, {workload}: ".format(**one)
+        text += (
+            f"{total:.0f} microseconds per prediction, {one['ratio']:.1f} times less than before"
+        )
+        if (one["backend"], one["workload"]) == ("service", "plain"):
+            claims[f"{text}, at most {TARGET_MICROSECONDS:.0f}"] = total <= TARGET_MICROSECONDS
+        else:
+            claims[text] = one["ratio"] >= 1
     title = "CPU microseconds per prediction (writer + service + PostgreSQL)"
     table = Table("backend", "workload", "old", "new", "ratio", title=title)
     for one in results:
@@ -266,6 +269,7 @@ def main() -> int:
     parser.add_argument("--rows", type=int, default=5_000, help="predictions per batch")
     parser.add_argument("--days", type=int, default=29, help="earlier days in the ledger")
     parser.add_argument("--old-rows", type=int, help="predictions per earlier day")
+    parser.add_argument("--workloads", nargs="+", choices=WORKLOADS, default=WORKLOADS)
     parser.add_argument("--shared", action="store_true", help="add a second namespace")
     parser.add_argument("--write", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument("--fill", help=argparse.SUPPRESS)

@@ -39,6 +39,8 @@ NAMESPACE = "namespace"
 """Query parameter of every endpoint for records and counts. Older services ignore it."""
 
 JSON = "application/json"
+COLUMNS = "application/vnd.sluice.columns+json"
+"""Predictions as an object with one array per field. Older services respond with 415."""
 CLOUD_EVENT = "application/cloudevents+json"
 CLOUD_EVENTS = "application/cloudevents-batch+json"
 

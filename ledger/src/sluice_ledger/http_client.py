@@ -11,7 +11,7 @@ import os
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from functools import cache
 from itertools import repeat
 from pathlib import Path
@@ -27,6 +27,7 @@ from sluice_ledger import api_types
 from sluice_ledger.base import ClosableLedger
 from sluice_ledger.batch import BatchResult, Contradiction
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
+from sluice_ledger.columns import to_columns
 from sluice_ledger.errors import (
     LedgerError,
     OutdatedServiceError,
@@ -46,7 +47,7 @@ from sluice_ledger.records import (
     Prediction,
     Target,
 )
-from sluice_ledger.validation import can_keep_blocks, can_keep_predictions, check_namespace
+from sluice_ledger.validation import can_keep_blocks, can_keep_columns, check_namespace
 
 TOKEN_VARIABLE = "SLUICE_LEDGER_TOKEN"  # noqa: S105 - the name of a variable
 TOKEN_FILE_VARIABLE = "SLUICE_LEDGER_TOKEN_FILE"  # noqa: S105
@@ -56,6 +57,10 @@ QUERY_TIMEOUT = httpx.Timeout(5.0)
 """Queries time out quickly, because the caller has other deployments to check and retries soon."""
 BATCH = 5_000
 """Records per request. The service accepts more, but smaller requests use less memory."""
+MIN_COLUMN_ROWS = 200
+"""Fewer predictions are sent as records, which every version of the service accepts."""
+RETRY_COLUMNS_SECONDS = 60.0
+_NO_COLUMNS = frozenset({400, 413, 415})
 BODY_BYTES = 4 << 20
 MAX_LINE_CHARACTERS = 64 << 10
 _LINE = json.JSONEncoder(separators=(",", ":"))
@@ -162,7 +167,7 @@ class HttpLedger(HttpMonitoring, ClosableLedger):
         self._namespace = _parse_namespace(query) if query else namespace
         check_namespace(self._namespace)
         self._token = token
-        self._omits_segments_until = 0.0
+        self._omits_segments_until = self._sends_rows_until = 0.0
         proxy = find_proxy(self._url, os.environ)
         self._via = format_proxy(proxy)
         self._client = httpx.Client(
@@ -187,10 +192,13 @@ class HttpLedger(HttpMonitoring, ClosableLedger):
 
     def append_predictions(self, predictions: Iterable[Prediction]) -> int:
         """See `Ledger.append_predictions`."""
-        lines = _format_predictions(list(predictions))
-        return self._require_all_kept(
-            api_types.PREDICTIONS, self._submit_lines(api_types.PREDICTIONS, lines)
-        )
+        records = list(predictions)
+        new, sent = self._post_columns(records)
+        if sent and sent == len(records):
+            return new
+        totals = self._submit(api_types.PREDICTIONS, records[sent:])
+        totals.refusals = [replace(one, index=sent + one.index) for one in totals.refusals]
+        return new + self._require_all_kept(api_types.PREDICTIONS, totals)
 
     def append_blocks(self, blocks: Sequence[PredictionBlock]) -> int:
         """See `BlockLedger.append_blocks`. The service receives ordinary prediction records."""
@@ -261,6 +269,32 @@ class HttpLedger(HttpMonitoring, ClosableLedger):
     @override
     def _append_large(self, path: str, records: Iterable[LargeRecord]) -> int:
         return self._require_all_kept(path, self._submit(path, records, MAX_BODY_BYTES))
+
+    def _post_columns(self, predictions: Sequence[Prediction]) -> tuple[int, int]:
+        """Send the first predictions as columns. Return how many were new, and how many were sent.
+
+        This stops before an invalid record, and if the service does not accept the format or size.
+        """
+        new = sent = 0
+        while (
+            len(predictions) - sent >= MIN_COLUMN_ROWS
+            and time.monotonic() >= self._sends_rows_until
+        ):
+            part = predictions[sent : sent + BATCH]
+            if set(map(type, part)) != {Prediction} or not can_keep_columns(
+                columns := to_columns(part)
+            ):
+                break
+            if len(body := to_json(columns)) > BODY_BYTES:
+                break
+            headers = {"content-type": api_types.COLUMNS}
+            response = self._request("POST", api_types.PREDICTIONS, content=body, headers=headers)
+            if response.status_code in _NO_COLUMNS:
+                self._sends_rows_until = time.monotonic() + RETRY_COLUMNS_SECONDS
+                break
+            self._raise_for_error(response)
+            new, sent = new + self._parse(response, api_types.TakenOut).new, sent + len(part)
+        return new, sent
 
     def _submit(
         self, path: str, records: Iterable[Record], longest: int = MAX_LINE_CHARACTERS
@@ -451,17 +485,6 @@ def _to_dict(record: Record) -> dict[str, Any]:
     if "segments" in plain:
         plain["segments"] = dict(plain["segments"])
     return plain
-
-
-def _format_predictions(predictions: Sequence[Prediction]) -> list[str]:
-    """Encode each prediction as a JSON record, all in one call if they are valid."""
-    if not can_keep_predictions(predictions):
-        return [_LINE.encode(_to_dict(one)) for one in predictions]
-    listed = _build_adapter(list[Prediction]).dump_json(
-        predictions, exclude_defaults=True, ensure_ascii=True
-    )
-    # Quotes inside a string are escaped, so this text occurs only between two records.
-    return listed[1:-1].replace(b'},{"request_id":', b'}\n{"request_id":').decode().split("\n")
 
 
 def _format_block(block: PredictionBlock) -> list[str]:

@@ -7,7 +7,6 @@ from dataclasses import replace
 from functools import partial
 from itertools import chain
 from math import isfinite
-from operator import attrgetter
 from typing import Annotated, Any, Literal, TypeVar, cast
 
 from pydantic import (
@@ -21,6 +20,7 @@ from pydantic import (
 )
 
 from sluice_ledger.blocks import PredictionBlock
+from sluice_ledger.columns import Columns, to_columns
 from sluice_ledger.errors import LedgerError, Refusal, RefusedError
 from sluice_ledger.monitoring import (
     MAX_BODY_BYTES,
@@ -234,6 +234,8 @@ _BLOCK_TAGS = TypeAdapter(
 )
 
 
+_Value = TypeVar("_Value")
+_Column = Annotated[list[_Value], Field(fail_fast=True)]
 _PREDICTION_FIELDS: dict[str, Any] = {
     "request_id": _ShortName,
     "row": Row,
@@ -248,7 +250,7 @@ _PREDICTION_FIELDS: dict[str, Any] = {
 }
 """The rules of `PredictionRecord` that need no Python function."""
 _PREDICTION_COLUMNS: dict[str, TypeAdapter[Any]] = {
-    name: TypeAdapter(cast("Any", list)[kind], config=ConfigDict(strict=True))
+    name: TypeAdapter(cast("Any", _Column)[kind], config=ConfigDict(strict=True))
     for name, kind in _PREDICTION_FIELDS.items()
 }
 
@@ -259,9 +261,13 @@ def can_keep_predictions(records: Sequence[Any]) -> bool:
     This is several times faster than `PredictionRecord`, and slightly stricter. After False, the
     caller must validate each record.
     """
-    if set(map(type, records)) != {Prediction}:
+    return set(map(type, records)) == {Prediction} and can_keep_columns(to_columns(records))
+
+
+def can_keep_columns(columns: Columns) -> bool:
+    """Return whether the columns are complete, and pass the rules of `can_keep_predictions`."""
+    if columns.keys() != _PREDICTION_COLUMNS.keys() or len({*map(len, columns.values())}) > 1:
         return False
-    columns = {name: list(map(attrgetter(name), records)) for name in _PREDICTION_COLUMNS}
     try:
         for name, adapter in _PREDICTION_COLUMNS.items():
             adapter.validate_python(columns[name])

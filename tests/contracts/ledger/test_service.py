@@ -10,6 +10,8 @@ import psycopg
 import pytest
 from sluice_client import AccessError, InvalidInputError, Predictor
 from sluice_core.types import GateQuery
+from sluice_ledger import api_types, http_client
+from sluice_ledger.columns import to_columns
 from sluice_ledger.errors import LedgerError, RefusedError, StoreError
 from sluice_ledger.http_client import HttpLedger, split_into_requests, token_reader
 from sluice_ledger.shipper import Shipper
@@ -426,3 +428,37 @@ def test_the_prediction_client_sends_labels_and_events(address, tmp_path, monkey
         assert [model.event("light", "order", 2, event_id=7).new for _ in "ab"] == [1, 0]
         with pytest.raises(InvalidInputError, match="value"):
             model.event("light", "order", "much", event_id=8)
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"row": [0]},
+        {"row": [0, -1]},
+        {"at": [1, "now"]},
+        {"at": [1, 10**400]},
+        {"prediction": ["1", "\x00"]},
+        {"segments": [None, {"town": "\x00"}]},
+        {"colour": ["red", "red"]},
+        {"subject": None},
+    ],
+)
+def test_invalid_columns_are_rejected_as_a_whole(address, changes):
+    body = json.dumps({**to_columns([answered("column-1"), answered("column-2")]), **changes})
+    with address.http() as http:
+        headers = {"content-type": api_types.COLUMNS}
+        response = http.post(api_types.PREDICTIONS, content=body, headers=headers)
+    assert (response.status_code, response.json()["code"]) == (400, "InvalidBody")
+
+
+def test_an_invalid_prediction_after_the_first_request_of_a_batch_keeps_its_position(
+    address, monkeypatch
+):
+    monkeypatch.setattr(http_client, "BATCH", 200)
+    batch = [answered(f"late-{number}", row=-(number == 250)) for number in range(450)]
+    with address.ledger() as ledger:
+        before = ledger.last_arrival()
+        with pytest.raises(RefusedError) as error:
+            ledger.append_predictions(batch)
+        assert ledger.last_arrival() - before == 449
+    assert [(one.index, one.field) for one in error.value.refusals] == [(250, "row")]

@@ -38,6 +38,8 @@ class OlderService:
         if request.method == "GET":
             error = f"GET {request.url.path}: Not Found; see /v1/openapi.json"
             return httpx.Response(404, json={"error": error})
+        if request.headers["content-type"] != "application/json":
+            return httpx.Response(415, json={"error": "content-type is not supported"})
         result = {"new": 0, "known": 0, "contradicting": 0, "erased": 0, "refused": []}
         for index, one in enumerate(json.loads(request.content)["records"]):
             if "segments" in one:
@@ -62,6 +64,13 @@ def test_an_older_service_gets_every_prediction_with_its_subject(service, caplog
         assert ledger.append_blocks([TAGGED]) == 0
     assert service.kept["r", 1]["subject"] == "digest"
     assert (service.requests, len(caplog.records)) == (3, 1)
+
+
+def test_a_large_batch_reaches_a_service_that_does_not_accept_columns(service):
+    batch = [answered(f"r{number}") for number in range(http_client.MIN_COLUMN_ROWS)]
+    with HttpLedger("http://127.0.0.1:1") as ledger:
+        assert [ledger.append_predictions(batch) for _ in range(2)] == [len(batch), 0]
+    assert service.requests == 3
 
 
 def test_segments_are_sent_again_later_because_the_service_may_have_been_upgraded(

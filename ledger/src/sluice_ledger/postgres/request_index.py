@@ -24,9 +24,7 @@ FIND_DAYS = f"""
 SELECT DISTINCT hash, day FROM request_day WHERE hash = ANY(ARRAY(SELECT {_HASH} FROM {ASKED}))
 """
 _WITH_HASHES = f"SELECT id FROM {ASKED} WHERE {_HASH} = ANY(CAST(:hashes AS bigint[]))"
-_ADD = f"""
-INSERT INTO request_day SELECT {_HASH}, :day, (SELECT generation FROM request_index) FROM {ASKED}
-"""
+_ADD = f"INSERT INTO request_day_{{0}} SELECT {_HASH}, :day, {{0}} FROM {ASKED} ORDER BY 1"
 _UNINDEXED = "SELECT unindexed FROM request_index"
 _FORGET_DAYS = """
 UPDATE request_index
@@ -75,7 +73,9 @@ class RequestIndex:
 
 def add_requests(connection: Connection, requests: set[str], day: date) -> None:
     """Record that the requests have rows in the partitions of a day."""
-    connection.execute(text(_ADD), {"requests": to_json(requests).decode(), "day": day})
+    generation = connection.execute(text("SELECT generation FROM request_index")).scalar_one()
+    values = {"requests": to_json(requests).decode(), "day": day}
+    connection.execute(text(_ADD.format(generation)), values)
 
 
 def list_unindexed_days(connection: Connection) -> list[date]:

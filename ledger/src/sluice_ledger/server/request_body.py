@@ -6,6 +6,7 @@ Source: CloudEvents 1.0.2, JSON event format, sections 3 (envelope) and 4 (batch
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass, fields, replace
 from typing import Annotated, Any, Generic, TypeVar
 
@@ -14,6 +15,7 @@ from pydantic import BaseModel, ConfigDict, Field, TypeAdapter, ValidationError
 from sluice_ledger.api_types import (
     CLOUD_EVENT,
     CLOUD_EVENTS,
+    COLUMNS,
     EVENTS,
     JSON,
     LABELS,
@@ -24,6 +26,7 @@ from sluice_ledger.api_types import (
     PredictionIn,
 )
 from sluice_ledger.batch import MAX_REPORTED, BatchResult, RecordBatch, find_subjects
+from sluice_ledger.columns import from_columns
 from sluice_ledger.errors import Refusal
 from sluice_ledger.records import KpiEvent, Label, Prediction
 from sluice_ledger.server import json_items
@@ -31,12 +34,13 @@ from sluice_ledger.server.auth import Scope
 from sluice_ledger.server.cloudevents import KPI_TYPE, LABEL_TYPE, parse_event
 from sluice_ledger.server.errors import HttpError
 from sluice_ledger.server.json_items import parse_items
-from sluice_ledger.validation import build_refusal, can_keep_predictions
+from sluice_ledger.validation import build_refusal, can_keep_columns, can_keep_predictions
 
 BODY_BYTES = 8 << 20
 """The default size limit of a body."""
 BODY_SECONDS = 30.0
 _MAX_VALUES_AT_ONCE = 10 * MAX_RECORDS
+_COLUMNS = TypeAdapter(dict[str, list[Any]])
 Read = TypeVar("Read", bound=BaseModel)
 
 
@@ -111,6 +115,9 @@ def parse_body(record_type: RecordType, content_type: str, body: bytes) -> Parse
         HttpError: The content type or the body as a whole is invalid.
     """
     media = content_type.partition(";")[0].strip().lower()
+    if record_type.path == PREDICTIONS and (whole := _parse_at_once(media, body)) is not None:
+        batch = RecordBatch(predictions=tuple(whole), subjects=find_subjects(whole))
+        return ParsedBody(batch=batch, positions=tuple(range(len(whole))))
     body_format = _FORMATS.get(media)
     if body_format is None:
         raise HttpError(
@@ -118,10 +125,6 @@ def parse_body(record_type: RecordType, content_type: str, body: bytes) -> Parse
             f"content-type {media!r} is not supported; use {JSON}, {CLOUD_EVENT} or {CLOUD_EVENTS}",
             code="UnsupportedContentType",
         )
-
-    if media == JSON and record_type.path == PREDICTIONS and (whole := _parse_predictions(body)):
-        batch = RecordBatch(predictions=tuple(whole), subjects=find_subjects(whole))
-        return ParsedBody(batch=batch, positions=tuple(range(len(whole))))
 
     def parse(item: Any) -> Any:
         values = item if media == JSON else parse_event(item, record_type.event_type)
@@ -133,11 +136,29 @@ def parse_body(record_type: RecordType, content_type: str, body: bytes) -> Parse
     )
 
 
-def _parse_predictions(body: bytes) -> list[Prediction] | None:
-    """Parse a body in one call if every record is complete and valid, or else return None."""
+def _parse_at_once(media: str, body: bytes) -> list[Prediction] | None:
+    """Parse all predictions in one call, or return None if they must be parsed one by one."""
     # The parser builds all values before it checks any, so their number limits its memory.
-    if sum(map(body.count, (b",", b"[", b"{"))) > _MAX_VALUES_AT_ONCE:
-        return None
+    is_small = sum(map(body.count, (b",", b"[", b"{"))) <= _MAX_VALUES_AT_ONCE
+    if media == COLUMNS:
+        return _parse_columns(body if is_small else b"")
+    return _parse_records(body) if media == JSON and is_small else None
+
+
+def _parse_columns(body: bytes) -> list[Prediction]:
+    with suppress(ValidationError):
+        columns = _COLUMNS.validate_json(body)
+        if can_keep_columns(columns) and len(columns["row"]) <= MAX_RECORDS:
+            return from_columns(columns)
+    raise HttpError(
+        400,
+        f"body: expected one array of valid values per field, with at most {_MAX_VALUES_AT_ONCE}"
+        f" values in all; send the records as {JSON} to find the invalid ones",
+        code="InvalidBody",
+    )
+
+
+def _parse_records(body: bytes) -> list[Prediction] | None:
     try:
         records = _WholePredictions.model_validate_json(body).records
     except ValidationError:
