@@ -28,7 +28,7 @@ from scoring_rig import CANDIDATE, STABLE, Rig, eventually, list_events, report,
 from sluice_streams.reader import SESSION_SECONDS
 
 PER_TICK, TICK_SECONDS, BAD_EVERY = 50, 0.05, 100
-KILLS = ("scorer", "ledger", "scorer", "broker", "scorer", "server", "scorer", "ledger", "broker")
+KILLS = ("scorer", "ledger", "server", "broker", "scorer", "scorer", "ledger", "broker", "scorer")
 MOVES = ("freeze", "leave")
 PATIENCE_SECONDS = 300
 

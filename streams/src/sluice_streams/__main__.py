@@ -1,5 +1,6 @@
 """Entry point of the process for one deployment's streams: `python -m sluice_streams`."""
 
+import gc
 import os
 import signal
 import sys
@@ -19,6 +20,9 @@ from sluice_streams.scoring.scorer import Scorer
 from sluice_streams.settings import load_settings
 from sluice_streams.status_server import serve_status
 from sluice_streams.worker import Context, Worker
+
+YOUNG_OBJECTS = 50_000
+"""The garbage collection threshold. With the default of 700, each batch is scanned many times."""
 
 
 def list_workers(context: Context) -> dict[str, Worker]:
@@ -48,6 +52,8 @@ def main() -> int:
         except (SluiceError, OSError) as error:
             sys.stderr.write(f"{format_message(str(error))}\n")
             return 2
+        gc.freeze()
+        gc.set_threshold(YOUNG_OBJECTS)
         host.run(stop)
     return 0
 

@@ -109,9 +109,10 @@ class Reader:
             progress.done = max(progress.read, progress.end)
             progress.waiting_since = None if progress.end >= progress.read else progress.read_until
         self._report_lag()
+        is_settled = bool(self._offsets) or not self._status.lag_records
         if problem := self._problem:
             self._status.report_waiting(problem.code, str(problem))
-        elif self.group_metadata is not None:
+        elif self.group_metadata is not None and is_settled:  # not between two failing attempts
             self._status.report_running()
 
     def close(self) -> None:
@@ -209,6 +210,8 @@ class Reader:
                 self._refresh()
             except TopicError as error:
                 self._problem = error
+                if not self._closing.is_set():  # the worker may be blocked in a commit
+                    self._status.report_waiting(error.code, str(error))
                 if not error.is_temporary:
                     return
             else:

@@ -24,8 +24,10 @@ from sluice_streams.scoring.shadow import MAX_WAITING_BATCHES
 from sluice_streams.scoring.users import SLOT_MS, UserCounter
 from sluice_streams.settings import Settings
 from sluice_streams.worker import Context, WorkerStatus
-from sluice_topics.formats import Decoder
+from sluice_topics.errors import TopicError
+from sluice_topics.formats import Decoded, Decoder
 from support.streams.home import CANDIDATE, STABLE, build_object
+from typing_extensions import override
 
 STREAM = {
     "brokers": "kafka://broker.invalid:9092",
@@ -193,6 +195,20 @@ def test_after_a_failover_stable_is_not_needed() -> None:
     rig.models.outages[STABLE] = -1
     rig.process([{}, {CANDIDATE: "rejected"}])
     assert (rig.read("out", "revision"), rig.read("no", "revision")) == ([CANDIDATE], [CANDIDATE])
+
+
+def test_registry_outage_is_reported_and_rejects_nothing() -> None:
+    rig, status = Rig(), WorkerStatus("scorer")
+
+    class UnavailableDecoder(Decoder):
+        @override
+        def decode(self, value: bytes | None) -> Decoded:
+            rig.context.stop.set()
+            raise TopicError("down", code="SchemaRegistryUnavailable")
+
+    parser = RecordParser(rig.context.stream, UnavailableDecoder({}))
+    rig.scorer.process(to_messages([{}]), parser, rig.models, rig, status)  # type: ignore[arg-type]  # only `commit` is used
+    assert (status.report.code, rig.topics) == ("SchemaRegistryUnavailable", {"out": [], "no": []})
 
 
 def test_stopping_during_an_outage_commits_nothing() -> None:

@@ -7,6 +7,7 @@ from contextlib import closing, suppress
 from functools import partial
 from typing import Any
 
+from sluice_topics.errors import TopicError
 from sluice_topics.formats import Decoder
 
 from sluice_streams.reader import name_instance, open_reader
@@ -15,14 +16,14 @@ from sluice_streams.scoring.messages import encode_rejection, encode_results
 from sluice_streams.scoring.metrics import ScoringMetrics
 from sluice_streams.scoring.models import ModelClient, Models, ModelUnavailableError
 from sluice_streams.scoring.recorder import name_owner
-from sluice_streams.scoring.records import Record, RecordParser
+from sluice_streams.scoring.records import Record, RecordParser, Rejection
 from sluice_streams.scoring.routes import Routes, find_routes
 from sluice_streams.scoring.shadow import Shadow
 from sluice_streams.scoring.transactions import TransactionalWriter
 from sluice_streams.worker import Context, WorkerStatus
 
-LINGER_SECONDS = 0.1
-"""How long records are collected for a batch that is not full."""
+PERIOD_SECONDS, MIN_LINGER_SECONDS = 0.05, 0.01
+"""Batches that are not full start this far apart, because each transaction has a fixed cost."""
 MIN_RECORDS, MAX_RECORDS = 50, 5000
 BATCH_SECONDS = 1.0
 """Batches shrink until a slow model scores one in this time, which is far below its timeout."""
@@ -47,7 +48,7 @@ class Scorer:
         """Score until the process stops.
 
         Raises:
-            TopicError: Kafka or the schema registry is unavailable. No record is lost.
+            TopicError: Kafka is unavailable, or a commit has failed. No record is lost.
         """
         stream = context.stream
         assert stream.input and stream.output and stream.rejected, "the spec is validated"  # noqa: PT018
@@ -58,9 +59,12 @@ class Scorer:
         ):
             name = f"{context.group(status.name)}.{name_instance(context)}"
             writer = TransactionalWriter(reader, name)
+            due = 0.0
             while not context.stop.is_set():
                 self.metrics.declare(self._find_routes())
-                if messages := reader.read(limit, LINGER_SECONDS):
+                messages = reader.read(limit, max(due - time.monotonic(), MIN_LINGER_SECONDS))
+                due = time.monotonic() + PERIOD_SECONDS
+                if messages:
                     seconds = self.process(messages, parser, models, writer, status)
                     limit = choose_limit(limit, len(messages), seconds)
 
@@ -73,8 +77,9 @@ class Scorer:
         status: WorkerStatus,
     ) -> float:
         """Deliver a result or rejection for each message, and return the time spent scoring."""
-        context, started = self._context, time.monotonic()
-        records, rejections = parser.parse(messages)
+        context = self._context
+        records, rejections = self._parse(messages, parser, status)
+        started = time.monotonic()
         try:
             if (batch := self._score(records, models, status)) is None:
                 return 0.0
@@ -93,6 +98,18 @@ class Scorer:
         self.metrics.count_batch(batch, total=len(messages), rejected=len(rejections))
         self.shadow.offer(batch)
         return seconds
+
+    def _parse(
+        self, messages: list[Any], parser: RecordParser, status: WorkerStatus
+    ) -> tuple[list[Record], list[Rejection]]:
+        """Wait for the schema registry without leaving the group, until the process stops."""
+        while not self._context.stop.is_set():
+            try:
+                return parser.parse(messages)
+            except TopicError as error:
+                status.report_waiting(error.code, str(error))
+                self._context.stop.wait(RETRY_SECONDS)
+        return [], []
 
     def _score(
         self, records: list[Record], models: Models, status: WorkerStatus
