@@ -123,7 +123,7 @@ def measure_freshness(broker: Any, url: str, folder: Path, seconds: int) -> Clai
     (spec,) = load_project(folder / "sluice.yaml").view_specs
     command = [str(Path(sys.executable).with_name("sluice")), "features", "fill", "--follow"]
     job = subprocess.Popen(command, cwd=folder, env=os.environ | {"SLUICE_FEATURE_STORE": url})
-    probes, seen = int(seconds / TICK_SECONDS), list[float]()
+    probes, seen = round(seconds / TICK_SECONDS), list[float]()
     try:
         with open_store(url, timeout=30) as store, ThreadPoolExecutor(1) as pool:
             eventually(lambda: store.status(spec), 300)
@@ -138,7 +138,9 @@ def measure_freshness(broker: Any, url: str, folder: Path, seconds: int) -> Clai
     finally:
         job.terminate()
         job.wait()
-    median, tail = np.quantile(np.subtract(seen, sent.result()), (0.5, 0.99))
+    delays = np.subtract(seen, sent.result())
+    print("The longest delay in each second:", delays.reshape(seconds, -1).max(axis=1).round(2))
+    median, tail = np.quantile(delays, (0.5, 0.99))
     text = (
         f"at {RATE:,} events a second, an event is readable after {median:.2f} s (median) and "
         f"{tail:.2f} s (p99), at most 1; the job uses {used / seconds:.0%} of a core"

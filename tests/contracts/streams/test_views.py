@@ -30,6 +30,7 @@ from sluice_monitor.retraining.fingerprints import take_fingerprints
 from sluice_monitor.skew import offline_topic
 from sluice_monitor.skew.classify import find_worst
 from sluice_monitor.skew.offline_topic import OfflineTopic
+from sluice_topics.errors import TopicError
 from support.cli.command_line import sluice
 from support.eventually import eventually
 from support.features import oracle
@@ -207,6 +208,16 @@ def test_fill_continues_a_copy_until_it_is_old_or_lacks_an_entity(create, monkey
     assert world.count() == 2
     monkeypatch.setattr(topic_job, "REBUILD_AFTER", 0)
     assert world.fill().started_at > second.started_at
+
+
+def test_feed_reports_a_broker_that_sends_nothing(create, monkeypatch):
+    monkeypatch.setenv("SLUICE_KAFKA_TIMEOUT", "0.1")
+    feed = topic_feed.ConsumerFeed(create().view)
+    with (
+        closing(feed),
+        pytest.raises(TopicError, match="has new records, but the broker sent none"),
+    ):
+        feed.read({0: 0}, {0: 1})
 
 
 def test_since_leaves_out_earlier_records(create):

@@ -10,7 +10,7 @@ from confluent_kafka import Consumer, KafkaException, TopicPartition
 from sluice_topics.address import Topic
 from sluice_topics.cluster import explain_error
 from sluice_topics.errors import TopicError
-from sluice_topics.settings import build_consumer_settings
+from sluice_topics.settings import build_consumer_settings, read_timeout
 
 from sluice_components.errors import SourceError, StoreUnavailableError
 from sluice_components.materialize.topic_events import EventReader, Events
@@ -59,8 +59,9 @@ class ConsumerFeed:
 
     def __init__(self, view: OnlineView) -> None:
         self._topic, self._offsets = Topic.parse(view.source.path), Offsets()
+        self._idle_seconds = 0.0
         with explain_topic_errors(view):
-            self._reader = EventReader(view)
+            self._reader, self._timeout = EventReader(view), read_timeout(os.environ)
             settings = build_consumer_settings(self._topic.brokers, os.environ, group="sluice-view")
             self._consumer = Consumer(settings | {"enable.partition.eof": True})
 
@@ -82,6 +83,7 @@ class ConsumerFeed:
                     self._handle_event(message, offsets)
             if all(offsets[one] >= end for one, end in ends.items()) or time.monotonic() > deadline:
                 break
+        self._require_progress(not records and any(offsets[one] < ends[one] for one in ends))
         events, self._offsets = self._reader.read(records), offsets
         return events, offsets
 
@@ -96,6 +98,15 @@ class ConsumerFeed:
     def close(self) -> None:
         """See `Feed`."""
         self._consumer.close()
+
+    def _require_progress(self, is_stalled: bool) -> None:
+        self._idle_seconds = self._idle_seconds + _WAIT_SECONDS if is_stalled else 0.0
+        if self._idle_seconds > self._timeout:
+            raise TopicError(
+                f"{self._topic} has new records, but the broker sent none for {self._timeout:g} "
+                "seconds. Check that all brokers are reachable, or raise SLUICE_KAFKA_TIMEOUT",
+                code="BrokerUnavailable",
+            )
 
     def _handle_event(self, message: Any, offsets: Offsets) -> None:
         error, partition = message.error(), message.partition()

@@ -144,11 +144,13 @@ class TopicJob:
         with explain_topic_errors(self._view):
             starts = self._add_partitions(copy.status.offsets, state)
             (rows, skipped), offsets = self._feed.read(starts, _list_ends(state))
-        as_of = None
-        while self._marks and _covers(offsets, self._marks[0][1]):
-            as_of, _ = self._marks.popleft()
+        as_of = next((at for at, ends in reversed(self._marks) if _covers(offsets, ends)), None)
+        while as_of and self._marks and self._marks[0][0] <= as_of:
+            self._marks.popleft()
+        # The first query loads libraries, which should not delay the first events.
+        is_idle = is_followed and not len(rows)
         batch = Batch(
-            events=select_events(self._session, self._view.spec, rows) if len(rows) else (),
+            events=() if is_idle else select_events(self._session, self._view.spec, rows),
             offsets=offsets,
             now=read_clock(),
             as_of=as_of,

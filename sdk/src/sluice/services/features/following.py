@@ -67,19 +67,24 @@ def follow_features(
         store = stack.enter_context(open_target_store(scope.target, scope.store))
         followers, reader = _Followers(scope, store), ModelReader(scope, registry)
         stack.callback(followers.stop)
+        found = take_inventory(scope, registry, request.models, reader)
+        select_views(found, request.names)  # an unknown name is an error only at the start
         next_fill, notices = 0.0, set[str]()
         while True:
             if seconds and time.monotonic() >= next_fill:
                 next_fill = time.monotonic() + seconds
                 yield from fill_or_warn(scope, request)
-            reader.forget_aliases()
-            found = take_inventory(scope, registry, request.models, reader)
-            views = [one for one in drop_repeats(select_views(found, request.names)) if one.is_live]
+            named = (
+                one for one in found.views if one.spec.name in (request.names or [one.spec.name])
+            )
+            views = [one for one in drop_repeats(named) if one.is_live]
             for notice in sorted((latest := _list_notices(found, views)) - notices):
                 warn(notice)
-            followers.update(views, request, is_complete=not found.gaps)
+            followers.update(views, request, is_complete=not any(g.is_required for g in found.gaps))
             notices, request = latest, replace(request, replace_source=False)
             yield from followers.report(found, min(INVENTORY_SECONDS, seconds or INVENTORY_SECONDS))
+            with (found := Inventory()).record_gap("models"):
+                found = take_inventory(scope, registry, request.models, reader)
 
 
 def _list_notices(found: Inventory, views: list[OnlineView]) -> set[str]:

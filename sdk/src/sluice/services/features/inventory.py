@@ -155,15 +155,12 @@ class ModelReader:
         self._scope, self._registry = scope, registry
         self._read: dict[tuple[str, str], list[OnlineView]] = {}
 
-    def forget_aliases(self) -> None:
-        """Read a model again next time if its URI is an alias, which may have moved."""
-        self._read = {key: one for key, one in self._read.items() if key[1] or "@" not in key[0]}
-
     def read(self, choice: ModelChoice) -> list[OnlineView]:
         """Return the views of a model."""
-        key = choice.uri, choice.digest
-        if key not in self._read:
-            self._read[key] = self._open(choice) if self._has_views(choice.uri) else []
+        uri = choice.uri  # an alias may have moved since the last call
+        source = self._registry.find_version(uri).source if uri.startswith(REGISTRY_PREFIX) else uri
+        if (key := (source, choice.digest)) not in self._read:
+            self._read[key] = self._open(choice) if self._has_views(source) else []
         return self._read[key]
 
     def _open(self, choice: ModelChoice) -> list[OnlineView]:
@@ -174,8 +171,7 @@ class ModelReader:
             folder = trained_in or (scope.project or PROJECT_FILE).parent
             return list_package_views(package, scope.base, folder)
 
-    def _has_views(self, uri: str) -> bool:
-        source = self._registry.find_version(uri).source if uri.startswith(REGISTRY_PREFIX) else uri
+    def _has_views(self, source: str) -> bool:
         if (path := find_local_path(source)) is not None:
             return VIEWS in read_manifest(path).files
         with TemporaryDirectory() as folder:

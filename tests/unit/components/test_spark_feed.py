@@ -1,0 +1,28 @@
+"""The parts of Structured Streaming that need no cluster. bench/streams/features.py runs it all."""
+
+import pyarrow as pa
+from sluice_components.materialize.spark_feed import _decode, build_options
+from sluice_components.materialize.views import OnlineView
+from sluice_components.project.source import Source
+from sluice_topics.address import Topic
+from support.features.oracle import make_spec
+
+TOPIC = "kafkas://broker.invalid:9092/payments"
+
+
+def test_spark_reads_committed_records_with_the_same_login():
+    login = {"SLUICE_KAFKA_USERNAME": "analyst", "SLUICE_KAFKA_PASSWORD": 'a"b\\'}
+    options = build_options(Topic.parse(TOPIC), login)
+    assert options["kafka.isolation.level"] == "read_committed"
+    assert options["kafka.security.protocol"] == "SASL_SSL"
+    assert options["kafka.sasl.jaas.config"].endswith(r'username="analyst" password="a\"b\\";')
+
+
+def test_a_task_returns_rows_skipped_records_and_the_next_offset():
+    spec = make_spec(known_at="_kafka_timestamp")
+    spec = spec.model_copy(update={"types": spec.types | {"_kafka_timestamp": "timestamp"}})
+    values = [b'{"customer_id": 1, "paid_at": "2024-01-01T00:00:00Z"}', None]
+    batch = pa.record_batch([[None, b"k"], values, [3, 3], [7, 9], [5, 6]], names=list("abcde"))
+    (((rows, skipped), after),) = _decode(OnlineView(spec=spec, source=Source(path=TOPIC)), [batch])
+    assert rows["_kafka_timestamp"].cast(pa.int64()).to_pylist() == [5000]
+    assert ([one[:3] for one in skipped], after) == ([(3, 9, "Tombstone")], {3: 10})
