@@ -119,6 +119,7 @@ WATCHED = deployment(
         "schedule": "30 4 * * 1",
         "minInterval": "12h",
         "checkInterval": "1h",
+        "minNewRecords": 1000,
         "timeout": "2h",
         "maxRunsPerIncident": 2,
         "historyLimit": 10,

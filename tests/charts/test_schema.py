@@ -106,6 +106,7 @@ def test_every_value_is_documented_in_the_readme(chart: str) -> None:
     assert told <= stated | {
         "grafana-dashboards.enabled",
         "featureFill.enabled",
+        "featureFill.follow.enabled",
         "backup.enabled",
         "backup.persistence.enabled",
     }
