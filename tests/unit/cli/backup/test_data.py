@@ -276,7 +276,8 @@ def test_rows_that_arrive_after_the_check_are_not_dropped(made, target):
         )
         done = restore(target, made, "--skip", "mlflow")
     assert_code(done.stderr, "ProgramFailed", " erased")
-    assert target.read_rows(target.ledger).keys() == {"arrival", "erased", "ledger_version"}
+    seeded = {"arrival", "ledger_version", "request_index"}
+    assert target.read_rows(target.ledger).keys() == {"erased", *seeded}
 
 
 def test_a_restore_that_was_killed_is_completed_by_the_next(source, made, target, tmp_path):

@@ -69,7 +69,9 @@ LAYOUTS: Final = {
         version_table="ledger_version",
         version_column="version",
         # The operator and the monitor register their namespaces even in an empty ledger.
-        seeds=dict.fromkeys(("ledger_version", "arrival", "namespace", "deployment_owner"), "true"),
+        seeds=dict.fromkeys(
+            ("ledger_version", "arrival", "request_index", "namespace", "deployment_owner"), "true"
+        ),
     ),
     Part.MLFLOW: Layout(
         version_table="alembic_version",
