@@ -14,6 +14,7 @@ from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.records import Label, Prediction
 
 from support.ledger.postgres_server import PostgresServer, _environment, postgres, programs
+from support.memory_folder import find_memory_folder
 from support.servers.object_store import KEY, SECRET, ObjectStore, object_store
 
 PASSWORD = "p@ss/word 1"
@@ -99,7 +100,7 @@ def connect_store(store: ObjectStore) -> Any:
 @contextmanager
 def database_server(**settings: str) -> Iterator[PostgresServer]:
     """A server that requires the owner's password."""
-    with postgres(**settings) as server:
+    with postgres(find_memory_folder(), **settings) as server:
         rules = server.folder / "data" / "pg_hba.conf"
         rules.write_text(f"host all {OWNER} 127.0.0.1/32 scram-sha-256\n{rules.read_text()}")
         with psycopg.connect(server.dsn("postgres"), autocommit=True) as connection:
