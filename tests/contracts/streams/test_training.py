@@ -38,6 +38,24 @@ def test_init_drafts_the_same_project_as_for_a_file(broker, tmp_path):
     assert rest == draft("rows.csv")[1]
 
 
+def test_init_uses_the_time_of_the_records_for_events_without_one(broker, tmp_path):
+    times = pd.date_range("2024-02-01", periods=len(ROWS), freq="h", tz="UTC")
+    clinics = [f"clinic-{n % 8}" for n in range(len(ROWS))]
+    tumour_rows().assign(clinic=clinics, seen_at=times).to_csv(tmp_path / "rows.csv", index=False)
+    events = (
+        Record({"clinic": clinic, "fee": n % 37}, timestamp=int(times[n].timestamp()) * 1000)
+        for n, clinic in enumerate(clinics)
+    )
+    broker.produce(topic := broker.create_topic("visits"), events)
+    sources = ("--from", "rows.csv", "--from", f"{broker.url}/{topic}")
+    done = sluice(tmp_path, "init", "tumours", "--target", "benign", *sources)
+    assert done.returncode == 0, done.stderr
+    text = (tmp_path / "sluice.yaml").read_text()
+    assert "time: _kafka_timestamp" in text
+    assert "_kafka_offset" not in text
+    assert "no time zone" not in text
+
+
 def test_training_is_cached_by_offsets_and_verified_after_new_records(broker, tmp_path):
     broker.produce(topic := broker.create_topic(), [*ROWS, None])
     project = tumour_project(

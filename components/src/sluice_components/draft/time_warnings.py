@@ -13,6 +13,7 @@ from sluice_components.project.field_types import parse_duration
 from sluice_components.table.arrow_types import to_text
 from sluice_components.table.profile import ColumnProfile
 from sluice_components.table.times import ZONE_PATTERN
+from sluice_components.table.topic_columns import TIMESTAMP
 
 
 def compare_times(main: Table, time: ColumnProfile, proposal: Proposal) -> Iterator[str]:
@@ -55,7 +56,7 @@ def _has_only_days(times: Any) -> bool:
 def _has_zone(table: Table, column: ColumnProfile) -> bool:
     cells = table.profile.sample[column.name]
     if pa.types.is_timestamp(cells.type):
-        return cells.type.tz is not None
+        return cells.type.tz is not None or column.name == TIMESTAMP  # Kafka uses UTC
     return bool(pc.any(pc.match_substring_regex(to_text(cells), ZONE_PATTERN)).as_py())
 
 
