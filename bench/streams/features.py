@@ -126,7 +126,7 @@ def measure_freshness(broker: Any, url: str, folder: Path, seconds: int) -> Clai
     probes, seen = round(seconds / TICK_SECONDS), list[float]()
     try:
         with open_store(url, timeout=30) as store, ThreadPoolExecutor(1) as pool:
-            eventually(lambda: store.status(spec), 300)
+            eventually(lambda: (s := store.status(spec)) and s.stream and s.stream.is_followed, 300)
             before = sum(psutil.Process(job.pid).cpu_times()[:2])
             sent = pool.submit(send_traffic, broker, topic, probes)
             deadline = time.monotonic() + 10 * seconds + 60
