@@ -141,7 +141,7 @@ SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = 
     "bench/features/online.py": ("bench/features-online.json", claims),
     "bench/features/agreement.py": ("bench/features-agreement.json", claims),
     "bench/streams/features.py": ("bench/streams-features.json", claims),
-    "bench/streams/features.py --spark": ("bench/streams-features-spark.json", claims),
+    "bench/streams/features.py on Spark": ("bench/streams-features-spark.json", claims),
     "bench/streams/scoring.py": ("bench/streams-scoring.json", claims),
     "bench/streams/kills.py": ("bench/streams-kills.json", claims),
     "bench/streams/backlog.py": ("bench/streams-backlog.json", claims),
