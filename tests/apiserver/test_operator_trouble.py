@@ -186,7 +186,11 @@ def test_nothing_is_written_to_other_namespaces(stage):
 
 
 def test_a_standby_continues_what_a_killed_leader_began(stage, installation):
-    leader = stage.operators[0]
+    # with the wrong Prometheus URL, the compatibility check would hold the rollout for 90 seconds
+    stage.end_operator(stage.operators[0])
+    with reporting_to(stage, installation.collector):
+        leader = stage.start_operator()
+    eventually(lambda: LEADING % "replica-1" in stage.log_of(1), every=0.1)
     stage.apply("churn", BETTER, strategy=PAUSING, gates=[])
     with reporting_to(stage, installation.collector):
         stage.start_operator()
@@ -194,7 +198,7 @@ def test_a_standby_continues_what_a_killed_leader_began(stage, installation):
     leader.kill()
     stage.ask("churn", "Promote", candidate)
     stage.until("churn", is_paused_at(50))
-    assert LEADING % "replica-1" in stage.log_of(1)
+    assert LEADING % "replica-2" in stage.log_of(2)
 
 
 def test_a_rollout_survives_an_api_server_crash(stage):

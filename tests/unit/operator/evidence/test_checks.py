@@ -124,6 +124,17 @@ def test_an_unreachable_prometheus_is_awaited_but_an_older_stable_runtime_is_not
     assert not compare_models(read, spec(), STABLE, CANDIDATE).is_pending
 
 
+def test_a_prometheus_that_stays_unreachable_is_not_awaited_for_long():
+    story = Scraped()
+    read = source_on(story.memory).read_interface
+    story.memory.away = True
+    assert compare_models(read, spec(), STABLE, CANDIDATE).is_pending
+    story.go(100)
+    found = compare_models(read, spec(), STABLE, CANDIDATE)
+    assert found.unknown
+    assert not found.is_pending
+
+
 @pytest.mark.parametrize(("maximum", "may_reject_more"), [(120, False), (50, True)])
 def test_only_a_breaking_input_change_explains_rejections(maximum, may_reject_more):
     age = InputInterface(name="age", type="float", usual=(18, 90))
