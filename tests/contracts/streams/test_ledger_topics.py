@@ -1,5 +1,6 @@
 """Labels, events and the prediction log, between a real broker and a ledger."""
 
+import json
 import threading
 import uuid
 from collections import Counter
@@ -33,14 +34,11 @@ class FaultyLedger(SqliteLedger):
         return super().take_labels(labels, **options)
 
     def put_document(self, key, body, version=None):
+        if len(set(json.loads(body).values())) == 1:
+            self._fail("after page")
         written = super().put_document(key, body, version)
         self._fail("after checkpoint")
         return written
-
-    def read_predictions(self, deployment, cursor):
-        if cursor:
-            self._fail("after page")
-        return super().read_predictions(deployment, cursor)
 
     def _fail(self, name):
         if self._faults[name]:

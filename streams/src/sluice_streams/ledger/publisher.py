@@ -6,8 +6,8 @@ stored as that partition's offset. All replicas share a transactional ID, so a n
 the previous one and ends its transaction.
 
 Kafka deletes the offsets of an unused group, and a restored ledger reuses sequence numbers. The
-publisher therefore also writes each page's range to a ledger document before its transaction. The
-offset only decides whether that page was committed.
+publisher therefore also writes each page's range to a ledger document before its transaction, and
+an empty range after it. The offset only decides whether an interrupted page was committed.
 """
 
 import os
@@ -186,12 +186,11 @@ class LogPublisher:
                 writer.commit({self._topic: _encode(page, context.deployment)})
                 self._logged.inc(len(page.predictions))
                 cursor, idle_until = page.cursor, time.monotonic() + IDLE_SECONDS
+                checkpoint.save(_Range(cursor, cursor))
             status.report_running()
             if not page.has_more:
                 status.report_lag(0)
             group.poll(0 if page.has_more else POLL_SECONDS)
-        if group.group_metadata is generation:
-            checkpoint.save(_Range(cursor, cursor))
 
 
 def _report_lag(status: WorkerStatus, page: PredictionPage) -> None:
