@@ -1,5 +1,6 @@
 """Runs the workers that `spec.stream` requires, and restarts them when it changes."""
 
+import gc
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -36,6 +37,8 @@ class Host(Collector):
         """Follow the ModelDeployment until `stop` is set."""
         while not stop.is_set():
             self.reconcile()
+            # An httpx response is a reference cycle of few objects that holds a whole batch.
+            gc.collect()
             stop.wait(POLL_SECONDS)
         self.stop_workers()
 

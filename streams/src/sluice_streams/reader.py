@@ -71,6 +71,9 @@ class Reader:
             "heartbeat.interval.ms": 1000,
             "topic.metadata.refresh.interval.ms": 3000,
             "enable.partition.eof": True,
+            # A small record takes about 500 bytes in the queue, which the limit in bytes ignores.
+            "queued.min.messages": 15_000,
+            "fetch.max.bytes": 1 << 20,
         }
         if context.settings.stream_home:
             settings["group.instance.id"] = _name_member(context, self._state)
