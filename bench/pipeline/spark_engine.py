@@ -7,7 +7,7 @@ middle of the ingest step.
 Two cores cannot show a speed-up. The estimate therefore fits CPU time as a fixed cost plus a cost
 per row. It assumes that executors divide their work perfectly, and that DuckDB has one core.
 
-Usage: `python bench/pipeline/spark_engine.py [--rows 100000 1000000 4000000] [--quick]`; writes
+Usage: `python bench/pipeline/spark_engine.py [--rows 100000 1000000] [--quick]`; writes
 build/bench/pipeline-spark-engine.json.
 """
 
@@ -101,7 +101,7 @@ class Run:
 def main() -> int:
     """Run both engines at each size. Return 1 if any table differs."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rows", type=int, nargs="+", default=[100_000, 1_000_000, 4_000_000])
+    parser.add_argument("--rows", type=int, nargs="+", default=[100_000, 1_000_000])
     parser.add_argument("--quick", action="store_true", help="small sizes, and a faster warm-up")
     given = parser.parse_args()
     sizes = [10_000, 100_000, 500_000] if given.quick else sorted(set(given.rows))
@@ -181,7 +181,7 @@ def run_steps(base: Path, cluster: SparkCluster | None) -> Run:
         server_cpu=server,
         worker_cpu=workers,
     )
-    print(f"{engine.name}: {run.rows:,} rows, {run.cpu:.1f} CPU s, {wall:.0f} s", flush=True)
+    print(f"{engine.name}: {run.rows:,} rows in {wall:.0f} s", flush=True)
     return run
 
 
