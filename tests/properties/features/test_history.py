@@ -3,6 +3,7 @@
 import math
 import random
 from contextlib import closing
+from types import SimpleNamespace
 
 import pyarrow as pa
 import pytest
@@ -77,6 +78,17 @@ def test_features_equal_those_of_the_oracle(session, seed, changes):
     case.rows.append({"customer": 1, "at": None})
 
     assert_agrees(session, make_spec(**changes), case)
+
+
+@pytest.mark.parametrize("inclusive", [False, True])
+def test_latest_values_are_the_same_with_and_without_an_asof_join(session, inclusive):
+    spec = make_spec(known_at=None, aggregates=(), inclusive=inclusive)
+    case = generate(5, events=1500, rows=600, keys=12)
+    other_engine = SimpleNamespace(add_table=session.add_table, read=session.read)
+
+    assert_agrees(session, spec, case)
+    assert_agrees(session, spec, Case(case.events, case.rows[:20]))  # DuckDB plans a loop instead
+    assert_agrees(other_engine, spec, case)
 
 
 @pytest.mark.parametrize("keys", [2, 40], ids=["empty buckets", "full buckets"])

@@ -40,13 +40,14 @@ def prepare_history(  # noqa: PLR0913, PLR0917 - the session, and the arguments 
     """
     if not isinstance(session, DuckDbSession):  # Spark divides the work itself
         return build_history(specs, rows, events, time, row_id)
+    build = partial(build_history, time=time, row_id=row_id, use_asof=True)
     row_count, budget = session.count_rows(rows), session.memory * MEMORY_SHARE
     shares = [
         _estimate_bytes(spec, row_count, session.count_rows(table)) / budget
         for spec, table in zip(specs, events, strict=True)
     ]
     if sum(shares) <= 1:
-        return build_history(specs, rows, events, time, row_id)
+        return build(specs, rows, events)
     results = []
     for spec, table, share in zip(specs, events, shares, strict=True):
         count = _count_buckets(share)
@@ -55,8 +56,7 @@ def prepare_history(  # noqa: PLR0913, PLR0917 - the session, and the arguments 
             session.split(table, [key.column for key in spec.keys], count) as event_buckets,
         ):
             pairs = zip(row_buckets, event_buckets, strict=True)
-            queries = (build_history([spec], one, [other], time, row_id) for one, other in pairs)
-            results.append(session.store(queries))
+            results.append(session.store(build([spec], one, [other]) for one, other in pairs))
     return _select_all(reduce(partial(_join_results, session, row_id), results))
 
 

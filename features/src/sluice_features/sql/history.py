@@ -1,4 +1,4 @@
-"""The point-in-time join of views to rows, as one query that runs on DuckDB and on Spark."""
+"""The point-in-time join of views to rows, as one query for DuckDB or Spark."""
 
 # ruff: noqa: S608 - the text contains only generated names and integers
 
@@ -16,8 +16,14 @@ from sluice_features.sql.windows import add_windows
 ROW: Final = "sluice:row"
 
 
-def build_history(
-    specs: Sequence[ViewSpec], rows: str, events: Sequence[str], time: str | None, row_id: str = ROW
+def build_history(  # noqa: PLR0913 - the views, three tables or columns, and two options
+    specs: Sequence[ViewSpec],
+    rows: str,
+    events: Sequence[str],
+    time: str | None,
+    row_id: str = ROW,
+    *,
+    use_asof: bool = False,
 ) -> exp.Query:
     """Return each row's id and then the features of all views. The rows are in no particular order.
 
@@ -27,12 +33,14 @@ def build_history(
         events: The table of each view, with the columns of its `types`.
         time: The column of `rows` with their time. Lookup tables need none.
         row_id: The column of `rows` that identifies them. It has no missing values.
+        use_asof: Whether the query may use DuckDB's ASOF join.
     """
     plans, tables = list[ViewPlan](), list[str]()
     for place, (spec, table) in enumerate(zip(specs, events, strict=True)):
         numbered = build_rows(spec, rows, time).select(quote_column(row_id).as_("row_id"))
         plan = ViewPlan(spec, f"view{place}", rows=numbered, events=table)
-        tables += [*([add_latest(plan)] if spec.latest else []), *add_windows(plan)]
+        tables += [add_latest(plan, use_asof=use_asof)] if spec.latest else []
+        tables += add_windows(plan)
         plans.append(plan)
     joins = "".join(f" JOIN {table} USING (row_id)" for table in tables[1:])
     query = parse_select(f"SELECT row_id FROM {tables[0]}{joins}").select(

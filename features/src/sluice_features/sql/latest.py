@@ -1,7 +1,8 @@
 """The query for each row's latest values.
 
-ASOF joins have no tie-breaker and differ between engines. Instead, one narrow sort of events and
-rows finds the time at which each row's event became known, and a hash join fetches its values.
+ASOF joins have no tie-breaker and differ between engines. Ties are therefore resolved first. One
+narrow sort of events and rows then finds the time at which each row's event became known, and a
+hash join fetches its values. If no event can be late, DuckDB's faster ASOF join replaces both.
 """
 
 # ruff: noqa: S608 - the text contains only generated names and integers
@@ -11,13 +12,15 @@ from sluice_features.sql.events import list_keys, name_column
 from sluice_features.sql.plan import RUNNING, ViewPlan
 
 
-def add_latest(plan: ViewPlan) -> str:
+def add_latest(plan: ViewPlan, *, use_asof: bool) -> str:
     """Add the steps for `spec.latest`, and return the name of the table with the features."""
     spec = plan.spec
+    if use_asof and spec.time and not spec.known_at:
+        return _add_asof_join(plan)
     rows, winners = _add_stamps(plan) if spec.time else plan.rows, _add_winners(plan)
     shared = [*(name_column(spec, key.column) for key in spec.keys), *["known"] * bool(spec.time)]
     conditions = [f"{rows}.{name} = {winners}.{name}" for name in shared]
-    if spec.max_age is not None and spec.known_at:
+    if spec.max_age is not None:
         conditions.append(f"happened >= cutoff - {spec.max_age}")
     features = ", ".join(
         f"{_name_value(spec, one.column)} AS {plan.name_feature(one.name)}" for one in spec.latest
@@ -28,19 +31,31 @@ def add_latest(plan: ViewPlan) -> str:
     )
 
 
+def _add_asof_join(plan: ViewPlan) -> str:
+    spec, rows, winners = plan.spec, plan.rows, _add_winners(plan)
+    keys = (name_column(spec, key.column) for key in spec.keys)
+    equal = " AND ".join(f"{rows}.{key} = {winners}.{key}" for key in keys)
+    is_recent = "TRUE" if spec.max_age is None else f"happened >= cutoff - {spec.max_age}"
+    features = ", ".join(
+        f"CASE WHEN {is_recent} THEN {_name_value(spec, one.column)} END "
+        f"AS {plan.name_feature(one.name)}"
+        for one in spec.latest
+    )
+    return plan.add(
+        "latest",
+        f"SELECT row_id, {features} FROM {rows} "
+        f"ASOF LEFT JOIN {winners} ON {equal} AND cutoff > known",
+    )
+
+
 def _name_value(spec: ViewSpec, column: str) -> str:
     """Return a name that differs from the keys', because a key can also be a latest value."""
     return f"last_{name_column(spec, column)}"
 
 
 def _add_stamps(plan: ViewPlan) -> str:
-    """Give each row the `known` of its latest event.
-
-    Without `known_at`, that is the event's time, so `max_age` can apply before the join.
-    """
-    keys, events, known = list_keys(plan.spec), plan.events, "event_place DIV 2"
-    if plan.spec.max_age is not None and not plan.spec.known_at:
-        known = f"CASE WHEN {known} >= (place + 1) DIV 2 - {plan.spec.max_age} THEN {known} END"
+    """Give each row the `known` of its latest event."""
+    keys, events = list_keys(plan.spec), plan.events
     if plan.spec.known_at:  # an event that arrives after a newer one is never the latest
         events = plan.add(
             "newest",
@@ -56,7 +71,7 @@ def _add_stamps(plan: ViewPlan) -> str:
     return plan.add(
         "stamps",
         f"""
-        SELECT row_id, {keys}, (place + 1) DIV 2 AS cutoff, {known} AS known FROM (
+        SELECT row_id, {keys}, (place + 1) DIV 2 AS cutoff, event_place DIV 2 AS known FROM (
           SELECT row_id, {keys}, place,
             LAST_VALUE(CASE WHEN row_id IS NULL THEN place END) IGNORE NULLS
               OVER (PARTITION BY {keys} ORDER BY place {RUNNING}) AS event_place
