@@ -23,9 +23,10 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 def stack(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
     """Everything installed and ready."""
     try:
-        found = Stack(kubeconfig=kubeconfig_in(tmp_path_factory.mktemp("node")), seconds=SECONDS)
+        kubeconfig = kubeconfig_in(tmp_path_factory.mktemp("node"))
     except KubectlError as error:
         pytest.fail(f"the node does not answer: make node-up parts\n{error}")
+    found = Stack(kubeconfig=kubeconfig, values=("values.yaml", "features.yaml"), seconds=SECONDS)
     make_room()
     with found.timed("install"):
         found.install()

@@ -47,6 +47,8 @@ class Stack:
 
     kubeconfig: Path
     namespace: str = NAMESPACE
+    values: tuple[str, ...] = ("values.yaml",)
+    """Files in tests/e2e/stack that override the profile."""
     seconds: dict[str, float] = field(default_factory=dict)
 
     @contextmanager
@@ -71,7 +73,7 @@ class Stack:
     def install(self, *options: str, checkout: Path = ROOT) -> None:
         """Install or upgrade the release from a checkout's chart, without waiting for Pods."""
         profile = checkout / PROFILE.relative_to(ROOT)
-        values = ("--values", str(profile), "--values", str(FILES / "values.yaml"))
+        values = [f"--values={file}" for file in (profile, *(FILES / one for one in self.values))]
         theirs: tuple[str, ...] = ()
         if release := os.environ.get(REAL_SELDON):
             said = f"seldon.serverConfig.install=false,seldon.runtime.release={release}"
