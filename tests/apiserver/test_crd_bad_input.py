@@ -156,6 +156,7 @@ SCALED = deployment(
         "targetLatency": "50ms",
         "scaleDownDelay": "5m",
     },
+    notifications={"receivers": ["audit"]},
     stream={
         "brokers": "kafkas://a.invalid:9093,b.invalid:9093",
         "secretName": "kafka-login",

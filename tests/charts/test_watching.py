@@ -14,6 +14,7 @@ from prometheus_client import CollectorRegistry
 from sluice_ledger.server.metrics import Metrics
 from sluice_monitor.server.metrics import MonitorCollector, build_registry
 from sluice_operator.controller.metrics import Metrics as OperatorMetrics
+from sluice_operator.controller.notifier import Notifier
 from sluice_operator.controller.settings import Settings
 from sluice_operator.seldon.autoscaler import METRIC
 from support.charts.helm import (
@@ -216,7 +217,9 @@ def exported() -> set[str]:
 
 def registries() -> tuple[CollectorRegistry, ...]:
     monitor = build_registry(MonitorCollector(get_controller=lambda: None))
-    return OperatorMetrics(Settings()).registry, Metrics().registry, monitor
+    operator = OperatorMetrics(Settings()).registry
+    operator.register(Notifier())
+    return operator, Metrics().registry, monitor
 
 
 def sampled(registry: CollectorRegistry) -> set[str]:
