@@ -33,6 +33,8 @@ from sluice_operator.streams.watch import Replica, Replicas
 SYNC_SECONDS = 30.0
 """The interval at which a changed PodTemplate is applied, and a manual edit is reverted."""
 NAME_LABEL = {"app.kubernetes.io/name": STREAM_TEMPLATE}
+CONTAINER = "streams"
+"""The name of the chart's container. A service mesh may put its proxy before it in a Pod."""
 _NORMAL_WAITS = frozenset({"ContainerCreating", "PodInitializing"})
 
 
@@ -151,11 +153,13 @@ def _find_replica(pod: Object) -> Replica | None:
     status = pod.get("status") or {}
     if status.get("phase") != "Running" or not status.get("podIP"):
         return None
-    port = pod["spec"]["containers"][0]["ports"][0]["containerPort"]
+    container = next((c for c in pod["spec"]["containers"] if c["name"] == CONTAINER), None)
+    if container is None:
+        return None
     is_ready = any(c["type"] == "Ready" and c["status"] == "True" for c in _list_conditions(pod))
     return Replica(
         name=name_of(pod),
-        url=format_url(status["podIP"], port),
+        url=format_url(status["podIP"], container["ports"][0]["containerPort"]),
         is_expected=is_ready and not is_deleted(pod),
     )
 
