@@ -5,10 +5,10 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from sluice_operator.streams.report import Report
+from sluice_operator.streams.report import Report, parse_start_time
 
 MAX_ABSENT = 8
-"""Processes that stay in a cursor while they do not report, so that none is counted twice."""
+"""Processes that stay in a cursor while they do not report. Any others lose those counts."""
 CLOCK_SKEW_SECONDS = 30.0
 
 
@@ -17,7 +17,7 @@ class RecordCursor:
     """The values up to which each process was counted."""
 
     since: float = 0.0
-    """When counting began, in Unix time. A process that started later is counted from zero."""
+    """A process that started after this Unix time, and is not in `counted`, counts from zero."""
     counted: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     edges: tuple[float, ...] = ()
     """The latency edges that were chosen for a gate without a threshold."""
@@ -51,6 +51,9 @@ def count_since(
         values = current[report.process]
         is_new = report.started_at >= cursor.since - CLOCK_SKEW_SECONDS
         gains += values - Counter(cursor.counted.get(report.process, {} if is_new else values))
-    absent = [item for item in cursor.counted.items() if item[0] not in current][-MAX_ABSENT:]
-    counted = dict(absent) | current
-    return gains, RecordCursor(since=cursor.since, counted=counted, edges=cursor.edges)
+    absent = [item for item in cursor.counted.items() if item[0] not in current]
+    counted = dict(absent[-MAX_ABSENT:]) | current
+    # A forgotten process that reports again must not be counted from zero a second time.
+    starts = (parse_start_time(process) for process, _ in absent[:-MAX_ABSENT])
+    since = max([cursor.since, *(start + CLOCK_SKEW_SECONDS + 1 for start in starts)])
+    return gains, RecordCursor(since=since, counted=counted, edges=cursor.edges)

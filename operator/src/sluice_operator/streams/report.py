@@ -47,6 +47,11 @@ class Report:
         return next((one for one in self.workers if one.name == SCORER), None)
 
 
+def parse_start_time(process: str) -> float:
+    """Return when the counters of a `Report.process` began, in Unix time."""
+    return float(process.rpartition("@")[2])
+
+
 def parse_report(replica: str, text: str) -> Report:
     """Parse the Prometheus text format.
 

@@ -11,6 +11,7 @@ from sluice_operator.evidence.by_user import EvidenceByUser
 from sluice_operator.evidence.envoy import LAUNCH, EnvoyStats, window_from_stats
 from sluice_operator.gateway.users import EDGES_MS
 from sluice_operator.streams.combined import CombinedEvidence
+from sluice_operator.streams.counters import MAX_ABSENT
 from sluice_operator.streams.evidence import RecordEvidence
 from sluice_operator.streams.health import Reading
 from support.operator.stream_process import StreamProcess
@@ -128,6 +129,20 @@ def test_a_replica_that_misses_a_poll_loses_and_repeats_nothing() -> None:
     assert gate.count()[1] == NOTHING
     gate.processes.append(other)
     assert gate.count()[1] == Arm(total=5, bad=5)
+
+
+@pytest.mark.parametrize("has_users", [False, True])
+def test_many_replicas_that_miss_a_poll_repeat_nothing(has_users: bool) -> None:
+    gate = start()
+    others = [StreamProcess(name=f"pod-{n + 1}", started_at=NOW + 1) for n in range(MAX_ABSENT + 1)]
+    others[0].score(CANDIDATE, ok=10)
+    if has_users:
+        others[0].count_users(ROLLOUT, named=10, candidate_errors_total=10)
+    counts = []
+    for reporting in (others, [], others):
+        gate.processes = [gate.process, *reporting]
+        counts.append(gate.count()[1])
+    assert counts == [Arm(total=10, bad=0), NOTHING, NOTHING]
 
 
 def test_an_old_replica_that_appears_late_adds_no_earlier_records() -> None:
