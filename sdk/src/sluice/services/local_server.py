@@ -29,7 +29,7 @@ from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.url import open_ledger
 from sluice_monitor.controller import ControllerSettings, MonitorController
 from sluice_monitor.retraining.process import build_local_retrainer
-from sluice_monitor.server.metrics import MonitorCollector
+from sluice_monitor.server.metrics import MonitorCollector, build_registry
 from sluice_operator.controller.clock import SteadyClock
 from sluice_operator.controller.notifier import Notifier
 from sluice_operator.controller.settings import prometheus_settings
@@ -177,8 +177,8 @@ def _run_monitor(
         ledger = stack.enter_context(closing(open_ledger(home.ledger_url)))
         retrainer = stack.enter_context(closing(build_local_retrainer(home, workspace)))
         controller = MonitorController(home.objects, ledger, MONITOR_SETTINGS, retrainer)
-        metrics, flags = CollectorRegistry(), shlex.join(["--home", str(home.root.absolute())])
-        metrics.register(MonitorCollector(get_controller=lambda: controller, flags=flags))
+        flags = shlex.join(["--home", str(home.root.absolute())])
+        metrics = build_registry(MonitorCollector(get_controller=lambda: controller, flags=flags))
         if metrics_port:
             try:
                 stack.enter_context(closing(MetricsServer((LOOPBACK, metrics_port), metrics)))
