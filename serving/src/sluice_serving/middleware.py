@@ -157,7 +157,7 @@ async def _forward_request(
 
 
 async def _score_records(model: Any, body: bytes, sender: ResponseSender) -> None:
-    """Respond with 207, which keeps the batch out of the request counts of Seldon's agent."""
+    """Respond with 207, which Seldon passes on without a retry, and counts under that code."""
     if not hasattr(model, "score_records"):
         raise HttpError(HTTPStatus.NOT_FOUND, "this server has no Sluice model with that name")
     try:

@@ -38,6 +38,7 @@ def mesh():
     [
         ((404, "no route"), "ModelUnavailable", False),
         ((502, "server gone"), "ModelUnavailable", True),
+        ((503, "no healthy upstream"), "ModelUnavailable", True),
         ((422, {"error": "age: is missing"}), "ModelServerTooOld", False),
         ((207, {"revision": "loans-2"}), "ModelUnavailable", False),
         ((207, {"code": "StoreUnavailable", "error": "down"}), "StoreUnavailable", False),

@@ -161,6 +161,12 @@ def test_outage_of_stable_rejects_nothing() -> None:
     assert +batch.stable.count() == {"ok": 5}
 
 
+def test_outage_of_one_of_two_replicas_rejects_nothing() -> None:
+    models, is_dead = FakeModels(), iter([1, 0] * 100)
+    models.on_call = lambda revision: models.outages.update({revision: next(is_dead, 0)})
+    assert +score(models, [{}] * 5).stable.count() == {"ok": 5}
+
+
 def test_record_that_crashes_the_server_is_isolated_and_rejected() -> None:
     batch = score(FakeModels(), [{STABLE: "crash"} if n == 77 else {} for n in range(200)])
     assert [one.message.offset() for one in batch.list_rejections()] == [77]

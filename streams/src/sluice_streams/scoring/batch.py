@@ -15,6 +15,9 @@ FAN_OUT = 8
 """Records that take a server down together are tried again in this many parts."""
 MAX_STRIKES = 3
 """A record is rejected when it alone has taken a healthy server down this often."""
+REPLICA_CHECKS = 64
+"""Health checks in a row that must pass between two strikes. Seldon's Envoy keeps sending requests
+to a dead replica until its Pod is unready, so one check may reach only a healthy one."""
 
 
 class Results(NamedTuple):
@@ -146,8 +149,9 @@ class BatchScorer:
                 parts += self._call(share, part)
             except ModelUnavailableError as error:
                 self._wait(error)
-                self._wait_until_healthy(revision)
-                strikes[id(part[0])] += error.is_suspect and len(part) == 1
+                is_strike = error.is_suspect and len(part) == 1
+                self._wait_until_healthy(revision, REPLICA_CHECKS if is_strike else 1)
+                strikes[id(part[0])] += is_strike
                 if strikes[id(part[0])] == MAX_STRIKES:
                     share.fail(part, error)
                 else:
@@ -166,14 +170,17 @@ class BatchScorer:
         reply = self._models.score(share.revision, part, outputs=outputs, mirrored=mirrored)
         return [rest] if (rest := share.add(part, reply)) else []
 
-    def _wait_until_healthy(self, revision: str) -> None:
-        while True:
+    def _wait_until_healthy(self, revision: str, checks: int = 1) -> None:
+        passed = 0
+        while passed < checks:
             try:
                 self._call(Share(revision), [])
             except ModelUnavailableError as error:
                 self._wait(error)
+                if error.is_suspect:  # other failures cannot cause a strike
+                    passed = 0
             else:
-                return
+                passed += 1
 
 
 def _plan_calls(records: list[Record]) -> list[list[Record]]:

@@ -17,7 +17,8 @@ IDLE_SECONDS = 2.0
 """Shorter than the servers' idle timeout, because reusing a closing connection loses a request."""
 MAX_BODY_BYTES = 2 << 20
 _SUSPECT_CODES = frozenset({"ModelTimeout", "ModelRaised"})
-_SUSPECT_STATUSES = frozenset({413, 500, 502, 504})
+_SUSPECT_STATUSES = frozenset({413, 500, 502, 503, 504})
+"""After a crash, Seldon's Envoy responds with 503 if the Pod is gone or has become unready."""
 _MAX_DETAIL_LENGTH = 200
 
 
