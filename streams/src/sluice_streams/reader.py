@@ -202,8 +202,9 @@ class Reader:
         return max(committed.offset, first)
 
     def _is_beyond_log(self, committed: TopicPartition) -> bool:
-        """Ask the leader again, because reading a partition twice would double its results."""
-        _, end = self._consumer.get_watermark_offsets(committed, read_timeout(os.environ))
+        """Count open transactions too, as Kafka's tools do when they reset a group to the end."""
+        with self._lock:
+            end = self._cluster.find_high_watermark(self._topic, committed.partition)
         return committed.offset > end
 
     def _check(self) -> None:

@@ -111,10 +111,22 @@ class Cluster:
         found = self._list_offsets(topic, partitions, OffsetSpec.for_timestamp(milliseconds))
         return {partition: offset for partition, offset in found.items() if offset >= 0}
 
-    def _list_offsets(self, topic: str, partitions: Iterable[int], which: Any) -> dict[int, int]:
+    def find_high_watermark(self, topic: str, partition: int) -> int:
+        """Return the end of a partition, including open transactions."""
+        spec: Any = OffsetSpec
+        level = IsolationLevel.READ_UNCOMMITTED
+        return self._list_offsets(topic, [partition], spec.latest(), level)[partition]
+
+    def _list_offsets(
+        self,
+        topic: str,
+        partitions: Iterable[int],
+        which: Any,
+        level: IsolationLevel = IsolationLevel.READ_COMMITTED,
+    ) -> dict[int, int]:
         pending = self._admin.list_offsets(
             {TopicPartition(topic, one): which for one in partitions},
-            isolation_level=IsolationLevel.READ_COMMITTED,
+            isolation_level=level,
             request_timeout=self._timeout,
         )
         return {key.partition: self._wait(one, topic).offset for key, one in pending.items()}
