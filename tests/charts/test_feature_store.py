@@ -7,6 +7,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
+from redis import ResponseError
 from sluice_components.project.load import load_project
 from sluice_features.online import StoreError, open_store
 from sluice_kube.resources import MODEL_DEPLOYMENT
@@ -14,7 +15,7 @@ from support.charts.helm import HelmError, alone, named, profile, rendered
 from support.cli.forwarded_installation import NAMESPACE, ForwardedInstallation
 from support.eventually import eventually
 from support.features.projects import build_deployment, write_package, write_project
-from support.features.valkey_server import find_program
+from support.features.valkey_server import PASSWORD, find_program, run_valkey
 from support.kube.forwarding_api import forwarding_api
 from support.serving.process import free_ports
 
@@ -78,6 +79,27 @@ def test_pipelines_get_the_secret_of_the_store():
 def test_the_password_must_be_supplied_if_it_may_not_be_generated():
     with pytest.raises(HelmError, match="valkey: existingSecret must be set"):
         rendered(alone("valkey", "global.generatePasswords=false"))
+
+
+def test_server_stays_ready_when_it_cannot_write_to_disk(tmp_path):
+    files = named(rendered(BUNDLED, NAMESPACE), "ConfigMap", "sluice-valkey")["data"]
+    (tmp_path / "valkey.sh").write_text(files["valkey.sh"])
+    path = f"{Path(find_program()).parent}:{os.environ['PATH']}"
+
+    def is_ready(password):
+        (tmp_path / "password").write_text(password)
+        check = ["sh", "valkey.sh", "check", "password", "-p", str(server.port)]
+        done = subprocess.run(check, check=False, cwd=tmp_path, env=os.environ | {"PATH": path})
+        return done.returncode == 0
+
+    with run_valkey(tmp_path) as server:
+        (tmp_path / "dump.rdb").mkdir()
+        server.call("CONFIG", "SET", "save", "3600 1")
+        server.call("BGSAVE")
+        eventually(lambda: server.call("INFO")["rdb_last_bgsave_status"] == "err")
+        with pytest.raises(ResponseError, match="MISCONF"):
+            server.call("PING")
+        assert (is_ready(PASSWORD), is_ready("wrong")) == (True, False)
 
 
 def test_the_rendered_server_job_and_discovery_work_together(tmp_path):

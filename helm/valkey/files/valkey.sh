@@ -8,7 +8,8 @@ shift 2
 [ -n "$password" ] || { echo "The key password in the Secret is empty" >&2 && exit 1; }
 
 if [ "$action" = check ]; then
-    [ "$(REDISCLI_AUTH=$password valkey-cli "$@" ping)" = PONG ]
+    # PING would also fail when the disk is full, although the server still serves reads.
+    [ "$(REDISCLI_AUTH=$password valkey-cli "$@" exists sluice:probe)" = 0 ]
     exit
 fi
 # A hash needs no quoting, and standard input keeps it out of the process list.

@@ -27,7 +27,7 @@ spec:
           args: [/etc/sluice/files/valkey.conf, --dir, /data]
           ports:
             - {name: valkey, containerPort: 6379}
-          # The server listens while it loads its data, but does not answer PING yet.
+          # The server listens while it loads its data, but does not serve reads yet.
           livenessProbe:
             tcpSocket: {port: valkey}
             periodSeconds: 10
