@@ -380,6 +380,8 @@ class Window:
     """
     by_user: Annotated[bool, Field(exclude_if=operator.not_)] = False
     """Whether the arms count users instead of requests."""
+    records: Annotated[tuple[Arm, Arm] | None, Field(exclude_if=operator.not_)] = None
+    """The part of the arms that comes from a stream: stable first, then the candidate."""
     error: str = ""
     """Why there are no counts. An unavailable source is reported here, not raised."""
     away: bool = False

@@ -192,7 +192,7 @@ class GateStatus(StatusModel):
     """Measured size of failure bursts. Absent while failures look independent."""
     warning_code: Word = ""
     """An assumption that the counts contradict, which `message` explains: `BurstsAboveLimit`,
-    `BurstsWeakenSafety`, `LateHarm` or `HarmSuspected`."""
+    `BurstsWeakenSafety`, `LateHarm`, `HarmSuspected` or `HarmInOneSource`."""
     segments: tuple[SegmentStatus, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)
     """Harmed segments first, thin ones last. `sluice rollout explain` lists all of them."""
     unjudged_columns: tuple[UnjudgedColumn, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)

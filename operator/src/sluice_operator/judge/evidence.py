@@ -48,6 +48,23 @@ _NO_SPREAD: Spread = (0.0, 0.0, 0.0, 0.0)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SourceEvidence:
+    """The test of harm on one kind of traffic. The fields are those of `Evidence`."""
+
+    __pydantic_config__: ClassVar[ConfigDict] = _STRICT
+
+    e_harm: float
+    windows: int
+    stable: Arm
+    candidate: Arm
+    wealth: tuple[float, ...]
+    """`bets` if the test has them, or else `harm`."""
+    starts: int
+    bursts: tuple[float, ...]
+    layers: tuple[tuple[float, ...], ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Evidence:
     """The state of one gate's test. `Evidence()` is the initial state."""
 
@@ -103,6 +120,8 @@ class Evidence:
     """The columns by which the gate is judged; see `judge.segments`."""
     overall_safe: Annotated[bool, Field(exclude_if=operator.not_)] = False
     """Whether the overall test has proven safety while a segment column withheld the verdict."""
+    sources: Annotated[tuple[SourceEvidence, ...], Field(exclude_if=operator.not_)] = ()
+    """With a stream: the HTTP requests, then the records; see `judge.sources`."""
     worth: tuple[KpiSums, KpiSums] | None = None
     """BusinessKPI values or MeanAbsoluteError errors, summed over the attempt: stable first, then
     the candidate.

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 
 import numpy as np
 from sluice_core.types import Verdict, Window
@@ -14,6 +15,7 @@ from sluice_operator.judge.label import are_compared, count_matches, is_mismatch
 from sluice_operator.judge.registry import choose_test
 from sluice_operator.judge.segment_evidence import reset_segment_safety
 from sluice_operator.judge.segments import get_overall_test, judge_segments
+from sluice_operator.judge.sources import add_sources, is_source_suspected
 from sluice_operator.message import Message
 
 Judged = tuple[GateHypotheses, Evidence, Window]
@@ -96,7 +98,8 @@ def _all_judged(
     if not windows:
         return
     chosen = choose_test(test)
-    changes = chosen.changes(test, evidence, windows)
+    pooled = chosen.changes(test, evidence, windows)
+    changes = list(map(partial(add_sources, test), evidence, windows, pooled))
     samples = map(chosen.samples, windows)
     e_harm = _e_values(change.log_harm for change in changes)
     e_safe = _e_values(change.log_safe for change in changes)
@@ -109,6 +112,7 @@ def _all_judged(
         is_harmful = change.log_harm >= limits[0]
         is_safe = safe_samples >= test.min_samples and change.log_safe >= limits[1]
         is_safe = is_safe and not is_safety_withheld(test, e_values[0])
+        is_safe = is_safe and not is_source_suspected(change.fields.get("sources", ()))
         yield replace(
             one,
             **change.fields,

@@ -10,6 +10,7 @@ from sluice_operator.judge.label import describe_mismatch
 from sluice_operator.judge.registry import choose_test
 from sluice_operator.judge.segment_findings import describe_gaps, explain_harm
 from sluice_operator.judge.segments import get_overall_test
+from sluice_operator.judge.sources import describe_sources
 from sluice_operator.message import Message
 
 
@@ -37,7 +38,11 @@ def find_warning(test: GateHypotheses, evidence: Evidence) -> str:
     """Return the assumption that the gate's counts contradict, or an empty string."""
     if any(one.verdict is Verdict.HARM for column in evidence.segments for one in column.segments):
         return ""  # the totals need not show harm to one segment
-    return describe_bursts(test, evidence) or describe_change(test, evidence)
+    return (
+        describe_sources(evidence)
+        or describe_bursts(test, evidence)
+        or describe_change(test, evidence)
+    )
 
 
 def _proof(test: GateHypotheses, evidence: Evidence) -> str:

@@ -51,7 +51,7 @@ def _select_fields(version: int) -> dict[str, Any]:
     evidence = _fields(
         "verdict e_harm e_safe e_harm_max e_safe_max windows samples safe_samples harm safe below"
         " strata table_then layers safe_layers products spread safe_spread"
-        " bets starts bursts segments overall_safe repeats undecided",
+        " bets starts bursts segments overall_safe repeats undecided sources",
         stable=arm,
         candidate=arm,
         pairs=_fields("worse same better unlabelled both_wrong"),
@@ -109,7 +109,10 @@ def _round_evidence(evidence: Evidence) -> Evidence:
         for column in evidence.segments
     )
     e_values = {name: _round(getattr(evidence, name)) for name in _E_VALUES}
-    return replace(evidence, segments=columns, **_NO_LOG_WEALTH | e_values)
+    sources = tuple(
+        replace(one, e_harm=_round(one.e_harm), wealth=(), layers=()) for one in evidence.sources
+    )
+    return replace(evidence, segments=columns, sources=sources, **_NO_LOG_WEALTH | e_values)
 
 
 def _round(e_value: float) -> float:

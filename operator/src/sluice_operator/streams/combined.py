@@ -3,7 +3,8 @@
 Both kinds of traffic are split by the same weights, so their counts can be added. Latency is the
 exception: the scorer times equally many records of both revisions. Adding those to requests would
 make a healthy candidate look slow whenever records are slower than requests. A latency window
-therefore holds one kind of traffic, and the two take turns.
+therefore holds one kind of traffic, and the two take turns. Each window also states which of its
+counts are records, so that `judge.sources` can test each kind for harm.
 """
 
 import json
@@ -20,6 +21,7 @@ from sluice_operator.streams.evidence import RECORD_METRICS, has_counts
 MIN_ALARMING_FAILURES, MIN_ALARMING_RATE, MIN_ALARMING_RATIO = 10, 0.05, 2.0
 _SEPARATOR = " records "
 _REQUESTS, _RECORDS = 0, 1
+_EMPTY = Arm(total=0, bad=0)
 
 
 class _Cursor(NamedTuple):
@@ -102,7 +104,15 @@ def _combine(question: GateQuery, *windows: Window) -> Window:
             candidate=_add_arms(first.candidate, other.candidate),
             by_user=first.by_user or other.by_user,
         )
-    return replace(first, cursor=_advance(cursor, used).text)
+    is_split = question.metric == Metric.SAMPLE_RATIO
+    records = None if is_split else _get_arms(used.get(_RECORDS))
+    return replace(first, cursor=_advance(cursor, used).text, records=records)
+
+
+def _get_arms(window: Window | None) -> tuple[Arm, Arm]:
+    if window is None:
+        return _EMPTY, _EMPTY
+    return window.stable or _EMPTY, window.candidate or _EMPTY
 
 
 def _is_alarming(window: Window) -> bool:
@@ -119,7 +129,7 @@ def _is_alarming(window: Window) -> bool:
 
 def _add_arms(one: Arm | None, other: Arm | None) -> Arm | None:
     if one is None or other is None:
-        return one
+        return one or other
     return Arm(total=one.total + other.total, bad=one.bad + other.bad)
 
 
@@ -145,4 +155,5 @@ def _choose_latency(cursor: _Cursor, used: dict[int, Window]) -> Window:
             candidate=(*table.candidate, *padding)[: len(names)],
         )
     after = _advance(cursor, counted)._replace(last=chosen, names=names)
-    return replace(window, cursor=after.text, table=table)
+    records = _get_arms(window if chosen == _RECORDS else None)
+    return replace(window, cursor=after.text, table=table, records=records)

@@ -5,11 +5,18 @@ from datetime import timedelta
 from typing import Any
 
 import pytest
+from sluice_core.api.v1alpha1 import Gate as GateSpec
 from sluice_core.api.v1alpha1 import Metric
-from sluice_core.types import Arm, GateQuery, Window
+from sluice_core.types import Arm, GateQuery, Verdict, Window
 from sluice_operator.evidence.by_user import EvidenceByUser
 from sluice_operator.evidence.envoy import LAUNCH, EnvoyStats, window_from_stats
 from sluice_operator.gateway.users import EDGES_MS
+from sluice_operator.judge.evidence import Evidence
+from sluice_operator.judge.hypothesis import GateHypotheses
+from sluice_operator.judge.update import update
+from sluice_operator.judge.verdict import explain
+from sluice_operator.rollout.gate_defaults import fill_gate
+from sluice_operator.rollout.gates import build_hypotheses
 from sluice_operator.streams.combined import CombinedEvidence
 from sluice_operator.streams.counters import MAX_ABSENT
 from sluice_operator.streams.evidence import RecordEvidence
@@ -104,6 +111,67 @@ def test_records_are_added_to_requests() -> None:
     gate.requests.add(CANDIDATE, ok=8, failed=2)
     gate.process.score(CANDIDATE, ok=99, failed=1)
     assert gate.count()[1] == Arm(total=110, bad=3)
+
+
+def build_test(comparison: str, metric: str = Metric.ERROR_RATE) -> GateHypotheses:
+    margin = 0.02 if comparison == "Absolute" else 1.5
+    gate = {"name": "g", "metric": metric, "comparison": comparison, "margin": margin}
+    return build_hypotheses(fill_gate(GateSpec.model_validate(gate)))
+
+
+def judge(test: GateHypotheses, **traffic: tuple[int, int]) -> list[Evidence]:
+    """Return the evidence after each of ten polls, given the candidate's successes and failures."""
+    gate, found = start(), [Evidence()]
+    for _ in range(10):
+        for source, (ok, failed) in traffic.items():
+            add = gate.requests.add if source == "requests" else gate.process.score
+            usual = (ok + failed) // 200
+            add(STABLE, ok=ok + failed - usual, failed=usual)
+            add(CANDIDATE, ok=ok, failed=failed)
+        found.append(update(test, Evidence.from_json(found[-1].to_json()), gate.poll()))
+    return found[1:]
+
+
+@pytest.mark.parametrize("comparison", ["Absolute", "Relative"])
+@pytest.mark.parametrize(("small", "large"), [("requests", "records"), ("records", "requests")])
+def test_much_good_traffic_does_not_hide_harm_to_the_other_kind(
+    comparison: str, small: str, large: str
+) -> None:
+    test = build_test(comparison)
+    found = judge(test, **{small: (0, 50), large: (49_750, 250)})
+    assert Verdict.SAFE not in {one.verdict for one in found}
+    assert found[-1].verdict is Verdict.HARM
+    assert f"{small} show harm" in explain(test, found[-1])
+
+
+@pytest.mark.parametrize("comparison", ["Absolute", "Relative"])
+@pytest.mark.parametrize("sources", [["requests"], ["records"], ["requests", "records"]])
+def test_a_healthy_candidate_is_safe_with_any_kind_of_traffic(
+    comparison: str, sources: list[str]
+) -> None:
+    found = judge(build_test(comparison), **dict.fromkeys(sources, (49_750, 250)))
+    assert found[-1].verdict is Verdict.SAFE
+
+
+def test_the_sources_share_the_alpha_of_the_gate() -> None:
+    test, arm = build_test("Absolute"), Arm(total=10, bad=3)
+    window = Window(gate="g", stable=NOTHING, candidate=arm)
+    alone = update(test, Evidence(), window).e_harm
+    shared = update(test, Evidence(), replace(window, records=(NOTHING, arm))).e_harm
+    assert shared == pytest.approx((alone + 1 + alone) / 3)
+
+
+def test_fast_records_do_not_hide_slow_requests() -> None:
+    gate, evidence = Gate(Metric.LATENCY_EXCEEDANCE), Evidence()
+    test = build_test("Relative", Metric.LATENCY_EXCEEDANCE)
+    for _ in range(20):
+        gate.requests.add(STABLE, ok=10)
+        gate.requests.add(CANDIDATE, ok=10, milliseconds=900)
+        for revision in (STABLE, CANDIDATE):
+            gate.process.time(revision, 0.004, 99_000)
+            gate.process.time(revision, 5, 1000)
+        evidence = update(test, evidence, gate.poll())
+    assert evidence.verdict is Verdict.HARM
 
 
 def test_a_shadow_is_judged_on_the_mirrored_records_that_reached_it() -> None:
