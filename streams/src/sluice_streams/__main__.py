@@ -19,7 +19,7 @@ from sluice_streams.scoring.recorder import record_results
 from sluice_streams.scoring.scorer import Scorer
 from sluice_streams.settings import load_settings
 from sluice_streams.status_server import serve_status
-from sluice_streams.worker import Context, Worker
+from sluice_streams.worker import SCORER, Context, Worker
 
 YOUNG_OBJECTS = 50_000
 """The garbage collection threshold. With the default of 700, each batch is scanned many times."""
@@ -30,7 +30,7 @@ def list_workers(context: Context) -> dict[str, Worker]:
     workers: dict[str, Worker] = {}
     if context.stream.input:
         scorer = Scorer(context)
-        workers |= {"scorer": scorer.run, "shadow": scorer.shadow.run}
+        workers |= {SCORER: scorer.run, "shadow": scorer.shadow.run}
         if context.settings.ledger:
             workers["recorder"] = record_results
     if context.stream.log:

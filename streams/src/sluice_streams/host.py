@@ -13,7 +13,15 @@ from typing_extensions import override
 
 from sluice_streams.deployment import DeploymentWatch
 from sluice_streams.settings import Settings
-from sluice_streams.worker import Context, Worker, WorkerStatus, supervise
+from sluice_streams.worker import (
+    SCORER,
+    Context,
+    Report,
+    Worker,
+    WorkerStatus,
+    describe_stale,
+    supervise,
+)
 
 POLL_SECONDS = 0.5
 STOP_SECONDS = 20.0
@@ -72,7 +80,7 @@ class Host(Collector):
             "workers": [
                 {
                     "name": status.name,
-                    **status.report._asdict(),
+                    **self._find_report(status)._asdict(),
                     "lagRecords": status.lag_records,
                     "lagSeconds": round(status.lag_seconds, 3),
                 }
@@ -98,10 +106,15 @@ class Host(Collector):
             names = (self._settings.stream_deployment, status.name)
             records.add_metric(names, status.lag_records)
             seconds.add_metric(names, status.lag_seconds)
-            states.add_metric((*names, *map(str, status.report)), 1)
+            states.add_metric((*names, *map(str, self._find_report(status))), 1)
         yield from (records, seconds, states)
         if context := self._context:
             yield from context.registry.collect()
+
+    def _find_report(self, status: WorkerStatus) -> Report:
+        """Return a worker's state. The scorer waits while the routes are stale, even if idle."""
+        is_stopped = status.name == SCORER and self._watch.is_stale
+        return describe_stale(self._watch) if is_stopped else status.report
 
     def _start_workers(self, context: Context) -> None:
         text = "When the workers and their counters started, in seconds since the epoch"

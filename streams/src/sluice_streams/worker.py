@@ -20,6 +20,8 @@ from sluice_streams.settings import Settings
 NOTICE_SECONDS = 3600.0
 """How long the status shows an event that did not stop the worker."""
 MAX_MESSAGE_LENGTH = 512
+SCORER = "scorer"
+"""The name of the worker that scores the input topic."""
 FIRST_RETRY_SECONDS, MAX_RETRY_SECONDS = 0.25, 5.0
 _log = logging.getLogger(__name__)
 
@@ -86,6 +88,13 @@ class WorkerStatus:
     def report_lag(self, records: int, oldest_at: float | None = None) -> None:
         """Report the number of waiting records, and the time of the oldest in epoch seconds."""
         self.lag_records, self._oldest_at = records, oldest_at if records else None
+
+
+def describe_stale(watch: DeploymentWatch) -> Report:
+    """Return the state of a scorer that has stopped because its routes may be wrong."""
+    cause = watch.problem or "cannot read the ModelDeployment: the request has not returned"
+    message = _shorten(f"scoring has stopped, because the process {cause}")
+    return Report(State.WAITING, code="DeploymentUnreadable", message=message)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

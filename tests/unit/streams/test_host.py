@@ -62,6 +62,35 @@ def test_unreadable_object_keeps_its_last_value_and_becomes_stale(tmp_path: Path
     assert watch.problem.startswith("cannot read the ModelDeployment")
 
 
+def test_an_idle_scorer_reports_that_it_cannot_read_the_object(tmp_path: Path) -> None:
+    def idle(context: Context, status: WorkerStatus) -> None:
+        status.report_running()
+        context.stop.wait()
+
+    def list_states() -> list[tuple[str, str]]:
+        return [(one["state"], one["code"]) for one in host.describe_status()["workers"]]
+
+    now, running = [0.0], ("Running", "")
+    settings = Settings(stream_deployment="fraud", stream_home=tmp_path)
+    watch = DeploymentWatch(open_source(settings), lambda: now[0])
+    host = Host(settings, watch, lambda _: {"scorer": idle, "labels": idle})
+    write_stream(tmp_path, "labels")
+    host.reconcile()
+    eventually(lambda: list_states() == [running, running])
+    write_object(tmp_path, "{")
+    now[0] = STALE_SECONDS + 1
+    host.reconcile()
+    stale, metrics = list_states(), build_response(host, "/metrics")[2].decode()
+    write_stream(tmp_path, "labels")
+    host.reconcile()
+    recovered = list_states()
+    host.stop_workers()
+
+    assert stale == [("Waiting", "DeploymentUnreadable"), running]
+    assert 'code="DeploymentUnreadable"' in metrics
+    assert recovered == [running, running]
+
+
 def test_lag_grows_while_a_worker_waits_and_a_notice_expires() -> None:
     now = [100.0]
     status = WorkerStatus("scorer", lambda: now[0])

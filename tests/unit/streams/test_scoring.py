@@ -187,11 +187,27 @@ def test_rollback_during_a_batch_discards_its_results_before_the_epoch_advances(
     assert rig.read("out", "revision") == [STABLE]
 
 
-def test_stale_routes_send_nothing_to_the_candidate() -> None:
-    rig = Rig(desiredWeight=100)
-    rig.now = STALE_SECONDS + 1
+@pytest.mark.parametrize("weight", [0, 100])
+@pytest.mark.parametrize("is_stale_at_first", [False, True])
+def test_stale_routes_deliver_nothing_until_the_object_is_read_again(
+    weight: int, is_stale_at_first: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    rig, waits = Rig(desiredWeight=weight), []
+
+    def expire(_: str) -> None:
+        rig.now = STALE_SECONDS + 1
+
+    def read_again(_: float) -> bool:
+        waits.append((rig.read("out", "revision"), rig.count("candidate_weight")))
+        rig.body["status"]["stable"]["name"] = "loans-restored"
+        rig.body["status"]["traffic"]["desiredWeight"] = 0
+        rig.watch.refresh()
+        return False
+
+    rig.models.on_call, rig.now = expire, is_stale_at_first * (STALE_SECONDS + 1)
+    monkeypatch.setattr(rig.context.stop, "wait", read_again)
     rig.process([{}])
-    assert (rig.read("out", "revision"), rig.count("candidate_weight")) == ([STABLE], 0)
+    assert (waits, rig.read("out", "revision")) == ([([], 0)], ["loans-restored"])
 
 
 def test_after_a_failover_stable_is_not_needed() -> None:

@@ -53,7 +53,7 @@ class Routes:
 
 
 def find_routes(name: str, deployment: Deployment, *, is_stale: bool) -> Routes:
-    """Return the desired routes. Stale ones may have missed a rollback, so they use only stable."""
+    """Return the desired routes. Stale ones may have missed a rollback, so they have no weight."""
     status = deployment.status
     candidate = status.candidate.name if status.candidate else ""
     is_usable = bool(candidate) and not is_stale

@@ -114,20 +114,29 @@ class Scorer:
     def _score(
         self, records: list[Record], models: Models, status: WorkerStatus
     ) -> ScoredBatch | None:
-        """Score again whenever the routes withdraw a result. Return None if the process stops."""
+        """Score again whenever the routes withdraw a result. Return None if the process stops.
+
+        Stale routes deliver nothing, because even their stable revision may have been rolled back.
+        """
+        watch = self._context.watch
         while not self._context.stop.is_set():
+            if watch.is_stale:
+                self._in_use = None
+                self._context.stop.wait(RETRY_SECONDS)
+                continue
             with self._lock:
                 routes = self._in_use = self._find_routes()
             with suppress(_AbandonedError):
                 wait = partial(self._wait, routes, status)
                 batch = BatchScorer(models, routes, wait).score(records)
-                if not self._find_routes().withdraws(routes):
+                if not watch.is_stale and not self._find_routes().withdraws(routes):
                     return batch
         return None
 
     def _wait(self, routes: Routes, status: WorkerStatus, error: ModelUnavailableError) -> None:
         status.report_waiting(error.code, str(error))
-        if self._context.stop.wait(RETRY_SECONDS) or self._find_routes() != routes:
+        is_stopping = self._context.stop.wait(RETRY_SECONDS)
+        if is_stopping or self._context.watch.is_stale or self._find_routes() != routes:
             raise _AbandonedError
 
     def _find_routes(self) -> Routes:
