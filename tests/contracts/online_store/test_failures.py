@@ -6,6 +6,7 @@ from contextlib import closing
 from urllib.parse import quote
 
 import pytest
+from redis._parsers import BaseParser
 from sluice_features.definition import Key, Latest, ViewSpec
 from sluice_features.online import (
     StoreError,
@@ -40,6 +41,23 @@ def test_an_invalid_url_is_refused_without_quoting_it(url):
     with pytest.raises(StoreError) as caught:
         open_store(url)
     assert (caught.value.code, "hunter2" in str(caught.value)) == ("InvalidStoreUrl", False)
+
+
+@pytest.mark.parametrize(
+    ("reply", "code", "remedy"),
+    [
+        ("READONLY You can't write against a read only replica.", "StoreUnavailable", "failover"),
+        ("MASTERDOWN Link with MASTER is down", "StoreUnavailable", "failover"),
+        ("MISCONF Errors writing to the AOF file", "StoreUnavailable", "its disk"),
+        ("BUSY Valkey is busy running a script.", "StoreUnavailable", "SCRIPT KILL"),
+        ("MOVED 3999 127.0.0.1:6381", "StoreCommandRejected", "cluster mode"),
+    ],
+)
+def test_a_rejected_command_has_the_remedy_for_its_cause(reply, code, remedy):
+    with open_store("valkey://store.invalid") as store:
+        error = store.backend._explain(BaseParser.parse_error(reply))
+    assert (error.code, remedy in str(error)) == (code, True)
+    assert ("writable primary" in str(error)) == (remedy == "failover")
 
 
 def test_a_reader_creates_no_file_and_follows_a_replaced_one(tmp_path):

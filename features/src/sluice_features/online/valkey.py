@@ -178,16 +178,31 @@ class ValkeyBackend:
                 "Raise maxmemory, or delete unused views with `sluice features prune`.",
                 code="StoreFull",
             )
+        if isinstance(error, exceptions.ResponseError) and (remedy := _find_remedy(error)):
+            return StoreUnavailableError(f"{store} is unavailable: {cause}. {remedy}")
         if isinstance(error, exceptions.ResponseError):
             return StoreError(
-                f"{store} rejected a command: {cause}. Its URL must name a writable primary that "
-                "is not in cluster mode.",
+                f"{store} rejected a command: {cause}. Its URL must name a server that is not in "
+                "cluster mode.",
                 code="StoreCommandRejected",
             )
         return StoreUnavailableError(
             f"{store} is unavailable: {cause}. Check that the server is running, and that the "
             "address and TLS settings in the URL are correct."
         )
+
+
+def _find_remedy(error: exceptions.ResponseError) -> str:
+    """Return the remedy for a rejection that can end without a change to the client, or ""."""
+    words = {word.lstrip("-") for word in str(error).split()}  # Redis 6 quotes a script's error
+    is_replica = isinstance(error, exceptions.ReadOnlyError | exceptions.MasterDownError)
+    if is_replica or "READONLY" in words:
+        return "Retry after the failover. If there is none, its URL must name a writable primary."
+    if "MISCONF" in words:
+        return "The server cannot save its data, so check its disk and its log."
+    if "BUSY" in words:
+        return "Wait for the running script to end, or stop it with SCRIPT KILL."
+    return ""
 
 
 def _name(table: str) -> bytes:
