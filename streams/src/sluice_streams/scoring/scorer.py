@@ -118,9 +118,8 @@ class Scorer:
 
         Stale routes deliver nothing, because even their stable revision may have been rolled back.
         """
-        watch = self._context.watch
         while not self._context.stop.is_set():
-            if watch.is_stale:
+            if self._is_stale():
                 self._in_use = None
                 self._context.stop.wait(RETRY_SECONDS)
                 continue
@@ -129,15 +128,18 @@ class Scorer:
             with suppress(_AbandonedError):
                 wait = partial(self._wait, routes, status)
                 batch = BatchScorer(models, routes, wait).score(records)
-                if not watch.is_stale and not self._find_routes().withdraws(routes):
+                if not self._is_stale() and not self._find_routes().withdraws(routes):
                     return batch
         return None
 
     def _wait(self, routes: Routes, status: WorkerStatus, error: ModelUnavailableError) -> None:
         status.report_waiting(error.code, str(error))
         is_stopping = self._context.stop.wait(RETRY_SECONDS)
-        if is_stopping or self._context.watch.is_stale or self._find_routes() != routes:
+        if is_stopping or self._is_stale() or self._find_routes() != routes:
             raise _AbandonedError
+
+    def _is_stale(self) -> bool:
+        return self._context.watch.is_stale
 
     def _find_routes(self) -> Routes:
         watch = self._context.watch
