@@ -10,6 +10,8 @@ from sluice_core.api.scalars import Duration, SecretName
 
 STREAM_LAGGING = "StreamLagging"
 """The type of the condition."""
+MAX_REPLICAS = 16
+"""Each gate keeps a cursor for each replica, and all of them must fit into a checkpoint."""
 _BROKER = r"([A-Za-z0-9_][-._A-Za-z0-9]*|\[[0-9A-Fa-f:]+\]):[1-9][0-9]{0,4}"
 BROKERS = f"^kafkas?://{_BROKER}(,{_BROKER})*$"
 """Has no place for a user name or password, so that none can get into a spec."""
@@ -46,7 +48,7 @@ class Stream(ApiModel):
     """
     user_field: FieldName | None = None
     """Field of a record that names its user. Default: the header `x-sluice-user`."""
-    replicas: int = Field(default=1, ge=1, le=100)
+    replicas: int = Field(default=1, ge=1, le=MAX_REPLICAS)
     """Consumer pods in a cluster, which share the partitions. Local mode runs one process."""
     max_lag: Duration = timedelta(minutes=1)
     """Longest time that a record may wait before the condition `StreamLagging` becomes true."""

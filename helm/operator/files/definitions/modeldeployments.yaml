@@ -1591,7 +1591,7 @@ spec:
                       one process.
                     type: integer
                     default: 1
-                    maximum: 100
+                    maximum: 16
                     minimum: 1
                   maxLag:
                     description: Longest time that a record may wait before the condition `StreamLagging`
@@ -2152,7 +2152,7 @@ spec:
                       type: number
                     warningCode:
                       description: 'An assumption that the counts contradict, which `message` explains:
-                        `BurstsAboveLimit`, `BurstsWeakenSafety`, `LateHarm` or `HarmSuspected`.'
+                        `BurstsAboveLimit`, `BurstsWeakenSafety`, `LateHarm`, `HarmSuspected` or `HarmInOneSource`.'
                       type: string
                       maxLength: 128
                     segments:

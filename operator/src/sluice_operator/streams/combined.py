@@ -8,6 +8,8 @@ counts are records, so that `judge.sources` can test each kind for harm.
 """
 
 import json
+import zlib
+from base64 import b64decode, b64encode
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
@@ -34,16 +36,18 @@ class _Cursor(NamedTuple):
 
     @property
     def text(self) -> str:
+        """The cursor as text. Replicas repeat the names of counters, so it is compressed."""
         rest = json.dumps([self.sources[_RECORDS], self.last, self.names], separators=(",", ":"))
-        return f"{self.sources[_REQUESTS]}{_SEPARATOR}{rest}"
+        packed = b64encode(zlib.compress(rest.encode())).decode()
+        return f"{self.sources[_REQUESTS]}{_SEPARATOR}{packed}"
 
 
 def _parse_cursor(text: str) -> _Cursor:
     requests, _, rest = text.partition(_SEPARATOR)
     try:
-        records, last, names = json.loads(rest)
+        records, last, names = json.loads(zlib.decompress(b64decode(rest)))
         return _Cursor((requests, str(records)), int(last), tuple(map(str, names)))
-    except (ValueError, TypeError):
+    except (ValueError, TypeError, zlib.error):
         return _Cursor((requests, ""))
 
 

@@ -1,13 +1,18 @@
 """Gates count each record once, beside any HTTP requests, and never read missing data as zero."""
 
+import random
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import Any
 
 import pytest
+from sluice_core.api.gate import MAX_GATES
+from sluice_core.api.rolloutrun import MAX_CHECKPOINT
+from sluice_core.api.stream import MAX_REPLICAS
 from sluice_core.api.v1alpha1 import Gate as GateSpec
 from sluice_core.api.v1alpha1 import Metric
 from sluice_core.types import Arm, GateQuery, Verdict, Window
+from sluice_operator.controller.restore import dump_checkpoint
 from sluice_operator.evidence.by_user import EvidenceByUser
 from sluice_operator.evidence.envoy import LAUNCH, EnvoyStats, window_from_stats
 from sluice_operator.gateway.users import EDGES_MS
@@ -17,6 +22,7 @@ from sluice_operator.judge.update import update
 from sluice_operator.judge.verdict import explain
 from sluice_operator.rollout.gate_defaults import fill_gate
 from sluice_operator.rollout.gates import build_hypotheses
+from sluice_operator.rollout.status import GateState, Status
 from sluice_operator.streams.combined import CombinedEvidence
 from sluice_operator.streams.counters import MAX_ABSENT
 from sluice_operator.streams.evidence import RecordEvidence
@@ -172,6 +178,34 @@ def test_fast_records_do_not_hide_slow_requests() -> None:
             gate.process.time(revision, 5, 1000)
         evidence = update(test, evidence, gate.poll())
     assert evidence.verdict is Verdict.HARM
+
+
+@pytest.mark.parametrize("metric", [Metric.ERROR_RATE, Metric.LATENCY_EXCEEDANCE])
+def test_the_most_gates_and_replicas_fit_into_a_checkpoint(metric: str) -> None:
+    gate, test, evidence = Gate(metric), build_test("Relative", metric), Evidence()
+    draw = random.Random(1).randrange
+    kinds = ["new", "requests_ok", "requests_rejected", "requests_failed"]
+    kinds += [f"{kind}_{part}" for kind in ("errors", "rejections") for part in ("total", "bad")]
+    names = [f"{role}_{kind}" for role in ("stable", "candidate") for kind in kinds]
+    names += ["named", "unnamed", "unsplit"]
+    gate.processes = [
+        StreamProcess(name=f"m-stream-{draw(16**15):x}", started_at=NOW + draw(10**6) / 1000)
+        for _ in range(MAX_REPLICAS + MAX_ABSENT)
+    ]
+    for _ in range(4):
+        for revision in (STABLE, CANDIDATE):
+            gate.requests.add(revision, ok=draw(10**6), failed=draw(10**3))
+            for process in gate.processes:
+                process.score(revision, ok=draw(10**8), rejected=draw(10**5), failed=draw(10**5))
+                process.time(revision, 0.004, draw(10**6))
+                process.time(revision, 0.02, draw(10**4))
+                counts = {name: draw(10**3) if "bad" in name else draw(10**8) for name in names}
+                process.count_users(ROLLOUT, **counts)
+        evidence = update(test, evidence, gate.poll())
+    assert all(one.windows for one in evidence.sources)
+    state = GateState(test=test, evidence=evidence, cursor=gate.query.cursor)
+    status = Status(deployment="m", gates={f"gate-{n}": state for n in range(MAX_GATES)})
+    assert len(dump_checkpoint(status)) < 0.95 * MAX_CHECKPOINT
 
 
 def test_a_shadow_is_judged_on_the_mirrored_records_that_reached_it() -> None:
