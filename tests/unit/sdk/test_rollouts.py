@@ -443,6 +443,23 @@ def test_a_task_is_superseded_if_the_alias_moves_before_the_controller_reads_it(
 
 
 @pytest.mark.integration
+def test_a_task_waits_until_the_controller_reads_an_alias_that_moved_back(client, laptop, versions):
+    workspace, alias = versions[0].workspace, f"models:/{NAME}@challenger"
+    registry = connect(tracking_uri(workspace))
+    laptop.world.behaviours |= {one.uri: HEALTHY for one in versions}
+    finish(laptop, client.deploy(alias, policy=PLAN))
+    registry.set_registered_model_alias(NAME, "challenger", "2")
+    finish(laptop, client.deploy(alias))
+    registry.set_registered_model_alias(NAME, "challenger", "1")
+
+    runner = InProcessRunner(home=laptop.home.root, workspace=workspace)
+    rollout = runner.deploy(alias)
+    assert runner.check(rollout) is None
+    finish(laptop.until(Phase.PREPARING), client.deploy(alias))
+    assert runner.check(rollout, bake=False)["attempt"] == 3
+
+
+@pytest.mark.integration
 def test_a_version_that_is_not_the_registered_one_is_rejected(client, versions):
     stale = replace(versions[0], digest=f"sha256:{0:064x}")
     fail(sluice.SluiceError, "DigestMismatch", client.deploy, stale)

@@ -106,7 +106,12 @@ def wait_for_verdict(
         left = max(0.0, deadline - time.monotonic())
         try:
             wait_for_model(
-                target, deployed.deployment, model, min(left, _REPORT_SECONDS), bake=bake
+                target,
+                deployed.deployment,
+                model,
+                min(left, _REPORT_SECONDS),
+                bake=bake,
+                first_attempt=deployed.first_attempt,
             )
         except WaitTimeoutError:
             _require_alias(target, workspace, deployed.deployment, model)

@@ -91,8 +91,24 @@ def _is_superseded(body: Object, model: Model) -> bool:
     return desired is not None and desired.uri != model.uri and find_attempt(body, model) > 0
 
 
-def wait_for_model(
-    target: Target, name: str, model: Model | None, timeout: float | None, *, bake: bool
+def _awaits_alias(body: Object, model: Model, first_attempt: int) -> bool:
+    """Return whether the controller may not have seen the alias move to this model yet."""
+    if not parse_alias(body["spec"]["model"]["uri"]):
+        return False
+    desired = find_desired(body)
+    return (desired is None or desired.uri != model.uri) and find_attempt(
+        body, model
+    ) < first_attempt
+
+
+def wait_for_model(  # noqa: PLR0913 - the options are keywords
+    target: Target,
+    name: str,
+    model: Model | None,
+    timeout: float | None,
+    *,
+    bake: bool,
+    first_attempt: int = 0,
 ) -> None:
     """Wait until a model serves all requests.
 
@@ -102,6 +118,7 @@ def wait_for_model(
         model: The model, or None for the one that the spec selects now.
         timeout: The limit in seconds, if any.
         bake: Whether to wait for the end of the bake period too.
+        first_attempt: Attempts with a lower number do not show that an alias has moved on.
 
     Raises:
         RolloutError: The model was rolled back or superseded, or cannot serve.
@@ -113,7 +130,7 @@ def wait_for_model(
         body = _read(target, rollouts, name)
         model = model or find_desired(body)
         view = build_view(body) if _is_current(target, body) else None
-        if view and _has_arrived(body, view, model, bake=bake):
+        if view and _has_arrived(body, view, model, bake=bake, first_attempt=first_attempt):
             inform(f"{name}: {_format_model(model)} serves all requests")
             return
         state = reporter.report(body, view)
@@ -207,7 +224,9 @@ def _is_current(target: Target, body: Object) -> bool:
     return target.is_cluster or find_endpoint(Home(root=target.home)) is not None
 
 
-def _has_arrived(body: Object, view: RolloutView, model: Model | None, *, bake: bool) -> bool:
+def _has_arrived(
+    body: Object, view: RolloutView, model: Model | None, *, bake: bool, first_attempt: int = 0
+) -> bool:
     """Return whether the model serves all requests.
 
     Raises:
@@ -226,6 +245,8 @@ def _has_arrived(body: Object, view: RolloutView, model: Model | None, *, bake: 
     is_failed = is_stable and view["phase"] == DEGRADED and is_over(view)
     if is_failed or (view["phase"] == Phase.FAILED and model.matches(status.get("candidate"))):
         raise RolloutError(f"{name}: {name_models(view, view['message'])}", code="RolloutFailed")
+    if _awaits_alias(body, model, first_attempt):
+        return False
     is_leaving = view["phase"] == Phase.ROLLING_BACK and model.matches(status.get("candidate"))
     is_rejected = view["phase"] == Phase.ROLLED_BACK and is_over(view) and find_attempt(body, model)
     if not is_leaving and (_is_superseded(body, model) or (is_rejected and not is_stable)):
