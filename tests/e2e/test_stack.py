@@ -20,13 +20,16 @@ from support.charts.helm import HelmError
 from support.cli.page_command import commands_of_page
 from support.data.training_projects import tumour_rows
 from support.eventually import eventually
+from support.kafka.server import run_broker
 from support.kube.control_plane import programs
+from support.local.packages import REGION
 from support.stack.image_pod import KubectlError, kubectl
 from support.stack.installation import NAMESPACE, RUNS, Stack
-from support.stack.packages import Shelf
+from support.stack.packages import TRUTH, Shelf
 from support.stack.rollout import Deployment
 from support.stack.training import STORE, WEAK, Trainer, left_behind, versions
 from support.stack.users import Plan, Users, request_of
+from support.streams.home import create_stream
 
 MODEL = "tumours"
 FIRST_PREDICTION_SECONDS = 600.0
@@ -395,6 +398,55 @@ def test_a_view_is_served_from_valkey_and_refilled_by_the_cronjob(stack, trainer
         stack.run_job("feature-fill")
         assert predict() == [1, 0]
         kubectl("delete", "modeldeployment", "loyalty", "-n", NAMESPACE)
+
+
+def test_stream_candidates_are_judged_on_records_and_late_labels(stack, trainer) -> None:
+    shelf, scored = Shelf(trainer=trainer), Deployment(stack=stack, name="scored")
+    regions = list[str]()
+
+    def apply(uri: str, *, shadow: bool = False) -> None:
+        spec = scored.build_policy(shadow=shadow, trial="0s") | {"stream": stream}
+        spec["model"]["uri"] = uri
+        stack.apply(NIGHTLY | {"metadata": {"name": scored.name}, "spec": spec})
+
+    def order_until(phase: str, uri: str) -> dict:
+        """Write orders, and the labels of the previous ones, until a rollout is in the phase."""
+
+        def order() -> dict:
+            first = len(regions)
+            regions.extend([*TRUTH] * 50)
+            numbered = list(enumerate(regions))
+            orders = ({"order": f"o{n}", REGION: one} for n, one in numbered[first:])
+            broker.produce(stream["input"], orders)
+            late = numbered[max(0, first - 150) : first]
+            labels = ({"request_id": f"o{n}", "label": str(TRUTH[one])} for n, one in late)
+            broker.produce(stream["labels"], labels)
+            status = scored.await_phase(phase, uri, within=0)
+            assert status["history"][-1]["revision"]["uri"] == uri
+            return status
+
+        return eventually(order, within=240, every=0.5)
+
+    host = stack.get("pod", "sluice-0")["status"]["hostIP"].rpartition(".")[0] + ".1"
+    with stack.timed("rollouts on a stream"), run_broker(host=host) as broker:
+        stream = create_stream(broker)
+        stream |= {"labels": broker.create_topic("labels"), "idField": "order"}
+        apply(first := shelf.lay("guessing", guess=True))
+        scored.await_phase("Healthy", first)
+
+        apply(bad := shelf.lay("lacking", [*TRUTH][:2]))
+        assert order_until("RolledBack", bad)["stable"]["uri"] == first
+
+        apply(better := shelf.lay("knowing"), shadow=True)
+        assert order_until("Healthy", better)["stable"]["uri"] == better
+
+        def read_results() -> list[str]:
+            found = [one["request_id"] for one in broker.read_json(stream["output"])]
+            return found if len(found) >= len(regions) else []
+
+        expected = sorted(f"o{number}" for number in range(len(regions)))
+        assert sorted(eventually(read_results, within=60, every=1.0)) == expected
+        kubectl("delete", "modeldeployment", scored.name, "-n", NAMESPACE)
 
 
 def test_a_release_with_serving_models_is_not_uninstalled(stack, deployment) -> None:

@@ -84,14 +84,14 @@ class BrokerProcess(Broker):
     Like Kafka by default, it creates unknown topics for clients that allow that.
     """
 
-    def __init__(self, folder: Path, *, secure: bool = False) -> None:
+    def __init__(self, folder: Path, *, secure: bool = False, host: str = "127.0.0.1") -> None:
         require_integration("Kafka")
         names = ("PLAINTEXT", *(SECURE_LISTENERS if secure else ()))
         self._controller, *ports = free_ports(len(names) + 1)
-        super().__init__(f"127.0.0.1:{ports[0]}")
-        self.folder, self._port = folder, ports[0]
+        super().__init__(f"{host}:{ports[0]}")
+        self.folder, self._endpoint = folder, (host, ports[0])
         self.process: subprocess.Popen[bytes] | None = None
-        listeners = ",".join(f"{n}://127.0.0.1:{p}" for n, p in zip(names, ports, strict=True))
+        listeners = ",".join(f"{n}://{host}:{p}" for n, p in zip(names, ports, strict=True))
         text = SETTINGS.format(folder=folder, controller=self._controller, listeners=listeners)
         shutil.copytree(_find_empty_storage(), folder / "data")
         (folder / "server.properties").write_text(text + (_secure(folder) if secure else ""))
@@ -114,14 +114,17 @@ class BrokerProcess(Broker):
         if self.process and self.process.poll() is not None:
             raise RuntimeError(f"Kafka exited:\n{(self.folder / 'kafka.log').read_text()[-3000:]}")
         with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", self._port)) == 0
+            return probe.connect_ex(self._endpoint) == 0
 
 
 @contextmanager
-def run_broker(*, secure: bool = False) -> Iterator[BrokerProcess]:
-    """Run a broker until the block ends. Unless the test kills it, use `shared_broker`."""
+def run_broker(*, secure: bool = False, host: str = "127.0.0.1") -> Iterator[BrokerProcess]:
+    """Run a broker until the block ends. Unless the test kills it, use `shared_broker`.
+
+    For Pods, `host` is this machine's end of the link to the test node.
+    """
     with tempfile.TemporaryDirectory(prefix="sluice-kafka-") as folder:
-        broker = BrokerProcess(Path(folder), secure=secure)
+        broker = BrokerProcess(Path(folder), secure=secure, host=host)
         try:
             broker.start()
             yield broker
