@@ -67,7 +67,8 @@ class TransactionalWriter:
                 TRANSACTION_SECONDS,
             )
             _retry(send_offsets, deadline)
-            _retry(producer.commit_transaction, deadline)
+            # Without a timeout, a commit can wait forever if the broker restarts during it.
+            _retry(partial(producer.commit_transaction, TRANSACTION_SECONDS), deadline)
         except KafkaException as error:
             if error.args[0].txn_requires_abort():
                 with suppress(KafkaException):  # only releases the readers sooner
@@ -84,7 +85,7 @@ class TransactionalWriter:
             try:
                 produce(topic, value, key, headers=headers)
             except BufferError:
-                self._producer.flush()  # ends with the transaction's timeout at the latest
+                self._producer.flush(TRANSACTION_SECONDS)
                 produce(topic, value, key, headers=headers)
 
 
