@@ -170,13 +170,29 @@ class Reader:
     def _assign(self, consumer: Consumer, partitions: list[TopicPartition]) -> None:
         """Start at the committed offsets, which waits for the last owner's open transaction."""
         self.group_metadata = consumer.consumer_group_metadata()
-        committed = consumer.committed(partitions, read_timeout(os.environ)) if partitions else []
+        committed = self._fetch_committed(consumer, partitions) if partitions else []
         if failed := [one.error for one in committed if one.error]:
             raise KafkaException(failed[0])
         state = self._refresh()
         starts = {one.partition: self._find_start(one, state) for one in committed}
         consumer.assign([TopicPartition(self._topic, *one) for one in starts.items()])
         self._progress = {one: _Progress(read=start, done=start) for one, start in starts.items()}
+
+    def _fetch_committed(
+        self, consumer: Consumer, partitions: list[TopicPartition]
+    ) -> list[TopicPartition]:
+        try:
+            return consumer.committed(partitions, read_timeout(os.environ))
+        except KafkaException as error:
+            if error.args[0].name() != "_TIMED_OUT":
+                raise
+        self._refresh()  # raises if the broker is unavailable
+        raise TopicError(
+            f"{self.brokers} responds, but does not return the committed offsets of {self._topic}."
+            " If this lasts, check the group's coordinator, and look for a hanging transaction"
+            " with `kafka-transactions.sh find-hanging`",
+            code="OffsetsPending",
+        )
 
     def _revoke(self, *_: object) -> None:
         self._progress = {}
