@@ -1,25 +1,14 @@
 """Rules about `spec.autoscaling`."""
 
-from collections.abc import Callable, Iterator
 from datetime import timedelta
 
 from sluice_core.api.autoscaling import Autoscaling
-from sluice_core.api.v1alpha1 import BackendType, Spec
-from sluice_core.api.validation.rule import Rule
+from sluice_core.api.v1alpha1 import BackendType
+from sluice_core.api.validation.rule import SectionRules
 
 MAX_DELAY = timedelta(hours=1)
 """Source: MaxStabilizationWindowSeconds in Kubernetes' pkg/apis/autoscaling/validation."""
-
-
-def _build_rule(
-    *, name: str, at: str, cel: str, message: str, holds: Callable[[Autoscaling, Spec], bool]
-) -> Rule:
-    def check(spec: Spec) -> Iterator[str]:
-        if spec.autoscaling is not None and not holds(spec.autoscaling, spec):
-            yield f"{at}: {message}"
-
-    return Rule(name=name, at=at, cel=cel, message=message, check=check)
-
+_build_rule = SectionRules[Autoscaling](lambda spec: spec.autoscaling).build
 
 AUTOSCALING = (
     _build_rule(

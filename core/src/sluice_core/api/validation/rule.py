@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from typing import Generic, TypeVar
 
 from sluice_core.api.v1alpha1 import Gate, Spec
 
@@ -9,6 +10,7 @@ WITH_GATES = ("ModelDeployment", "GateTemplate", "ClusterGateTemplate")
 """Kinds that have `spec.gates`."""
 Check = Callable[[Spec], Iterator[str]]
 """Yields a message with the field path and a remedy for each violation."""
+Section = TypeVar("Section")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,3 +42,21 @@ class Rule:
     """
     kinds: tuple[str, ...] = ("ModelDeployment",)
     """The kinds that the rule applies to."""
+
+
+@dataclass(frozen=True)
+class SectionRules(Generic[Section]):
+    """Builds the rules of an optional section of the spec. They hold if it is absent."""
+
+    select: Callable[[Spec], Section | None]
+
+    def build(
+        self, *, name: str, at: str, cel: str, message: str, holds: Callable[[Section, Spec], bool]
+    ) -> Rule:
+        """Return a rule whose Python check is `holds`."""
+
+        def check(spec: Spec) -> Iterator[str]:
+            if (section := self.select(spec)) is not None and not holds(section, spec):
+                yield f"{at}: {message}"
+
+        return Rule(name=name, at=at, cel=cel, message=message, check=check)

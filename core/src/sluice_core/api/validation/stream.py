@@ -1,26 +1,15 @@
 """Rules about `spec.stream`."""
 
-from collections.abc import Callable, Iterator
 from datetime import timedelta
 from itertools import combinations
 
 from sluice_core.api.stream import TOPIC_FIELDS, Stream
-from sluice_core.api.v1alpha1 import BackendType, Spec
-from sluice_core.api.validation.rule import Rule
+from sluice_core.api.v1alpha1 import BackendType
+from sluice_core.api.validation.rule import SectionRules
 
 _USES = ("input", "labels", "events", "log")
 MIN_LAG = timedelta(seconds=1)
-
-
-def _build_rule(
-    *, name: str, at: str, cel: str, message: str, holds: Callable[[Stream, Spec], bool]
-) -> Rule:
-    def check(spec: Spec) -> Iterator[str]:
-        if spec.stream is not None and not holds(spec.stream, spec):
-            yield f"{at}: {message}"
-
-    return Rule(name=name, at=at, cel=cel, message=message, check=check)
-
+_build_rule = SectionRules[Stream](lambda spec: spec.stream).build
 
 STREAM = (
     _build_rule(
