@@ -56,6 +56,8 @@ rules:
   resources:
   - gatetemplates
   - modelmonitors
+  - modelapprovals
+  - modelattestations
   verbs:
   - list
   - watch
@@ -123,6 +125,7 @@ rules:
   - sluice.dev
   resources:
   - clustergatetemplates
+  - governancepolicies
   verbs:
   - list
   - watch

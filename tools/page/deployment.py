@@ -8,6 +8,7 @@ from pydantic import BaseModel
 from sluice_core import types
 from sluice_core.api import (
     fallback,
+    governance,
     incident,
     monitor,
     outputs,
@@ -128,6 +129,7 @@ def _values(name: str) -> Iterator[str]:
         types,
         fallback,
         outputs,
+        governance,
     )
     members: type[StrEnum] = next(getattr(home, name) for home in homes if hasattr(home, name))
     for value, sentence in sentences_of(members).items():

@@ -4,6 +4,7 @@
   - sluice.dev
   resources:
   - clustergatetemplates
+  - governancepolicies
   verbs:
   - list
   - watch
@@ -74,6 +75,8 @@
   resources:
   - gatetemplates
   - modelmonitors
+  - modelapprovals
+  - modelattestations
   verbs:
   - list
   - watch

@@ -58,6 +58,19 @@ INCIDENT = Kind(group="sluice.dev", version="v1alpha1", kind="Incident", plural=
 TRAINING_RUN = Kind(
     group="sluice.dev", version="v1alpha1", kind="TrainingRun", plural="trainingruns"
 )
+GOVERNANCE_POLICY = Kind(
+    group="sluice.dev",
+    version="v1alpha1",
+    kind="GovernancePolicy",
+    plural="governancepolicies",
+    namespaced=False,
+)
+MODEL_APPROVAL = Kind(
+    group="sluice.dev", version="v1alpha1", kind="ModelApproval", plural="modelapprovals"
+)
+MODEL_ATTESTATION = Kind(
+    group="sluice.dev", version="v1alpha1", kind="ModelAttestation", plural="modelattestations"
+)
 SELDON_MODEL = Kind(group="mlops.seldon.io", version="v1alpha1", kind="Model", plural="models")
 SELDON_EXPERIMENT = Kind(
     group="mlops.seldon.io", version="v1alpha1", kind="Experiment", plural="experiments"

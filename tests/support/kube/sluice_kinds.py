@@ -14,6 +14,7 @@ from support.kube.control_plane import ControlPlane
 MANIFESTS = Path(__file__).resolve().parents[3] / "manifests"
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 PLURALS = tuple(resource.plural for resource in RESOURCES)
+CLUSTER_WIDE = {resource.plural for resource in RESOURCES if not resource.namespaced}
 
 
 def install_kinds(plane: ControlPlane) -> None:
@@ -69,7 +70,7 @@ def policy_in_force(plane: ControlPlane) -> Iterator[None]:
 
 def resource(namespace: str, plural: str = "modeldeployments", name: str = "") -> str:
     """The path of a collection, or of one object."""
-    within = "" if plural == "clustergatetemplates" else f"/namespaces/{namespace}"
+    within = "" if plural in CLUSTER_WIDE else f"/namespaces/{namespace}"
     path = f"/apis/sluice.dev/v1alpha1{within}/{plural}"
     return f"{path}/{name}" if name else path
 

@@ -7,6 +7,9 @@ from typing import Any
 
 from pydantic import BaseModel
 
+from sluice_core.api.approval import ApprovalSpec, ModelApproval
+from sluice_core.api.attestation import AttestationSpec, ModelAttestation
+from sluice_core.api.governance import GovernancePolicy, PolicySpec
 from sluice_core.api.incident import Incident, IncidentSpec, IncidentStatus
 from sluice_core.api.modelmonitor import ModelMonitor, MonitorSpec, MonitorStatus
 from sluice_core.api.rolloutaction import ActionSpec, ActionStatus, RolloutAction
@@ -206,9 +209,49 @@ TRAINING_RUN = Resource(
         Column(name="Message", path=".status.message", wide=True),
     ),
 )
+GOVERNANCE_POLICY = Resource(
+    whole=GovernancePolicy,
+    spec=PolicySpec,
+    plural="governancepolicies",
+    short_name="gpol",
+    columns=(
+        Column(name="Namespaces", path=".spec.namespaces"),
+        Column(name="Minimum-Class", path=".spec.minimumClass"),
+        _AGE,
+    ),
+    namespaced=False,
+)
+MODEL_APPROVAL = Resource(
+    whole=ModelApproval,
+    spec=ApprovalSpec,
+    plural="modelapprovals",
+    short_name="mapp",
+    columns=(
+        Column(name="Target", path=".spec.target"),
+        Column(name="Decision", path=".spec.decision"),
+        Column(name="Role", path=".spec.role"),
+        Column(name="By", path=".spec.by"),
+        Column(name="Expires", path=".spec.expires"),
+        _AGE,
+        Column(name="Digest", path=".spec.digest", wide=True),
+        Column(name="Reason", path=".spec.reason", wide=True),
+    ),
+)
+MODEL_ATTESTATION = Resource(
+    whole=ModelAttestation,
+    spec=AttestationSpec,
+    plural="modelattestations",
+    short_name="matt",
+    columns=(
+        Column(name="Type", path=".spec.type"),
+        Column(name="Digest", path=".spec.digest"),
+        _AGE,
+    ),
+)
 RESOURCES = (
     *(MODEL_DEPLOYMENT, ROLLOUT_RUN, ROLLOUT_ACTION, GATE_TEMPLATE, CLUSTER_GATE_TEMPLATE),
     *(MODEL_MONITOR, INCIDENT, TRAINING_RUN),
+    *(GOVERNANCE_POLICY, MODEL_APPROVAL, MODEL_ATTESTATION),
 )
 
 

@@ -160,6 +160,7 @@ LargeDecimal = Annotated[
     ),
 ]
 Uri = Annotated[str, Field(min_length=1, max_length=2048), AfterValidator(known_scheme)]
+Digest = Annotated[str, Field(max_length=71, pattern=r"^sha256:[0-9a-f]{64}$")]
 Percent = Annotated[int, Field(ge=0, le=100)]
 Name = Annotated[str, Field(max_length=63, pattern=r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")]
 SecretName = Annotated[

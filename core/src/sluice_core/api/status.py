@@ -342,6 +342,69 @@ class StreamStatus(StatusModel):
     """When these values last changed. In a cluster, lag is updated at most every 30 seconds."""
 
 
+class RequirementStatus(StatusModel):
+    """One condition that the risk class sets for a release."""
+
+    name: Word = ""
+    """Name of the condition."""
+    met: bool = False
+    """Whether the model meets it."""
+    message: Text = ""
+    """The evidence, or what is missing."""
+
+
+class ApprovalStatus(StatusModel):
+    """One person's decision, copied from a ModelApproval."""
+
+    name: Line = ""
+    """Name of the ModelApproval."""
+    by: Line = ""
+    """The person's user name."""
+    role: Word = ""
+    """Owner, Validator or Tester. Empty for an override."""
+    decision: Word = ""
+    """Approve, Reject, Revoke or Override."""
+    digest: Word = ""
+    """Digest of the model package."""
+    policy_digest: Word = ""
+    """Digest of the rollout policy."""
+    reason: Line = ""
+    """Reason for the decision."""
+    at: Instant | None = None
+    """When the decision was made."""
+    expires: Instant | None = None
+    """When the decision ends, if it does."""
+
+
+MAX_REFUSALS = 200
+"""Rejections and revocations in the status of one deployment."""
+
+
+class GovernanceStatus(StatusModel):
+    """How the desired model stands against the GovernancePolicy of the namespace."""
+
+    policy: Line = ""
+    """Name of the GovernancePolicy."""
+    risk_class: Word = ""
+    """The effective risk class: Low, Medium or High."""
+    digest: Word = ""
+    """Digest of the model package that was assessed."""
+    policy_digest: Word = ""
+    """Digest of the effective rollout policy. An approval is valid only for both digests."""
+    requirements: tuple[RequirementStatus, ...] = Field(default=(), max_length=32)
+    """Every condition of the class, and whether it is met."""
+    approvers: tuple[ApprovalStatus, ...] = Field(default=(), max_length=64)
+    """The approvals that count."""
+    expires: Instant | None = None
+    """When the first of the required approvals expires."""
+    override: ApprovalStatus | None = None
+    """The emergency override that is in effect."""
+    frozen_until: Instant | None = None
+    """End of the current freeze."""
+    refusals: tuple[ApprovalStatus, ...] = Field(default=(), max_length=MAX_REFUSALS)
+    """Rejections and revocations. They stay in effect if their ModelApproval is deleted."""
+
+
 class ModelDeploymentStatus(StatusModel):
     """The observed state of the deployment. Only the operator writes it."""
 
@@ -416,6 +479,8 @@ class ModelDeploymentStatus(StatusModel):
     """Undelivered notifications, oldest first."""
     stream: StreamStatus | None = None
     """State and lag of the consumers of `spec.stream`."""
+    governance: GovernanceStatus | None = None
+    """Conditions and approvals. Absent if no GovernancePolicy governs the namespace."""
     conditions: tuple[ConditionStatus, ...] = Field(
         default=(), max_length=32, json_schema_extra={"x-kubernetes-list-map-keys": ["type"]}
     )

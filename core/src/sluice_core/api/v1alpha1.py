@@ -27,6 +27,7 @@ from sluice_core.api.gate import (
     OnNoData,
     TemplateSpec,
 )
+from sluice_core.api.governance import Governance
 from sluice_core.api.metric import Comparison, GateRole, Metric
 from sluice_core.api.monitor import Monitor
 from sluice_core.api.notifications import Notifications
@@ -359,6 +360,8 @@ class Spec(ApiModel):
     """Kafka topics to score, and topics for labels, business events and the prediction log."""
     notifications: Notifications | None = Field(default=None, repr=False)
     """Additional receivers of webhooks about this deployment's rollouts."""
+    governance: Governance | None = Field(default=None, repr=False)
+    """Owner, purpose and risk class, which a GovernancePolicy can require."""
     suspend: bool = False
     """Suspends the rollout. A candidate that is proven harmful is still rolled back."""
     progress_deadline: Annotated[Duration, Field(ge=timedelta(seconds=30))] = timedelta(minutes=10)

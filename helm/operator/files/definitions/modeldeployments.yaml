@@ -1638,6 +1638,28 @@ spec:
                       maxLength: 63
                       pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     maxItems: 8
+              governance:
+                description: Owner, purpose and risk class, which a GovernancePolicy can require.
+                type: object
+                properties:
+                  owner:
+                    description: The accountable person or team, such as `risk@example.com`.
+                    type: string
+                    default: ''
+                    maxLength: 512
+                  purpose:
+                    description: The intended use of the model.
+                    type: string
+                    default: ''
+                    maxLength: 2048
+                  riskClass:
+                    description: Raises the class above the policy's `minimumClass`. A lower value has
+                      no effect.
+                    type: string
+                    enum:
+                    - Low
+                    - Medium
+                    - High
               suspend:
                 description: Suspends the rollout. A candidate that is proven harmful is still rolled
                   back.
@@ -2467,6 +2489,183 @@ spec:
                       every 30 seconds.
                     type: string
                     format: date-time
+              governance:
+                description: Conditions and approvals. Absent if no GovernancePolicy governs the namespace.
+                type: object
+                properties:
+                  policy:
+                    description: Name of the GovernancePolicy.
+                    type: string
+                    maxLength: 512
+                  riskClass:
+                    description: 'The effective risk class: Low, Medium or High.'
+                    type: string
+                    maxLength: 128
+                  digest:
+                    description: Digest of the model package that was assessed.
+                    type: string
+                    maxLength: 128
+                  policyDigest:
+                    description: Digest of the effective rollout policy. An approval is valid only for
+                      both digests.
+                    type: string
+                    maxLength: 128
+                  requirements:
+                    description: Every condition of the class, and whether it is met.
+                    type: array
+                    items:
+                      description: One condition that the risk class sets for a release.
+                      type: object
+                      properties:
+                        name:
+                          description: Name of the condition.
+                          type: string
+                          maxLength: 128
+                        met:
+                          description: Whether the model meets it.
+                          type: boolean
+                        message:
+                          description: The evidence, or what is missing.
+                          type: string
+                          maxLength: 4096
+                    maxItems: 32
+                  approvers:
+                    description: The approvals that count.
+                    type: array
+                    items:
+                      description: One person's decision, copied from a ModelApproval.
+                      type: object
+                      properties:
+                        name:
+                          description: Name of the ModelApproval.
+                          type: string
+                          maxLength: 512
+                        by:
+                          description: The person's user name.
+                          type: string
+                          maxLength: 512
+                        role:
+                          description: Owner, Validator or Tester. Empty for an override.
+                          type: string
+                          maxLength: 128
+                        decision:
+                          description: Approve, Reject, Revoke or Override.
+                          type: string
+                          maxLength: 128
+                        digest:
+                          description: Digest of the model package.
+                          type: string
+                          maxLength: 128
+                        policyDigest:
+                          description: Digest of the rollout policy.
+                          type: string
+                          maxLength: 128
+                        reason:
+                          description: Reason for the decision.
+                          type: string
+                          maxLength: 512
+                        at:
+                          description: When the decision was made.
+                          type: string
+                          format: date-time
+                        expires:
+                          description: When the decision ends, if it does.
+                          type: string
+                          format: date-time
+                    maxItems: 64
+                  expires:
+                    description: When the first of the required approvals expires.
+                    type: string
+                    format: date-time
+                  override:
+                    description: The emergency override that is in effect.
+                    type: object
+                    properties:
+                      name:
+                        description: Name of the ModelApproval.
+                        type: string
+                        maxLength: 512
+                      by:
+                        description: The person's user name.
+                        type: string
+                        maxLength: 512
+                      role:
+                        description: Owner, Validator or Tester. Empty for an override.
+                        type: string
+                        maxLength: 128
+                      decision:
+                        description: Approve, Reject, Revoke or Override.
+                        type: string
+                        maxLength: 128
+                      digest:
+                        description: Digest of the model package.
+                        type: string
+                        maxLength: 128
+                      policyDigest:
+                        description: Digest of the rollout policy.
+                        type: string
+                        maxLength: 128
+                      reason:
+                        description: Reason for the decision.
+                        type: string
+                        maxLength: 512
+                      at:
+                        description: When the decision was made.
+                        type: string
+                        format: date-time
+                      expires:
+                        description: When the decision ends, if it does.
+                        type: string
+                        format: date-time
+                  frozenUntil:
+                    description: End of the current freeze.
+                    type: string
+                    format: date-time
+                  refusals:
+                    description: Rejections and revocations. They stay in effect if their ModelApproval
+                      is deleted.
+                    type: array
+                    items:
+                      description: One person's decision, copied from a ModelApproval.
+                      type: object
+                      properties:
+                        name:
+                          description: Name of the ModelApproval.
+                          type: string
+                          maxLength: 512
+                        by:
+                          description: The person's user name.
+                          type: string
+                          maxLength: 512
+                        role:
+                          description: Owner, Validator or Tester. Empty for an override.
+                          type: string
+                          maxLength: 128
+                        decision:
+                          description: Approve, Reject, Revoke or Override.
+                          type: string
+                          maxLength: 128
+                        digest:
+                          description: Digest of the model package.
+                          type: string
+                          maxLength: 128
+                        policyDigest:
+                          description: Digest of the rollout policy.
+                          type: string
+                          maxLength: 128
+                        reason:
+                          description: Reason for the decision.
+                          type: string
+                          maxLength: 512
+                        at:
+                          description: When the decision was made.
+                          type: string
+                          format: date-time
+                        expires:
+                          description: When the decision ends, if it does.
+                          type: string
+                          format: date-time
+                    maxItems: 200
               conditions:
                 description: Conditions for users, `kubectl wait` and GitOps tools.
                 type: array

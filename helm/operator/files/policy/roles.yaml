@@ -17,6 +17,9 @@ rules:
   - modelmonitors
   - incidents
   - trainingruns
+  - governancepolicies
+  - modelapprovals
+  - modelattestations
   verbs:
   - get
   - list
@@ -57,6 +60,9 @@ rules:
   - modelmonitors
   - incidents
   - trainingruns
+  - governancepolicies
+  - modelapprovals
+  - modelattestations
   verbs:
   - get
   - list

@@ -23,7 +23,10 @@ from sluice_core.types import Action, ActionVerb
 from sluice_kube.resources import (
     CLUSTER_GATE_TEMPLATE,
     GATE_TEMPLATE,
+    GOVERNANCE_POLICY,
     INCIDENT,
+    MODEL_APPROVAL,
+    MODEL_ATTESTATION,
     MODEL_DEPLOYMENT,
     MODEL_MONITOR,
     ROLLOUT_ACTION,
@@ -51,6 +54,7 @@ TEMPLATES = {
 KINDS = (
     *(MODEL_DEPLOYMENT, ROLLOUT_ACTION, ROLLOUT_RUN, *TEMPLATES.values()),
     *(MODEL_MONITOR, INCIDENT, TRAINING_RUN),
+    *(GOVERNANCE_POLICY, MODEL_APPROVAL, MODEL_ATTESTATION),
 )
 KNOWN_FILES = (
     *("objects", "runs", "spool", "logs", "envoy", "servers", "lock", "looked", "endpoint.json"),
