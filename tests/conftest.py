@@ -6,6 +6,8 @@ import os
 import platform
 import signal
 import sys
+from importlib import import_module
+from importlib.util import find_spec
 
 import pytest
 from support.environment import isolate
@@ -14,6 +16,7 @@ from support.resources import PROCESS_RESOURCES
 pytest_plugins = [
     "support.cached_commands",
     "support.copied_registries",
+    "support.failure_log",
     "support.lazy_certificates",
     "support.memory_folder",
     "support.messages",
@@ -66,6 +69,9 @@ gc.set_threshold(50_000)
 
 
 def pytest_collection_finish() -> None:
+    if "mlflow" in sys.modules and find_spec("pyspark"):
+        # MLflow would import Spark's client, which takes an xdist worker for a doctest and exits
+        import_module("sluice_components.model_source")._keep_spark_unloaded()
     gc.freeze()
 
 

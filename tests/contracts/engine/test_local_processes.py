@@ -10,6 +10,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import httpx
+import psutil
 import pytest
 from sluice_core.errors import PortTakenError, ServingEngineError
 from sluice_core.types import DesiredTraffic, Revision, Routes
@@ -47,8 +48,7 @@ def is_alive(pid: int) -> bool:
 
 
 def children_of(pid: int) -> list[int]:
-    found = Path(f"/proc/{pid}/task").glob("*/children")
-    return [int(child) for file in found for child in file.read_text().split()]
+    return [child.pid for child in psutil.Process(pid).children()]
 
 
 def test_a_killed_model_server_is_reported_and_restarted(world):
