@@ -443,7 +443,7 @@ def test_a_task_is_superseded_if_the_alias_moves_before_the_controller_reads_it(
 
 
 @pytest.mark.integration
-def test_a_task_waits_until_the_controller_reads_an_alias_that_moved_back(client, laptop, versions):
+def test_a_wait_lasts_until_the_controller_reads_an_alias_that_moved_back(client, laptop, versions):
     workspace, alias = versions[0].workspace, f"models:/{NAME}@challenger"
     registry = connect(tracking_uri(workspace))
     laptop.world.behaviours |= {one.uri: HEALTHY for one in versions}
@@ -455,7 +455,7 @@ def test_a_task_waits_until_the_controller_reads_an_alias_that_moved_back(client
     runner = InProcessRunner(home=laptop.home.root, workspace=workspace)
     rollout = runner.deploy(alias)
     assert runner.check(rollout) is None
-    finish(laptop.until(Phase.PREPARING), client.deploy(alias))
+    assert finish(laptop, client.deploy(alias)).stable == versions[0].uri
     assert runner.check(rollout, bake=False)["attempt"] == 3
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from pathlib import Path
 from threading import Lock
@@ -28,7 +28,7 @@ from sluice.services.model_version import ModelVersion
 from sluice.services.notices import inform, warn
 from sluice.services.project import require_name
 from sluice.services.registry_access import Registry, open_registry
-from sluice.services.rollout_wait import Model, list_revisions
+from sluice.services.rollout_wait import Model, find_first_attempt, list_revisions
 from sluice.services.rollouts import open_rollouts
 from sluice.services.target import Target, format_hint
 
@@ -95,12 +95,12 @@ def deploy_model(target: Target, workspace: Path, request: DeployRequest) -> tup
         _check_local(target, workspace, request.model)
     with _DEPLOYING, ExitStack() as resources:
         place = _Place(target, workspace, resources)
-        is_new = not place.rollouts.cluster.get(MODEL_DEPLOYMENT, place.rollouts.namespace, name)
+        body = place.rollouts.cluster.get(MODEL_DEPLOYMENT, place.rollouts.namespace, name)
         release = _prepare(place, request.model)
-        (_create if is_new else _update)(place, name, release, request)
+        (_update if body else _create)(place, name, release, request)
     if not target.is_cluster:
         local.ensure_running(target.home, workspace)
-    return name, release.model
+    return name, replace(release.model, first_attempt=find_first_attempt(body or {}, release.model))
 
 
 def choose_name(request: DeployRequest) -> str:

@@ -19,8 +19,8 @@ from sluice.services.idempotency import digest_key
 from sluice.services.notices import inform
 from sluice.services.rollout_wait import (
     Model,
-    find_attempt,
     find_desired,
+    find_first_attempt,
     find_last_ended,
     wait_for_model,
 )
@@ -65,7 +65,7 @@ def deploy_once(
     writes: list[DeployedModel] = []
 
     def annotate(body: Object, model: Model) -> dict[str, str]:
-        first = _find_first_attempt(body, model)
+        first = find_first_attempt(body, model)
         writes.append(
             DeployedModel(
                 deployment=name, model=model.uri, digest=model.digest, first_attempt=first
@@ -85,12 +85,6 @@ def _read_keys(body: Object) -> dict[str, Any]:
     return {}
 
 
-def _find_first_attempt(body: Object, model: Model) -> int:
-    status = body.get("status") or {}
-    is_running = any(model.matches(status.get(role)) for role in ("stable", "candidate"))
-    return find_attempt(body, model) if is_running else int(status.get("attempt", 0)) + 1
-
-
 def wait_for_verdict(
     target: Target, workspace: Path, deployed: DeployedModel, timeout: float | None, *, bake: bool
 ) -> dict[str, Any]:
@@ -100,19 +94,13 @@ def wait_for_verdict(
         RolloutError: The model was rolled back, or superseded before its promotion.
         WaitTimeoutError: The timeout expired.
     """
-    model = Model(uri=deployed.model, digest=deployed.digest)
+    model = Model(uri=deployed.model, digest=deployed.digest, first_attempt=deployed.first_attempt)
     deadline = time.monotonic() + (math.inf if timeout is None else timeout)
     while True:
         left = max(0.0, deadline - time.monotonic())
         try:
-            wait_for_model(
-                target,
-                deployed.deployment,
-                model,
-                min(left, _REPORT_SECONDS),
-                bake=bake,
-                first_attempt=deployed.first_attempt,
-            )
+            limit = min(left, _REPORT_SECONDS)
+            wait_for_model(target, deployed.deployment, model, limit, bake=bake)
         except WaitTimeoutError:
             _require_alias(target, workspace, deployed.deployment, model)
             if left > _REPORT_SECONDS:

@@ -3,7 +3,7 @@
 import re
 import time
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final, NoReturn
 
 from sluice_core.phase import DEGRADED, Outcome, Phase
@@ -44,6 +44,8 @@ class Model:
 
     uri: str
     digest: str = ""
+    first_attempt: int = field(default=0, compare=False)
+    """Attempts with a lower number belong to an earlier rollout of the same model."""
 
     def matches(self, other: Mapping[str, Any] | None) -> bool:
         """Return whether a revision, or the model of a spec, is this model."""
@@ -82,6 +84,13 @@ def find_last_ended(body: Object, model: Model) -> Object:
     return next((past for past in history if model.matches(past["revision"])), {})
 
 
+def find_first_attempt(body: Object, model: Model) -> int:
+    """Return the lowest attempt that can result from deploying the model now."""
+    status = body.get("status") or {}
+    is_running = any(model.matches(status.get(role)) for role in ("stable", "candidate"))
+    return find_attempt(body, model) if is_running else int(status.get("attempt", 0)) + 1
+
+
 def _is_superseded(body: Object, model: Model) -> bool:
     """Return whether the spec has moved on to another model."""
     if not parse_alias(body["spec"]["model"]["uri"]):
@@ -91,24 +100,17 @@ def _is_superseded(body: Object, model: Model) -> bool:
     return desired is not None and desired.uri != model.uri and find_attempt(body, model) > 0
 
 
-def _awaits_alias(body: Object, model: Model, first_attempt: int) -> bool:
+def _awaits_alias(body: Object, model: Model) -> bool:
     """Return whether the controller may not have seen the alias move to this model yet."""
     if not parse_alias(body["spec"]["model"]["uri"]):
         return False
     desired = find_desired(body)
-    return (desired is None or desired.uri != model.uri) and find_attempt(
-        body, model
-    ) < first_attempt
+    is_elsewhere = desired is None or desired.uri != model.uri
+    return is_elsewhere and find_attempt(body, model) < model.first_attempt
 
 
-def wait_for_model(  # noqa: PLR0913 - the options are keywords
-    target: Target,
-    name: str,
-    model: Model | None,
-    timeout: float | None,
-    *,
-    bake: bool,
-    first_attempt: int = 0,
+def wait_for_model(
+    target: Target, name: str, model: Model | None, timeout: float | None, *, bake: bool
 ) -> None:
     """Wait until a model serves all requests.
 
@@ -118,7 +120,6 @@ def wait_for_model(  # noqa: PLR0913 - the options are keywords
         model: The model, or None for the one that the spec selects now.
         timeout: The limit in seconds, if any.
         bake: Whether to wait for the end of the bake period too.
-        first_attempt: Attempts with a lower number do not show that an alias has moved on.
 
     Raises:
         RolloutError: The model was rolled back or superseded, or cannot serve.
@@ -130,7 +131,7 @@ def wait_for_model(  # noqa: PLR0913 - the options are keywords
         body = _read(target, rollouts, name)
         model = model or find_desired(body)
         view = build_view(body) if _is_current(target, body) else None
-        if view and _has_arrived(body, view, model, bake=bake, first_attempt=first_attempt):
+        if view and _has_arrived(body, view, model, bake=bake):
             inform(f"{name}: {_format_model(model)} serves all requests")
             return
         state = reporter.report(body, view)
@@ -150,6 +151,8 @@ def wait_for_revision(target: Target, name: str, model: Model) -> str:
     rollouts = open_rollouts(target)
     for _ in _poll(target, ANSWER_SECONDS):
         body = _read(target, rollouts, name)
+        if _awaits_alias(body, model):
+            continue
         if _is_superseded(body, model):
             raise _build_superseded_error(body, model)
         found = next(filter(model.matches, list_revisions(body)), None)
@@ -224,9 +227,7 @@ def _is_current(target: Target, body: Object) -> bool:
     return target.is_cluster or find_endpoint(Home(root=target.home)) is not None
 
 
-def _has_arrived(
-    body: Object, view: RolloutView, model: Model | None, *, bake: bool, first_attempt: int = 0
-) -> bool:
+def _has_arrived(body: Object, view: RolloutView, model: Model | None, *, bake: bool) -> bool:
     """Return whether the model serves all requests.
 
     Raises:
@@ -245,7 +246,7 @@ def _has_arrived(
     is_failed = is_stable and view["phase"] == DEGRADED and is_over(view)
     if is_failed or (view["phase"] == Phase.FAILED and model.matches(status.get("candidate"))):
         raise RolloutError(f"{name}: {name_models(view, view['message'])}", code="RolloutFailed")
-    if _awaits_alias(body, model, first_attempt):
+    if _awaits_alias(body, model):
         return False
     is_leaving = view["phase"] == Phase.ROLLING_BACK and model.matches(status.get("candidate"))
     is_rejected = view["phase"] == Phase.ROLLED_BACK and is_over(view) and find_attempt(body, model)
