@@ -1,12 +1,12 @@
 """Check that no result is lost or doubled when processes are killed and partitions move.
 
 Two stream processes share four partitions, while 1,000 events a second arrive and 1% are invalid.
-In turn, a scorer, the broker, the ledger service and a model server are killed with SIGKILL. A
-scorer is also frozen until it has lost its partitions, and one leaves and rejoins the group. The
-weight changes each time, so that a replayed record can meet another revision. `features.py` does
-the same for the feature job.
+In turn, a scorer, one of three brokers, the ledger service and a model server are killed with
+SIGKILL. A scorer is also frozen until it has lost its partitions, and one leaves and rejoins the
+group. The weight changes each time, so that a replayed record can meet another revision. At the
+end, all brokers are down for ten minutes. `features.py` does the same for the feature job.
 
-Usage: `python bench/streams/kills.py [--kills 20] [--seed 0] [--quick]`; writes
+Usage: `python bench/streams/kills.py [--kills 20] [--outage 600] [--seed 0] [--quick]`; writes
 build/bench/streams-kills.json.
 """
 
@@ -24,7 +24,7 @@ from typing import Any
 
 import psycopg
 from confluent_kafka import Producer
-from scoring_rig import CANDIDATE, STABLE, Rig, eventually, list_events, report, run_broker
+from scoring_rig import CANDIDATE, STABLE, Rig, eventually, list_events, report, run_cluster
 from sluice_streams.reader import SESSION_SECONDS
 
 PER_TICK, TICK_SECONDS, BAD_EVERY = 50, 0.05, 100
@@ -38,7 +38,7 @@ class Installation:
 
     def __init__(self, rig: Rig, seed: int) -> None:
         self._random, self._epoch = random.Random(seed), 0
-        self.broker = rig.enter_context(run_broker())
+        self.broker = rig.enter_context(run_cluster())
         self.stream = rig.create_stream(self.broker)
         self.ledger, _ = rig.start_ledger()
         self.servers = [rig.start_server(name) for name in (STABLE, CANDIDATE)]
@@ -61,9 +61,10 @@ class Installation:
     def disturb(self, kind: str) -> None:
         """Take one process down, change the weight, and bring the process back."""
         home, other = self._random.sample(self.homes, 2)
+        broker = self._random.choice(self.broker.members)
         steps: dict[str, tuple[Callable[[], object], Callable[[], object]]] = {
             "scorer": (lambda: home.stop(kill=True), home.start),
-            "broker": (self.broker.kill, self.broker.start),
+            "broker": (broker.kill, self.broker.start),
             "ledger": (self.ledger.kill, self.ledger.start),
             "server": (lambda: self.servers[0].stop(signal.SIGKILL), self._start_stable),
             "leave": (home.stop, home.start),
@@ -80,6 +81,14 @@ class Installation:
             self._wait_for_delivery(other)
         bring_back()
 
+    def stop_all_brokers(self, seconds: float) -> list[str]:
+        """Return the problem that each scorer reported at the end of the outage."""
+        self.broker.kill()
+        time.sleep(seconds)
+        reported = [home.read_worker().get("code", "") for home in self.homes]
+        self.broker.start()
+        return reported
+
     def _start_stable(self) -> None:
         port = self.servers[0].start().wait_ready().http
         for home in self.homes:
@@ -92,7 +101,8 @@ class Installation:
 
 def send_events(broker: Any, topic: str, stop: threading.Event) -> int:
     """Produce until stopped, and return the number of records. The key is the record's number."""
-    producer, sent = Producer(broker.settings | {"enable.idempotence": True}), 0
+    patient = {"message.timeout.ms": 0, "queue.buffering.max.messages": 0}
+    producer, sent = Producer(broker.settings | patient | {"enable.idempotence": True}), 0
     while not stop.wait(TICK_SECONDS):
         for event in list_events(sent, sent := sent + PER_TICK):
             is_bad = int(event.key) % BAD_EVERY == 0
@@ -135,10 +145,11 @@ def main() -> int:
     """Run the benchmark."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--kills", type=int, default=20)
+    parser.add_argument("--outage", type=float, default=600, help="seconds without any broker")
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--quick", action="store_true", help="smoke test with four kills")
     given = parser.parse_args()
-    kills = 4 if given.quick else given.kills
+    kills, outage = (4, 60) if given.quick else (given.kills, given.outage)
     plan, stop = [*MOVES, *islice(cycle(KILLS), kills)], threading.Event()
     with Rig() as rig, ThreadPoolExecutor() as pool:
         installation = Installation(rig, given.seed)
@@ -148,6 +159,9 @@ def main() -> int:
                 installation.wait_for_progress()
                 print(f"{time.strftime('%X')} {kind}", flush=True)
                 installation.disturb(kind)
+            installation.wait_for_progress()
+            print(f"{time.strftime('%X')} all brokers, for {outage:g} s", flush=True)
+            reported = installation.stop_all_brokers(outage)
             installation.wait_for_progress()
         finally:
             stop.set()
@@ -159,6 +173,9 @@ def main() -> int:
         ),
         "only the invalid records are rejected": figures["rejected"]
         == len(range(0, figures["input"], BAD_EVERY)),
+        f"after {outage:g} s without a broker, the scorers report {reported} and resume": all(
+            reason == "BrokerUnavailable" for reason in reported
+        ),
         "the ledger has exactly the delivered results": not figures["ledger_differences"],
     }
     return report("streams-kills", {"disturbances": Counter(plan), **figures}, claims)

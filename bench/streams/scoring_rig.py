@@ -25,14 +25,15 @@ sys.path[:0] = [str(ROOT / "tests")]
 
 from support.eventually import eventually  # type: ignore[import-not-found]  # noqa: E402
 from support.kafka.broker import Record  # type: ignore[import-not-found]  # noqa: E402
-from support.kafka.server import run_broker, shared_broker  # type: ignore[import-not-found]  # noqa: E402
+from support.kafka.cluster import run_cluster  # type: ignore[import-not-found]  # noqa: E402
+from support.kafka.server import shared_broker  # type: ignore[import-not-found]  # noqa: E402
 from support.ledger.postgres_server import postgres  # type: ignore[import-not-found]  # noqa: E402
 from support.ledger.service import ServiceProcess, token_of  # type: ignore[import-not-found]  # noqa: E402
 from support.models.packages import write_model  # type: ignore[import-not-found]  # noqa: E402
 from support.serving.process import Server  # type: ignore[import-not-found]  # noqa: E402
 from support.streams.home import CANDIDATE, STABLE, StreamHome, create_stream  # type: ignore[import-not-found]  # noqa: E402
 
-__all__ = ["CANDIDATE", "STABLE", "create_stream", "eventually", "run_broker", "shared_broker"]
+__all__ = ["CANDIDATE", "STABLE", "create_stream", "eventually", "run_cluster", "shared_broker"]
 
 NAMES = [f"x{number}" for number in range(10)]
 USERS = 10_000

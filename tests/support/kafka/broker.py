@@ -52,7 +52,7 @@ class Broker:
     def create_named_topic(
         self, name: str, partitions: int = 1, config: Mapping[str, str] | None = None
     ) -> None:
-        topic = NewTopic(name, partitions, 1, config=dict(config or {}))
+        topic = NewTopic(name, partitions, config=dict(config or {}))
         self.admin.create_topics([topic])[name].result(TIMEOUT_SECONDS)
         self._wait_for_leaders(name, partitions)
 

@@ -87,21 +87,27 @@ class BrokerProcess(Broker):
     def __init__(self, folder: Path, *, secure: bool = False, host: str = "127.0.0.1") -> None:
         require_integration("Kafka")
         names = ("PLAINTEXT", *(SECURE_LISTENERS if secure else ()))
-        self._controller, *ports = free_ports(len(names) + 1)
+        self.controller, *ports = free_ports(len(names) + 1)
         super().__init__(f"{host}:{ports[0]}")
         self.folder, self._endpoint = folder, (host, ports[0])
         self.process: subprocess.Popen[bytes] | None = None
         listeners = ",".join(f"{n}://{host}:{p}" for n, p in zip(names, ports, strict=True))
-        text = SETTINGS.format(folder=folder, controller=self._controller, listeners=listeners)
+        text = SETTINGS.format(folder=folder, controller=self.controller, listeners=listeners)
         shutil.copytree(_find_empty_storage(), folder / "data")
         (folder / "server.properties").write_text(text + (_secure(folder) if secure else ""))
 
     def start(self) -> None:
         """Start it, and wait until it responds."""
+        self.launch()
+        self.wait_until_ready()
+
+    def launch(self) -> None:
         command = _build_command("kafka.Kafka", str(self.folder / "server.properties"))
         with (self.folder / "kafka.log").open("a") as log:
             leash = ["setpriv", "--pdeathsig", "KILL"]
             self.process = subprocess.Popen([*leash, *command], stdout=log, stderr=log)
+
+    def wait_until_ready(self) -> None:
         eventually(self._is_listening, 2 * TIMEOUT_SECONDS, every=0.1)
         self.list_topics()
 
@@ -174,17 +180,22 @@ def _build_command(*arguments: str) -> list[str]:
 def _find_empty_storage() -> Path:
     """Return a formatted data folder. It is cached, because formatting takes 2 CPU seconds."""
 
-    def format_storage(folder: Path) -> None:
+    def create(folder: Path) -> None:
         folder.mkdir()
         text = SETTINGS.format(folder=folder, controller=2, listeners="PLAINTEXT://127.0.0.1:1")
         (folder / "server.properties").write_text(text)
-        options = ["--config", str(folder / "server.properties"), "-t", "c2x1aWNlLXRlc3RzLTAwMQ"]
-        for bits in (256, 512):
-            options += ["--add-scram", f"SCRAM-SHA-{bits}=[name={USERNAME},password={PASSWORD}]"]
-        command = _build_command("kafka.tools.StorageTool", "format", *options)
-        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+        format_storage(folder)
 
-    return install_once(CACHE / f"storage-of-{find_jars().name}", format_storage) / "data"
+    return install_once(CACHE / f"storage-of-{find_jars().name}", create) / "data"
+
+
+def format_storage(folder: Path) -> None:
+    """Create the data folder that the folder's `server.properties` names."""
+    options = ["--config", str(folder / "server.properties"), "-t", "c2x1aWNlLXRlc3RzLTAwMQ"]
+    for bits in (256, 512):
+        options += ["--add-scram", f"SCRAM-SHA-{bits}=[name={USERNAME},password={PASSWORD}]"]
+    command = _build_command("kafka.tools.StorageTool", "format", *options)
+    subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
 
 
 def _secure(folder: Path) -> str:
