@@ -10,6 +10,8 @@ from typing import Annotated, NamedTuple
 
 from pydantic import Field
 
+from sluice_core.clearance import Clearance
+
 REGISTRY_PREFIX = "models:/"
 """The URI prefix of a version in the model registry."""
 _TOO_FEW = "TooFewServers"
@@ -445,6 +447,10 @@ class Observation:
     """
     users: Annotated[UserTraffic | None, Field(exclude_if=operator.not_)] = None
     """Absent unless requests name their users or choose their revision."""
+    clearance: Annotated[Clearance | None, Field(exclude_if=operator.not_)] = None
+    """What the GovernancePolicy permits for the model in the spec. Absent without a policy."""
+    barred: Annotated[tuple[str, ...], Field(exclude_if=operator.not_)] = ()
+    """Former stable revisions that the policy does not permit as a standby."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,0 +1,24 @@
+"""Decides whether a GovernancePolicy permits the release of a model. No I/O."""
+
+from sluice_core.clearance import Approval, Clearance, Effect, Requirement
+from sluice_core.governance.assessment import assess
+from sluice_core.governance.inputs import (
+    LedgerState,
+    PackageEvidence,
+    StageResult,
+    UnreadablePolicy,
+)
+from sluice_core.governance.policy_digest import compute_policy_digest
+
+__all__ = [
+    "Approval",
+    "Clearance",
+    "Effect",
+    "LedgerState",
+    "PackageEvidence",
+    "Requirement",
+    "StageResult",
+    "UnreadablePolicy",
+    "assess",
+    "compute_policy_digest",
+]
