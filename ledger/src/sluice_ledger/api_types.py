@@ -1,9 +1,10 @@
 """The HTTP API of the ledger service: paths, request bodies and responses."""
 
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
-from pydantic import BaseModel, ConfigDict, Field, RootModel
+from pydantic import AwareDatetime, BaseModel, ConfigDict, Field, RootModel
 
+from sluice_ledger.audit import AuditKind
 from sluice_ledger.monitoring import Document, LabelledPage, ReviewPage, SummaryPage
 from sluice_ledger.prediction_log import PredictionPage
 from sluice_ledger.served_rows import SkewVerdict, WaitingPage
@@ -33,6 +34,11 @@ MONITORING_PATHS = (SUMMARIES, ACTIVITY, LABELLED, DOCUMENTS, REVIEWS)
 SERVED = "/v1/served-features"
 CHECKS = "/v1/feature-checks"
 PREDICTION_LOG = "/v1/prediction-log"
+AUDIT_ENTRIES = "/v1/audit/entries"
+AUDIT_REDACTIONS = "/v1/audit/redactions"
+AUDIT_LOG = "/v1/audit/log"
+AUDIT_CHECKPOINT = "/v1/audit/checkpoint"
+AUDIT_PATHS = (AUDIT_ENTRIES, AUDIT_REDACTIONS, AUDIT_LOG, AUDIT_CHECKPOINT)
 ANSWERED_ONLY = "answered_only"
 """Query parameter of `LABELS`. If `true`, labels without a matching prediction are rejected."""
 NAMESPACE = "namespace"
@@ -233,6 +239,51 @@ class VersionOut(_Said):
     """The version that was written, or null if the stored version was not the expected one."""
 
     version: int | None
+
+
+class AuditEventIn(BaseModel):
+    """An event for the audit log. The service adds the arrival time and the token's name."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    id: str
+    time: AwareDatetime
+    kind: AuditKind
+    actor: str = ""
+    namespace: str = ""
+    deployment: str = ""
+    digest: str = ""
+    data: dict[str, Any] = {}
+
+
+class AuditEventsIn(BaseModel):
+    """Events that are accepted or rejected together."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    events: Annotated[list[AuditEventIn], Field(max_length=MAX_RECORDS, fail_fast=True)]
+
+
+class RedactionIn(BaseModel):
+    """The sequence numbers of the audit entries whose actor and data are to be deleted."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    entries: Annotated[list[int], Field(fail_fast=True)]
+    actor: str
+    reason: str
+
+
+class AuditCountOut(_Said):
+    """The number of entries that were appended or redacted."""
+
+    new: int
+
+
+class CheckpointOut(_Said):
+    """A signed checkpoint in the C2SP format, or an empty string if there is none."""
+
+    note: str
 
 
 class ErrorOut(_Said):

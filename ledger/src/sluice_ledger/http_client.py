@@ -35,6 +35,7 @@ from sluice_ledger.errors import (
     RefusedError,
     StoreError,
 )
+from sluice_ledger.http_audit import HttpAuditLog
 from sluice_ledger.http_monitoring import HttpMonitoring, LargeRecord
 from sluice_ledger.monitoring import MAX_BODY_BYTES
 from sluice_ledger.network import CA_FILE, find_proxy, format_proxy, load_authorities
@@ -77,6 +78,7 @@ RETRY_SEGMENTS_SECONDS = 60.0
 _LACKS = {
     **dict.fromkeys(api_types.MONITORING_PATHS, "does not support monitoring or review"),
     **dict.fromkeys((api_types.SERVED, api_types.CHECKS), "does not support feature skew"),
+    **dict.fromkeys(api_types.AUDIT_PATHS, "has no audit log"),
     api_types.PREDICTION_LOG: "does not support reading the prediction log",
     **{one.path: f"does not support the query {one.path}" for one in QUERIES},
     PairedSegmentsQuery.path: "does not support segments",
@@ -147,7 +149,7 @@ class _ResponseTotals:
         )
 
 
-class HttpLedger(HttpMonitoring, ClosableLedger):
+class HttpLedger(HttpMonitoring, HttpAuditLog, ClosableLedger):
     """A thread-safe `Ledger` that sends requests to the ledger service.
 
     A batch is split into requests of at most `BATCH` records, and each request is atomic. After a

@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from typing import Protocol, Self
 
+from sluice_ledger.audit import AuditLog
 from sluice_ledger.batch import BatchResult
 from sluice_ledger.monitoring import MonitoringStore
 from sluice_ledger.prediction_log import PredictionPage
@@ -16,7 +17,7 @@ from sluice_ledger.records import (
 from sluice_ledger.served_rows import ServedRowStore
 
 
-class Ledger(QueryMethods, MonitoringStore, ServedRowStore, Protocol):
+class Ledger(QueryMethods, MonitoringStore, ServedRowStore, AuditLog, Protocol):
     """Predictions joined with labels and events. Every write is idempotent."""
 
     def in_namespace(self, namespace: str) -> Self:

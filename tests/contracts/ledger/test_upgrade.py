@@ -17,6 +17,7 @@ from sluice_ledger.records import (
     ScoreDeciles,
 )
 from sluice_ledger.ticks import to_tick
+from support.ledger.audit import build_event
 from support.ledger.rows import answered, happened, queued, served, summarized, truth
 from support.ledger.world import Hands, shared_postgres
 
@@ -260,7 +261,7 @@ def test_existing_records_belong_to_the_namespace_that_the_monitor_last_recorded
         assert [one.arm_outcomes("churn", STABLE, 210).total for one in views] == [0, 0, 1]
 
 
-def test_a_version_8_database_keeps_its_records_and_stores_served_features(old, clock):
+def test_a_version_8_database_keeps_its_records_and_gains_the_later_tables(old, clock):
     with psycopg.connect(old.replace("+psycopg", "")) as raw:
         for later in range(2, 9):
             raw.execute((_V1.parent / f"000{later}.sql").read_text().encode())
@@ -268,6 +269,7 @@ def test_a_version_8_database_keeps_its_records_and_stores_served_features(old, 
     with PostgresLedger(old, clock=clock) as ledger:
         assert ledger.last_arrival() == 210
         assert ledger.append_served([served("r1")]) == 1
+        assert ledger.append_audit([build_event(0)]) == 1
 
 
 def test_a_version_9_database_finds_the_requests_of_indexed_and_earlier_days(old, clock):

@@ -33,7 +33,9 @@ TOKENS = {
     "monitor": ["read", "monitor"],
     "reviewer": ["review", "label"],
     "training": ["review"],
-    "all": ["write", "label", "read", "erase", "monitor", "review"],
+    "all": ["write", "label", "read", "erase", "monitor", "review", "operate"],
+    "auditor": ["audit"],
+    "recorder": ["record"],
 }
 
 

@@ -84,10 +84,10 @@ def run(*arguments: str, **variables: str) -> "subprocess.CompletedProcess[str]"
 
 
 def test_the_command_prints_a_token_and_its_entry(path):
-    token, line = run("token", "operator", "read").stdout.splitlines()
+    token, line = run("token", "auditor", "audit").stdout.splitlines()
     found = TokenStore(write(path, json.loads(line))).find_entry(token)
     assert found is not None
-    assert (found.name, found.scopes) == ("operator", (Scope.READ,))
+    assert (found.name, found.scopes) == ("auditor", (Scope.AUDIT,))
 
 
 def test_a_service_with_invalid_settings_reports_them_and_exits(path):

@@ -20,6 +20,7 @@ from sluice_ledger.records import (
 )
 from sluice_ledger.sqlite.schema import TO_VERSION_3, TO_VERSION_4, TO_VERSION_5
 from sluice_ledger.sqlite.store import SqliteLedger
+from support.ledger.audit import build_event, list_ids
 from support.ledger.queries import build_queries
 from support.ledger.rows import answered, happened, queued, served, summarized, truth
 from support.ledger.version_1 import VERSION_1
@@ -262,3 +263,10 @@ def test_every_query_returns_the_same_result_after_the_upgrade(tmp_path, version
             assert results.items() <= json.loads(json.dumps(found)).items(), arguments
         assert ledger.append_served([served("r")]) == 1
     assert len(saved["results"]) > 1
+
+
+@pytest.mark.parametrize("file", ["old", "fifth"])
+def test_an_earlier_version_starts_an_empty_audit_log(request, file):
+    with SqliteLedger(request.getfixturevalue(file)) as ledger:
+        ledger.append_audit([build_event(0)])
+        assert list_ids(ledger) == ["e0"]

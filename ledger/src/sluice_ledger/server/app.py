@@ -17,6 +17,7 @@ from typing_extensions import override
 from sluice_ledger import api_types
 from sluice_ledger.errors import StoreError
 from sluice_ledger.records import Target
+from sluice_ledger.server.audit_routes import add_audit_routes
 from sluice_ledger.server.auth import Scope, TokensError
 from sluice_ledger.server.errors import RETRY_SECONDS, HttpError
 from sluice_ledger.server.handling import (
@@ -67,6 +68,7 @@ def make_app(service: Service) -> FastAPI:
         _add_write_route(app, service, record_type)
     add_query_routes(app, service.connection, Depends(require_scope(service, Scope.READ)))
     add_monitoring_routes(app, service)
+    add_audit_routes(app, service)
     _add_targets(app, service)
     _add_erasure(app, service)
     _add_health(app, service)

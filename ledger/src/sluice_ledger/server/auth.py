@@ -10,12 +10,12 @@ import threading
 from collections.abc import Sequence
 from enum import StrEnum
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Self
 
-from pydantic import BaseModel, ConfigDict, Field, ValidationError
+from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_validator
 
 from sluice_ledger.errors import LedgerError
-from sluice_ledger.validation import format_errors
+from sluice_ledger.validation import NAMESPACE_PATTERN, format_errors
 
 TOKEN_BYTES = 32
 
@@ -35,6 +35,16 @@ class Scope(StrEnum):
     """Read summaries, labels and served features, and store the results. Used by the monitor."""
     REVIEW = "review"
     """Read the review queue with its raw inputs. Used by reviewers and training."""
+    AUDIT = "audit"
+    """Read and verify the audit log, and request checkpoints. Used by auditors."""
+    OPERATE = "operate"
+    """Read the audit log, and record approvals and rollouts in it. Used by the operator."""
+    RECORD = "record"
+    """Record training, registration, tokens and restores in the audit log. Used by training."""
+
+
+_IMPLIED_SCOPES = {(Scope.READ,): Scope.OPERATE, (Scope.REVIEW,): Scope.RECORD}
+"""What the tokens of the operator and of training gain in a file that predates the audit log."""
 
 
 class TokenEntry(BaseModel):
@@ -46,6 +56,14 @@ class TokenEntry(BaseModel):
     """Name of the token's holder, as shown in messages."""
     sha256: Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
     scopes: Annotated[tuple[Scope, ...], Field(min_length=1)]
+    namespaces: tuple[Annotated[str, Field(min_length=1, pattern=NAMESPACE_PATTERN)], ...] = ()
+    """The namespaces that the token is limited to. If empty, it covers the whole ledger."""
+
+    @model_validator(mode="after")
+    def _check_erasure(self) -> Self:
+        if self.namespaces and Scope.ERASE in self.scopes:
+            raise ValueError("the scope erase covers all namespaces, so remove it or `namespaces`")
+        return self
 
 
 class Tokens(BaseModel):
@@ -54,6 +72,18 @@ class Tokens(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid")
 
     tokens: tuple[TokenEntry, ...]
+
+    def add_implied_scopes(self) -> tuple[TokenEntry, ...]:
+        """Return the entries, with access to the audit log unless the file itself grants any."""
+        granted = {scope for one in self.tokens for scope in one.scopes}
+        if granted & {Scope.AUDIT, Scope.OPERATE, Scope.RECORD}:
+            return self.tokens
+        return tuple(
+            one.model_copy(update={"scopes": (*one.scopes, _IMPLIED_SCOPES[one.scopes])})
+            if one.scopes in _IMPLIED_SCOPES
+            else one
+            for one in self.tokens
+        )
 
 
 class TokensError(LedgerError):
@@ -96,7 +126,7 @@ class TokenStore:
     def _read(self) -> tuple[tuple[int, int], tuple[TokenEntry, ...]]:
         stamp = self._file_stamp()
         try:
-            return stamp, Tokens.model_validate_json(self._path.read_bytes()).tokens
+            return stamp, Tokens.model_validate_json(self._path.read_bytes()).add_implied_scopes()
         except OSError as error:
             raise self._read_error(error) from error
         except ValidationError as error:

@@ -15,7 +15,7 @@ from pydantic.json_schema import models_json_schema
 from sluice_ledger import api_types
 from sluice_ledger.batch import BatchResult
 from sluice_ledger.errors import Refusal
-from sluice_ledger.server.auth import Scope, TokenStore
+from sluice_ledger.server.auth import Scope, TokenEntry, TokenStore
 from sluice_ledger.server.backpressure import BodyMemoryLimit
 from sluice_ledger.server.database import LedgerConnection, PartitionMaintenance
 from sluice_ledger.server.errors import HttpError
@@ -45,6 +45,8 @@ BODY_MODELS: Final[tuple[type[BaseModel], ...]] = (
     Batch[ReviewFields],
     Batch[ServedFields],
     api_types.ChecksIn,
+    api_types.AuditEventsIn,
+    api_types.RedactionIn,
 )
 NamespaceField = Annotated[
     str, Field(pattern=NAMESPACE_PATTERN, description="The namespace that the records belong to.")
@@ -79,12 +81,12 @@ class Service:
 
 def require_scope(
     service: Service, *scopes: Scope | tuple[Scope, ...]
-) -> Callable[[Request], Awaitable[None]]:
+) -> Callable[[Request], Awaitable[TokenEntry]]:
     """Return a dependency that requires any one of the scopes. A tuple requires all its scopes."""
     choices = [one if isinstance(one, tuple) else (one,) for one in scopes]
     needed = ", or ".join(" and ".join(one) for one in choices)
 
-    async def allow(request: Request) -> None:
+    async def allow(request: Request) -> TokenEntry:
         scheme, _, token = request.headers.get("authorization", "").partition(" ")
         if scheme.lower() != "bearer" or not token.strip():
             raise HttpError(
@@ -106,6 +108,15 @@ def require_scope(
                 f" {needed}, but the token has {', '.join(holder.scopes)}",
                 code="MissingScope",
             )
+        namespace = request.query_params.get(api_types.NAMESPACE)
+        if holder.namespaces and namespace not in holder.namespaces:
+            raise HttpError(
+                403,
+                f"token {holder.name} is limited to {', '.join(holder.namespaces)}; specify that"
+                " namespace with -n, or add ?namespace=NAME to the URL",
+                code="NamespaceForbidden",
+            )
+        return holder
 
     return allow
 

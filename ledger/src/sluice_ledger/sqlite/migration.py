@@ -20,6 +20,8 @@ Version 6 joined records on read. `backfill.py` counts its rows once.
 Version 7 had no namespaces. Its rows keep their keys.
 
 Version 8 had no served features. Their tables start empty.
+
+Version 9 had no audit log. It starts empty.
 """
 
 import sqlite3
@@ -35,6 +37,7 @@ from sluice_ledger.sqlite.schema import (
     TO_VERSION_7,
     TO_VERSION_8,
     TO_VERSION_9,
+    TO_VERSION_10,
     VERSION,
 )
 from sluice_ledger.ticks import TICK_SECONDS
@@ -48,6 +51,7 @@ _TO = {
     7: TO_VERSION_7,
     8: TO_VERSION_8,
     9: TO_VERSION_9,
+    10: TO_VERSION_10,
 }
 
 

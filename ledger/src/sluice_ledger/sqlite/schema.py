@@ -13,6 +13,7 @@ had before they were corrected in a file before version 7.
 A new file gets the tables of version 6 and then those of later versions, like a migrated one.
 """
 
+from sluice_ledger.sqlite.audit_schema import AUDIT_TABLES
 from sluice_ledger.sqlite.block_schema import BLOCK_TABLES
 from sluice_ledger.sqlite.count_schema import COUNT_TABLES
 from sluice_ledger.sqlite.monitoring_schema import MONITORING_TABLES
@@ -20,7 +21,7 @@ from sluice_ledger.sqlite.namespace_schema import NAMESPACE_TABLES
 from sluice_ledger.sqlite.served_schema import SERVED_TABLES
 from sluice_ledger.sqlite.tag_schema import TAG_TABLES
 
-VERSION = 9
+VERSION = 10
 COUNTS_VERSION = 7
 """The first version that counts on write."""
 
@@ -109,7 +110,7 @@ CREATE TABLE pair (
 
 TABLES = (
     f"{_COUNTED}{_NEW_IN_VERSION_3}{MONITORING_TABLES}{BLOCK_TABLES}{TAG_TABLES}{COUNT_TABLES}"
-    f"{NAMESPACE_TABLES}{SERVED_TABLES}"
+    f"{NAMESPACE_TABLES}{SERVED_TABLES}{AUDIT_TABLES}"
 )
 
 TO_VERSION_2 = """
@@ -159,3 +160,4 @@ TO_VERSION_6 = TAG_TABLES
 TO_VERSION_7 = COUNT_TABLES
 TO_VERSION_8 = NAMESPACE_TABLES
 TO_VERSION_9 = SERVED_TABLES
+TO_VERSION_10 = AUDIT_TABLES

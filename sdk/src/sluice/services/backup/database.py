@@ -71,7 +71,10 @@ LAYOUTS: Final = {
         # The operator and the monitor register their namespaces even in an empty ledger.
         seeds=dict.fromkeys(
             ("ledger_version", "arrival", "request_index", "namespace", "deployment_owner"), "true"
-        ),
+        )
+        | dict.fromkeys(("audit_head", "audit_body", "audit_checkpoint"), "true")
+        # The operator records the policies as soon as it starts.
+        | {"audit_entry": "kind IN ('policy', 'gap', 'key')"},
     ),
     Part.MLFLOW: Layout(
         version_table="alembic_version",
