@@ -47,6 +47,7 @@ _TRANSIENT: Final = frozenset(
         "OutputLocked",
         "RequestFailed",
         "RetryAfterTooLong",
+        "SignatureStoreFailed",
         "SourceChanged",
         "SparkJobFailed",
         "SparkUnavailable",

@@ -33,6 +33,7 @@ from sluice_components.register.repair import (
     repair_version,
 )
 from sluice_components.register.same_model import MODEL_TAG, digest_model, find_deployed_version
+from sluice_components.register.signatures import find_signing_key, sign_package, write_signature
 from sluice_components.registry import (
     CHAMPION,
     KUBEFLOW_POD_TAG,
@@ -79,11 +80,14 @@ def register(
     that records the rejection, but no version. The same applies to a model that failed its serving
     test, even if it passed an earlier one, and the alias does not move.
 
+    If the environment has a signing key, the version is signed before the alias moves.
+
     Raises:
         RegistrationError: The package is incomplete or was modified after sealing.
         AcceptanceError: The model was not accepted. The message lists the failed rules.
     """
     package = open_complete_package(folder)
+    key = find_signing_key()
     client = _connect_with_retry(location.tracking_uri)
     is_accepted = package.is_imported or read_evaluation(package).accepted
     if is_accepted:
@@ -93,6 +97,12 @@ def register(
         version = _log_and_register(client, package, location, report, serving)
     elif serving and _is_active(client, version.run):
         log_serving(client, version.run, serving)
+    if key and version.digest == package.digest:
+        signature = sign_package(package, key)
+        write_signature(version.source, location.tracking_uri, package.digest, signature)
+    elif key:  # a tag selected this version, and any author can edit tags
+        uri = f"models:/{version.name}/{version.version}"
+        log.warning("%s was reused and not signed; sign it with `sluice package sign`", uri)
     if pod := os.environ.get("KFP_POD_NAME"):
         client.set_model_version_tag(location.name, version.version, KUBEFLOW_POD_TAG, pod)
     client.set_registered_model_alias(location.name, location.alias, version.version)

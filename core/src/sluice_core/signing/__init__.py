@@ -1,0 +1,1 @@
+"""Keys, signed in-toto statements, package signatures and stage statements."""
