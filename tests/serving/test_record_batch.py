@@ -3,6 +3,7 @@
 import asyncio
 from contextlib import closing
 
+import pandas as pd
 import pytest
 from mlserver import ModelSettings
 from mlserver.settings import ModelParameters
@@ -10,10 +11,14 @@ from prometheus_client import REGISTRY
 from sklearn.linear_model import LogisticRegression
 from sluice_features.online import open_store, write_values
 from sluice_ledger.url import open_ledger
+from sluice_package.portable.problems import InvalidInputError
+from sluice_package.portable.table_parser import TableParser
+from sluice_package.schema import Column
 from sluice_package.summary import Summary
 from sluice_serving.record_batch import BatchScorer, RecordBatch
 from sluice_serving.recorder import AnsweredRequest
 from sluice_serving.runtime import SluiceModel
+from sluice_serving.stream_rows import StreamRows
 from support.models.packages import loan_model, loan_package
 from support.models.view_packages import DEBTS, debt_package
 
@@ -72,6 +77,55 @@ def test_bad_records_do_not_fail_their_batch(fragile):
     problems = {row: (outcome, reason) for row, outcome, _, reason in reply["problems"]}
     assert [problems[row][0] for row in (3, 7, 19)] == ["failed", "rejected", "rejected"]
     assert problems[7][1].startswith("age: 'old'")
+
+
+def test_record_is_read_as_in_training_and_only_real_faults_are_named(fragile):
+    written = {"amount": "5000.00", "age": "40", "region": "north", "member": "Yes", "id": 1}
+    records = [LOAN, written, {"age": 40, "region": "north", "member": True}, {"other": 1}]
+
+    reply = run(fragile, lambda model: model.score_records(build_batch(records)))
+
+    assert reply["rows"] == [0, 1, 2]
+    assert reply["outputs"]["prediction"][0] == reply["outputs"]["prediction"][1]
+    assert reply["problems"] == [
+        (3, "rejected", "MissingField", "age: is missing; region: is missing; member: is missing")
+    ]
+
+
+def read_field(record, name, kind, **rules):
+    column = Column(name=name, type=kind, **rules)
+    return StreamRows([record], [column]).parse(TableParser([column.model_dump()]), [name])[name][0]
+
+
+@pytest.mark.parametrize(
+    ("record", "name", "kind", "value"),
+    [
+        ({"a": {"b": {"c": 1}}}, "a.b.c", "integer", 1),
+        ({"a": {"b.c": 1}, "a.b.c": None}, "a.b.c", "integer", 1),
+        ({"a.b": 1}, "a.b", "integer", 1),
+        ({"a": {"at": [9.9, 48.4]}}, "a.at.1", "float", 48.4),
+        ({"a": " -1.5e2"}, "a", "float", -150),
+        ({"a": "9007199254740993"}, "a", "integer", 9007199254740993),
+        ({"a": "F"}, "a", "boolean", False),
+        ({"a": 7}, "a", "string", "7"),
+        ({"a": 7.0}, "a", "string", "7"),
+        ({"a": True}, "a", "string", "true"),
+    ],
+)
+def test_nested_field_or_other_json_type_has_its_training_value(record, name, kind, value):
+    assert read_field(record, name, kind) == value
+
+
+@pytest.mark.parametrize("kind", ["float", "string", "timestamp"])
+@pytest.mark.parametrize("record", [{}, {"a": None}, {"a": []}, {"a": {"0": " "}}])
+def test_absent_or_blank_field_is_a_missing_value(record, kind):
+    assert pd.isna(read_field(record, "a.0", kind, nullable=True))
+
+
+@pytest.mark.parametrize("value", ["1,5", "nan", "1_000", "1e999", "", True, {"b": 1}])
+def test_doubtful_number_is_rejected(value):
+    with pytest.raises(InvalidInputError):
+        read_field({"a": value}, "a", "float")
 
 
 def test_model_that_fails_on_its_example_is_an_outage(fragile, monkeypatch):

@@ -37,5 +37,7 @@ def make_private(folder: Path, known: Sequence[str]) -> None:
         )
     else:
         _log.warning(
-            "%s: other users can read the data in this directory; use a dedicated directory", folder
+            "%s: other users can read the data in this directory; use a dedicated directory, or "
+            "restrict this one with `chmod 700`",
+            folder,
         )

@@ -22,7 +22,6 @@ from sluice_serving.errors import (
     format_problems,
 )
 from sluice_serving.feature_lookup import CompletedInputs
-from sluice_serving.json_rows import RecordRows
 from sluice_serving.metrics import Outcome
 from sluice_serving.model_service import ModelService, PredictedRows
 from sluice_serving.output_guard import CheckedAnswer
@@ -31,6 +30,7 @@ from sluice_serving.recorder import AnsweredRequest
 from sluice_serving.request_parser import Inputs
 from sluice_serving.response import CONFIDENCE, LOWER, PREDICTION, UPPER
 from sluice_serving.served_features import UNKNOWN_ENTITY
+from sluice_serving.stream_rows import StreamRows
 
 FAN_OUT = 8
 """Rows that fail together are tried again in this many parts. Two would take twice as many calls
@@ -141,8 +141,8 @@ class BatchScorer:
                 return
             yield from self._isolate(rows[start : start + size], call)
 
-    def _select(self, rows: Sequence[int]) -> RecordRows:
-        return RecordRows(_pick(self._batch.records, rows))
+    def _select(self, rows: Sequence[int]) -> StreamRows:
+        return StreamRows(_pick(self._batch.records, rows), self._service.contract.input.columns)
 
     def _read(self, rows: Sequence[int]) -> CompletedInputs:
         return self._complete(self._select(rows))

@@ -3,6 +3,7 @@
 import json
 
 import pandas as pd
+import pytest
 from sluice_package.package import ModelPackage
 from sluice_pipelines.progress import StepState
 from sluice_pipelines.runner import run_local
@@ -54,6 +55,27 @@ def test_init_uses_the_time_of_the_records_for_events_without_one(broker, tmp_pa
     assert "time: _kafka_timestamp" in text
     assert "_kafka_offset" not in text
     assert "no time zone" not in text
+
+
+@pytest.mark.parametrize("is_backfilled", [True, False])
+def test_init_trusts_the_event_time_only_in_a_backfilled_topic(broker, tmp_path, is_backfilled):
+    times = pd.date_range("2024-02-01", periods=len(ROWS), freq="h", tz="UTC")
+    clinics = [f"clinic-{n % 8}" for n in range(len(ROWS))]
+    tumour_rows().assign(clinic=clinics, seen_at=times).to_csv(tmp_path / "rows.csv", index=False)
+    events = (
+        Record(
+            {"clinic": clinic, "fee": n % 37, "paid_at": times[n].isoformat()},
+            timestamp=int(times[-1 if is_backfilled else n].timestamp()) * 1000,
+        )
+        for n, clinic in enumerate(clinics)
+    )
+    broker.produce(topic := broker.create_topic("visits"), events)
+    sources = ("--from", "rows.csv", "--from", f"{broker.url}/{topic}")
+    done = sluice(tmp_path, "init", "tumours", "--target", "benign", *sources)
+    assert done.returncode == 0, done.stderr
+    text = (tmp_path / "sluice.yaml").read_text()
+    assert "mean: fee" in text
+    assert ("known_at: paid_at" in text) == ("sees them too early" in text) == is_backfilled
 
 
 def test_training_is_cached_by_offsets_and_verified_after_new_records(broker, tmp_path):

@@ -265,6 +265,29 @@ def test_invalid_record_is_rejected_in_a_message_that_kafka_accepts(
     assert rig.read("no", "truncated") == [len(message.value() or b"") > MAX_QUOTED_BYTES]
 
 
+def test_model_receives_the_metadata_columns_and_an_id_may_be_nested() -> None:
+    stream = Stream.model_validate(STREAM | {"idField": "order.id", "userField": "_kafka_key"})
+    message = to_message({"order": {"id": 7}}, 5, key=b"\x00\x01", timestamp=(1, 1500))
+    (record,), (flat,) = RecordParser(stream, Decoder({})).parse(
+        [message, to_message({"order": 7})]
+    )
+    assert (record.request_id, record.user, flat.code) == ("7", "0001", "MissingRequestId")
+    assert json.loads(record.body) == {
+        "order": {"id": 7},
+        "_kafka_key": "0001",
+        "_kafka_timestamp": "1970-01-01T00:00:01.500000+00:00",
+        "_kafka_partition": 0,
+        "_kafka_offset": 5,
+    }
+
+
+def test_avro_bytes_are_hexadecimal_as_in_training() -> None:
+    schema = {"type": "record", "name": "R", "fields": [{"name": "x", "type": "bytes"}]}
+    parser = RecordParser(Stream.model_validate(STREAM), Decoder({}, schema=json.dumps(schema)))
+    (record,), _ = parser.parse([to_message(b"\x04\xca\xfe")])
+    assert json.loads(record.body)["x"] == "cafe"
+
+
 def test_ledger_receives_only_this_deployments_results() -> None:
     rig = Rig({"userField": "user"})
     rig.process([{"x": 3, "user": "ann"}])

@@ -5,7 +5,9 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
+import pyarrow.compute as pc
 from sluice_package.schema import ColumnType
+from sluice_topics.metadata import METADATA, TIMESTAMP
 
 from sluice_components.draft.links import Table, name_tables
 from sluice_components.draft.project import Draft, draft_project
@@ -18,7 +20,6 @@ from sluice_components.project.config import Source
 from sluice_components.table.format import FileType
 from sluice_components.table.profile import ColumnProfile, TableProfile, profile_table
 from sluice_components.table.read import choose_type
-from sluice_components.table.topic_columns import METADATA, TIMESTAMP
 from sluice_components.table.topic_file import list_warnings
 from sluice_components.table.workbook import check_error_cells
 
@@ -70,9 +71,13 @@ def _profile_tables(sources: Sequence[Source], base: Path | str) -> list[Table]:
         profile = profile_table(files, source)
         if isinstance(source.location, dict):  # not a file, so there is no file format to state
             profile = replace(profile, format=profile.format.model_copy(update={"format": None}))
+        written = None
         if source.is_topic:
+            written = pc.min(profile.sample[TIMESTAMP]).as_py()
             profile = _hide_metadata(profile, is_linked=bool(tables))
-        tables.append(Table(name=name, source=source, files=files, profile=profile))
+        tables.append(
+            Table(name=name, source=source, files=files, profile=profile, first_written=written)
+        )
     return tables
 
 

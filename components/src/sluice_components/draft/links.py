@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Final
 
 import pyarrow as pa
@@ -36,6 +37,8 @@ class Table:
     source: Source
     files: Sequence[TableFile]
     profile: TableProfile
+    first_written: datetime | None = None
+    """The earliest Kafka timestamp in the sample of a topic."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

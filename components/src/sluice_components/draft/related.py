@@ -18,7 +18,7 @@ from sluice_package.schema import ColumnType
 from sluice_components.draft.columns import find_time
 from sluice_components.draft.links import Link, Table, find_link, iter_rows
 from sluice_components.draft.sample import Sample
-from sluice_components.draft.time_warnings import compare_times
+from sluice_components.draft.time_warnings import allow_backfill, compare_times
 from sluice_components.draft.views import Feature, Proposal, propose_view
 from sluice_components.errors import ContractError, JoinError
 from sluice_components.plural import format_count
@@ -166,6 +166,7 @@ def _add_table(related: RelatedTables, other: Table, turn: _Round) -> None:
         )
     proposal = propose_view(other, link, taken, turn.now, has_time=has_time)
     if turn.time is not None:
+        proposal = allow_backfill(main, turn.time, proposal)
         warnings = (*proposal.warnings, *compare_times(main, turn.time, proposal))
         proposal = replace(proposal, warnings=warnings)
     if proposal.features:

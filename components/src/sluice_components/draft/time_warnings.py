@@ -1,10 +1,12 @@
 """Warnings about a linked table whose times cannot be compared safely with the main table's."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
+from sluice_topics.metadata import TIMESTAMP
 
 from sluice_components.draft.links import Table
 from sluice_components.draft.sample import Sample
@@ -13,7 +15,27 @@ from sluice_components.project.field_types import parse_duration
 from sluice_components.table.arrow_types import to_text
 from sluice_components.table.profile import ColumnProfile
 from sluice_components.table.times import ZONE_PATTERN
-from sluice_components.table.topic_columns import TIMESTAMP
+
+
+def allow_backfill(main: Table, time: ColumnProfile, proposal: Proposal) -> Proposal:
+    """Trust the events' own time if they reached their topic too late for most rows to see them."""
+    table, settings = proposal.table, proposal.settings
+    name, written = settings.get("time", TIMESTAMP), table.first_written
+    if written is None or name == TIMESTAMP or "known_at" in settings:
+        return proposal
+    column = next(one for one in table.profile.columns if one.name == name)
+    rows = _read_times(main, time)
+    blind = rows.between(_read_times(table, column).min(), written, inclusive="right").sum()
+    if 2 * blind <= len(rows):
+        return proposal
+    warning = (
+        f"{table.source.title}: its events were written from {written:%Y-%m-%d} on, after most "
+        f"rows, so `known_at` is {name} instead of the Kafka timestamp; if events arrive later "
+        f"than their {name}, training sees them too early"
+    )
+    return replace(
+        proposal, settings=settings | {"known_at": name}, warnings=(*proposal.warnings, warning)
+    )
 
 
 def compare_times(main: Table, time: ColumnProfile, proposal: Proposal) -> Iterator[str]:

@@ -7,8 +7,7 @@ from typing import Final
 
 import numpy as np
 import pyarrow as pa
-
-from sluice_components.table.topic_columns import METADATA, OFFSET, PARTITION
+from sluice_topics.metadata import METADATA, OFFSET, PARTITION
 
 _EXPECTED_VALUES: Final = 50
 """A run of records without a field is a change if it should have had this many values."""

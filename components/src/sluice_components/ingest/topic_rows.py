@@ -6,20 +6,26 @@ from typing import Any, Final, NamedTuple
 
 import pyarrow as pa
 from sluice_topics.formats import MAX_RECORD_BYTES, BadRecord, Decoder
+from sluice_topics.metadata import (
+    KEY,
+    METADATA,
+    OFFSET,
+    PARTITION,
+    TIMESTAMP,
+    format_key,
+    read_timestamp,
+)
 
 from sluice_components.project.source import Source
 from sluice_components.table.declared import TEXT, declare_field
 from sluice_components.table.fields import FieldCollector
 from sluice_components.table.read import clean_table
 from sluice_components.table.records import build_table
-from sluice_components.table.topic_columns import KEY, METADATA, OFFSET, PARTITION, TIMESTAMP
 
 _RESERVED: Final = BadRecord(
     code="ReservedField",
     reason=f"The record has a field with a reserved name ({', '.join(METADATA)})",
 )
-_LAST_MILLISECOND: Final = 253_402_300_799_999
-"""The end of the year 9999. A later timestamp was written in the wrong unit."""
 
 
 class Skipped(NamedTuple):
@@ -78,24 +84,12 @@ class RowBuilder:
 
 
 def _build_metadata(messages: Sequence[Any]) -> pa.Table:
-    times = (message.timestamp()[1] for message in messages)
-    known = [time if 0 <= time <= _LAST_MILLISECOND else None for time in times]
+    known = list(map(read_timestamp, messages))
     columns = {
-        KEY: pa.array([_format_key(message.key()) for message in messages], pa.string()),
+        KEY: pa.array([format_key(message.key()) for message in messages], pa.string()),
         TIMESTAMP: pa.array(known, pa.timestamp("ms")).cast(pa.timestamp("us")),
         PARTITION: pa.array([message.partition() for message in messages], pa.int64()),
         OFFSET: pa.array([message.offset() for message in messages], pa.int64()),
     }
     table = pa.table(columns)
     return table.cast(table.schema.set(0, declare_field(KEY, pa.string(), TEXT)))
-
-
-def _format_key(key: bytes | None) -> str | None:
-    """Return a key's text, or its hexadecimal digits if it is binary, as a Java `Long` is."""
-    if key is None:
-        return None
-    try:
-        text = key.decode()
-    except UnicodeDecodeError:
-        return key.hex()
-    return key.hex() if "\0" in text else text

@@ -18,11 +18,11 @@ from pydantic import (
 from sluice_features import definition
 from sluice_features.definition import Condition, Function, Value, ValueType, ViewSpec
 from sluice_package.schema import Column, ColumnType
+from sluice_topics.metadata import TIMESTAMP
 
 from sluice_components.errors import InvalidValueError
 from sluice_components.project.field_types import ColumnName, Duration, Section
 from sluice_components.project.source import Source
-from sluice_components.table.topic_columns import TIMESTAMP
 
 ALL_EVENTS: Final = "*"
 MICROSECOND: Final = timedelta(microseconds=1)

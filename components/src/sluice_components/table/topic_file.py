@@ -9,11 +9,11 @@ from typing import Any, ClassVar, Final
 import numpy as np
 import pyarrow.parquet as pq
 from numpy.typing import NDArray
+from sluice_topics.metadata import OFFSET, PARTITION
 from typing_extensions import override
 
 from sluice_components.table.file import TableFile
 from sluice_components.table.format import FileType
-from sluice_components.table.topic_columns import OFFSET, PARTITION
 
 _OFFSET_BITS: Final = 46
 _MOST_WARNINGS: Final = 10

@@ -9,13 +9,13 @@ from uuid import uuid4
 
 import pyarrow as pa
 from sluice_components.materialize.views import OnlineView
-from sluice_components.table.topic_columns import OFFSET, PARTITION, TIMESTAMP
 from sluice_features.definition import ValueType
 from sluice_features.online.status import parse_offsets
 from sluice_features.sql.events import parse_select, quote_column, quote_table, to_microseconds
 from sluice_features.sql.session import SqlSession
 from sluice_ledger.served_rows import SkewVerdict
 from sluice_package.logged_features import LoggedFill, LoggedLookup
+from sluice_topics.metadata import OFFSET, PARTITION, TIMESTAMP
 from sluice_topics.ranges import TopicVersion
 from sqlglot import exp
 from typing_extensions import override

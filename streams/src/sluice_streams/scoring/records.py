@@ -1,10 +1,11 @@
 """Reads the request ID, user and fields of a message, or the reason why it cannot be scored."""
 
-import base64
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
+from functools import lru_cache
 from typing import Any
 from uuid import UUID
 
@@ -12,6 +13,7 @@ import orjson
 from sluice_core.api.stream import Stream
 from sluice_ledger.batch import digest_user
 from sluice_topics.formats import BadRecord, Decoder
+from sluice_topics.metadata import KEY, OFFSET, PARTITION, TIMESTAMP, format_key, read_timestamp
 
 REQUEST_ID_HEADER, USER_HEADER = "x-request-id", "x-sluice-user"
 MAX_ID_LENGTH, MAX_ID_BYTES = 256, 512
@@ -20,6 +22,7 @@ MAX_KEY_BYTES = 64 << 10
 _MAX_TOPIC_LENGTH = 200
 _UNSAFE = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
 _NAME_TYPES = frozenset({str, int, UUID})
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @dataclass(slots=True)
@@ -29,7 +32,7 @@ class Record:
     message: Any
     request_id: str
     body: bytes
-    """Its fields as a JSON object."""
+    """Its fields and metadata as a JSON object."""
     user: str = ""
     subject: str | None = None
     """The digest of the user, which is all that the ledger receives."""
@@ -83,9 +86,12 @@ class RecordParser:
         fields = self._decode(message.value())
         if isinstance(fields, BadRecord):
             raise _InvalidRecordError(fields.reason, code=fields.code)
-        if len(message.key() or b"") > MAX_KEY_BYTES:
+        key = message.key()
+        if len(key or b"") > MAX_KEY_BYTES:
             reason = f"The key has more than {MAX_KEY_BYTES:,} bytes"
             raise _InvalidRecordError(reason, code="KeyTooLarge")
+        fields[KEY], fields[TIMESTAMP] = format_key(key), _format_time(read_timestamp(message))
+        fields[PARTITION], fields[OFFSET] = message.partition(), message.offset()
         try:
             body = orjson.dumps(fields, default=_to_json)
         except orjson.JSONEncodeError as error:
@@ -129,8 +135,19 @@ def _read_headers(message: Any) -> dict[str, str]:
     }
 
 
+@lru_cache(maxsize=64)
+def _format_time(milliseconds: int | None) -> str | None:
+    if milliseconds is None:
+        return None
+    return (_EPOCH + timedelta(milliseconds=milliseconds)).isoformat()
+
+
 def _read_name(fields: dict[str, Any], field: str) -> str:
     value = fields.get(field)
+    if value is None and "." in field:
+        value = fields
+        for part in field.split("."):
+            value = value.get(part) if isinstance(value, dict) else None
     if type(value) in _NAME_TYPES:
         return str(value)
     if value is None:
@@ -146,9 +163,9 @@ def _is_valid_id(text: str) -> bool:
 
 
 def _to_json(value: object) -> float | str:
-    """Convert the Avro types that JSON lacks."""
+    """Convert the Avro types that JSON lacks, as training does."""
     if isinstance(value, Decimal):
         return int(value) if value == value.to_integral_value() else float(value)
     if isinstance(value, bytes):
-        return base64.b64encode(value).decode()
+        return value.hex()
     raise TypeError

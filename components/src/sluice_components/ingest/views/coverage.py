@@ -6,6 +6,7 @@ from sluice_features.definition import ViewSpec
 from sluice_features.sql.events import quote_column, quote_table, select_events
 from sluice_features.sql.history import build_coverage
 from sluice_features.sql.session import SqlSession
+from sluice_topics.metadata import TIMESTAMP
 from sqlglot import exp
 
 from sluice_components.errors import JoinError
@@ -34,6 +35,8 @@ def require_matches(  # noqa: PLR0913 - the view, and the tables of `build_histo
                 "`max_age`"
             )
             remedy = "check `time` and `known_at`, and use data of the same period"
+            if spec.known_at == TIMESTAMP != spec.time:
+                remedy += f"; if old events were loaded into the topic, set `known_at: {spec.time}`"
             pairs = [(time or "", clock) for clock in (spec.time, spec.known_at) if clock]
         else:
             fault = "no row has a key that occurs in the view's table"

@@ -18,6 +18,7 @@ from sluice_features.errors import NO_ROOM
 from sluice_features.sql.events import select_duplicate_key
 from sluice_features.sql.session import SqlSession
 from sluice_package.schema import ColumnType
+from sluice_topics.metadata import OFFSET, PARTITION
 
 from sluice_components.engine.protocol import ClusterEngine
 from sluice_components.errors import ContractError, DataError, JoinError
@@ -38,7 +39,6 @@ from sluice_components.table.read import LoadedTable
 from sluice_components.table.settle import ColumnEvidence, collect_evidence, count_evidence
 from sluice_components.table.spool import open_spool
 from sluice_components.table.times import ZONE_PATTERN
-from sluice_components.table.topic_columns import OFFSET, PARTITION
 from sluice_components.table.topic_file import TopicFile
 
 UNREADABLE: Final = "UnreadableEvent"
