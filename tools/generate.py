@@ -33,6 +33,8 @@ TARGETS: Mapping[str, Callable[[], str]] = MappingProxyType(
         "docs/reference/sluice-yaml.md": project.page,
         "docs/reference/modeldeployment.schema.json": deployment.schema,
         "docs/reference/modeldeployment.md": deployment.page,
+        "docs/reference/governancepolicy.schema.json": deployment.policy_schema,
+        "docs/reference/governance-fields.md": deployment.governance_page,
         "docs/reference/rules.md": rule.page,
         "docs/reference/error-codes.md": error_code.page,
         "docs/reference/cli.md": command.page,

@@ -191,7 +191,8 @@ policy:
   # Install the ValidatingAdmissionPolicy for RolloutActions. Disable it for a second release in a
   # cluster.
   install: true
-  # Create the ClusterRoles sluice-viewer, sluice-editor and sluice-releaser.
+  # Create the ClusterRoles for users: sluice-viewer, -editor, -releaser, -owner, -validator,
+  # -tester, -auditor and -emergency.
   roles: true
   # Block `helm uninstall` while ModelDeployments exist in the release namespace or in
   # `settings.namespaces`.

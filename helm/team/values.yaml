@@ -18,6 +18,38 @@ viewers:
   groups: []
   # User names.
   users: []
+# The people who decide about releases. Members have none of these roles by default.
+governance:
+  # Users who approve as Owner.
+  owners:
+    # Group names.
+    groups: []
+    # User names.
+    users: []
+  # Users who approve as Validator.
+  validators:
+    # Group names.
+    groups: []
+    # User names.
+    users: []
+  # Users who sign off as Tester.
+  testers:
+    # Group names.
+    groups: []
+    # User names.
+    users: []
+  # Users who read deployments, approvals and role bindings.
+  auditors:
+    # Group names.
+    groups: []
+    # User names.
+    users: []
+  # Users who may override unmet conditions for up to 24 hours.
+  emergency:
+    # Group names.
+    groups: []
+    # User names.
+    users: []
 # Secrets that members can write.
 secrets: [sluice-tokens, sluice-pipeline]
 # The ResourceQuota's `hard` limits. The team's ledger, MLflow and storage also count against them.

@@ -116,3 +116,14 @@ spec:
                 type: string
                 maxLength: 512
                 minLength: 1
+            x-kubernetes-validations:
+            - rule: self.decision == 'Revoke' || (self.decision == 'Override') != has(self.role)
+              message: Approve and Reject need a role, and Override has none; set or remove role
+            - rule: self.decision != 'Override' || has(self.expires)
+              message: an Override must expire; set expires to a time within the next 24 hours
+            - rule: self.decision in ['Approve', 'Override'] || !has(self.expires)
+              message: Reject and Revoke do not expire; remove expires
+            - rule: self.reason.trim() != ''
+              message: reason is blank; state why you made this decision
+            - rule: self == oldSelf
+              message: the spec of a ModelApproval is immutable; create a new ModelApproval instead

@@ -37,6 +37,7 @@ rules:
   resources:
   - modeldeployments
   - gatetemplates
+  - modelattestations
   verbs:
   - create
   - delete
@@ -102,3 +103,189 @@ rules:
   - retry
   - skipstep
   - undo
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: sluice-owner
+rules:
+- apiGroups:
+  - sluice.dev
+  resources:
+  - modeldeployments
+  - rolloutruns
+  - rolloutactions
+  - gatetemplates
+  - clustergatetemplates
+  - modelmonitors
+  - incidents
+  - trainingruns
+  - governancepolicies
+  - modelapprovals
+  - modelattestations
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - sluice.dev
+  resources:
+  - modelapprovals
+  - modelattestations
+  verbs:
+  - create
+- apiGroups:
+  - sluice.dev
+  resources:
+  - modeldeployments
+  verbs:
+  - approve-as-owner
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: sluice-validator
+rules:
+- apiGroups:
+  - sluice.dev
+  resources:
+  - modeldeployments
+  - rolloutruns
+  - rolloutactions
+  - gatetemplates
+  - clustergatetemplates
+  - modelmonitors
+  - incidents
+  - trainingruns
+  - governancepolicies
+  - modelapprovals
+  - modelattestations
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - sluice.dev
+  resources:
+  - modelapprovals
+  - modelattestations
+  verbs:
+  - create
+- apiGroups:
+  - sluice.dev
+  resources:
+  - modeldeployments
+  verbs:
+  - approve-as-validator
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: sluice-tester
+rules:
+- apiGroups:
+  - sluice.dev
+  resources:
+  - modeldeployments
+  - rolloutruns
+  - rolloutactions
+  - gatetemplates
+  - clustergatetemplates
+  - modelmonitors
+  - incidents
+  - trainingruns
+  - governancepolicies
+  - modelapprovals
+  - modelattestations
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - sluice.dev
+  resources:
+  - modelapprovals
+  - modelattestations
+  verbs:
+  - create
+- apiGroups:
+  - sluice.dev
+  resources:
+  - modeldeployments
+  verbs:
+  - approve-as-tester
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: sluice-emergency
+rules:
+- apiGroups:
+  - sluice.dev
+  resources:
+  - modeldeployments
+  - rolloutruns
+  - rolloutactions
+  - gatetemplates
+  - clustergatetemplates
+  - modelmonitors
+  - incidents
+  - trainingruns
+  - governancepolicies
+  - modelapprovals
+  - modelattestations
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - sluice.dev
+  resources:
+  - modelapprovals
+  - modelattestations
+  verbs:
+  - create
+- apiGroups:
+  - sluice.dev
+  resources:
+  - modeldeployments
+  verbs:
+  - breakglass
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: sluice-auditor
+rules:
+- apiGroups:
+  - sluice.dev
+  resources:
+  - modeldeployments
+  - rolloutruns
+  - rolloutactions
+  - gatetemplates
+  - clustergatetemplates
+  - modelmonitors
+  - incidents
+  - trainingruns
+  - governancepolicies
+  - modelapprovals
+  - modelattestations
+  verbs: &id001
+  - get
+  - list
+  - watch
+- apiGroups:
+  - rbac.authorization.k8s.io
+  resources:
+  - roles
+  - rolebindings
+  - clusterroles
+  - clusterrolebindings
+  verbs: *id001
+- apiGroups:
+  - admissionregistration.k8s.io
+  resources:
+  - validatingadmissionpolicies
+  - validatingadmissionpolicybindings
+  verbs: *id001

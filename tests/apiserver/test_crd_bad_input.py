@@ -77,6 +77,7 @@ CANARY = deployment(
     ],
     gateTemplates=[{"name": "house", "kind": "GateTemplate"}],
     compatibility={"accept": ["input/visits"], "classes": [{"candidate": "yes", "stable": "1"}]},
+    governance={"owner": "risk@example.com", "purpose": "Retention offers", "riskClass": "High"},
     rollback={"bake": "30m"},
     suspend=False,
     progressDeadline="10m",

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 import pytest
+from sluice_core.api.crd import RESOURCES
 from sluice_core.api.validation.validate import RULES
 from support.admission.corpus import CASES, Case
 from support.admission.objects import Document, deployment
@@ -11,13 +12,7 @@ from support.kube.control_plane import ControlPlane
 from support.kube.sluice_kinds import Admission, install_kinds, without_rules
 
 KNOWN = {rule.name: rule for rule in RULES}
-PLURALS = {
-    "ModelDeployment": "modeldeployments",
-    "RolloutRun": "rolloutruns",
-    "RolloutAction": "rolloutactions",
-    "Incident": "incidents",
-    "TrainingRun": "trainingruns",
-}
+PLURALS = {resource.whole.__name__: resource.plural for resource in RESOURCES}
 STILL = [case for case in CASES if case.before is None]
 MOVING = [case for case in CASES if case.before is not None]
 

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 import yaml
+from sluice_core.api.access_policy import build_policy, build_roles
 from support.charts.helm import (
     ALERTMANAGER,
     CHARTS,
@@ -194,14 +195,9 @@ def test_every_service_leads_to_a_port_of_a_pod(values: ChartValues) -> None:
 
 @every_chart
 def test_every_object_is_labelled_as_ours(values: ChartValues) -> None:
+    shared = {one["metadata"]["name"] for one in (*build_policy(), *build_roles())}
     for one in rendered(values):
-        if (
-            one["kind"] == "CustomResourceDefinition"
-            or one["metadata"]["name"].startswith(
-                ("sluice-viewer", "sluice-editor", "sluice-releaser", "rolloutactions.")
-            )
-            or one["metadata"]["name"] in {"incidents.sluice.dev", "trainingruns.sluice.dev"}
-        ):
+        if one["kind"] == "CustomResourceDefinition" or one["metadata"]["name"] in shared:
             continue
         labels = one["metadata"]["labels"]
         assert labels["app.kubernetes.io/part-of"] == "sluice", one["metadata"]["name"]

@@ -70,7 +70,8 @@ class Policy(Part):
     """Install the ValidatingAdmissionPolicy for RolloutActions. Disable it for a second release in
     a cluster."""
     roles: bool = True
-    """Create the ClusterRoles sluice-viewer, sluice-editor and sluice-releaser."""
+    """Create the ClusterRoles for users: sluice-viewer, -editor, -releaser, -owner, -validator,
+    -tester, -auditor and -emergency."""
     uninstall: bool = True
     """Block `helm uninstall` while ModelDeployments exist in the release namespace or in
     `settings.namespaces`."""

@@ -19,6 +19,21 @@ class People(Part):
     """User names."""
 
 
+class TeamGovernance(Part):
+    """The people who decide about releases under a GovernancePolicy."""
+
+    owners: People = People()
+    """Users who approve as Owner."""
+    validators: People = People()
+    """Users who approve as Validator."""
+    testers: People = People()
+    """Users who sign off as Tester."""
+    auditors: People = People()
+    """Users who read deployments, approvals and role bindings."""
+    emergency: People = People()
+    """Users who may override unmet conditions for up to 24 hours."""
+
+
 class TeamNetwork(Part):
     """Restricts access to the team's Pods."""
 
@@ -46,6 +61,8 @@ class TeamValues(Part):
     Secret in the namespace and act as any of its ServiceAccounts."""
     viewers: People = People()
     """Users with read-only access to deployments, records, Pods and logs."""
+    governance: TeamGovernance = TeamGovernance()
+    """The people who decide about releases. Members have none of these roles by default."""
     secrets: tuple[Name, ...] = ("sluice-tokens", "sluice-pipeline")
     """Secrets that members can write."""
     quota: dict[str, Amount] = {  # noqa: RUF012 - pydantic copies it

@@ -7,6 +7,8 @@ from typing import Any
 from pydantic import BaseModel
 from sluice_core import types
 from sluice_core.api import (
+    approval,
+    attestation,
     fallback,
     governance,
     incident,
@@ -47,11 +49,33 @@ This page lists the fields of a ModelDeployment's status, and of [RolloutRun](#r
 See [Status](../concepts/modeldeployment.md#status) for how to interpret them.
 """
 
+GOVERNANCE_HEAD = """\
+# Governance fields
+
+This page lists the fields of [GovernancePolicy](#governancepolicy), [ModelApproval](#modelapproval)
+and [ModelAttestation](#modelattestation). [Governance](governance.md) explains how they are used.
+For validation of a policy in your editor, use the [JSON Schema](governancepolicy.schema.json).
+"""
+
 
 def schema() -> str:
     """Return the JSON Schema, with types and limits. Cross-field rules are in rules.md."""
     head = {"$schema": "https://json-schema.org/draft/2020-12/schema"}
     return marked_json(head | _schema() | {"title": "ModelDeployment"}, source=SOURCE)
+
+
+def policy_schema() -> str:
+    """Return the JSON Schema of a GovernancePolicy."""
+    head = {"$schema": "https://json-schema.org/draft/2020-12/schema"}
+    return marked_json(head | _schema(governance.GovernancePolicy), source=RECORDS_SOURCE)
+
+
+def governance_page() -> str:
+    """Return the page for the governance kinds."""
+    lines, told = [GOVERNANCE_HEAD], set[str]()
+    for kind in (governance.GovernancePolicy, approval.ModelApproval, attestation.ModelAttestation):
+        lines += _whole(kind, told)
+    return marked_page("\n".join(lines), source=RECORDS_SOURCE)
 
 
 def page() -> str:
@@ -130,6 +154,8 @@ def _values(name: str) -> Iterator[str]:
         fallback,
         outputs,
         governance,
+        approval,
+        attestation,
     )
     members: type[StrEnum] = next(getattr(home, name) for home in homes if hasattr(home, name))
     for value, sentence in sentences_of(members).items():

@@ -157,8 +157,11 @@ spec:
 {{- define "backup.rules" -}}
 {{- $restores := .Values.backup.restore.name -}}
 - apiGroups: [sluice.dev]
-  resources: [modeldeployments, gatetemplates, rolloutruns, incidents, trainingruns]
+  resources: [modeldeployments, gatetemplates, rolloutruns, incidents, trainingruns, modelattestations]
   verbs: [get, list{{ if $restores }}, create{{ end }}]
+- apiGroups: [sluice.dev]
+  resources: [modelapprovals]
+  verbs: [get, list]
 {{- with dig "gateway" "tokenSecrets" (list "sluice-tokens") .Values.operator }}
 - apiGroups: [""]
   resources: [secrets]

@@ -98,6 +98,9 @@ metadata:
   labels: {{- $labels | nindent 4 }}
 rules:
   - apiGroups: [sluice.dev]
+    resources: [governancepolicies]
+    verbs: [get, list]
+  - apiGroups: [sluice.dev]
     resources: [clustergatetemplates]
     {{- /* A team's release (without policy.roles) cannot create cluster-scoped objects, because members can use its
            ServiceAccounts. */}}

@@ -46,6 +46,9 @@ rules:
 {{- $writers := append $members (dict "kind" "ServiceAccount" "name" "deployer" "namespace" (include "team.namespace" .)) }}
 {{- $readers := concat $writers (include "team.subjects" .Values.viewers | fromJsonArray) }}
 {{- $bindings := dict "team-viewer" $readers "sluice-viewer" $readers "team-deployer" $writers "sluice-editor" $writers "team-member" $members "sluice-releaser" $members }}
+{{- range $role, $people := dict "owner" "owners" "validator" "validators" "tester" "testers" "auditor" "auditors" "emergency" "emergency" }}
+{{- $_ := set $bindings (printf "sluice-%s" $role) (include "team.subjects" (get $.Values.governance $people) | fromJsonArray) }}
+{{- end }}
 {{- range $role, $subjects := $bindings }}
 {{- if $subjects }}
 ---

@@ -103,7 +103,7 @@ class Deployments(ClientBase):
     @public
     @use_arguments(_ARGUMENTS)
     def apply(self, manifest: Manifest) -> list[Rollout]:
-        """Apply ModelDeployments and gate templates, and return the rollout of each deployment.
+        """Apply deployments, templates and governance objects. Return each deployment's rollout.
 
         In local mode, this starts Sluice if there is a deployment and it is not running.
 
@@ -149,10 +149,10 @@ class Deployments(ClientBase):
 
     @public
     def delete(self, name: str, *, timeout: float | None = 120) -> None:
-        """Delete a deployment or a gate template, and wait until it is gone.
+        """Delete a deployment or another applied object, and wait until it is gone.
 
         Args:
-            name: The name of a deployment, or `gatetemplate/NAME` or `clustergatetemplate/NAME`.
+            name: The name of a deployment, or `KIND/NAME`, such as `gatetemplate/house`.
             timeout: The limit for the wait in seconds, or None for no limit.
         """
         from sluice.services import local
@@ -166,8 +166,8 @@ class Deployments(ClientBase):
             cluster.delete_object(name, self._target)
         else:
             local.delete_object(name, self._target.home)
-        template, plain = parse_object_name(name)
-        if template is None:
+        kind, plain = parse_object_name(name)
+        if kind is None:
             wait_for_deletion(self._target, plain, timeout)
 
     @public

@@ -18,6 +18,7 @@ from support.admission.objects import (
     MISSED_PAIRS,
     OWN,
     PAIRS,
+    PUBLIC_KEY,
     RIGHT,
     SALES,
     SHIFT,
@@ -25,10 +26,13 @@ from support.admission.objects import (
     SPLIT,
     Document,
     action,
+    approval,
+    attestation,
     deployment,
     gates,
     incident,
     named,
+    policy,
     run,
     steps,
     training_run,
@@ -68,6 +72,17 @@ def _stream(backend: str = "SeldonV2", **stream: str) -> Document:
     return deployment(
         backend={"type": backend}, stream={"brokers": "kafka://a.invalid:9092", **stream}
     )
+
+
+def _key(**key: str) -> Document:
+    return policy(keys=[{"name": "ci", "use": "Package", "publicKey": PUBLIC_KEY, **key}])
+
+
+def _freeze(until: str) -> Document:
+    return policy(freezes=[{"from": "2020-01-01T00:00:00Z", "until": until}])
+
+
+_PAST = "2020-01-02T00:00:00Z"
 
 
 def _monitor(**monitor: object) -> Document:
@@ -553,5 +568,30 @@ CASES: tuple[Case, ...] = (
         before=training_run(by="admin"),
         accepted=training_run(by="admin"),
         refused=training_run(by="admin", force=True),
+    ),
+    _pair("stage-key-names-its-stage", _key(use="Stage", stage="staging"), _key(use="Stage")),
+    _pair("key-is-public", _key(), _key(publicKey=PUBLIC_KEY.replace("PUBLIC", "PRIVATE"))),
+    _pair("freeze-ends-after-it-starts", _freeze(_PAST), _freeze("2020-01-01T01:00:00+02:00")),
+    _pair("decision-has-a-role", approval(decision="Revoke", role=None), approval(role=None)),
+    _pair(
+        "override-expires",
+        approval(decision="Override", role=None, expires=_PAST),
+        approval(decision="Override", role=None),
+    ),
+    _pair(
+        "refusal-never-expires", approval(expires=_PAST), approval(decision="Reject", expires=_PAST)
+    ),
+    _pair("decision-has-a-reason", approval(reason=" ok"), approval(reason=" \n")),
+    Case(
+        rule="approval-never-changes",
+        before=approval(decision="Reject"),
+        accepted=approval(decision="Reject"),
+        refused=approval(),
+    ),
+    Case(
+        rule="attestation-never-changes",
+        before=attestation(),
+        accepted=attestation(),
+        refused=attestation(content="[]"),
     ),
 )

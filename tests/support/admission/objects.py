@@ -107,6 +107,34 @@ def action(verb: str, by: str = "admin", name: str = "ask") -> Document:
     }
 
 
+DIGEST, POLICY_DIGEST = f"sha256:{'a' * 64}", f"sha256:{'b' * 64}"
+PUBLIC_KEY = "-----BEGIN PUBLIC KEY-----\nMFkw\n-----END PUBLIC KEY-----\n"
+
+
+def _build_object(kind: str, name: str, spec: Document) -> Document:
+    stated = {key: value for key, value in spec.items() if value is not None}
+    metadata = {"name": name}
+    return {"apiVersion": "sluice.dev/v1alpha1", "kind": kind, "metadata": metadata, "spec": stated}
+
+
+def policy(name: str = "production", **spec: Any) -> Document:
+    """A GovernancePolicy for the namespace `governed`."""
+    return _build_object("GovernancePolicy", name, {"namespaces": ["governed"], **spec})
+
+
+def approval(name: str = "decision", **spec: Any) -> Document:
+    """A validator's ModelApproval. A field that is None is omitted."""
+    subject = {"target": "churn", "digest": DIGEST, "policyDigest": POLICY_DIGEST}
+    decision = {"role": "Validator", "decision": "Approve", "reason": "reviewed", "by": "admin"}
+    return _build_object("ModelApproval", name, subject | decision | spec)
+
+
+def attestation(name: str = "evidence", **spec: Any) -> Document:
+    """A ModelAttestation without evidence."""
+    empty = {"digest": DIGEST, "type": "Package", "content": "{}"}
+    return _build_object("ModelAttestation", name, empty | spec)
+
+
 def incident(*signers: str, number: int = 1) -> Document:
     """An Incident with a note of each signer."""
     actions = [{"verb": "Note", "by": by} for by in signers]

@@ -64,7 +64,12 @@ def down(home: HomeOption = HOME) -> None:
 @with_target_excluding()
 def apply(
     target: Target,
-    file: Annotated[Path, typer.Option("--file", "-f", help="ModelDeployments and gate templates")],
+    file: Annotated[
+        Path,
+        typer.Option(
+            "--file", "-f", help="ModelDeployments, gate templates and governance objects"
+        ),
+    ],
 ) -> None:
     """Apply a ModelDeployment, like kubectl. The controller then rolls out its model."""
     if target.is_cluster:
@@ -92,7 +97,7 @@ def delete(
         str, typer.Argument(help="a ModelDeployment, or KIND/NAME as `sluice apply` prints it")
     ],
 ) -> None:
-    """Delete a ModelDeployment (its routes first, then its servers) or a gate template."""
+    """Delete a ModelDeployment (its routes first, then its servers) or another applied object."""
     if target.is_cluster:
         from sluice.services.cluster import apply as cluster
 

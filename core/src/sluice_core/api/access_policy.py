@@ -1,17 +1,21 @@
-"""ValidatingAdmissionPolicies and ClusterRoles that authorize rollout actions.
+"""ValidatingAdmissionPolicies and ClusterRoles that authorize rollout actions and approvals.
 
 The operator executes a RolloutAction with its own permissions. The API server therefore checks the
 user's permission at admission, using one custom verb on ModelDeployments for each action. The same
 policy checks that `spec.by` is the authenticated user. Two more policies do this for TrainingRuns
-and for the actions of Incidents.
+and for the actions of Incidents. A fourth admits a ModelApproval only from the person that it
+names, with the verb of its role.
 
 Source: https://kubernetes.io/docs/reference/access-authn-authz/validating-admission-policy/
 """
 
+from sluice_core.api.approval import MAX_OVERRIDE, OVERRIDE_VERB, ApprovalRole
 from sluice_core.api.crd import (
     GATE_TEMPLATE,
     GROUP,
     INCIDENT,
+    MODEL_APPROVAL,
+    MODEL_ATTESTATION,
     MODEL_DEPLOYMENT,
     RESOURCES,
     ROLLOUT_ACTION,
@@ -19,6 +23,7 @@ from sluice_core.api.crd import (
     VERSION,
     Resource,
 )
+from sluice_core.api.scalars import format_duration
 from sluice_core.api.schema import Node
 from sluice_core.api.validation.monitor import ACTION_INDEXES
 from sluice_core.types import ActionVerb
@@ -27,16 +32,20 @@ _READ = ["get", "list", "watch"]
 _WRITE = ["create", "delete", "deletecollection", "patch", "update"]
 _CREATE = ["create", "patch"]
 """The CLI creates objects with server-side apply, which requires both verbs."""
+_ROLE_KINDS = ["roles", "rolebindings", "clusterroles", "clusterrolebindings"]
+_ADMISSION_KINDS = ["validatingadmissionpolicies", "validatingadmissionpolicybindings"]
 _SIGNED = "object.spec.by == request.userInfo.username"
 _MANUAL = "object.spec.cause == 'Manual'"
 _NEW_ACTIONS_SIGNED = (
     f"{ACTION_INDEXES}.all(i, i < oldObject.spec.actions.size() || i >= object.spec.actions.size()"
     " || object.spec.actions[i].by == request.userInfo.username)"
 )
-_MAY = (
+_ON_TARGET = (
     f"authorizer.group('{GROUP}').resource('{MODEL_DEPLOYMENT.plural}')"
     ".namespace(request.namespace).name(object.spec.target)"
-    ".check(object.spec.verb.lowerAscii()).allowed()"
+)
+_APPROVAL_VERB = (
+    f"(has(object.spec.role) ? 'approve-as-' + object.spec.role.lowerAscii() : '{OVERRIDE_VERB}')"
 )
 
 
@@ -54,6 +63,7 @@ def build_policy() -> tuple[Node, ...]:
         ),
         *_policy(INCIDENT, "UPDATE", _check_requester("spec.actions[].by", _NEW_ACTIONS_SIGNED)),
         *_policy(TRAINING_RUN, "CREATE", by_hand, _check_cause()),
+        *_policy(MODEL_APPROVAL, "CREATE", *_check_approval()),
     )
 
 
@@ -112,7 +122,7 @@ def _check_cause() -> Node:
 
 def _check_permission() -> Node:
     return {
-        "expression": _MAY,
+        "expression": f"{_ON_TARGET}.check(object.spec.verb.lowerAscii()).allowed()",
         "messageExpression": (
             "request.userInfo.username + ' may not ' + object.spec.verb.lowerAscii() + '"
             f" {MODEL_DEPLOYMENT.plural}/' + object.spec.target + '; this requires a role with that"
@@ -122,15 +132,55 @@ def _check_permission() -> Node:
     }
 
 
+def _check_approval() -> tuple[Node, ...]:
+    """Build the checks of a ModelApproval. Any Pod can use its namespace's service accounts."""
+    longest = format_duration(MAX_OVERRIDE)
+    return (
+        {
+            "expression": "!request.userInfo.username.startsWith('system:')",
+            "messageExpression": (
+                "request.userInfo.username + ' is a service account or system user; a person must"
+                " make this decision with their own credentials'"
+            ),
+            "reason": "Forbidden",
+        },
+        _check_requester("spec.by", _SIGNED),
+        {
+            "expression": f"{_ON_TARGET}.check({_APPROVAL_VERB}).allowed()",
+            "messageExpression": (
+                f"request.userInfo.username + ' may not ' + {_APPROVAL_VERB} + '"
+                f" {MODEL_DEPLOYMENT.plural}/' + object.spec.target + '; this requires a role with"
+                " that verb, such as sluice-' + (has(object.spec.role) ?"
+                " object.spec.role.lowerAscii() : 'emergency')"
+            ),
+            "reason": "Forbidden",
+        },
+        {  # the rules of a CRD cannot read the time
+            "expression": (
+                "object.spec.decision != 'Override' || timestamp(object.spec.expires) <="
+                f" timestamp(object.metadata.creationTimestamp) + duration('{longest}')"
+            ),
+            "message": f"spec.expires: an Override lasts at most {longest}; use an earlier time",
+            "reason": "Invalid",
+        },
+    )
+
+
 def build_roles() -> tuple[Node, ...]:
-    """Return the viewer, editor and releaser roles. The first two aggregate to view and edit."""
+    """Return the roles for users. Only viewer and editor aggregate, to view and edit.
+
+    No role may write a GovernancePolicy, or change or delete a ModelApproval.
+    """
+    deciders = {role.lower(): role.verb for role in ApprovalRole} | {"emergency": OVERRIDE_VERB}
     everything = [resource.plural for resource in RESOURCES]
     return (
         _role("sluice-viewer", "view", _rule(everything, _READ)),
         _role(
             "sluice-editor",
             "edit",
-            _rule([MODEL_DEPLOYMENT.plural, GATE_TEMPLATE.plural], _WRITE),
+            _rule(
+                [MODEL_DEPLOYMENT.plural, GATE_TEMPLATE.plural, MODEL_ATTESTATION.plural], _WRITE
+            ),
         ),
         _role(
             "sluice-releaser",
@@ -141,11 +191,28 @@ def build_roles() -> tuple[Node, ...]:
             _rule([INCIDENT.plural], ["patch", "update"]),
             _rule([MODEL_DEPLOYMENT.plural], sorted(get_rbac_verb(verb) for verb in ActionVerb)),
         ),
+        *(
+            _role(
+                f"sluice-{name}",
+                "",
+                _rule(everything, _READ),
+                _rule([MODEL_APPROVAL.plural, MODEL_ATTESTATION.plural], ["create"]),
+                _rule([MODEL_DEPLOYMENT.plural], [verb]),
+            )
+            for name, verb in deciders.items()
+        ),
+        _role(
+            "sluice-auditor",
+            "",
+            _rule(everything, _READ),
+            _rule(_ROLE_KINDS, _READ, "rbac.authorization.k8s.io"),
+            _rule(_ADMISSION_KINDS, _READ, "admissionregistration.k8s.io"),
+        ),
     )
 
 
-def _rule(resources: list[str], verbs: list[str]) -> Node:
-    return {"apiGroups": [GROUP], "resources": resources, "verbs": verbs}
+def _rule(resources: list[str], verbs: list[str], group: str = GROUP) -> Node:
+    return {"apiGroups": [group], "resources": resources, "verbs": verbs}
 
 
 def _role(name: str, part_of: str, *rules: Node) -> Node:

@@ -6,7 +6,7 @@ from datetime import timedelta
 from enum import StrEnum
 from fnmatch import fnmatchcase
 from types import MappingProxyType
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
@@ -145,6 +145,23 @@ DEFAULT_CLASSES: Mapping[RiskClass, ClassRequirements] = MappingProxyType(
 )
 
 
+def _combine(own: ClassRequirements, minimum: ClassRequirements) -> ClassRequirements:
+    """Return the stricter value of each requirement."""
+    both = own, minimum
+    flags = ("owner", "acceptance", "fairness", "signature", "quality_gate")
+    counts = {role: max(one.approvals.get(role, 0) for one in both) for role in ApprovalRole}
+    stages = [one.stage for one in both if one.stage]
+    changes: dict[str, Any] = {name: any(getattr(one, name) for one in both) for name in flags}
+    return replace(
+        own,
+        **changes,
+        approvals={role: count for role, count in counts.items() if count},
+        approval_lifetime=min(filter(None, (one.approval_lifetime for one in both)), default=None),
+        stage=max(stages, key=lambda stage: stage.min_soak, default=None),
+        retention=max(filter(None, (one.retention for one in both)), default=None),
+    )
+
+
 class KeyUse(StrEnum):
     """What a key may sign."""
 
@@ -208,7 +225,16 @@ class PolicySpec(ApiModel):
         return max(stated, self.minimum_class, key=lambda one: one.rank)
 
     def resolve_requirements(self, risk_class: RiskClass) -> ClassRequirements:
-        """Return the default requirements of a class with this policy's overrides applied."""
+        """Return what a class requires with this policy's overrides.
+
+        It includes all that the minimum class requires, so raising a class loosens nothing.
+        """
+        own = self._apply_overrides(risk_class)
+        if risk_class.rank <= self.minimum_class.rank:
+            return own
+        return _combine(own, self._apply_overrides(self.minimum_class))
+
+    def _apply_overrides(self, risk_class: RiskClass) -> ClassRequirements:
         default = DEFAULT_CLASSES[risk_class]
         given: ClassOverrides | None = getattr(self.classes, risk_class.lower(), None)
         if given is None:

@@ -1,6 +1,7 @@
 """Load and validate YAML documents, reporting every problem with its field and a remedy."""
 
 import json
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
@@ -13,13 +14,17 @@ from pydantic import BaseModel, ValidationError
 from pydantic.alias_generators import to_camel
 
 from sluice_core.api.access import HTTPS_URL
+from sluice_core.api.approval import ModelApproval
+from sluice_core.api.attestation import ModelAttestation
 from sluice_core.api.gate_templates import Template, Templates, index_templates
+from sluice_core.api.governance import GovernancePolicy
 from sluice_core.api.v1alpha1 import (
     ClusterGateTemplate,
     GateTemplate,
     ModelDeployment,
     TemplateKind,
 )
+from sluice_core.api.validation.governance import GovernanceObject, validate_governance
 from sluice_core.api.validation.validate import validate_gates, validate_spec
 from sluice_core.errors import InvalidValueError, Problem, SpecError
 
@@ -28,6 +33,12 @@ _DEPENDENT_ERROR = "default_factory_not_called"
 """The pydantic error for a default that depends on an invalid field."""
 _PROTECTIONS = ("access", "outputs", "fallback")
 """In these fields, a key without a value looks like a protection but has no effect."""
+_GOVERNANCE_KINDS: Mapping[str, type[GovernanceObject]] = {
+    kind.__name__: kind for kind in (GovernancePolicy, ModelAttestation, ModelApproval)
+}
+_OBJECT_NAME = re.compile(
+    r"(?=.{1,253}\Z)[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*"
+)
 _ADVICE_BY_ERROR = {
     "string_type": "must be a string; put a single value in quotes",
     "int_type": "must be an integer, without quotes",
@@ -42,6 +53,7 @@ class Documents:
 
     deployments: tuple[ModelDeployment, ...] = ()
     templates: tuple[Template, ...] = ()
+    governance: tuple[GovernanceObject, ...] = ()
 
     @property
     def gates(self) -> Templates:
@@ -65,7 +77,7 @@ def load(path: Path) -> ModelDeployment:
 
 
 def load_documents(path: Path) -> Documents:
-    """Return every ModelDeployment and template in a YAML file.
+    """Return every object in a YAML file.
 
     Raises:
         SpecError: The file is unreadable, is not YAML, or violates the schema or a rule.
@@ -116,7 +128,7 @@ def _describe_syntax(broken: yaml.YAMLError) -> str:
 
 def parse_documents(documents: list[Any]) -> Documents:
     """Parse all documents, or raise all their problems, numbered if there are several documents."""
-    parsed, problems = list[ModelDeployment | Template](), list[Problem]()
+    parsed, problems = list[ModelDeployment | Template | GovernanceObject](), list[Problem]()
     for number, document in enumerate(documents or [None], start=1):
         where = f"document {number}: " if len(documents) > 1 else ""
         try:
@@ -127,16 +139,19 @@ def parse_documents(documents: list[Any]) -> Documents:
         raise SpecError.from_problems(problems)
     return Documents(
         deployments=tuple(one for one in parsed if isinstance(one, ModelDeployment)),
-        templates=tuple(one for one in parsed if not isinstance(one, ModelDeployment)),
+        templates=tuple(one for one in parsed if isinstance(one, Template)),
+        governance=tuple(one for one in parsed if isinstance(one, GovernanceObject)),
     )
 
 
-def _parse_document(document: Any) -> ModelDeployment | Template:
+def _parse_document(document: Any) -> ModelDeployment | Template | GovernanceObject:
     kind = document.get("kind") if isinstance(document, Mapping) else None
     if kind in tuple(TemplateKind):
         return parse_template(document)
+    if kind in tuple(_GOVERNANCE_KINDS):
+        return parse_governance(document)
     if kind not in (None, "ModelDeployment"):
-        known = ", ".join(("ModelDeployment", *TemplateKind))
+        known = ", ".join(("ModelDeployment", *TemplateKind, *_GOVERNANCE_KINDS))
         raise SpecError(
             f"kind: {kind!r} is not supported here; use one of {known}", code="UnknownKind"
         )
@@ -194,6 +209,24 @@ def parse_template(document: Mapping[str, Any]) -> Template:
     return template
 
 
+def parse_governance(document: Mapping[str, Any]) -> GovernanceObject:
+    """Validate a policy, an approval or an attestation, as strictly as the API server does.
+
+    Raises:
+        SpecError: The document is invalid. The message has one line per problem.
+    """
+    parsed = _validate(_GOVERNANCE_KINDS[document["kind"]], document)
+    if not _OBJECT_NAME.fullmatch(name := parsed.metadata.name):
+        raise SpecError(
+            f"metadata.name: {name!r} is not a valid name; use at most 253 lower-case letters,"
+            " digits, hyphens and dots",
+            code="InvalidValue",
+        )
+    if broken_rules := validate_governance(parsed):
+        raise SpecError.from_problems(broken_rules)
+    return parsed
+
+
 def _validate(model: type[_T], document: Mapping[str, Any]) -> _T:
     try:
         plain = json.dumps(_without_nulls(document), default=str)
@@ -237,7 +270,7 @@ def _format_error(error: Any, model: type[BaseModel]) -> str:
         case "enum":
             return f"{where}: {error['input']!r} is not one of {error['ctx']['expected']}"
         case "model_type":
-            known = ", ".join(map(to_camel, _find_fields(error["loc"], model)))
+            known = ", ".join(_find_fields(error["loc"], model))
             return f"{where}: must be an object such as {{FIELD: VALUE}}; valid fields are {known}"
         case "string_pattern_mismatch" if error["ctx"]["pattern"] == HTTPS_URL:
             return f"{where}: must be an HTTPS URL with a path, such as https://HOST/PATH"
@@ -252,7 +285,7 @@ def _format_path(loc: tuple[str | int, ...]) -> str:
 
 
 def _suggest_field(loc: tuple[str | int, ...], model: type[BaseModel]) -> str:
-    known = [to_camel(name) for name in _find_fields(loc[:-1], model)]
+    known = _find_fields(loc[:-1], model)
     near = get_close_matches(str(loc[-1]), known, n=1)
     return f"; did you mean {near[0]}?" if near else f"; valid fields are {', '.join(known)}"
 
@@ -262,7 +295,7 @@ def _find_fields(loc: tuple[str | int, ...], model: type[BaseModel]) -> tuple[st
     for part in loc:
         if isinstance(part, str):
             at = _unwrap_type(_find_annotation(at, part))
-    return tuple(at.model_fields)
+    return tuple(info.alias or to_camel(name) for name, info in at.model_fields.items())
 
 
 def _find_annotation(model: type[BaseModel], alias: str) -> Any:

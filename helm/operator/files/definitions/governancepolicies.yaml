@@ -124,6 +124,9 @@ spec:
                         type: string
                         maxLength: 20
                         pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                        x-kubernetes-validations:
+                        - rule: duration(self) <= duration('8760h')
+                          message: the duration is longer than a year; use at most 8760h
                       stage:
                         description: The required result from an earlier stage.
                         type: object
@@ -144,11 +147,17 @@ spec:
                             default: 24h
                             maxLength: 20
                             pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                            x-kubernetes-validations:
+                            - rule: duration(self) <= duration('8760h')
+                              message: the duration is longer than a year; use at most 8760h
                       retention:
                         description: How long the ledger must keep predictions. 0s removes the requirement.
                         type: string
                         maxLength: 20
                         pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                        x-kubernetes-validations:
+                        - rule: duration(self) <= duration('8760h')
+                          message: the duration is longer than a year; use at most 8760h
                   medium:
                     description: Changes to Medium.
                     type: object
@@ -194,6 +203,9 @@ spec:
                         type: string
                         maxLength: 20
                         pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                        x-kubernetes-validations:
+                        - rule: duration(self) <= duration('8760h')
+                          message: the duration is longer than a year; use at most 8760h
                       stage:
                         description: The required result from an earlier stage.
                         type: object
@@ -214,11 +226,17 @@ spec:
                             default: 24h
                             maxLength: 20
                             pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                            x-kubernetes-validations:
+                            - rule: duration(self) <= duration('8760h')
+                              message: the duration is longer than a year; use at most 8760h
                       retention:
                         description: How long the ledger must keep predictions. 0s removes the requirement.
                         type: string
                         maxLength: 20
                         pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                        x-kubernetes-validations:
+                        - rule: duration(self) <= duration('8760h')
+                          message: the duration is longer than a year; use at most 8760h
                   high:
                     description: Changes to High.
                     type: object
@@ -264,6 +282,9 @@ spec:
                         type: string
                         maxLength: 20
                         pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                        x-kubernetes-validations:
+                        - rule: duration(self) <= duration('8760h')
+                          message: the duration is longer than a year; use at most 8760h
                       stage:
                         description: The required result from an earlier stage.
                         type: object
@@ -284,11 +305,17 @@ spec:
                             default: 24h
                             maxLength: 20
                             pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                            x-kubernetes-validations:
+                            - rule: duration(self) <= duration('8760h')
+                              message: the duration is longer than a year; use at most 8760h
                       retention:
                         description: How long the ledger must keep predictions. 0s removes the requirement.
                         type: string
                         maxLength: 20
                         pattern: ^(([0-9]{1,6}(\.[0-9]{1,3})?(h|m|s))|([0-9]{1,6}ms)){1,4}$
+                        x-kubernetes-validations:
+                        - rule: duration(self) <= duration('8760h')
+                          message: the duration is longer than a year; use at most 8760h
               keys:
                 description: Keys that verify signed packages and stage results. List several to rotate
                   a key.
@@ -327,6 +354,14 @@ spec:
                       description: 'When the policy stops accepting the key. Default: never.'
                       type: string
                       format: date-time
+                  x-kubernetes-validations:
+                  - rule: (self.use == 'Stage') == has(self.stage)
+                    message: 'only a key with use: Stage has a stage, and it needs one; set or remove
+                      stage'
+                  - rule: self.publicKey.contains('-----BEGIN PUBLIC KEY-----') && !self.publicKey.contains('PRIVATE
+                      KEY')
+                    message: publicKey must be a public key in PEM format, and never a private key; use
+                      the block that starts with BEGIN PUBLIC KEY
                 maxItems: 64
                 x-kubernetes-list-map-keys:
                 - name
@@ -355,4 +390,7 @@ spec:
                       type: string
                       default: ''
                       maxLength: 512
+                  x-kubernetes-validations:
+                  - rule: self.from < self.until
+                    message: the freeze ends before it starts; set until to a time after from
                 maxItems: 64

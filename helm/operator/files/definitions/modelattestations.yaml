@@ -72,3 +72,6 @@ spec:
                 type: string
                 maxLength: 1000000
                 minLength: 1
+            x-kubernetes-validations:
+            - rule: self == oldSelf
+              message: the spec of a ModelAttestation is immutable; create a new one instead

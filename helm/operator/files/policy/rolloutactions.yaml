@@ -97,3 +97,48 @@ spec:
   policyName: trainingruns.sluice.dev
   validationActions:
   - Deny
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: modelapprovals.sluice.dev
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - sluice.dev
+      apiVersions:
+      - v1alpha1
+      operations:
+      - CREATE
+      resources:
+      - modelapprovals
+  validations:
+  - expression: '!request.userInfo.username.startsWith(''system:'')'
+    messageExpression: request.userInfo.username + ' is a service account or system user; a person must
+      make this decision with their own credentials'
+    reason: Forbidden
+  - expression: object.spec.by == request.userInfo.username
+    messageExpression: '''spec.by: must be your user name; you are authenticated as '' + request.userInfo.username'
+    reason: Forbidden
+  - expression: 'authorizer.group(''sluice.dev'').resource(''modeldeployments'').namespace(request.namespace).name(object.spec.target).check((has(object.spec.role)
+      ? ''approve-as-'' + object.spec.role.lowerAscii() : ''breakglass'')).allowed()'
+    messageExpression: 'request.userInfo.username + '' may not '' + (has(object.spec.role) ? ''approve-as-''
+      + object.spec.role.lowerAscii() : ''breakglass'') + '' modeldeployments/'' + object.spec.target
+      + ''; this requires a role with that verb, such as sluice-'' + (has(object.spec.role) ? object.spec.role.lowerAscii()
+      : ''emergency'')'
+    reason: Forbidden
+  - expression: object.spec.decision != 'Override' || timestamp(object.spec.expires) <= timestamp(object.metadata.creationTimestamp)
+      + duration('24h')
+    message: 'spec.expires: an Override lasts at most 24h; use an earlier time'
+    reason: Invalid
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: modelapprovals.sluice.dev
+spec:
+  policyName: modelapprovals.sluice.dev
+  validationActions:
+  - Deny

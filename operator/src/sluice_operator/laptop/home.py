@@ -16,6 +16,7 @@ from sluice_core.api.gate_templates import (
     index_templates,
     resolve_spec,
 )
+from sluice_core.api.governance import GovernancePolicy
 from sluice_core.api.load import parse_template
 from sluice_core.api.v1alpha1 import ModelDeployment, Spec, TemplateKind
 from sluice_core.errors import DamagedError, SpecError
@@ -119,7 +120,11 @@ class Home:
         """Store a template. Deployments that reference it use it from their next pass."""
         self._put(TEMPLATES[TemplateKind(template.kind)], template)
 
-    def _put(self, kind: Kind, document: ModelDeployment | Template) -> None:
+    def save_policy(self, policy: GovernancePolicy) -> None:
+        """Store a policy. It applies to all deployments if it matches the namespace `default`."""
+        self._put(GOVERNANCE_POLICY, policy)
+
+    def _put(self, kind: Kind, document: ModelDeployment | Template | GovernancePolicy) -> None:
         self.create()
         body = document.to_dict()
         where = {"namespace": NAMESPACE} if kind.namespaced else {}

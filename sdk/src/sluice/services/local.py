@@ -13,6 +13,7 @@ from threading import Lock, Thread
 from typing import Any
 
 from sluice_core.api.access import Access
+from sluice_core.api.governance import GovernancePolicy
 from sluice_core.api.load import Documents, load_documents
 from sluice_core.api.v1alpha1 import ModelDeployment
 from sluice_core.api.validation.deployment import find_invalid_names
@@ -20,15 +21,21 @@ from sluice_core.errors import SpecError
 from sluice_core.local.exit_watch import watch_exit
 from sluice_core.local.process import Process
 from sluice_kube.errors import ExternalError
-from sluice_kube.resources import MODEL_DEPLOYMENT, name_of
+from sluice_kube.resources import MODEL_DEPLOYMENT, Kind, name_of
 from sluice_operator.controller.restore import StatusFormatError, parse_status
 from sluice_operator.controller.status import format_earlier_rejection
 from sluice_operator.gateway.policy import ACCESS_ENFORCED, UNDECLARED, normalize_oidc
-from sluice_operator.laptop.home import Home, read_json
+from sluice_operator.laptop.home import NAMESPACE, Home, read_json
 from sluice_operator.laptop.lock import already_running_error, lock_owner_pid
 from sluice_operator.local.free_ports import LOOPBACK, PortPool, format_url, is_free
 
 from sluice.services.environment import read_user_variables
+from sluice.services.governance_objects import (
+    check_records,
+    create_record,
+    delete_governance_object,
+    warn_about_policies,
+)
 from sluice.services.home import open_home
 from sluice.services.notices import inform, warn, warn_about_cluster
 from sluice.services.object_names import DEPLOYMENT, parse_object_name
@@ -259,7 +266,7 @@ def _resolve_project(wanted: ModelDeployment, base: Path) -> ModelDeployment:
 
 
 def apply_all(home: Home, wanted: Documents) -> Iterator[str]:
-    """Store the objects in a file, templates first, and yield their names.
+    """Store the objects in a file, deployments last, and yield their names.
 
     Raises:
         SpecError: A template is missing or invalid for a deployment that uses it, or a
@@ -273,12 +280,26 @@ def apply_all(home: Home, wanted: Documents) -> Iterator[str]:
                 _check_access(home, one.spec.access)
         except SpecError as error:
             raise SpecError(f"{one.metadata.name}: {error}", code=error.code) from error
+    check_records(home.objects, NAMESPACE, wanted.governance)
+    yield from _apply_governance(home, wanted)
     for template in wanted.templates:
         home.save_template(template)
         yield f"{template.kind.lower()}/{template.metadata.name}"
     for deployment in wanted.deployments:
         home.apply(deployment)
         yield f"{DEPLOYMENT}/{deployment.metadata.name}"
+
+
+def _apply_governance(home: Home, wanted: Documents) -> Iterator[str]:
+    for one in wanted.governance:
+        if isinstance(one, GovernancePolicy):
+            home.save_policy(one)
+        else:
+            home.create()
+            create_record(home.objects, NAMESPACE, one)
+        yield f"{one.kind.lower()}/{one.metadata.name}"
+    if policies := [p.metadata.name for p in wanted.governance if isinstance(p, GovernancePolicy)]:
+        warn_about_policies(home.objects, NAMESPACE, policies)
 
 
 def _check_access(home: Home, access: Access | None) -> None:
@@ -299,21 +320,23 @@ def _affected_deployments(home: Home, wanted: Documents) -> Iterator[ModelDeploy
 
 
 def delete_object(name: str, folder: Path) -> str:
-    """Delete a deployment or a template, and describe the result.
+    """Delete an object, and describe the result.
 
     Raises:
         SpecError: No object has that kind and name.
     """
     home = open_home(folder)
-    template, plain = parse_object_name(name)
-    if template is None:
+    kind, plain = parse_object_name(name)
+    if isinstance(kind, Kind):
+        return delete_governance_object(home.objects, NAMESPACE, kind, plain)
+    if kind is None:
         home.delete(plain)
         if lock_owner_pid(home) is None:  # no servers are running that must be stopped first
             home.remove_deployment(plain)
             return f"{DEPLOYMENT}/{plain} deleted"
         return f"{DEPLOYMENT}/{plain} is being deleted"
-    home.delete_template(template, plain)
-    return f"{template.lower()}/{plain} deleted"
+    home.delete_template(kind, plain)
+    return f"{kind.lower()}/{plain} deleted"
 
 
 @contextmanager

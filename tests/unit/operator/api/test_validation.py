@@ -1,7 +1,7 @@
 """The admission rules, as evaluated in local mode."""
 
 import pytest
-from sluice_core.api.load import parse
+from sluice_core.api.load import parse, parse_documents
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.api.validation.validate import RULES, find_violations
 from sluice_core.errors import SpecError
@@ -10,7 +10,8 @@ from support.messages import assert_message
 
 KNOWN = {rule.name: rule for rule in RULES}
 CHECKED = [case for case in CASES if KNOWN[case.rule].check or KNOWN[case.rule].check_gate]
-TYPED = [case for case in CASES if case not in CHECKED and case.before is None]
+GOVERNED = [case for case in CASES if KNOWN[case.rule].holds]
+TYPED = [case for case in CASES if case not in (*CHECKED, *GOVERNED) and case.before is None]
 
 
 def name_of(case: Case) -> str:
@@ -39,6 +40,14 @@ def test_only_the_violated_rule_is_reported(case: Case) -> None:
     with pytest.raises(SpecError) as error:
         parse(case.refused)
     assert {problem.rule for problem in error.value.problems} <= {case.rule, ""}
+
+
+@pytest.mark.parametrize("case", GOVERNED, ids=name_of)
+def test_a_governance_object_is_checked_against_its_rules(case: Case) -> None:
+    assert len(parse_documents([case.accepted]).governance) == 1
+    with pytest.raises(SpecError) as error:
+        parse_documents([case.refused])
+    assert [problem.rule for problem in error.value.problems] == [case.rule]
 
 
 @pytest.mark.parametrize("case", TYPED, ids=name_of)

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 from sluice_core.api.v1alpha1 import Gate, Spec
 
@@ -36,6 +36,8 @@ class Rule:
     """
     check_gate: Callable[[Gate], str] | None = None
     """The Python check of one gate. Returns the text that follows the field path, or ""."""
+    holds: Callable[[Any], bool] | None = None
+    """The Python check of the value at `at`, for kinds other than deployments and templates."""
     allows_existing: bool = False
     """Whether the expression also runs on creation, with an optional `oldSelf`. This lets it exempt
     objects that were admitted before the rule existed.

@@ -14,6 +14,7 @@ from sluice_core.api.validation.cross_field import (
 )
 from sluice_core.api.validation.deployment import BACKEND, DEADLINES, MODEL, NAME
 from sluice_core.api.validation.gate import GATE
+from sluice_core.api.validation.governance import GOVERNANCE
 from sluice_core.api.validation.monitor import INCIDENT, MONITOR, check_unique_kpis
 from sluice_core.api.validation.retraining import RETRAINING
 from sluice_core.api.validation.rule import WITH_GATES, Rule
@@ -26,7 +27,7 @@ DURATION_RULE = Rule(
     at="*",
     cel="duration(self) <= duration('8760h')",
     message="the duration is longer than a year; use at most 8760h",
-    kinds=WITH_GATES,
+    kinds=(*WITH_GATES, "GovernancePolicy"),
 )
 """Applies to every duration field. `crd.py` attaches it to them."""
 RECORDS = (
@@ -63,6 +64,7 @@ RULES: tuple[Rule, ...] = (
     *ANSWERS,
     *AUTOSCALING,
     *STREAM,
+    *GOVERNANCE,
 )
 
 

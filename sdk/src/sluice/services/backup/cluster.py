@@ -11,6 +11,7 @@ import json
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
+from itertools import filterfalse
 from typing import IO, Final
 
 from sluice_core.controller.metadata import RESTORING_ANNOTATION, is_restoring
@@ -19,6 +20,8 @@ from sluice_kube.error_response import RequestInfo
 from sluice_kube.errors import InvalidError, NotFoundError
 from sluice_kube.interface import Plain
 from sluice_kube.resources import (
+    GOVERNANCE_POLICY,
+    MODEL_APPROVAL,
     MODEL_DEPLOYMENT,
     ROLLOUT_RUN,
     SECRET,
@@ -34,7 +37,14 @@ from sluice.services.backup.errors import BackupError, LiveDataError
 from sluice.services.backup.manifest import Contents, File
 from sluice.services.backup.part import Part
 from sluice.services.backup.restored_status import build_deployment_status, build_training_status
-from sluice.services.backup.saved_objects import KINDS, RECORDS, format_name, read_objects, send
+from sluice.services.backup.saved_objects import (
+    KINDS,
+    RECORDS,
+    format_name,
+    governs,
+    read_objects,
+    send,
+)
 from sluice.services.backup.store import Restored
 from sluice.services.backup.streams import Report
 
@@ -47,6 +57,10 @@ EMPTY_NAMESPACE: Final = "The namespace {name} has no Sluice objects, or does no
 CANNOT_CREATE: Final = (
     "{kind} {name} is missing, and this account is not allowed to create it; ask a cluster"
     " administrator to apply it"
+)
+APPROVALS_KEPT: Final = (
+    "ModelApprovals that stay in the backup, because only the approver can create one: {count}."
+    " Stable models keep serving. Run `sluice approvals` to see which need a new approval"
 )
 _DRY_RUN: Final = {"dryRun": "All", "fieldValidation": "Strict"}
 
@@ -76,7 +90,8 @@ class ClusterStore:
     def check(self, backup: Backup, file: File) -> None:
         """Dry-run the creation of each missing object, and of one record per kind and namespace."""
         tried: set[tuple[str, str]] = set()
-        for saved in _read(backup, file):
+        self._check_policies(backup, file)
+        for saved in filterfalse(_is_approval, _read(backup, file)):
             group = saved["kind"], namespace_of(saved)
             if group in tried and KINDS[saved["kind"]] in RECORDS:
                 continue
@@ -94,7 +109,11 @@ class ClusterStore:
         now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
         counts: Counter[str] = Counter()
         notes: list[str] = []
+        lost = 0
         for saved in _read(backup, file):
+            if _is_approval(saved):
+                lost += self._get(saved) is None
+                continue
             if _is_deployment(saved):
                 is_restored = self._restore_deployment(saved, backup, now)
             elif KINDS[saved["kind"]] in RECORDS:
@@ -104,11 +123,32 @@ class ClusterStore:
             counts[saved["kind"]] += is_restored
         for saved in filter(_is_deployment, _read(backup, file)):
             notes += self._release(saved, backup, now)
+        notes += [APPROVALS_KEPT.format(count=lost)] if lost else []
         summary = ", ".join(f"{count} {kind}" for kind, count in counts.items() if count)
         return Restored(summary=f"{summary or 'no objects'} restored", notes=tuple(notes))
 
     def finish(self) -> None:
         """Do nothing. The annotation is kept to show where a deployment came from."""
+
+    def _check_policies(self, backup: Backup, file: File) -> None:
+        """Check that no deployment would be restored without the policy that governed it."""
+        policies: list[Object] = []
+        for saved in _read(backup, file):  # policies come first
+            if saved["kind"] == GOVERNANCE_POLICY.kind:
+                is_missing = self._get(saved) is None and self._is_platforms(saved)
+                policies += [saved] if is_missing else []
+            elif _is_deployment(saved):
+                self._require_policy(namespace_of(saved), policies)
+
+    def _require_policy(self, namespace: str, missing: Sequence[Object]) -> None:
+        lost = next((name_of(one) for one in missing if governs(one, namespace)), None)
+        if lost and not any(governs(p, namespace) for p in self._cluster.list(GOVERNANCE_POLICY)):
+            raise BackupError(
+                f"Cannot restore the namespace {namespace} without its GovernancePolicy {lost},"
+                " because models would be released without approval; ask a cluster administrator"
+                " to apply the policy first",
+                code="PolicyMissing",
+            )
 
     def _get(self, saved: Object) -> Object | None:
         return self._cluster.get(KINDS[saved["kind"]], namespace_of(saved), name_of(saved))
@@ -166,7 +206,7 @@ class ClusterStore:
         return True
 
     def _restore_setting(self, saved: Object, backup: Backup, notes: list[str]) -> bool:
-        """Restore a template or Secret. An existing one is kept, because it may be newer."""
+        """Restore a template, policy, attestation or Secret. An existing one is kept."""
         present = self._get(saved)
         if present is None and self._is_platforms(saved):
             notes.append(CANNOT_CREATE.format(kind=saved["kind"], name=format_name(saved)))
@@ -248,6 +288,10 @@ def _read(backup: Backup, file: File) -> Iterator[Plain]:
 
 def _is_deployment(body: Object) -> bool:
     return bool(body["kind"] == MODEL_DEPLOYMENT.kind)
+
+
+def _is_approval(body: Object) -> bool:
+    return bool(body["kind"] == MODEL_APPROVAL.kind)
 
 
 def _read_origin(body: Object) -> str:

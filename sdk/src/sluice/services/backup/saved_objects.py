@@ -2,18 +2,24 @@
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from http import HTTPStatus
 from typing import Final
 
 from sluice_core.api.access import TokenSource
+from sluice_core.api.governance import PolicySpec
 from sluice_core.controller.metadata import is_deleted, is_restoring
 from sluice_kube.client import KubernetesClient, build_path
 from sluice_kube.error_response import RequestInfo, error_from_response
+from sluice_kube.errors import KindNotInstalledError, NotFoundError
 from sluice_kube.interface import Plain
 from sluice_kube.resources import (
     CLUSTER_GATE_TEMPLATE,
     GATE_TEMPLATE,
+    GOVERNANCE_POLICY,
     INCIDENT,
+    MODEL_APPROVAL,
+    MODEL_ATTESTATION,
     MODEL_DEPLOYMENT,
     ROLLOUT_RUN,
     SECRET,
@@ -31,9 +37,17 @@ RECORDS: Final = (ROLLOUT_RUN, INCIDENT, TRAINING_RUN)
 
 RolloutActions are omitted because they would run again. Their results are in the RolloutRun.
 """
+GOVERNANCE: Final = (GOVERNANCE_POLICY, MODEL_ATTESTATION, MODEL_APPROVAL)
 KINDS: Final = {
     kind.kind: kind
-    for kind in (MODEL_DEPLOYMENT, GATE_TEMPLATE, CLUSTER_GATE_TEMPLATE, SECRET, *RECORDS)
+    for kind in (
+        MODEL_DEPLOYMENT,
+        GATE_TEMPLATE,
+        CLUSTER_GATE_TEMPLATE,
+        SECRET,
+        *RECORDS,
+        *GOVERNANCE,
+    )
 }
 PAGE_SIZE: Final = 25
 """Pages are small because one RolloutRun can approach a megabyte."""
@@ -49,6 +63,7 @@ def read_objects(cluster: KubernetesClient, namespaces: Sequence[str]) -> Iterat
     """
     places = tuple(dict.fromkeys(namespaces)) or ("",)
     secrets: set[tuple[str, str]] = set()
+    yield from _read_governance(cluster, places)
     for body in _list(cluster, MODEL_DEPLOYMENT, places):
         if is_restoring(body):
             raise BackupError(
@@ -63,6 +78,22 @@ def read_objects(cluster: KubernetesClient, namespaces: Sequence[str]) -> Iterat
     yield from _list(cluster, CLUSTER_GATE_TEMPLATE, ("",))
     for kind in (GATE_TEMPLATE, *RECORDS):
         yield from _list(cluster, kind, places)
+
+
+def _read_governance(cluster: KubernetesClient, places: Sequence[str]) -> Iterator[Plain]:
+    """Yield the policies that govern the namespaces, then their attestations and approvals."""
+    # A cluster that is backed up before its upgrade lacks the CRDs.
+    with suppress(KindNotInstalledError, NotFoundError):
+        for body in _list(cluster, GOVERNANCE_POLICY, ("",)):
+            if any(not place or governs(body, place) for place in places):
+                yield body
+        for kind in (MODEL_ATTESTATION, MODEL_APPROVAL):
+            yield from _list(cluster, kind, places)
+
+
+def governs(policy: Object, namespace: str) -> bool:
+    """Return whether a GovernancePolicy matches a namespace."""
+    return PolicySpec(namespaces=policy["spec"]["namespaces"]).matches(namespace)
 
 
 def format_name(body: Object) -> str:

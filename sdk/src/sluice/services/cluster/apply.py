@@ -1,21 +1,33 @@
-"""Applies and deletes the ModelDeployments and gate templates of a cluster."""
+"""Applies and deletes ModelDeployments, gate templates and governance objects in a cluster."""
 
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
+from sluice_core.api.approval import ModelApproval
+from sluice_core.api.attestation import ModelAttestation
 from sluice_core.api.gate_templates import Template
 from sluice_core.api.load import Documents, load_documents
 from sluice_core.api.v1alpha1 import ModelDeployment, TemplateKind
+from sluice_core.api.validation.governance import GovernanceObject
 from sluice_core.errors import SpecError
-from sluice_kube.resources import CLUSTER_GATE_TEMPLATE, MODEL_DEPLOYMENT, name_of, namespace_of
+from sluice_kube.resources import MODEL_DEPLOYMENT, Kind, name_of, namespace_of
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.laptop.home import TEMPLATES
 
 from sluice.services.cluster.objects import ClusterObjects
 from sluice.services.cluster.presence import warn_if_not_installed
+from sluice.services.governance_objects import (
+    KINDS,
+    check_records,
+    create_record,
+    delete_governance_object,
+)
 from sluice.services.object_names import DEPLOYMENT, parse_object_name
 from sluice.services.target import Target, format_hint
+
+_Document = ModelDeployment | Template | GovernanceObject
+_KINDS = {kind.kind: kind for kind in (MODEL_DEPLOYMENT, *TEMPLATES.values(), *KINDS.values())}
 
 
 def apply_file(file: Path, target: Target, on_applied: Callable[[str], None]) -> list[str]:
@@ -30,7 +42,7 @@ def apply_file(file: Path, target: Target, on_applied: Callable[[str], None]) ->
 def apply_documents(
     wanted: Documents, source: str, target: Target, on_applied: Callable[[str], None]
 ) -> Target:
-    """Apply objects, templates first, and return the target with the namespace that they specify.
+    """Apply objects, deployments last, and return the target with the namespace that they specify.
 
     Args:
         wanted: The objects.
@@ -42,7 +54,7 @@ def apply_documents(
         SpecError: An object is for another namespace, or references a missing template. Nothing
             is applied in that case.
     """
-    documents: list[ModelDeployment | Template] = [*wanted.templates, *wanted.deployments]
+    documents: list[_Document] = [*wanted.governance, *wanted.templates, *wanted.deployments]
     target = replace(target, namespace=_choose_namespace(source, documents, target.namespace))
     objects = ClusterObjects(target)
     for one in wanted.deployments:
@@ -51,23 +63,27 @@ def apply_documents(
         except SpecError as error:
             raise SpecError(f"{one.metadata.name}: {error}", code=error.code) from error
     warn_if_not_installed(target)
+    check_records(objects.api, objects.namespace, wanted.governance)
     for document in documents:
-        is_deployment = isinstance(document, ModelDeployment)
-        kind = MODEL_DEPLOYMENT if is_deployment else TEMPLATES[TemplateKind(document.kind)]
-        # Send only what the file specifies, as kubectl does.
-        body = document.model_dump(
-            mode="json", by_alias=True, exclude_none=True, exclude_unset=True
-        )
-        objects.put(kind, body)
-        on_applied(f"{kind.kind.lower()}/{document.metadata.name}")
+        _store(objects, document)
+        on_applied(f"{document.kind.lower()}/{document.metadata.name}")
     return target
 
 
-def _choose_namespace(source: str, documents: list[ModelDeployment | Template], given: str) -> str:
+def _store(objects: ClusterObjects, document: _Document) -> None:
+    if isinstance(document, ModelApproval | ModelAttestation):
+        create_record(objects.api, objects.namespace, document)
+        return
+    # Send only what the file specifies, as kubectl does.
+    body = document.model_dump(mode="json", by_alias=True, exclude_none=True, exclude_unset=True)
+    objects.put(_KINDS[document.kind], body)
+
+
+def _choose_namespace(source: str, documents: list[_Document], given: str) -> str:
     """Return the namespace that -n and the file agree on, or an empty string if there is none."""
     for one in documents:
         stated = str((one.metadata.model_extra or {}).get("namespace") or "")
-        if one.kind == CLUSTER_GATE_TEMPLATE.kind or not stated:
+        if not _KINDS[one.kind].namespaced or not stated:
             continue
         if given not in {"", stated}:
             raise SpecError(
@@ -80,16 +96,18 @@ def _choose_namespace(source: str, documents: list[ModelDeployment | Template], 
 
 
 def delete_object(name: str, target: Target) -> str:
-    """Delete a deployment or a template, and describe the result.
+    """Delete an object, and describe the result.
 
     Raises:
         SpecError: There is no such object, or a deployment still references the template.
     """
-    template, plain = parse_object_name(name)
+    kind, plain = parse_object_name(name)
     objects = ClusterObjects(target)
-    if template is not None:
-        _delete_template(objects, template, plain)
-        return f"{template.lower()}/{plain} deleted"
+    if isinstance(kind, Kind):
+        return delete_governance_object(objects.api, objects.namespace, kind, plain)
+    if kind is not None:
+        _delete_template(objects, kind, plain)
+        return f"{kind.lower()}/{plain} deleted"
     rollouts = Rollouts(cluster=objects.api, namespace=objects.namespace)
     if plain not in rollouts.names():
         warn_if_not_installed(target)

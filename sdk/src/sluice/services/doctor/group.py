@@ -18,6 +18,7 @@ class Group(StrEnum):
     MLFLOW = "mlflow"
     KFP = "kfp"
     OPERATOR = "operator"
+    GOVERNANCE = "governance"
     GATEWAY = "gateway"
     MONITOR = "monitor"
     STREAMS = "streams"

@@ -85,6 +85,11 @@ class SuggestedCommands:
         """Return the command that applies this version's CRDs."""
         return self._kubectl("apply", "--server-side", "--force-conflicts", "-f", "manifests/crd")
 
+    def apply_policies(self) -> str:
+        """Return the command that applies this version's admission policies and roles."""
+        files = "manifests/policy"
+        return self._kubectl("apply", "--server-side", "--force-conflicts", "-f", files)
+
     def install(self) -> str:
         """Return the command that installs the release."""
         return self._helm("upgrade", "--install", self.release, "helm/sluice", "--create-namespace")
