@@ -33,6 +33,24 @@ class PredictionPage:
     has_more: bool = False
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RequestPart:
+    """The rows of one request that one revision predicted."""
+
+    revision: str
+    mirrored: bool
+    rows: int
+    at: float
+    """The time of the first prediction, in seconds since the epoch (UTC)."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RequestParts:
+    """The revisions that handled a request. It has no inputs or predicted values."""
+
+    parts: tuple[RequestPart, ...]
+
+
 def build_page(rows: Sequence[Sequence[Any]], last: int, prefix: str) -> PredictionPage:
     """Return the page for up to `PAGE_ROWS` + 1 rows with the columns of `LoggedPrediction`.
 

@@ -6,6 +6,7 @@ A query sums the counts that commits have stored after its cursor, along one ind
 """
 
 from abc import ABC, abstractmethod
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, fields, replace
 from itertools import pairwise
@@ -17,6 +18,8 @@ from typing_extensions import override
 
 from sluice_ledger import sums
 from sluice_ledger.monitoring import DocumentKind
+from sluice_ledger.namespaces import qualify
+from sluice_ledger.prediction_log import RequestPart, RequestParts
 from sluice_ledger.records import (
     ArmOutcomes,
     BinnedScores,
@@ -41,6 +44,7 @@ from sluice_ledger.ticks import SHOWN_CLASSES, TICK_SECONDS, age_in_ticks, last_
 from sluice_ledger.validation import Name
 
 MAX_MATURITY_SECONDS = 366 * 86_400.0
+_OWNER = "SELECT namespace FROM deployment_owner WHERE deployment = :deployment"
 _NEVER = 2**62
 """A tick after which no user has been seen, so that every prediction counts."""
 
@@ -403,4 +407,28 @@ class SkewOutcomesQuery(OfRevision[SkewOutcomes], name="skew"):
             waited_seconds=max(now - oldest, 0.0) if waiting else 0.0,
             is_logging=DocumentKind.VIEWS in documents,
             problem=documents.get(DocumentKind.SKEW_PROBLEM, ""),
+        )
+
+
+@dataclass(frozen=True, kw_only=True)
+class RequestQuery(Query[RequestParts], name="request"):
+    """Find the revisions that handled one request, and when."""
+
+    request: Name
+
+    @override
+    def evaluate(self, snapshot: Snapshot) -> RequestParts:
+        values = self.to_dict()
+        ((namespace,),) = snapshot.select(_OWNER, values) or (("",),)
+        rows = snapshot.count_request(values | {"qualified": qualify(namespace, self.request)})
+        counts, times = Counter[tuple[bool, str]](), dict[tuple[bool, str], float]()
+        for revision, mirrored, count, at in rows:
+            key = bool(mirrored), revision
+            counts[key] += count
+            times[key] = min(at, times.get(key, inf))
+        return RequestParts(
+            parts=tuple(
+                RequestPart(revision=key[1], mirrored=key[0], rows=counts[key], at=times[key])
+                for key in sorted(counts)
+            )
         )

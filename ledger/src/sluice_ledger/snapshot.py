@@ -62,5 +62,9 @@ class Snapshot(ABC):
         """Return a deployment's first `most` predictions after the cursor, for `build_page`."""
 
     @abstractmethod
+    def count_request(self, values: Values) -> Rows:
+        """Return pieces of each `RequestPart` of a deployment's `request` or `qualified` ID."""
+
+    @abstractmethod
     def count_bins(self, bins: ScoreBins, values: Values) -> tuple[tuple[int, ...], int]:
         """Count a revision's scores after the cursor by bin, and the predictions without one."""

@@ -12,6 +12,7 @@ from sluice_ledger.errors import LedgerError, RefusedError, StoreError
 from sluice_ledger.postgres.migrate import migrations
 from sluice_ledger.postgres.snapshot import PostgresSnapshot
 from sluice_ledger.postgres.store import PostgresLedger
+from sluice_ledger.queries import RequestQuery
 from sluice_ledger.records import Conflicts, MaturityQuery, PairQuery
 from sluice_ledger.url import open_ledger
 from support.ledger.queries import build_queries
@@ -306,7 +307,8 @@ def test_no_gate_query_reads_a_prediction_or_scans_a_table(ledger, monkeypatch):
 
     monkeypatch.setattr(PostgresSnapshot, "select", explain)
     for query in build_queries():
-        ledger.query(query)
+        if not isinstance(query, RequestQuery):  # no gate uses it
+            ledger.query(query)
     assert len(plans) > 20
     for plan in plans:
         assert not [line for line in plan if "Seq Scan" in line or " on prediction" in line], plan

@@ -1,9 +1,10 @@
 """A batch is stored like single predictions, and the log returns each of them once."""
 
-from dataclasses import asdict, replace
+from dataclasses import asdict, astuple, replace
 
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
 from sluice_ledger.monitoring import PAGE_ROWS
+from sluice_ledger.queries import RequestQuery
 from sluice_ledger.records import MaturityQuery
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.ledger.rows import answered, happened, truth
@@ -86,3 +87,19 @@ def test_a_packed_block_is_logged_once_even_if_it_is_unpacked_between_pages(tmp_
         cursor = ledger.read_predictions("churn", 0).cursor
         ledger.append_labels([truth("large", row=PAGE_ROWS)])
         assert read_log(ledger, cursor)[0] == expected[PAGE_ROWS:]
+        assert find_parts(ledger, "large") == [("churn-a", False, size, 1.0)]
+
+
+def find_parts(ledger, request, deployment="churn"):
+    found = ledger.query(RequestQuery(deployment=deployment, request=request))
+    return [astuple(one) for one in found.parts]
+
+
+def test_a_request_is_found_with_each_revision_that_handled_it(ledger):
+    shop, bank = ledger.in_namespace("shop"), ledger.in_namespace("bank")
+    shop.append_predictions([answered("r1", row=0), answered("r1", row=1, at=1001.0)])
+    shop.append_predictions([answered("r1", "churn-0", mirrored=True), answered("r2")])
+    bank.append_predictions([answered("r1", "churn-c")])
+    assert find_parts(shop, "r1") == [("churn-a", False, 2, 1000.0), ("churn-0", True, 1, 1000.0)]
+    assert find_parts(bank, "r1") == [("churn-c", False, 1, 1000.0)]
+    assert find_parts(bank, "r2") == find_parts(shop, "r1", "fraud") == []

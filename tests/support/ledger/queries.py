@@ -14,6 +14,7 @@ _DEFAULTS = {
     "defined_by": "churn-b",
     "columns": ("town",),
     "name": "purchase",
+    "request": "r1",
     "score": Score.NUMBER,
     "edges": (0.5, 1.5),
     "maturity_seconds": 20.0,

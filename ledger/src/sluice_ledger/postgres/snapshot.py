@@ -12,7 +12,7 @@ from datetime import date
 from sqlalchemy import Connection, text
 from typing_extensions import override
 
-from sluice_ledger.postgres.request_index import list_unindexed_days
+from sluice_ledger.postgres.request_index import RequestIndex, list_unindexed_days
 from sluice_ledger.records import Score, ScoreBins
 from sluice_ledger.score import MAX_SCORES
 from sluice_ledger.snapshot import OF_REVISION, Rows, Snapshot, StoredErrors, Values
@@ -47,6 +47,12 @@ SELECT sequence, request_id, row_index, revision, prediction, confidence, mirror
 FROM prediction
 WHERE deployment = :deployment AND sequence > :cursor AND sequence > 0 AND day > :unindexed
 ORDER BY sequence LIMIT :most
+"""
+_REQUEST = """
+SELECT revision, mirrored, COUNT(*), MIN(at) FROM prediction
+WHERE request_id IN (:request, :qualified) AND deployment = :deployment
+AND day = ANY(CAST(:days AS date[]))
+GROUP BY mirrored, revision
 """
 _COLUMNS = {Score.NUMBER: "numbers", Score.CONFIDENCE: "confidences"}
 
@@ -93,6 +99,12 @@ class PostgresSnapshot(Snapshot):
     def read_log(self, values: Values) -> Rows:
         unindexed = max(list_unindexed_days(self.connection), default=date.min)
         return self.select(_LOG, {**values, "unindexed": unindexed})
+
+    @override
+    def count_request(self, values: Values) -> Rows:
+        index = RequestIndex(self.connection)
+        index.find_stored((values["request"], values["qualified"]))
+        return self.select(_REQUEST, {**values, "days": index.days})
 
     @override
     def count_bins(self, bins: ScoreBins, values: Values) -> tuple[tuple[int, ...], int]:

@@ -15,6 +15,12 @@ from sluice_ledger.snapshot import Rows, Snapshot, StoredErrors, Values
 from sluice_ledger.sqlite import predictions
 from sluice_ledger.sqlite.write import unpack_errors
 
+# The unary plus makes SQLite use the index of request IDs.
+_REQUEST = """
+SELECT revision, mirrored, {size}, at FROM {table}
+WHERE request_id IN (:request, :qualified) AND +deployment = :deployment
+"""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SqliteSnapshot(Snapshot):
@@ -52,6 +58,11 @@ class SqliteSnapshot(Snapshot):
     @override
     def read_log(self, values: Values) -> Rows:
         return predictions.read_log(self.connection, values)
+
+    @override
+    def count_request(self, values: Values) -> Rows:
+        rows = self.select(_REQUEST.format(size=1, table="prediction"), values)
+        return [*rows, *self.select(_REQUEST.format(size="size", table="block"), values)]
 
     @override
     def count_bins(self, bins: ScoreBins, values: Values) -> tuple[tuple[int, ...], int]:
