@@ -8,6 +8,8 @@ import signal
 import sys
 from importlib import import_module
 from importlib.util import find_spec
+from tempfile import gettempdir
+from uuid import uuid4
 
 import pytest
 from support.environment import isolate
@@ -28,6 +30,8 @@ pytest_plugins = [
 ]
 
 isolate(os.environ)
+# Commands keep the audit events that a cluster did not accept there.
+os.environ["XDG_STATE_HOME"] = f"{gettempdir()}/sluice-state-{uuid4().hex}"
 
 if platform.machine() == "x86_64":
     # With AVX-512, numpy's logarithm differs in the last bit from the first release's records,

@@ -11,11 +11,11 @@ spec:
 apiVersion: pipelines.kubeflow.org/v2beta1
 kind: PipelineVersion
 metadata:
-  name: train-flights-late-c3be455dcc84
+  name: train-flights-late-7bcf7cfe9356
   namespace: kubeflow
 spec:
   description: Trains flights-late
-  displayName: train-flights-late-c3be455dcc84
+  displayName: train-flights-late-7bcf7cfe9356
   pipelineName: train-flights-late
   pipelineSpec:
     components:
@@ -509,6 +509,8 @@ spec:
                       constant: flights-late
                   tracking_uri:
                     componentInputParameter: pipelinechannel--tracking_uri
+                  trainer:
+                    componentInputParameter: pipelinechannel--trainer
               retryPolicy:
                 backoffDuration: 30s
                 backoffFactor: 2.0
@@ -703,6 +705,8 @@ spec:
               parameterType: STRING
             pipelinechannel--tracking_uri:
               parameterType: STRING
+            pipelinechannel--trainer:
+              parameterType: STRING
       comp-fingerprint:
         executorLabel: exec-fingerprint
         inputDefinitions:
@@ -824,6 +828,10 @@ spec:
             name:
               parameterType: STRING
             tracking_uri:
+              parameterType: STRING
+            trainer:
+              defaultValue: ''
+              isOptional: true
               parameterType: STRING
         outputDefinitions:
           artifacts:
@@ -1142,12 +1150,13 @@ spec:
             - "\nimport kfp\nfrom kfp import dsl\nfrom kfp.dsl import *\nfrom typing import *\n\ndef register(\n\
               \    package: Input[Model],\n    report: Input[HTML],\n    tracking_uri: str,\n    artifacts:\
               \ str,\n    name: str,\n    alias: str,\n    registered: Output[Artifact],\n    serving:\
-              \ Input[Artifact] | None = None,\n) -> str:\n    \"\"\"Register the package if it meets\
-              \ all requirements, and return the version.\"\"\"\n    from sluice_components.register.stage\
+              \ Input[Artifact] | None = None,\n    trainer: str = \"\",\n) -> str:\n    \"\"\"Register\
+              \ the package if it meets all requirements, and return the version.\"\"\"\n    from sluice_components.register.stage\
               \ import register_plain\n\n    location = {\n        \"tracking_uri\": tracking_uri,\n \
               \       \"artifacts\": artifacts,\n        \"name\": name,\n        \"alias\": alias,\n\
-              \    }\n    tested = serving.path if serving else \"\"\n    registered.metadata.update(register_plain(package.path,\
-              \ location, report.path, tested))\n    return str(registered.metadata[\"version\"])\n\n"
+              \        \"trainer\": trainer,\n    }\n    tested = serving.path if serving else \"\"\n\
+              \    registered.metadata.update(register_plain(package.path, location, report.path, tested))\n\
+              \    return str(registered.metadata[\"version\"])\n\n"
             env:
             - name: HOME
               value: /tmp
@@ -1299,6 +1308,8 @@ spec:
                   componentInputParameter: commit
                 pipelinechannel--tracking_uri:
                   componentInputParameter: tracking_uri
+                pipelinechannel--trainer:
+                  componentInputParameter: trainer
             taskInfo:
               name: training
           notify:
@@ -1342,6 +1353,10 @@ spec:
             isOptional: true
             parameterType: STRING
           tracking_uri:
+            defaultValue: ''
+            isOptional: true
+            parameterType: STRING
+          trainer:
             defaultValue: ''
             isOptional: true
             parameterType: STRING
@@ -1502,6 +1517,10 @@ spec:
                   envVar: MLFLOW_REGISTRY_URI
                 - configMapKey: MLFLOW_S3_ENDPOINT_URL
                   envVar: MLFLOW_S3_ENDPOINT_URL
+                - configMapKey: SLUICE_LEDGER_URL
+                  envVar: SLUICE_LEDGER_URL
+                - configMapKey: SLUICE_LEDGER_NAMESPACE
+                  envVar: SLUICE_LEDGER_NAMESPACE
                 optional: true
               emptyDirMounts:
               - mountPath: /tmp
@@ -1523,6 +1542,14 @@ spec:
                 secretNameParameter:
                   runtimeValue:
                     constant: sluice-pipeline
+              - keyToEnv:
+                - envVar: SLUICE_LEDGER_TOKEN
+                  secretKey: training-token
+                optional: true
+                secretName: sluice-ledger
+                secretNameParameter:
+                  runtimeValue:
+                    constant: sluice-ledger
               securityContext:
                 runAsGroup: '65532'
                 runAsNonRoot: true

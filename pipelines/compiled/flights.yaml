@@ -7,6 +7,7 @@
 #    base: str [Default: '']
 #    commit: str [Default: '']
 #    tracking_uri: str [Default: '']
+#    trainer: str [Default: '']
 components:
   comp-evaluate:
     executorLabel: exec-evaluate
@@ -498,6 +499,8 @@ components:
                   constant: flights-late
               tracking_uri:
                 componentInputParameter: pipelinechannel--tracking_uri
+              trainer:
+                componentInputParameter: pipelinechannel--trainer
           retryPolicy:
             backoffDuration: 30s
             backoffFactor: 2.0
@@ -692,6 +695,8 @@ components:
           parameterType: STRING
         pipelinechannel--tracking_uri:
           parameterType: STRING
+        pipelinechannel--trainer:
+          parameterType: STRING
   comp-fingerprint:
     executorLabel: exec-fingerprint
     inputDefinitions:
@@ -813,6 +818,10 @@ components:
         name:
           parameterType: STRING
         tracking_uri:
+          parameterType: STRING
+        trainer:
+          defaultValue: ''
+          isOptional: true
           parameterType: STRING
     outputDefinitions:
       artifacts:
@@ -1143,13 +1152,15 @@ deploymentSpec:
           \ *\n\ndef register(\n    package: Input[Model],\n    report: Input[HTML],\n\
           \    tracking_uri: str,\n    artifacts: str,\n    name: str,\n    alias:\
           \ str,\n    registered: Output[Artifact],\n    serving: Input[Artifact]\
-          \ | None = None,\n) -> str:\n    \"\"\"Register the package if it meets\
-          \ all requirements, and return the version.\"\"\"\n    from sluice_components.register.stage\
-          \ import register_plain\n\n    location = {\n        \"tracking_uri\": tracking_uri,\n\
-          \        \"artifacts\": artifacts,\n        \"name\": name,\n        \"\
-          alias\": alias,\n    }\n    tested = serving.path if serving else \"\"\n\
-          \    registered.metadata.update(register_plain(package.path, location, report.path,\
-          \ tested))\n    return str(registered.metadata[\"version\"])\n\n"
+          \ | None = None,\n    trainer: str = \"\",\n) -> str:\n    \"\"\"Register\
+          \ the package if it meets all requirements, and return the version.\"\"\"\
+          \n    from sluice_components.register.stage import register_plain\n\n  \
+          \  location = {\n        \"tracking_uri\": tracking_uri,\n        \"artifacts\"\
+          : artifacts,\n        \"name\": name,\n        \"alias\": alias,\n     \
+          \   \"trainer\": trainer,\n    }\n    tested = serving.path if serving else\
+          \ \"\"\n    registered.metadata.update(register_plain(package.path, location,\
+          \ report.path, tested))\n    return str(registered.metadata[\"version\"\
+          ])\n\n"
         env:
         - name: HOME
           value: /tmp
@@ -1306,6 +1317,8 @@ root:
               componentInputParameter: commit
             pipelinechannel--tracking_uri:
               componentInputParameter: tracking_uri
+            pipelinechannel--trainer:
+              componentInputParameter: trainer
         taskInfo:
           name: training
       notify:
@@ -1349,6 +1362,10 @@ root:
         isOptional: true
         parameterType: STRING
       tracking_uri:
+        defaultValue: ''
+        isOptional: true
+        parameterType: STRING
+      trainer:
         defaultValue: ''
         isOptional: true
         parameterType: STRING
@@ -1509,6 +1526,10 @@ platforms:
               envVar: MLFLOW_REGISTRY_URI
             - configMapKey: MLFLOW_S3_ENDPOINT_URL
               envVar: MLFLOW_S3_ENDPOINT_URL
+            - configMapKey: SLUICE_LEDGER_URL
+              envVar: SLUICE_LEDGER_URL
+            - configMapKey: SLUICE_LEDGER_NAMESPACE
+              envVar: SLUICE_LEDGER_NAMESPACE
             optional: true
           emptyDirMounts:
           - mountPath: /tmp
@@ -1530,6 +1551,14 @@ platforms:
             secretNameParameter:
               runtimeValue:
                 constant: sluice-pipeline
+          - keyToEnv:
+            - envVar: SLUICE_LEDGER_TOKEN
+              secretKey: training-token
+            optional: true
+            secretName: sluice-ledger
+            secretNameParameter:
+              runtimeValue:
+                constant: sluice-ledger
           securityContext:
             runAsGroup: '65532'
             runAsNonRoot: true

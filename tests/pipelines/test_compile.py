@@ -116,13 +116,14 @@ def test_no_task_installs_anything(ir):
         assert "pip install" not in " ".join(one["command"])
 
 
-def test_only_locations_and_the_commit_are_parameters_with_defaults_from_the_settings(project):
+def test_only_locations_and_the_origin_are_parameters_with_defaults_from_the_settings(project):
     cluster = cluster_with(base="s3://raw/tumours", tracking_uri="http://mlflow:5000")
     parameters = documents(project, cluster)[0]["root"]["inputDefinitions"]["parameters"]
     assert {name: one["defaultValue"] for name, one in parameters.items()} == {
         "artifacts": "",
         "base": "s3://raw/tumours",
         "commit": "",
+        "trainer": "",
         "tracking_uri": "http://mlflow:5000",
     }
 

@@ -1,6 +1,7 @@
 """The workspace directory, which holds all outputs of local training."""
 
 import fcntl
+import getpass
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -13,11 +14,21 @@ from sluice_package.private_folder import OWNER_ONLY, make_private
 
 from sluice_components.errors import ProjectError
 
+AUDIT_FOLDER = "audit"
+"""The audit events of training and registration."""
 HOLDS = (
     *("mlflow.db*", "artifacts", "outputs", "cache", "logs", "reports", "run.lock"),
-    *("snapshots-*", "data", "projects"),
+    *("snapshots-*", "data", "projects", AUDIT_FOLDER),
 )
 """Glob patterns for everything that a workspace contains."""
+
+
+def find_user() -> str:
+    """Return the name that the audit log shows for this user. It is not authenticated."""
+    try:
+        return os.environ.get("SLUICE_ACTOR") or getpass.getuser()
+    except (KeyError, OSError):  # a container may run under a UID that has no name
+        return ""
 
 
 def make_workspace(root: Path) -> None:

@@ -33,6 +33,7 @@ LEDGER_STEPS: Final = {
     "predict": "serving-token",
     "fingerprint-reviews": "training-token",
     "add-reviews": "training-token",
+    "register": "training-token",
 }
 """Steps that use the ledger, each with the key of its token in the ledger's Secret."""
 

@@ -17,7 +17,12 @@ from sluice_components.ingest.snapshot import share_snapshots
 from sluice_components.project.config import Project
 from sluice_components.quarantine import format_reasons, write_spreadsheet_of
 from sluice_components.serving_report import ServingReport
-from sluice_components.workspace import lock_workspace, make_workspace, record_project_folder
+from sluice_components.workspace import (
+    find_user,
+    lock_workspace,
+    make_workspace,
+    record_project_folder,
+)
 
 from sluice_pipelines.cache import content_key
 from sluice_pipelines.child_processes import stop_children_on_interrupt
@@ -100,6 +105,7 @@ def run_local(  # noqa: PLR0913 - all but the project are keyword-only, and half
     runner: ModuleRunner | None = None,
     settings: ClusterSettings | None = None,
     commit: str = "",
+    trainer: str = "",
 ) -> TrainingResult:
     """Train, evaluate, package and register; steps whose content is unchanged are reused.
 
@@ -111,6 +117,7 @@ def run_local(  # noqa: PLR0913 - all but the project are keyword-only, and half
         runner: Runs the steps. Starting one early gives it more time to import libraries.
         settings: Their `base`, `tracking_uri` and `artifacts` override the local ones.
         commit: The commit to record. Defaults to that of `base`.
+        trainer: The name for the audit log. Defaults to the current user.
 
     Raises:
         PipelineFailedError: A step failed; nothing was registered.
@@ -128,6 +135,7 @@ def run_local(  # noqa: PLR0913 - all but the project are keyword-only, and half
             "tracking_uri": remote.tracking_uri or place.tracking_uri,
             "artifacts": remote.artifacts if remote.tracking_uri else str(place.artifacts),
             "commit": commit or find_commit(base),
+            "trainer": trainer or find_user(),
         }
         with _use_or_start(runner) as used:
             with (

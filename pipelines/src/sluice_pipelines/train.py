@@ -1,7 +1,7 @@
 """The training pipeline of one project, from its sources to a registered package.
 
 The project's sections are constants in the compiled pipeline, so the YAML file in Kubeflow fully
-describes what it does. Only locations and the commit are parameters.
+describes what it does. Only locations, the commit and the trainer are parameters.
 """
 
 from collections.abc import Mapping
@@ -78,8 +78,9 @@ def training_graph(
         tracking_uri: str = defaults.tracking_uri,
         artifacts: str = defaults.artifacts,
         commit: str = "",
+        trainer: str = "",
     ) -> Outputs:
-        return builder.add_tasks(_Parameters(base, tracking_uri, artifacts, commit))
+        return builder.add_tasks(_Parameters(base, tracking_uri, artifacts, commit, trainer))
 
     return pipeline
 
@@ -99,6 +100,7 @@ class _Parameters(NamedTuple):
     tracking_uri: str
     artifacts: str
     commit: str
+    trainer: str
 
 
 class _GraphBuilder(TaskList):
@@ -266,6 +268,7 @@ class _GraphBuilder(TaskList):
             "artifacts": self._given.artifacts,
             "name": self._project.registered_name,
             "alias": self._project.registration.alias,
+            "trainer": self._given.trainer,
             **self._test_serving(packaged, holdout),
         }
         return self.add(register, arguments, is_cached=False)["registered"]

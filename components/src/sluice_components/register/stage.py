@@ -10,9 +10,10 @@ from typing import Any, Final
 
 from sluice_package.package import ModelPackage
 
-from sluice_components.errors import RegistryUnavailableError
+from sluice_components.errors import AcceptanceError, RegistryUnavailableError
 from sluice_components.evaluation_report import pack_report
 from sluice_components.model_source import locate_version
+from sluice_components.register.audit import build_events, record_events
 from sluice_components.register.checks import (
     open_complete_package,
     read_evaluation,
@@ -65,6 +66,8 @@ class RegistryLocation:
     alias: str
     artifacts: str = ""
     """Artifact directory or URI for a new experiment. If empty, the server's default is used."""
+    trainer: str = ""
+    """The user that the audit log names. It is not part of the package."""
 
 
 def register(
@@ -94,7 +97,11 @@ def register(
         require_serving_report(package, serving)
     version = _find_reusable_version(client, package, location, is_accepted=is_accepted)
     if version is None or (serving and serving.refusals):
-        version = _log_and_register(client, package, location, report, serving)
+        try:
+            version = _log_and_register(client, package, location, report, serving)
+        except AcceptanceError:
+            _record(client, package, location, None)
+            raise
     elif serving and _is_active(client, version.run):
         log_serving(client, version.run, serving)
     if key and version.digest == package.digest:
@@ -105,8 +112,19 @@ def register(
         log.warning("%s was reused and not signed; sign it with `sluice package sign`", uri)
     if pod := os.environ.get("KFP_POD_NAME"):
         client.set_model_version_tag(location.name, version.version, KUBEFLOW_POD_TAG, pod)
+    _record(client, package, location, version)  # before the alias can start a rollout
     client.set_registered_model_alias(location.name, location.alias, version.version)
     return version
+
+
+def _record(
+    client: Any,
+    package: ModelPackage,
+    location: RegistryLocation,
+    version: RegisteredVersion | None,
+) -> None:
+    events = build_events(package, location.name, version, location.trainer)
+    record_events(client, location.tracking_uri, version, events)
 
 
 def copy_version(folder: Path, location: RegistryLocation) -> RegisteredVersion:

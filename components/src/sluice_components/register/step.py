@@ -21,6 +21,7 @@ def register(
     alias: str,
     registered: Output[Artifact],
     serving: Input[Artifact] | None = None,
+    trainer: str = "",
 ) -> str:
     """Register the package if it meets all requirements, and return the version."""
     from sluice_components.register.stage import register_plain
@@ -30,6 +31,7 @@ def register(
         "artifacts": artifacts,
         "name": name,
         "alias": alias,
+        "trainer": trainer,
     }
     tested = serving.path if serving else ""
     registered.metadata.update(register_plain(package.path, location, report.path, tested))

@@ -16,7 +16,7 @@ from sluice_pipelines.progress import OnProgress
 from sluice_pipelines.settings import ClusterSettings
 from sluice_pipelines.train import ClusterTarget
 
-from sluice_monitor.retraining.launcher import Request
+from sluice_monitor.retraining.launcher import TRAINER, Request
 
 TERMINATION_SECONDS: Final = 300
 log = logging.getLogger(__name__)
@@ -59,7 +59,11 @@ def _start_once(
     text = compile_pipeline(project, ClusterTarget(settings=settings))
     uploaded = kubeflow.upload(pipeline, text)
     return kubeflow.start(
-        uploaded, {}, experiment=pipeline, account=settings.service_account, name=name
+        uploaded,
+        {"trainer": TRAINER},
+        experiment=pipeline,
+        account=settings.service_account,
+        name=name,
     )
 
 

@@ -28,6 +28,9 @@ _ENDS: Final = frozenset(
     }
 )
 
+TRAINER = "sluice-monitor"
+"""The name that the audit log shows for a retraining."""
+
 
 class LaunchError(SluiceError):
     """The task in `spec.retraining` cannot start until a user corrects the configuration."""

@@ -38,7 +38,7 @@ from sluice_pipelines.progress import OnProgress, show_progress
 from sluice_pipelines.settings import FILE, ClusterSettings, load_settings
 
 from sluice_monitor.retraining.fingerprints import take_fingerprints
-from sluice_monitor.retraining.launcher import Report, Request
+from sluice_monitor.retraining.launcher import TRAINER, Report, Request
 
 _OUTAGES: Final = (
     StoreUnavailableError,
@@ -201,6 +201,7 @@ class _Training:
                 on_progress=on_progress,
                 runner=self.options.runner,
                 settings=self.settings,
+                trainer=TRAINER,
             )
         except PipelineFailedError as error:
             if self.options.is_cluster:  # the file is deleted with the Pod

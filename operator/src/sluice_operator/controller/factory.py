@@ -19,6 +19,7 @@ from sluice_kube.errors import SluiceError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.login import login
 from sluice_kube.resources import EVENT, Object, name_of, namespace_of
+from sluice_ledger.interface import Ledger
 from sluice_ledger.url import open_ledger
 
 from sluice_operator.controller.clock import SteadyClock
@@ -192,7 +193,7 @@ class ClientFactory:
             resolve=resolver.resolve,
             registry=registry,
             prometheus=self._open_prometheus(prometheus) if prometheus else None,
-            ledger=self._open_ledger(ledger, namespace) if ledger else None,
+            ledger=self._open_ledger(namespace) if ledger else None,
             ledger_url=ledger if ledger.startswith(SERVED) else "",
         )
 
@@ -213,15 +214,10 @@ class ClientFactory:
             self._prometheus[url] = PrometheusCache(api, refresh, settings.matchers)
         return self._prometheus[url]
 
-    def _open_ledger(self, url: str, namespace: str) -> LedgerEvidence:
-        settings = self._settings
-        token = LedgerToken(secret=settings.ledger_token_secret, key=settings.ledger_token_key)
+    def _open_ledger(self, namespace: str) -> LedgerEvidence:
         if namespace not in self._ledgers:
-            self._ledgers[namespace] = LedgerEvidence(
-                partial(open_with_secret, self._cluster, namespace, url, token)
-                if token.secret
-                else partial(open_ledger, url, namespace)
-            )
+            connect = partial(connect_ledger, self._settings, self._cluster, namespace)
+            self._ledgers[namespace] = LedgerEvidence(connect)
         return self._ledgers[namespace]
 
     def _open_registry(self, url: str, tracking: str) -> tuple[ModelUriResolver, RegistrySync]:
@@ -231,6 +227,15 @@ class ClientFactory:
             sync = RegistrySync(resolver.registry, read_only=read_only)
             self._registries[url, tracking] = resolver, sync
         return self._registries[url, tracking]
+
+
+def connect_ledger(settings: Settings, cluster: KubernetesApi, namespace: str) -> Ledger:
+    """Open the ledger of a namespace with the operator's token."""
+    url = settings.ledger.replace(NAMESPACE, namespace)
+    token = LedgerToken(secret=settings.ledger_token_secret, key=settings.ledger_token_key)
+    if token.secret:
+        return open_with_secret(cluster, namespace, url, token)
+    return open_ledger(url, namespace)
 
 
 def dependencies_factory(
@@ -305,6 +310,7 @@ def build_operator(settings: Settings) -> Operator:
         cluster=workers,
         recorder_cluster=recorders,
         monitor_cluster=monitors,
+        open_ledger=partial(connect_ledger, settings, recorders) if settings.ledger else None,
         leadership=elector,
         build_dependencies=dependencies_factory(settings, quotas),
     )

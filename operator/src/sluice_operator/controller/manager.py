@@ -17,6 +17,8 @@ from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import ClusterError
 from sluice_kube.interface import KubernetesApi
 
+from sluice_operator.controller.audit.sender import OpenLedger
+from sluice_operator.controller.audit.writer import AuditSources, AuditWriter
 from sluice_operator.controller.event_handler import EventHandler
 from sluice_operator.controller.gateway.gateways import Gateways
 from sluice_operator.controller.intervals import PollIntervals
@@ -90,6 +92,8 @@ class Operator:
     """The recorders' separate connections, so that a rollback never waits for a record."""
     monitor_cluster: KubernetesClient | None = None
     """The client that watches ModelMonitors. Without it, deployments show no monitor status."""
+    open_ledger: OpenLedger | None = None
+    """Opens the ledger that has a namespace's audit log. Without it, nothing is recorded."""
     leadership: Leadership
     build_dependencies: Callable[[KubernetesApi, ObjectCache, PendingActions], Dependencies]
     """Builds the reconciler's dependencies from a client that writes only while leading."""
@@ -146,8 +150,14 @@ class Operator:
             StreamIntervals(active=seconds / 2, idle=seconds * 2, status=STREAM_STATUS_SECONDS),
             self.queue.add,
         )
+        built = self.build_dependencies(fenced, self.store, self.pending_actions)
+        audit = AuditWriter(
+            self.open_ledger
+            and AuditSources(self.open_ledger, self.recorder_cluster, self.store, built.clock)
+        )
         dependencies = replace(
-            self.build_dependencies(fenced, self.store, self.pending_actions),
+            built,
+            audit=audit,
             gateway=lambda body, _: (
                 self.gateways.build_conditions(body) + self.gateways.build_user_conditions(body)
             ),
@@ -156,7 +166,7 @@ class Operator:
             notifier=notifier,
             namesakes=Namesakes(self.store, self.settings.sharing, self.queue.add).build_conditions,
         )
-        dependencies.monitors.notify = notifier.notify = self.queue.add
+        dependencies.monitors.notify = notifier.notify = audit.notify = self.queue.add
         for registry in dependencies.all_registries:
             registry.notify = self.queue.add
         self._dependencies = dependencies
@@ -178,6 +188,7 @@ class Operator:
             export_traces(SERVICE) as self.recorder.on_run,
             export_metrics(self.metrics.registry, SERVICE),
             self._dependencies.notifier.run(self.may_write),
+            self._dependencies.audit.run(),
         ):
             self._run()
 
@@ -328,6 +339,7 @@ class Operator:
         """
         self.reconciler.forget_all()
         self.queue.clear()
+        self._dependencies.audit.lead(self.settings.namespaces)
         self._acting = True
         for key in self.event_handler.deployments():
             self.queue.add(key)

@@ -26,6 +26,7 @@ from sluice_kube.errors import (
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import FINALIZER, MODEL_DEPLOYMENT, Object, name_of, namespace_of
 
+from sluice_operator.controller.audit.writer import AuditWriter
 from sluice_operator.controller.correction import find_corrections
 from sluice_operator.controller.desired_spec import resolve_desired_spec, uses_templates
 from sluice_operator.controller.intervals import PollIntervals
@@ -100,6 +101,7 @@ class Dependencies:
     """Returns the condition of a deployment whose names another namespace also uses."""
     monitors: MonitorStates = field(default_factory=MonitorStates)
     notifier: Notifier = field(default_factory=Notifier)
+    audit: AuditWriter = field(default_factory=AuditWriter)
     gateway: Callable[[Object, Spec], tuple[Condition, ...]] = lambda _body, _spec: ()
     """Returns the access and fallback conditions. Called in each pass before any routing."""
     is_unguarded: Callable[[Object], bool] = lambda _body: False
@@ -146,6 +148,7 @@ class Reconciler:
         for key in tuple(self._states):
             self._deps.registry_of(key).forget(key)
         self._deps.notifier.forget_all()
+        self._deps.audit.forget_all()
         self._states.clear()
 
     def urgent_keys(self) -> tuple[Key, ...]:
@@ -172,6 +175,7 @@ class Reconciler:
             self._problems.pop(key, None)
             self._deps.registry_of(key).forget(key)
             self._deps.notifier.forget(key)
+            self._deps.audit.forget(key)
             return None
         problems: list[str] = []
         try:
@@ -206,6 +210,7 @@ class Reconciler:
         state.wanted = resolve_desired_spec(
             body, self._deps.store, state.status, state.wanted, state.kept
         )
+        self._deps.audit.observe(body, state)
         spec = self._read_external(key, state, body, state.wanted.spec, problems)
         if not is_deleted(body) and _is_name_taken(state):
             return self._wait(state, body, state.wanted.spec, WAITING_FOR_NAME)
@@ -272,6 +277,7 @@ class Reconciler:
     ) -> float | None:
         if not state.sure:
             body = self._fence_old_writes(state, body, spec)
+            self._deps.audit.observe(body, state)
         deleted = is_deleted(body) or state.status.phase is Phase.TERMINATING
         body = body if deleted else self._ensure_finalizer(body)
         clients = self._deps.clients(body, spec)
@@ -288,12 +294,12 @@ class Reconciler:
         if memory.unwritten:
             problems.append(memory.unwritten)
         if memory.inputs == state.settled:
-            _queue_records(memory)
+            _queue_records(memory, self._deps.audit)
             return self._requeue_delay(memory)
         _note_answer(memory, refused)
         if state.failure.text:
             problems.append(f"cannot update the model servers or routes: {state.failure.text}")
-        _queue_records(memory)
+        _queue_records(memory, self._deps.audit)
         if self._is_gone(key, memory.result):
             self._remove_finalizer(body)
             return None
@@ -463,7 +469,7 @@ def _note_answer(memory: ObjectMemory, refused: SluiceError | None) -> None:
     state.buffer.note(PendingWrites(events=list(build_correction_events(edits, now))))
 
 
-def _queue_records(memory: ObjectMemory) -> None:
+def _queue_records(memory: ObjectMemory, audit: AuditWriter) -> None:
     """Buffer everything that the pass must write other than the status."""
     state, done = memory.state, memory.result
     writes = pending_writes(done)
@@ -474,4 +480,6 @@ def _queue_records(memory: ObjectMemory) -> None:
     state.limit = done.seen.serving.limit
     state.buffer.note(PendingWrites(events=list(warnings)))
     state.buffer.note(journal_entry(state, done))
-    state.buffer.note(orphaned_actions(state, done))
+    orphaned = orphaned_actions(state, done)
+    state.buffer.note(orphaned)
+    audit.observe(memory.body, state, actions=(*orphaned.actions, *writes.actions))

@@ -13,6 +13,8 @@ from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import (
     CLUSTER_GATE_TEMPLATE,
     GATE_TEMPLATE,
+    GOVERNANCE_POLICY,
+    MODEL_APPROVAL,
     MODEL_DEPLOYMENT,
     MODEL_MONITOR,
     ROLLOUT_ACTION,
@@ -20,6 +22,8 @@ from sluice_kube.resources import (
     namespace_of,
 )
 
+from sluice_operator.controller.audit.sender import OpenLedger
+from sluice_operator.controller.audit.writer import AuditSources, AuditWriter
 from sluice_operator.controller.event_handler import EventHandler
 from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.metrics import Deployments
@@ -33,14 +37,17 @@ from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.folder_watch import FolderWatch
 from sluice_operator.laptop.gateway_sync import GatewaySync
-from sluice_operator.laptop.home import Home
+from sluice_operator.laptop.home import NAMESPACE, Home
 from sluice_operator.registry.interface import ModelRegistry
 from sluice_operator.registry.sync import RegistrySync
 from sluice_operator.rollout.interfaces import Clients
 from sluice_operator.rollout.status import Status
 from sluice_operator.streams.watch import StreamIntervals, StreamRunner, StreamWatch
 
-WATCHED_KINDS = (GATE_TEMPLATE, CLUSTER_GATE_TEMPLATE, MODEL_DEPLOYMENT, ROLLOUT_ACTION)
+WATCHED_KINDS = (
+    *(GATE_TEMPLATE, CLUSTER_GATE_TEMPLATE, GOVERNANCE_POLICY, MODEL_APPROVAL),
+    *(MODEL_DEPLOYMENT, ROLLOUT_ACTION),
+)
 WATCH_SECONDS = 0.1
 """The interval between polls of the files."""
 REGISTRY_SECONDS = 2.0
@@ -81,6 +88,7 @@ class Controller:
         streams: StreamRunner | None = None,
         notifier: Notifier | None = None,
         on_run: RunListener = ignore_run,
+        open_ledger: OpenLedger | None = None,
     ) -> None:
         """`tell` receives every event, and is retried if it raises. `clock` must be monotonic."""
         self.tell = tell
@@ -99,6 +107,9 @@ class Controller:
         self.registry, self._monitors = RegistrySync(registry), MonitorStates()
         self._notifier = notifier or Notifier()
         self.registry.notify = self._monitors.notify = self._notifier.notify = self._queue.add
+        sources = open_ledger and AuditSources(open_ledger, home.objects, store, clients.clock)
+        self.audit, self._is_recording = AuditWriter(sources, clock), False
+        self.audit.notify = self._queue.add
         self._streams = (
             StreamWatch(streams, store, STREAM_INTERVALS, self._queue.add) if streams else None
         )
@@ -113,6 +124,7 @@ class Controller:
             monitors=self._monitors,
             streams=self._streams,
             notifier=self._notifier,
+            audit=self.audit,
             gateway=gateway.apply if gateway else lambda *_: (),
         )
         self._reconciler = Reconciler(dependencies, POLL_INTERVALS)
@@ -126,7 +138,7 @@ class Controller:
     def run(self, stop: threading.Event) -> None:
         """Run until `stop` is set."""
         streams = self._streams.run() if self._streams else nullcontext()
-        with self.registry.run(REGISTRY_SECONDS), streams, self._notifier.run():
+        with self.registry.run(REGISTRY_SECONDS), streams, self._notifier.run(), self.audit.run():
             while not stop.is_set():
                 self.reconcile_due()
                 stop.wait(WATCH_SECONDS)
@@ -135,6 +147,9 @@ class Controller:
         """Reconcile every deployment that is due."""
         for change in self._watch.poll():
             self._event_handler(*change)
+        if not self._is_recording:  # the cache must be complete first
+            self._is_recording = True
+            self.audit.lead((NAMESPACE,))
         self._read_monitors()
         for changed in self._gateway.poll() if self._gateway else ():
             self._queue.add(changed)

@@ -57,10 +57,12 @@ KINDS = (
     *(MODEL_MONITOR, INCIDENT, TRAINING_RUN),
     *(GOVERNANCE_POLICY, MODEL_APPROVAL, MODEL_ATTESTATION),
 )
+PENDING_AUDIT = "audit-pending"
+"""The folder of events that commands could not add to the audit log yet."""
 KNOWN_FILES = (
     *("objects", "runs", "spool", "logs", "envoy", "servers", "lock", "looked", "endpoint.json"),
     *("ledger.db*", "earlier", "deployments", "templates", "actions", "status", "view", "tokens"),
-    *("features.db*", "receivers.yaml"),
+    *("features.db*", "receivers.yaml", PENDING_AUDIT),
 )
 """All entries of a state directory, including those of earlier versions."""
 MAX_FINISHED_ACTIONS = 100

@@ -40,6 +40,8 @@ class PodRun:
     workspace: Path
     claim: str = ""
     """The PersistentVolumeClaim mounted at `outputs`, or empty for a folder on the node."""
+    trainer: str = ""
+    """The name for the audit log."""
     timeouts: PodTimeouts = field(default_factory=PodTimeouts)
 
 
@@ -64,7 +66,8 @@ def run_pods(
     """
     require_remote_sources(project, run.cluster.settings.base)
     graph = training_graph(project, cluster=run.cluster)
-    finished = run_graph_in_pods(graph, {"commit": find_commit(folder)}, run, on_progress)
+    parameters = {"commit": find_commit(folder), "trainer": run.trainer}
+    finished = run_graph_in_pods(graph, parameters, run, on_progress)
     return build_result(finished, Workspace(root=run.workspace.absolute()).reports)
 
 

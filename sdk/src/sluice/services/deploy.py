@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from sluice_components.errors import RegistrationError
 from sluice_components.project.yaml_document import parse_value
+from sluice_components.register.audit import build_registration_event
 from sluice_components.register.stage import RegistryLocation, copy_version
 from sluice_core.api.load import Documents, parse_documents
 from sluice_core.errors import ModelNotFoundError, SpecError
@@ -21,6 +22,7 @@ from sluice_operator.rollout.quality import find_quality_gates
 from sluice_package.package import ModelPackage
 
 from sluice.services import local
+from sluice.services.audit_events import submit_event
 from sluice.services.cluster import apply as cluster
 from sluice.services.cluster.objects import ClusterObjects
 from sluice.services.deployment_file import build_default_gate, format_deployment, inspect_cluster
@@ -168,6 +170,7 @@ def _publish(model: ModelVersion, workspace: Path, registry: Registry) -> str:
         _check_digest(own, model.uri, package.digest, model.digest)
         place = RegistryLocation(tracking_uri=registry.uri, name=model.name, alias="")
         copied = copy_version(package.folder, place)
+        submit_event(registry.target, build_registration_event(package, copied, ""))
     uri = format_version(copied.name, copied.version)
     with registry.open_package(uri) as stored:  # verifies the files that model servers will load
         _check_digest(registry, uri, stored.digest, model.digest)

@@ -56,6 +56,7 @@ from sluice_operator.rollout.model_interface import ModelInterface
 from sluice_operator.streams.local import LocalStreams
 from sluice_package.atomic_write import write_text_atomically
 
+from sluice.services.audit_events import follow_pending
 from sluice.services.error_messages import KNOWN_ERRORS, format_error
 from sluice.services.local_labels import run_label_server
 from sluice.services.local_views import fill_on_resolve
@@ -106,6 +107,7 @@ def serve(
             run_label_server(home, exposed=place.is_exposed) as labels,
             LocalEngine(replace(place, label_port=labels), runtime, resolve) as engine,
             _run_monitor(home, workspace, metrics_port) as metrics,
+            follow_pending(home, workspace),
             export_metrics(metrics, SERVICE),
             export_traces(SERVICE) as on_run,
             closing(LocalStreams(home.root, home.ledger_url)) as streams,
@@ -120,6 +122,7 @@ def serve(
                 streams=streams,
                 notifier=Notifier(find_receivers_file(home.root)),
                 on_run=on_run,
+                open_ledger=lambda _namespace: open_ledger(home.ledger_url),
             )
             for collector in controller.collectors:
                 metrics.register(collector)

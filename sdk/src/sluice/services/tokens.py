@@ -9,10 +9,12 @@ from sluice_core.api.access import TokenSource
 from sluice_core.errors import SpecError
 from sluice_kube.errors import SluiceError
 from sluice_kube.resources import MODEL_DEPLOYMENT
+from sluice_ledger.audit import AuditKind, derive_event_id
 from sluice_operator.gateway import token_file
 from sluice_operator.gateway.token_file import TokenRecord
 from sluice_operator.laptop.home import Home
 
+from sluice.services.audit_events import record_event
 from sluice.services.cluster.presence import warn_if_not_installed
 from sluice.services.home import report_new_home
 from sluice.services.notices import warn
@@ -55,6 +57,7 @@ def create_token(target: Target, name: str, client: str) -> NewToken:
 
     with report_new_home(target):
         store.update(append)
+    _record_change(target, name, record, "created")
     return NewToken(record=record, secret=token, place=store.describe(), warning=warning)
 
 
@@ -93,6 +96,8 @@ def revoke_tokens(
         return _join_lines(line for line in lines if token_file.parse_line(line) not in revoked)
 
     store.update(remove)
+    for record in revoked:
+        _record_change(target, name, record, "revoked")
     _warn(warning)
     return revoked
 
@@ -123,6 +128,12 @@ def _open_store(target: Target, name: str) -> tuple[FileStore | SecretStore, str
         return SecretStore(rollouts.cluster, rollouts.namespace, *source.locate(name)), warning
     home = Home(root=target.home)
     return FileStore(home, home.locate_tokens(*source.locate(name))), warning
+
+
+def _record_change(target: Target, name: str, record: TokenRecord, change: str) -> None:
+    data = {"change": change, "client": record.client, "id": record.id}
+    event_id = derive_event_id(name, record.client, record.id, change)
+    record_event(target, AuditKind.TOKEN, event_id, data=data, deployment=name)
 
 
 def _require_name(what: str, name: str) -> None:

@@ -21,8 +21,12 @@ from sluice_components.register.stage import (
     register_plain,
 )
 from sluice_components.registry import Reference, connect, folder_of, set_champion, version_by_alias
+from sluice_components.registry_address import sqlite_file
 from sluice_components.row_use import summarize_rows
 from sluice_components.serving_report import ServingReport
+from sluice_ledger.audit import AuditEntry, AuditQuery, list_entries
+from sluice_ledger.audit.folder import EventFolder
+from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_package.digest import content_paths, sha256_of_file
 from sluice_package.manifest import manifest_of
 from sluice_package.verify import verify
@@ -215,6 +219,44 @@ def test_a_failed_rule_refuses_the_package_and_records_a_failed_run(shelf, tmp_p
     (run,) = client.search_runs([experiment])
     assert (run.info.status, run.data.tags["sluice.accepted"]) == ("FAILED", "false")
     assert client.search_model_versions(f"name='{shelf.name}'") == []
+    (entry,) = read_log(shelf, tmp_path / "ledger.db", verify(tmp_path / "package").digest)
+    assert (entry.kind, entry.data["accepted"]) == ("training", False)
+
+
+def read_log(shelf: RegistryLocation, file: Path, digest: str) -> list[AuditEntry]:
+    """Deliver the workspace's events to a new ledger, and return those of one package."""
+    with SqliteLedger(file) as ledger:
+        folder = EventFolder(sqlite_file(shelf.tracking_uri).parent / "audit", keep=True)
+        assert folder.deliver(ledger) == []
+        entries = list_entries(ledger, AuditQuery(digest=digest))
+        return [one for one in entries if shelf.name in json.dumps(one.data)]
+
+
+def test_training_and_registration_are_recorded_once_with_the_trainer(trips, shelf, tmp_path):
+    for _ in range(2):
+        version = register(trips, replace(shelf, trainer="author@example.com"))
+    entries = read_log(shelf, tmp_path / "ledger.db", version.digest)
+    assert [one.kind for one in entries] == ["training", "registration"]
+    lineage = json.loads((trips / "sluice" / "lineage.json").read_text())
+    for one in entries:
+        assert (one.actor, one.data["run"]) == ("author@example.com", version.run)
+        assert one.data["data"]["raw"] == lineage["data"]["raw"]
+        assert one.data["code"] == lineage["code"]["digest"]
+
+
+def test_a_run_that_cannot_reach_the_log_is_recorded_by_the_next_run(
+    trips, shelf, tmp_path, monkeypatch
+):
+    file = tmp_path / "ledger.db"
+    file.write_text("not a database, so the ledger is unavailable")
+    monkeypatch.setenv("SLUICE_LEDGER_URL", f"sqlite:///{file}")
+    register(trips, replace(shelf, trainer="first"))
+    file.unlink()
+    with SqliteLedger(file) as ledger:
+        register(trips, replace(shelf, name=f"{shelf.name}-2", trainer="second"))
+        actors = [one.actor for one in list_entries(ledger, AuditQuery())]
+    assert actors == ["second", "second", "first", "first"]
+    assert "sluice.audit" not in connect(shelf.tracking_uri).get_model_version(shelf.name, "1").tags
 
 
 def test_a_modified_package_is_refused_with_the_file_name(trips, shelf, tmp_path):

@@ -41,6 +41,6 @@ def test_gates_in_a_shared_ledger_count_only_their_own_namespace(tmp_path):
             ledger.in_namespace(namespace).append_predictions([answered("r")])
             ledger.in_namespace(namespace).append_labels([truth("r", label)])
     for namespace, wrong in (("shop", 0), ("bank", 1)):
-        with closing(factory._open_ledger(url, namespace)) as evidence:
+        with closing(factory._open_ledger(namespace)) as evidence:
             (window,) = evidence.windows("churn", (query,))
         assert (window.stable.total, window.stable.bad) == (1, wrong)

@@ -15,6 +15,7 @@ from sluice_components.imported.request import ImportRequest, ModelImportError
 from sluice_components.imported.sample import format_names
 from sluice_components.imported.stage import Imported, import_model
 from sluice_components.project.config import Registration
+from sluice_components.register.audit import build_registration_event
 from sluice_components.register.stage import RegistryLocation, register
 from sluice_components.registry import RegisteredVersion
 from sluice_components.registry_address import find_default_uri
@@ -24,6 +25,7 @@ from sluice_package.digest import MANIFEST
 from sluice_package.package import ModelPackage
 from sluice_package.trial import try_package
 
+from sluice.services.audit_events import find_actor, submit_event
 from sluice.services.deployment_file import advise_on_file
 from sluice.services.environment import STORE_LOCK
 from sluice.services.model_registry import tracking_uri
@@ -223,11 +225,19 @@ def _check_server(made: Imported, package: ModelPackage) -> Iterator[str]:
 
 
 def _register(package: ModelPackage, options: ImportSettings) -> RegisteredVersion:
+    actor = find_actor(options.place)
     with _open_destination(options) as (uri, artifacts):
         place = RegistryLocation(
-            tracking_uri=uri, name=options.name, alias=options.alias, artifacts=artifacts
+            tracking_uri=uri,
+            name=options.name,
+            alias=options.alias,
+            artifacts=artifacts,
+            trainer=actor,
         )
-        return register(package.folder, place)
+        version = register(package.folder, place)
+    if options.place.is_cluster:
+        submit_event(options.place, build_registration_event(package, version, actor))
+    return version
 
 
 @contextmanager

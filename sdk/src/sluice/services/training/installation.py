@@ -1,7 +1,7 @@
 """`sluice train -n`: uploads the local sources, and trains with the installation's settings."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final
 from urllib.parse import urlsplit
@@ -128,12 +128,16 @@ class ClusterTraining:
         project = options.load_project()
         self._require_registry(options)
         options = self._provide_sources(project, options)
+        with suppress(ClusterError):
+            options = replace(options, trainer=installation.api.whoami())
         if mode.pods:
             return train_in_pods(options, mode.workspace, installation.api)
         if is_kubeflow:
             return self._train_in_kubeflow(options, project)
-        commit = find_commit(options.file.parent)
-        name = start_job(installation.api, project, options.load_cluster(), commit, mode.key)
+        commit, cluster = find_commit(options.file.parent), options.load_cluster()
+        name = start_job(
+            installation.api, project, cluster, commit, mode.key, trainer=options.trainer
+        )
         return self._follow_job(name, options)
 
     def _uses_kubeflow(self, options: PipelineOptions) -> bool:

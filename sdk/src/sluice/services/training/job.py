@@ -37,8 +37,14 @@ _LONGEST_NAME: Final = 63
 _TIMEOUTS: Final = PodTimeouts(poll=1.0)
 
 
-def start_job(
-    api: KubernetesClient, project: Project, cluster: ClusterTarget, commit: str, key: str = ""
+def start_job(  # noqa: PLR0913 - two are optional
+    api: KubernetesClient,
+    project: Project,
+    cluster: ClusterTarget,
+    commit: str,
+    key: str = "",
+    *,
+    trainer: str = "",
 ) -> str:
     """Create the Job and the ConfigMap with its request, and return their name.
 
@@ -57,6 +63,7 @@ def start_job(
         "settings": settings.model_dump(mode="json", exclude_unset=True),
         "manifest": pack(dict(cluster.manifest)),
         "commit": commit,
+        "trainer": trainer,
     }
     job = api.post(JOB, _build_job(metadata, settings, "tune" if project.tune else "train"))
     owner = {key: job[key] for key in ("apiVersion", "kind")}

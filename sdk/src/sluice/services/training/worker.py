@@ -83,6 +83,7 @@ def _train(request: dict[str, Any], runner: ModuleRunner, reporter: _Reporter) -
         runner=runner,
         settings=settings,
         commit=request["commit"],
+        trainer=request.get("trainer", ""),
     )
     whole = summarize(result, project)
     summary = {key: value for key, value in whole.data.items() if key not in _DELETED_WITH_POD}

@@ -1,0 +1,1 @@
+"""Records what the operator observes and decides in the audit log."""

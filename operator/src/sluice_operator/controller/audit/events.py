@@ -1,0 +1,257 @@
+"""Derives audit events from stored objects and statuses.
+
+The ID of an event depends only on stored state, so a new process derives the same ID and the log
+keeps the event once. docs/reference/audit-entries.md lists the data of each kind.
+"""
+
+import json
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from datetime import datetime
+from typing import Final
+
+from pydantic import ValidationError
+from sluice_core.api.approval import ApprovalDecision
+from sluice_core.api.governance import PolicySpec
+from sluice_core.api.status import RegistryStatus
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.controller.metadata import generation
+from sluice_core.phase import IDLE_PHASES
+from sluice_core.text import format_message, hide_passwords
+from sluice_core.types import Revision
+from sluice_kube.interface import Plain
+from sluice_kube.resources import MODEL_APPROVAL, Object, name_of, namespace_of
+from sluice_ledger.audit import AuditEntry, AuditEvent, AuditKind, derive_event_id
+
+from sluice_operator.controller.model_names import name_model
+from sluice_operator.message import get_code
+from sluice_operator.rollout.status import ALL_TRAFFIC, Attempt, Status
+
+OPERATOR: Final = "sluice-operator"
+STATE_KINDS: Final = frozenset({AuditKind.DEPLOYMENT, AuditKind.CLEARANCE, AuditKind.POLICY})
+"""Kinds whose state can recur. Their ID is a fingerprint, which the sender chains to the last."""
+_REFUSALS: Final = frozenset({ApprovalDecision.REJECT, ApprovalDecision.REVOKE})
+_GATE_FIELDS: Final = ("name", "role", "metric", "verdict", "samples", "message")
+
+
+def build_deployment_event(body: Object, spec: Spec, now: datetime) -> AuditEvent:
+    """Return the spec in effect, with its owner, purpose and declared risk class."""
+    plain, uid = spec.to_dict(), body["metadata"]["uid"]
+    plain["model"]["uri"] = hide_passwords(spec.model.uri)
+    data = {"uid": uid, "generation": generation(body), **plain.get("governance", {})}
+    return AuditEvent(
+        id=derive_event_id(uid, generation(body), json.dumps(plain, sort_keys=True)),
+        time=now,
+        kind=AuditKind.DEPLOYMENT,
+        actor=OPERATOR,
+        deployment=name_of(body),
+        digest=spec.model.digest,
+        data=data | {"spec": plain},
+    )
+
+
+def build_deletion_event(name: str, uid: str, now: datetime) -> AuditEvent:
+    """Return the deletion of a deployment."""
+    return AuditEvent(
+        id=derive_event_id(uid, "deleted"),
+        time=now,
+        kind=AuditKind.DEPLOYMENT,
+        actor=OPERATOR,
+        deployment=name,
+        data={"uid": uid, "deleted": True},
+    )
+
+
+def build_clearance_event(name: str, governance: Plain, now: datetime) -> AuditEvent:
+    """Return `status.governance`. A message that only counts time does not change the ID."""
+    data = {key: value for key, value in governance.items() if key != "refusals"}
+    return AuditEvent(
+        id=derive_event_id(json.dumps(_omit_messages(data), sort_keys=True)),
+        time=now,
+        kind=AuditKind.CLEARANCE,
+        actor=OPERATOR,
+        deployment=name,
+        digest=data.get("digest", ""),
+        data=data,
+    )
+
+
+def _omit_messages(value: object) -> object:
+    if isinstance(value, dict):
+        return {k: _omit_messages(v) for k, v in value.items() if k not in {"message", "waiting"}}
+    return list(map(_omit_messages, value)) if isinstance(value, list) else value
+
+
+def identify_traffic(status: Status) -> tuple[int, str]:
+    """Return the epoch, and the phase of a first model, which starts to serve within one epoch."""
+    return status.epoch, "" if status.stable else status.phase.value
+
+
+def build_traffic_event(
+    uid: str, status: Status, registry: RegistryStatus | None, time: datetime
+) -> AuditEvent:
+    """Return the traffic that the status demands, with every loaded revision."""
+    routing = status.routing
+    shares = (
+        ("stable" if status.stable else "first", routing.stable, ALL_TRAFFIC - routing.weight, 0),
+        ("candidate", routing.candidate, routing.weight, routing.mirror),
+        ("previous", routing.previous, 0, 0),
+        ("standby", routing.standby, 0, 0),
+    )
+    loaded = [(role, one.name, weight, mirror) for role, one, weight, mirror in shares if one]
+    revisions = [
+        {**_describe(one, registry), "role": role, "weight": weight, "mirror": mirror}
+        for role, one, weight, mirror in shares
+        if one
+    ]
+    newest = routing.candidate or routing.stable
+    # A rollback proceeds without a status write, so a later process may reuse its epoch.
+    return AuditEvent(
+        id=derive_event_id(uid, *identify_traffic(status), loaded),
+        time=time,
+        kind=AuditKind.TRAFFIC,
+        actor=OPERATOR,
+        deployment=status.deployment,
+        digest=newest.digest if newest else "",
+        data={
+            "uid": uid,
+            "epoch": status.epoch,
+            "attempt": status.attempt,
+            "phase": status.shown_phase,
+            "revisions": revisions,
+        },
+    )
+
+
+def estimate_traffic_time(body: Object, status: Status, now: datetime) -> datetime:
+    """Return a time from which the traffic of an earlier process is known to have applied."""
+    known = status.since if status.phase in IDLE_PHASES else status.steady_since
+    return min(now, max(known or now, find_creation_time(body, now)))
+
+
+def find_creation_time(body: Object, now: datetime) -> datetime:
+    """Return when an object was created. The API server's clock may be ahead of the operator's."""
+    stamp = body["metadata"].get("creationTimestamp")
+    return min(datetime.fromisoformat(stamp), now) if stamp else now
+
+
+def build_verdict_event(
+    body: Object, ended: Attempt, registry: RegistryStatus | None
+) -> AuditEvent:
+    """Return the outcome of an attempt. The ID has no UID, because a restore changes that."""
+    shown = body.get("status") or {}
+    gates = shown.get("gates", ()) if shown.get("attempt") == ended.number else ()
+    return AuditEvent(
+        id=derive_event_id(name_of(body), ended.number, ended.outcome, ended.ended_at.timestamp()),
+        time=ended.ended_at,
+        kind=AuditKind.VERDICT,
+        actor=OPERATOR,
+        deployment=name_of(body),
+        digest=ended.revision.digest,
+        data={
+            **_describe(ended.revision, registry),
+            "attempt": ended.number,
+            "outcome": ended.outcome.value,
+            "code": get_code(ended.cause),
+            "cause": format_message(ended.cause),
+            "peakWeight": ended.peak_weight,
+            "gates": [{key: one[key] for key in _GATE_FIELDS if key in one} for one in gates],
+        },
+    )
+
+
+def build_action_event(action: Object, result: Plain) -> AuditEvent:
+    """Return a RolloutAction with its result."""
+    spec = action["spec"]
+    return AuditEvent(
+        id=action["metadata"]["uid"],
+        time=datetime.fromisoformat(result["at"]),
+        kind=AuditKind.ACTION,
+        actor=spec.get("by", ""),
+        deployment=spec["target"],
+        data={key: spec.get(key, "") for key in ("verb", "revision", "reason")}
+        | {key: result.get(key, "") for key in ("state", "message", "model")},
+    )
+
+
+def build_lost_action_event(name: str, uid: str, now: datetime) -> AuditEvent:
+    """Return a placeholder, which the log ignores if it has the action that a status names."""
+    message = "A RolloutAction was executed, and deleted before it could be recorded"
+    return AuditEvent(
+        id=uid, time=now, kind=AuditKind.ACTION, deployment=name, data={"message": message}
+    )
+
+
+def build_approval_event(body: Object, now: datetime) -> AuditEvent:
+    """Return a ModelApproval, which may also be a rejection, a revocation or an override."""
+    spec, metadata = dict(body.get("spec") or {}), body["metadata"]
+    is_override = spec.get("decision") == ApprovalDecision.OVERRIDE
+    return AuditEvent(
+        id=metadata["uid"],
+        time=find_creation_time(body, now),
+        kind=AuditKind.OVERRIDE if is_override else AuditKind.APPROVAL,
+        actor=spec.pop("by", ""),
+        namespace=namespace_of(body),
+        deployment=spec.pop("target", ""),
+        digest=spec.pop("digest", ""),
+        data=spec | {"name": name_of(body), "created": metadata.get("creationTimestamp")},
+    )
+
+
+def restore_refusal(event: AuditEvent | AuditEntry) -> Object | None:
+    """Return the ModelApproval of a rejection or revocation, or None for any other event."""
+    if event.kind != AuditKind.APPROVAL or event.data.get("decision") not in _REFUSALS:
+        return None
+    spec = {**event.data, "by": event.actor, "target": event.deployment, "digest": event.digest}
+    metadata = {"name": spec.pop("name", ""), "creationTimestamp": spec.pop("created", None)}
+    return {
+        "apiVersion": MODEL_APPROVAL.api_version,
+        "kind": MODEL_APPROVAL.kind,
+        "metadata": metadata | {"namespace": event.namespace, "uid": event.id},
+        "spec": spec,
+    }
+
+
+def build_policy_event(policies: Sequence[Object], namespace: str, now: datetime) -> AuditEvent:
+    """Return the policies that govern a namespace, which may be none."""
+    matching = sorted(_select_policies(policies, namespace), key=name_of)
+    listed = [{"name": name_of(one), "spec": one.get("spec")} for one in matching]
+    return AuditEvent(
+        id=derive_event_id(json.dumps(listed, sort_keys=True)),
+        time=now,
+        kind=AuditKind.POLICY,
+        actor=OPERATOR,
+        data={"policies": listed} if listed else {},
+    )
+
+
+def _select_policies(policies: Sequence[Object], namespace: str) -> Iterator[Object]:
+    for body in policies:
+        with suppress(ValidationError):  # an invalid policy may be meant for any namespace
+            if not PolicySpec.model_validate(body.get("spec")).matches(namespace):
+                continue
+        yield body
+
+
+def build_gap_event(
+    deployment: str, period: tuple[datetime, datetime], reason: str, message: str
+) -> AuditEvent:
+    """Return a period for which the log is incomplete."""
+    since, until = period
+    return AuditEvent(
+        id=derive_event_id(deployment, reason, since.timestamp(), until.timestamp()),
+        time=until,
+        kind=AuditKind.GAP,
+        actor=OPERATOR,
+        deployment=deployment,
+        data={"since": since.isoformat(), "reason": reason, "message": message},
+    )
+
+
+def _describe(revision: Revision, registry: RegistryStatus | None) -> Plain:
+    return {
+        "revision": revision.name,
+        "model": hide_passwords(name_model(revision, registry)),
+        "uri": hide_passwords(revision.uri),
+        "digest": revision.digest,
+    }
