@@ -46,7 +46,7 @@ pytestmark = pytest.mark.timeout(1500)
 
 @pytest.fixture(scope="module")
 def deployment(stack: Stack) -> Deployment:
-    return Deployment(stack=stack, name=MODEL, slo="0.1")
+    return Deployment(stack=stack, name=MODEL, slo="0.1", least_shadow="15s")
 
 
 @pytest.fixture(scope="module")
@@ -456,7 +456,7 @@ def test_a_release_with_serving_models_is_not_uninstalled(stack, deployment) -> 
 
 
 def test_an_uninstall_keeps_the_data_and_a_new_release_resumes_with_it(
-    stack, deployment, better
+    stack, deployment, narrow
 ) -> None:
     before, stable = claims(), deployment.status()["stable"]["name"]
     stack.helm("uninstall", "sluice", "--no-hooks", "--wait")
@@ -466,7 +466,7 @@ def test_an_uninstall_keeps_the_data_and_a_new_release_resumes_with_it(
         stack.install()
         stack.await_ready()
     assert len(versions(MODEL)) == 3
-    assert deployment.await_phase("RolledBack", better)["stable"]["name"] == stable
+    assert deployment.await_phase("RolledBack", narrow)["stable"]["name"] == stable
     users = Users(stack=stack, plan=Plan(model=MODEL))
     users.start()
     eventually(lambda: answered(users)[stable] > 100, within=120, every=1.0)
