@@ -6,6 +6,7 @@ from itertools import islice
 
 import pytest
 import sluice as api
+from sluice.services.features import catalog
 from sluice.services.features.filling import FillRequest, fill_repeatedly
 from sluice.services.features.inventory import Scope
 from sluice.services.features.store_access import complete_views
@@ -45,6 +46,20 @@ def deploy(folder, stable):
     body = build_deployment(NAMESPACE, str(stable))
     stored = home.objects.put(MODEL_DEPLOYMENT, body)
     home.objects.replace_status(MODEL_DEPLOYMENT, stored | {"status": body["status"]})
+
+
+def test_slow_listing_does_not_make_a_view_stale(shop, monkeypatch):
+    run(shop, "fill", "--at", NOON)
+    clock = [int(datetime.fromisoformat(NOON).timestamp()) * 10**6]
+    take_inventory = catalog.take_inventory
+
+    def take_a_year(*arguments):
+        clock[0] += timedelta(days=365) // timedelta(microseconds=1)
+        return take_inventory(*arguments)
+
+    monkeypatch.setattr(catalog, "read_clock", lambda: clock[0])
+    monkeypatch.setattr(catalog, "take_inventory", take_a_year)
+    assert [view.state for view in api.Client().features()] == ["ok", "ok"]
 
 
 def test_views_are_listed_filled_and_read(shop):

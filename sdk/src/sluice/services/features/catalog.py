@@ -26,6 +26,7 @@ def list_features(scope: Scope) -> list[FeatureView]:
     """Return the views of the project, of the deployed and registered models, and of the store."""
     with open_target_store(scope.target, scope.store) as store:
         stored = {status.spec.digest: status for status in store.list_views()}
+        now = read_clock()  # before the inventory, whose duration is not part of a copy's age
     with open_scope_registry(scope) as registry:
         found = take_inventory(scope, registry)
         needed = {view.spec.digest: view for view in drop_repeats(found.views)}
@@ -33,7 +34,6 @@ def list_features(scope: Scope) -> list[FeatureView]:
             _add_registered(found, registry.uri)
     for gap in found.gaps:
         warn(gap.message)
-    now = read_clock()
     for status in (stored[digest] for digest in needed if digest in stored):
         warn_if_expired(status, now)
     views = {digest: describe_view(one.spec, one, now) for digest, one in stored.items()}
