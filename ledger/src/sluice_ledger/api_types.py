@@ -1,10 +1,11 @@
 """The HTTP API of the ledger service: paths, request bodies and responses."""
 
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, Self
 
-from pydantic import AwareDatetime, BaseModel, ConfigDict, Field, RootModel
+from pydantic import AwareDatetime, BaseModel, ConfigDict, Field, RootModel, model_validator
 
 from sluice_ledger.audit import AuditKind
+from sluice_ledger.erasure import MAX_SUBJECTS, ErasureList
 from sluice_ledger.monitoring import Document, LabelledPage, ReviewPage, SummaryPage
 from sluice_ledger.prediction_log import PredictionPage
 from sluice_ledger.served_rows import SkewVerdict, WaitingPage
@@ -25,6 +26,7 @@ TARGETS = "/v1/targets"
 ARRIVAL = "/v1/arrival"
 CONFLICTS = "/v1/conflicts"
 ERASURES = "/v1/erasures"
+ERASURE_LIST = "/v1/erasure-list"
 SUMMARIES = "/v1/summaries"
 ACTIVITY = "/v1/activity"
 LABELLED = "/v1/labelled-answers"
@@ -167,6 +169,54 @@ class ErasureOut(_Said):
     """Rows deleted from the review queue. Omitted if 0."""
     served_rows: int = 0
     """Rows deleted from the log of served features. Omitted if 0."""
+
+
+_Subjects = Annotated[list[Subject], Field(max_length=MAX_SUBJECTS)]
+
+
+class ErasureListBody(_Said):
+    """The erasure list, or a part of it."""
+
+    digests: dict[Annotated[str, Field(pattern="^[0-9a-f]{64}$")], list[EntityDigest]]
+    """The keyed digests of the erased subjects, by key. All are in hexadecimal."""
+    entity_keys: list[Name] = []
+    """The names of the keys of feature views whose values are subjects."""
+
+    @classmethod
+    def of(cls, erasures: ErasureList) -> Self:
+        """Convert a list."""
+        items = sorted(erasures.digests.items())
+        digests = {key.hex(): sorted(one.hex() for one in own) for key, own in items if own}
+        return cls(digests=digests, entity_keys=sorted(erasures.entity_keys))
+
+    def to_list(self) -> ErasureList:
+        """Return the list."""
+        items = self.digests.items()
+        digests = {bytes.fromhex(key): frozenset(map(bytes.fromhex, own)) for key, own in items}
+        return ErasureList(digests, frozenset(self.entity_keys))
+
+
+class ErasureListIn(BaseModel):
+    """One change to the erasure list."""
+
+    model_config = ConfigDict(
+        frozen=True, extra="forbid", strict=True, use_attribute_docstrings=True
+    )
+
+    erase: _Subjects = []
+    """Subjects to erase."""
+    dry_run: bool = False
+    """Whether to only count the records of `erase`."""
+    allow: _Subjects = []
+    """Subjects whose new requests are to be recorded again."""
+    apply: ErasureListBody | None = None
+    """A copy of the list, to apply again."""
+
+    @model_validator(mode="after")
+    def _require_one_change(self) -> Self:
+        if sum(map(bool, (self.erase or self.dry_run, self.allow, self.apply))) > 1:
+            raise ValueError("specify only one of erase, allow and apply; dry_run is for erase")
+        return self
 
 
 class ActivityIn(BaseModel):

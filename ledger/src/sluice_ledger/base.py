@@ -18,6 +18,7 @@ from sluice_ledger.queries import Query, Result
 from sluice_ledger.query_methods import QueryMethods
 from sluice_ledger.records import Conflicts, KpiEvent, Label, Prediction
 from sluice_ledger.snapshot import Snapshot
+from sluice_ledger.subject_index import SubjectIndex
 from sluice_ledger.ticks import to_tick
 from sluice_ledger.validation import validate_records
 
@@ -134,6 +135,10 @@ class DatabaseLedger(NamespacedStore, SqlAuditLog, ClosableLedger):
             is_behind = snapshot.tick < now
         if is_behind:
             self._store_tick(now)
+
+    def _admit(self, index: SubjectIndex, batches: Sequence[RecordBatch]) -> None:
+        links = [one for batch in batches for one in batch.subjects]
+        index.admit(links, {one.request_id for batch in batches for one in batch.records})
 
     def _append_one(self, batch: RecordBatch, refusals: Sequence[Refusal]) -> BatchResult:
         (result,) = self.append([replace(batch, namespace=self._namespace)])

@@ -5,21 +5,25 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.errors import Refusal
 from sluice_ledger.label_parser import LabelParser, may_be_predicted, refusal_reason
 from sluice_ledger.records import KpiEvent, Label, Prediction
 
 MAX_REPORTED = 100
 """Maximum conflicts and rejections listed individually per request. All of them are counted."""
+ALL_ROWS = -1
+"""The row that stands for a whole request."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RequestSubject:
-    """The person that a request is about."""
+    """The person that a request, or one of its rows, is about."""
 
     request_id: str
     subject: bytes
-    """Digest of the subject's key. The key itself is never stored."""
+    """The SHA-256 digest of the subject. A ledger stores only a keyed digest of it."""
+    row: int = ALL_ROWS
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -125,12 +129,27 @@ def digest_user(user: str) -> str:
     return hashlib.sha256(user.encode(errors="replace")).hexdigest()
 
 
-def find_subjects(records: Iterable[Any]) -> tuple[RequestSubject, ...]:
-    """Return the subject of each request whose records name one."""
-    named = dict.fromkeys((one.request_id, one.subject) for one in records if one.subject)
+def find_subjects(records: Sequence[Any]) -> tuple[RequestSubject, ...]:
+    """Return the subjects of requests and rows that some records of one type name."""
+    named = [(one.request_id, ALL_ROWS, one.subject) for one in records if one.subject]
+    if records and hasattr(records[0], "row_subject"):
+        named += [(one.request_id, one.row, one.row_subject) for one in records if one.row_subject]
+    return _link(named)
+
+
+def find_block_subjects(blocks: Sequence[PredictionBlock]) -> tuple[RequestSubject, ...]:
+    """Return the result of `find_subjects` for the rows of blocks."""
+    named = [(one.request_id, ALL_ROWS, one.subject) for one in blocks if one.subject]
+    for one in blocks:
+        rows = enumerate(one.row_subjects or (), one.first_row)
+        named += [(one.request_id, row, subject) for row, subject in rows if subject]
+    return _link(named)
+
+
+def _link(named: Iterable[tuple[str, int, str]]) -> tuple[RequestSubject, ...]:
     return tuple(
-        RequestSubject(request_id=request_id, subject=sha256_digest(subject))
-        for request_id, subject in named
+        RequestSubject(request_id=request_id, subject=sha256_digest(subject), row=row)
+        for request_id, row, subject in dict.fromkeys(named)
     )
 
 

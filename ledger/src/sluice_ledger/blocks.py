@@ -22,12 +22,15 @@ class PredictionBlock:
     segments: dict[str, list[str]] | None = None
     """The segment of each row, by segment key."""
     subject: str | None = None
+    row_subjects: list[str | None] | None = None
 
     def __post_init__(self) -> None:
         if self.confidences is not None and len(self.confidences) != len(self.predictions):
             raise ValueError("a block must have one confidence per prediction, or no confidences")
         if self.segments and {*map(len, self.segments.values())} != {len(self.predictions)}:
             raise ValueError("each segment column of a block must have one value per prediction")
+        if self.row_subjects and len(self.row_subjects) != len(self.predictions):
+            raise ValueError("a block must have one row subject per prediction, or none")
 
     @property
     def rows(self) -> range:
@@ -65,4 +68,5 @@ def expand_blocks(blocks: Iterable[PredictionBlock]) -> Iterator[Prediction]:
                 at=block.at,
                 segments={key: names[place] for key, names in columns} if columns else None,
                 subject=block.subject,
+                row_subject=block.row_subjects[place] if block.row_subjects else None,
             )

@@ -36,6 +36,7 @@ from sluice_ledger.errors import (
     StoreError,
 )
 from sluice_ledger.http_audit import HttpAuditLog
+from sluice_ledger.http_erasure import HttpErasure
 from sluice_ledger.http_monitoring import HttpMonitoring, LargeRecord
 from sluice_ledger.monitoring import MAX_BODY_BYTES
 from sluice_ledger.network import CA_FILE, find_proxy, format_proxy, load_authorities
@@ -72,6 +73,7 @@ _UNTRUSTED = f"set {CA_FILE} to a file with the CA that signed the ledger's cert
 _TOKEN_ADVICE = f"provide a valid token in {TOKEN_VARIABLE} or in the file at {TOKEN_FILE_VARIABLE}"
 _UNREACHED = "check that the ledger is running and reachable; it is safe to retry"
 _UNKNOWN_BY = "by: Extra inputs are not permitted"
+_UNKNOWN_ROW_SUBJECT = "row_subject: Extra inputs are not permitted"
 _UNKNOWN_SEGMENTS = "segments: Extra inputs are not permitted"
 RETRY_SEGMENTS_SECONDS = 60.0
 """How long segments are omitted after an older service has rejected them."""
@@ -79,6 +81,7 @@ _LACKS = {
     **dict.fromkeys(api_types.MONITORING_PATHS, "does not support monitoring or review"),
     **dict.fromkeys((api_types.SERVED, api_types.CHECKS), "does not support feature skew"),
     **dict.fromkeys(api_types.AUDIT_PATHS, "has no audit log"),
+    api_types.ERASURE_LIST: "has no erasure list",
     api_types.PREDICTION_LOG: "does not support reading the prediction log",
     **{one.path: f"does not support the query {one.path}" for one in QUERIES},
     PairedSegmentsQuery.path: "does not support segments",
@@ -149,7 +152,7 @@ class _ResponseTotals:
         )
 
 
-class HttpLedger(HttpMonitoring, HttpAuditLog, ClosableLedger):
+class HttpLedger(HttpMonitoring, HttpAuditLog, HttpErasure, ClosableLedger):
     """A thread-safe `Ledger` that sends requests to the ledger service.
 
     A batch is split into requests of at most `BATCH` records, and each request is atomic. After a
@@ -204,7 +207,7 @@ class HttpLedger(HttpMonitoring, HttpAuditLog, ClosableLedger):
 
     def append_blocks(self, blocks: Sequence[PredictionBlock]) -> int:
         """See `BlockLedger.append_blocks`. The service receives ordinary prediction records."""
-        if not can_keep_blocks(blocks):
+        if not can_keep_blocks(blocks) or any(one.row_subjects for one in blocks):
             return self.append_predictions(expand_blocks(blocks))
         lines = [line for block in blocks for line in _format_block(block)]
         return self._require_all_kept(
@@ -372,6 +375,8 @@ class HttpLedger(HttpMonitoring, HttpAuditLog, ClosableLedger):
         if response.status_code != httpx.codes.UNPROCESSABLE_ENTITY:
             self._raise_for_error(response)
         taken = self._parse(response, api_types.TakenOut)
+        if any(_UNKNOWN_ROW_SUBJECT in one.reason for one in taken.refused):
+            raise self._outdated_error("cannot store the subject of a row")
         if any(one.reason == _UNKNOWN_BY for one in taken.refused):
             raise self._outdated_error("cannot store the author of a label")
         return taken
@@ -481,7 +486,7 @@ def _parse_namespace(query: str) -> str:
 def _to_dict(record: Record) -> dict[str, Any]:
     """Convert a record to a dict, omitting empty fields that an older service would reject."""
     plain = {name: getattr(record, name) for name in record.__dataclass_fields__}
-    for name in ("correction", "by", "segments", "subject"):
+    for name in ("correction", "by", "segments", "subject", "row_subject"):
         if not plain.get(name, True):
             del plain[name]
     if "segments" in plain:

@@ -5,6 +5,7 @@ from typing import Protocol, Self
 
 from sluice_ledger.audit import AuditLog
 from sluice_ledger.batch import BatchResult
+from sluice_ledger.erasure import ErasureStore
 from sluice_ledger.monitoring import MonitoringStore
 from sluice_ledger.prediction_log import PredictionPage
 from sluice_ledger.query_methods import QueryMethods
@@ -17,7 +18,7 @@ from sluice_ledger.records import (
 from sluice_ledger.served_rows import ServedRowStore
 
 
-class Ledger(QueryMethods, MonitoringStore, ServedRowStore, AuditLog, Protocol):
+class Ledger(QueryMethods, MonitoringStore, ServedRowStore, AuditLog, ErasureStore, Protocol):
     """Predictions joined with labels and events. Every write is idempotent."""
 
     def in_namespace(self, namespace: str) -> Self:

@@ -28,6 +28,9 @@ class Prediction:
     subject: str | None = None
     """Identifies the user of the request. A ledger stores its digest, but a spool stores it as it
     is, so pass the result of `sluice_ledger.batch.digest_user`."""
+    row_subject: str | None = None
+    """Identifies the person that this row is about, in the same way. Erasing that person deletes
+    only this row. Gates do not count it as a user."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -156,6 +156,8 @@ def to_json_line(prediction: Prediction) -> bytes:
         fields["segments"] = dict(prediction.segments)
     if prediction.subject:
         fields["subject"] = prediction.subject
+    if prediction.row_subject:
+        fields["row_subject"] = prediction.row_subject
     return json.dumps(fields, separators=(",", ":")).encode() + b"\n"
 
 
@@ -350,8 +352,8 @@ def parse_segment(text: bytes) -> SegmentContent:
 
 
 def _format_block(block: PredictionBlock) -> bytes:
-    is_tagged = block.segments or block.subject
-    return to_json(block, exclude=None if is_tagged else {"segments", "subject"}) + b"\n"
+    unset = set() if block.segments or block.subject else {"segments", "subject"}
+    return to_json(block, exclude=unset if block.row_subjects else {*unset, "row_subjects"}) + b"\n"
 
 
 def _parse_block(line: bytes) -> PredictionBlock:

@@ -212,15 +212,15 @@ class SqlMonitoring(SqlServedRows):
         distinct: dict[tuple[str, int, str], ReviewRow] = {}
         for one in fit:
             distinct.setdefault((one.request_id, one.row, one.deployment), one)
-        values = [
-            {**asdict(one), "reason": str(one.reason), "size": len(one.inputs.encode())}
-            for one in distinct.values()
-        ]
-        with self._begin_write() as execute:
-            new = self._insert_reviews(execute, values) if values else 0
+        with self._begin_subjects() as index:
+            values = [
+                {**asdict(one), "reason": str(one.reason), "size": len(one.inputs.encode())}
+                for one in index.drop_erased(list(distinct.values()))
+            ]
+            new = self._insert_reviews(index.execute, values) if values else 0
             for deployment, reason in {(one.deployment, str(one.reason)) for one in fit}:
                 queue = {"deployment": deployment, "reason": reason, "most": MAX_WAITING_REVIEWS}
-                execute(_EVICT_REVIEWS, queue)
+                index.execute(_EVICT_REVIEWS, queue)
         if refusals:
             raise RefusedError(self._name, refusals)
         return new

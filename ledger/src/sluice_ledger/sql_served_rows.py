@@ -25,6 +25,8 @@ from sluice_ledger.served_rows import (
     WaitingRow,
 )
 from sluice_ledger.snapshot import OF_REVISION, Execute
+from sluice_ledger.sql_erasure import SqlErasure
+from sluice_ledger.subject_index import SubjectIndex
 from sluice_ledger.validation import validate_records
 
 _RESERVE = """
@@ -66,7 +68,7 @@ RETURNING sequence
 """
 
 
-class SqlServedRows(NamespacedStore):
+class SqlServedRows(NamespacedStore, SqlErasure):
     """A `ServedRowStore`, given transactions and the way a database reads JSON."""
 
     _JSON_ROWS: ClassVar[str]
@@ -83,10 +85,10 @@ class SqlServedRows(NamespacedStore):
             with self._begin_resolving() as resolver:
                 fit = resolver.resolve_served(self._namespace, fit)
         groups = defaultdict(list)
-        with self._begin_write() as execute:
-            for one in self._prepare_served(execute, fit):
+        with self._begin_subjects() as index:
+            for one in self._prepare_served(index, fit):
                 groups[one.deployment, one.revision].append(one)
-            new = sum(self._insert_served(execute, groups[key]) for key in sorted(groups))
+            new = sum(self._insert_served(index.execute, groups[key]) for key in sorted(groups))
         if refusals:
             raise RefusedError(self._name, refusals)
         return new
@@ -137,6 +139,8 @@ class SqlServedRows(NamespacedStore):
     def _begin_write(self) -> AbstractContextManager[Execute]:
         """Open a write transaction."""
 
-    @abstractmethod
-    def _prepare_served(self, execute: Execute, rows: Sequence[ServedRow]) -> Sequence[ServedRow]:
-        """Begin an append, and return the rows that may be stored."""
+    def _prepare_served(self, index: SubjectIndex, rows: Sequence[ServedRow]) -> list[ServedRow]:
+        """Begin an append, and return the rows whose request and entities are not erased."""
+        entities = {bytes.fromhex(entity) for one in rows for entity in one.entities}
+        listed = {one.hex() for one in index.find_listed(entities)}
+        return [one for one in index.drop_erased(rows) if listed.isdisjoint(one.entities)]

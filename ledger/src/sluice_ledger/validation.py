@@ -20,7 +20,7 @@ from pydantic import (
 )
 
 from sluice_ledger.blocks import PredictionBlock
-from sluice_ledger.columns import Columns, to_columns
+from sluice_ledger.columns import OPTIONAL_COLUMN, Columns, to_columns
 from sluice_ledger.errors import LedgerError, Refusal, RefusedError
 from sluice_ledger.monitoring import (
     MAX_BODY_BYTES,
@@ -131,6 +131,8 @@ class PredictionRecord(_Record):
     that defines the segments."""
     subject: Subject | None = None
     """Identifies the person that the request is about, for erasure. Only its digest is stored."""
+    row_subject: Subject | None = None
+    """Identifies the person that only this row is about. Gates do not count it as a user."""
 
 
 class LabelRecord(_Record):
@@ -247,6 +249,7 @@ _PREDICTION_FIELDS: dict[str, Any] = {
     "at": Number,
     "segments": Annotated[dict[_PlainKey, _PlainSegment], Field(max_length=MAX_TAGS)] | None,
     "subject": Subject | None,
+    "row_subject": Subject | None,
 }
 """The rules of `PredictionRecord` that need no Python function."""
 _PREDICTION_COLUMNS: dict[str, TypeAdapter[Any]] = {
@@ -266,11 +269,12 @@ def can_keep_predictions(records: Sequence[Any]) -> bool:
 
 def can_keep_columns(columns: Columns) -> bool:
     """Return whether the columns are complete, and pass the rules of `can_keep_predictions`."""
-    if columns.keys() != _PREDICTION_COLUMNS.keys() or len({*map(len, columns.values())}) > 1:
+    names = {*columns, OPTIONAL_COLUMN}
+    if names != _PREDICTION_COLUMNS.keys() or len({*map(len, columns.values())}) > 1:
         return False
     try:
-        for name, adapter in _PREDICTION_COLUMNS.items():
-            adapter.validate_python(columns[name])
+        for name, values in columns.items():
+            _PREDICTION_COLUMNS[name].validate_python(values)
     except ValidationError:
         return False
     tags = chain.from_iterable(one.items() for one in columns["segments"] if one)
@@ -287,11 +291,12 @@ def can_keep_blocks(blocks: Sequence[PredictionBlock]) -> bool:
     tagged = [one.segments for one in blocks if one.segments]
     keys = set(chain.from_iterable(tagged))
     segments = set(chain.from_iterable(column for one in tagged for column in one.values()))
+    subjects = {one.subject for one in blocks}.union(*(one.row_subjects or () for one in blocks))
     try:
         _BLOCK_VALUES.validate_python((names, rows, texts, times))
         for one in blocks:  # one block at a time, which is faster than joining them
             _NUMBERS.validate_python(one.confidences)
-        _BLOCK_TAGS.validate_python((keys, segments, {one.subject for one in blocks}))
+        _BLOCK_TAGS.validate_python((keys, segments, subjects))
     except ValidationError:
         return False
     return all(len(one) <= MAX_TAGS for one in tagged)

@@ -25,7 +25,7 @@ def read_log(ledger, cursor=0):
 
 
 def as_logged(predictions):
-    hidden = ("deployment", "subject")
+    hidden = ("deployment", "subject", "row_subject")
     return [{k: v for k, v in asdict(one).items() if k not in hidden} for one in predictions]
 
 

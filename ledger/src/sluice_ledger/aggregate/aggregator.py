@@ -18,13 +18,13 @@ from sluice_ledger.aggregate.commit_rows import (
 )
 from sluice_ledger.aggregate.tally import Tally
 from sluice_ledger.batch import (
+    ALL_ROWS,
     MAX_REPORTED,
     BatchResult,
     Contradiction,
     RecordBatch,
     UnpredictedLabels,
     find_refusal,
-    sha256_digest,
 )
 from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.errors import Refusal
@@ -124,7 +124,7 @@ class Aggregator:
         return seen
 
     def _add_prediction(self, one: Prediction) -> str:
-        if self._is_erased(one.request_id):
+        if self._is_erased(one):
             return "erased"
         key = RowKey(one.request_id, one.row)
         answers = self._existing.answers.get(key)
@@ -146,7 +146,7 @@ class Aggregator:
         """Return `Answer.seen` of a prediction, and record its user."""
         if one.mirrored or not one.subject:
             return 0
-        key = sha256_digest(one.subject), one.deployment
+        key = self._existing.users[one.subject], one.deployment
         seen = self._existing.visits.get(key, NEW_USER)
         if seen != self._position.tick:
             self._existing.visits[key] = self._position.tick
@@ -164,7 +164,7 @@ class Aggregator:
             self.rows.unread_conflicts.append(Conflict("label", key, "", "", label, first.at))
 
     def _add_label(self, one: Label, index: int) -> str:
-        if self._is_erased(one.request_id):
+        if self._is_erased(one):
             return "erased"
         key = RowKey(one.request_id, one.row)
         answers = self._existing.answers.get(key, {})
@@ -203,7 +203,7 @@ class Aggregator:
         )
 
     def _add_event(self, one: KpiEvent) -> str:
-        if self._is_erased(one.request_id):
+        if self._is_erased(one):
             return "erased"
         new = KpiEventValue(RowKey(one.request_id, one.row), one.name, float(one.value))
         if kept := self._existing.events.get(one.event_id):
@@ -225,8 +225,9 @@ class Aggregator:
         self.rows.conflicts.append(conflict)
         return "contradicting"
 
-    def _is_erased(self, request_id: str) -> bool:
-        return bool(self._existing.erased) and sha256_digest(request_id) in self._existing.erased
+    def _is_erased(self, one: Prediction | Label | KpiEvent) -> bool:
+        rows = self._existing.erased.get(one.request_id, ())
+        return ALL_ROWS in rows or one.row in rows
 
     def _next_number(self) -> int:
         self._tally.last += 1
@@ -237,8 +238,6 @@ def _find_unjoined(existing: ExistingRows, batches: Sequence[RecordBatch]) -> se
     """Return the requests that have one record in the batches, and nothing stored or erased."""
     counts = Counter([one.request_id for batch in batches for one in batch.records])
     single = {request for request, count in counts.items() if count == 1}
-    if existing.erased:
-        single = {one for one in single if sha256_digest(one) not in existing.erased}
     return single - existing.list_requests()
 
 

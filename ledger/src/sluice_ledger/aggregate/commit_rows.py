@@ -1,7 +1,7 @@
 """Value types for what a commit reads and writes: numbered rows and their aggregates."""
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import date
 from itertools import chain
@@ -89,9 +89,12 @@ class ExistingRows:
     """Recent predictions of revisions without declared classes. None represents the values that are
     not counted by name.
     """
-    erased: frozenset[bytes] = frozenset()
+    erased: Mapping[str, Collection[int]] = field(default_factory=dict)
+    """The erased rows of each request, which may be `ALL_ROWS`."""
     queued: set[RowKey] = field(default_factory=set)
     """Rows in the review queue whose label may change."""
+    users: Mapping[str, bytes] = field(default_factory=dict)
+    """The keyed digest of each `Prediction.subject`."""
     visits: dict[tuple[bytes, str], int] = field(default_factory=dict)
     """The tick of the latest prediction, by subject digest and deployment."""
 
@@ -102,8 +105,9 @@ class ExistingRows:
             self.events_about.setdefault(event.key, []).append(event)
 
     def list_requests(self) -> set[str]:
-        """Return the requests that have a prediction, a label or an event."""
-        return {key.request_id for key in chain(self.answers, self.labels, self.events_about)}
+        """Return the requests that have a prediction, a label, an event or a tombstone."""
+        keys = chain(self.answers, self.labels, self.events_about)
+        return {key.request_id for key in keys}.union(self.erased)
 
     def list_undeclared(self, predictions: Iterable[Prediction]) -> list[tuple[str, str]]:
         """Return the revisions of the stored and the new predictions that have no parser."""

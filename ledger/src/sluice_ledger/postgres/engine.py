@@ -1,10 +1,14 @@
 """PostgreSQL connections and their per-transaction settings."""
 
-from sqlalchemy import Engine, create_engine
+from collections.abc import Mapping
+from typing import Any
+
+from sqlalchemy import Connection, Engine, create_engine, text
 from sqlalchemy.engine import make_url
 from sqlalchemy.exc import SQLAlchemyError
 
 from sluice_ledger.errors import LedgerError
+from sluice_ledger.snapshot import Rows
 
 _OPTIONS = (
     # Make every commit durable, regardless of the server's default.
@@ -54,6 +58,12 @@ def build_engine(url: str) -> Engine:
         return create_engine(parsed, connect_args=_CONNECT, pool_pre_ping=True, pool_timeout=20)
     except (SQLAlchemyError, ValueError) as error:
         raise LedgerError(_WRONG_URL, code="InvalidLedgerUrl") from error
+
+
+def run_statement(connection: Connection, statement: str, values: Mapping[str, Any]) -> Rows:
+    """Run a statement with named values, and return its rows."""
+    result = connection.execute(text(statement), values)
+    return result.all() if result.returns_rows else ()
 
 
 # The message omits the URL because it may contain a password.

@@ -1,100 +1,103 @@
-"""Erases all data about a subject, and writes tombstones so that its requests stay erased.
+"""The PostgreSQL-specific parts of `SubjectIndex`."""
+# ruff: noqa: S608 - all statements are built from constants
 
-Aggregates are kept, because counts do not identify anyone. Served features are also found by the
-value of an entity key.
-"""
-
-from collections.abc import Sequence
+from collections.abc import Collection, Iterator, Sequence
 from datetime import date
+from functools import partial
+from typing import Any, ClassVar
 
-from sqlalchemy import Connection, text
+from pydantic_core import to_json
+from sqlalchemy import Connection
+from typing_extensions import override
 
-from sluice_ledger.aggregate.commit_rows import Answer, CommitRows, RowKey
-from sluice_ledger.aggregate.segment_sums import add_waiting
-from sluice_ledger.aggregate.tally import find_pairs, identify_pair
-from sluice_ledger.batch import ErasureResult, digest_user, sha256_digest
+from sluice_ledger.aggregate.commit_rows import CommitRows, RowKey
+from sluice_ledger.batch import ALL_ROWS
 from sluice_ledger.namespaces import KeyResolver
+from sluice_ledger.postgres.engine import run_statement
 from sluice_ledger.postgres.lookup import parse_answer
 from sluice_ledger.postgres.write import PostgresWriter
-from sluice_ledger.served_rows import digest_entity
+from sluice_ledger.subject_index import Answers, SubjectDialect, SubjectIndex
 
-_REQUESTS = """
-SELECT request_id FROM subject WHERE subject = ANY(CAST(:subjects AS bytea[]))
-UNION SELECT request_id FROM review_subject WHERE subject = ANY(CAST(:subjects AS bytea[]))
+_ELEMENTS = "json_array_elements_text(CAST(:rows AS json))"
+_ANSWER = ("deployment", "prediction", "mirrored", "day", "tick", "confidence", "at", "seen")
+_SERVED = "SELECT request_id, row_index, entities FROM served_row WHERE entities IS NOT NULL"
+_SERVED_OF = f"{_SERVED} AND string_to_array(entities, ' ') && ARRAY(SELECT * FROM {_ELEMENTS})"
+_COLUMNS = """
+ROWS FROM (
+    json_array_elements_text(CAST(:subjects AS json)),
+    json_array_elements_text(CAST(:requests AS json)),
+    json_array_elements_text(CAST(:rows AS json))
+) AS new (subject, request_id, row_index)
 """
-_VISITS = "DELETE FROM visit WHERE subject = ANY(CAST(:subjects AS bytea[]))"
-_PREDICTIONS = """
-DELETE FROM prediction WHERE request_id = ANY(CAST(:requests AS text[]))
-RETURNING request_id, row_index, revision, deployment, prediction, mirrored, day, tick,
-          confidence, at, seen, segments
+_LINK_REQUESTS = f"""
+INSERT INTO subject (day, subject, request_id)
+SELECT :day, decode(subject, 'hex'), request_id FROM {_COLUMNS} ON CONFLICT DO NOTHING
 """
-_LABELS = """
-DELETE FROM label WHERE request_id = ANY(CAST(:requests AS text[])) RETURNING request_id, row_index
+_LINK_ROWS = f"""
+INSERT INTO row_subject
+SELECT :day, decode(subject, 'hex'), request_id, CAST(row_index AS integer) FROM {_COLUMNS}
+ON CONFLICT DO NOTHING
 """
-_EVENTS = "DELETE FROM event WHERE request_id = ANY(CAST(:requests AS text[]))"
-_CONFLICTS = "DELETE FROM conflict WHERE request_id = ANY(CAST(:requests AS text[]))"
-_SUBJECTS = "DELETE FROM subject WHERE request_id = ANY(CAST(:requests AS text[]))"
-_LABELLED_ANSWERS = "DELETE FROM labelled_answer WHERE request_id = ANY(CAST(:requests AS text[]))"
-_REVIEWS = """
-DELETE FROM review WHERE request_id = ANY(CAST(:requests AS text[])) RETURNING request_id
-"""
-ERASE_SERVED = """
-DELETE FROM served_row WHERE request_id = ANY(CAST(:requests AS text[]))
-   OR (entities IS NOT NULL AND string_to_array(entities, ' ') @> ARRAY[CAST(:entity AS text)])
-"""
-_TOMBSTONES = """
-INSERT INTO erased SELECT request, :day FROM unnest(CAST(:digests AS bytea[])) AS asked (request)
+_REVIEWED = "SELECT request_id FROM review WHERE request_id {texts}"
+COPY_REVIEW_SUBJECTS = """
+INSERT INTO review_subject
+SELECT request_id, row_index, deployment, subject FROM review JOIN subject USING (request_id)
+WHERE review.request_id = ANY(CAST(:requests AS text[]))
+UNION ALL
+SELECT request_id, row_index, deployment, subject
+FROM review JOIN row_subject USING (request_id, row_index)
+WHERE review.request_id = ANY(CAST(:requests AS text[]))
 ON CONFLICT DO NOTHING
 """
 
 
-def erase(connection: Connection, subject: str, day: date, keys: KeyResolver) -> ErasureResult:
-    """Erase all data about a subject. The caller must hold the writer lock."""
-    # model servers send the digest of a user as the subject, and other clients send the key itself
-    subjects = {"subjects": [sha256_digest(subject), sha256_digest(digest_user(subject))]}
-    requests = list(connection.execute(text(_REQUESTS), subjects).scalars())
-    connection.execute(text(_VISITS), subjects)
-    keys.keep_holders(requests)
-    asked = {"requests": requests}
-    answers, labelled = _delete_rows(connection, requests)
-    events = connection.execute(text(_EVENTS), asked).rowcount
-    for statement in (_CONFLICTS, _SUBJECTS, _LABELLED_ANSWERS):
-        connection.execute(text(statement), asked)
-    reviewed = list(connection.execute(text(_REVIEWS), asked).scalars())
-    served = connection.execute(text(ERASE_SERVED), {**asked, "entity": digest_entity(subject)})
-    # A resubmitted review row could be stored forever, so its tombstone never expires.
-    for gone, since in ((reviewed, date.max), (requests, day)):
-        digests = [sha256_digest(request) for request in gone]
-        connection.execute(text(_TOMBSTONES), {"day": since, "digests": digests})
-    PostgresWriter(connection, day).write_waiting(_drop_waiting_pairs(answers, labelled))
-    return ErasureResult(
-        requests=len(requests),
-        predictions=sum(len(by) for by in answers.values()),
-        labels=len(labelled),
-        events=events,
-        reviews=len(reviewed),
-        served_rows=served.rowcount,
+class PostgresSubjects(SubjectIndex):
+    """A `SubjectIndex` on a PostgreSQL connection."""
+
+    DIALECT: ClassVar[SubjectDialect] = SubjectDialect(
+        fragments={
+            "elements": _ELEMENTS,
+            "texts": f"= ANY(ARRAY(SELECT value FROM {_ELEMENTS}))",
+            "digests": f"= ANY(ARRAY(SELECT decode(value, 'hex') FROM {_ELEMENTS}))",
+            "rows": "json_array_elements(CAST(:rows AS json))",
+            "first": "value ->> 0",
+            "second": "value ->> 1",
+        },
+        row_columns={},
+        links={"subject": str(ALL_ROWS), "row_subject": "row_index", "review_subject": "row_index"},
+        copies=("row_subject", "labelled_answer"),
     )
 
+    def __init__(
+        self, connection: Connection, secrets: Sequence[str], day: date, resolver: KeyResolver
+    ) -> None:
+        super().__init__(partial(run_statement, connection), secrets, day, resolver)
+        self._connection = connection
 
-def _delete_rows(
-    connection: Connection, requests: Sequence[str]
-) -> tuple[dict[RowKey, dict[str, Answer]], set[RowKey]]:
-    asked = {"requests": list(requests)}
-    answers: dict[RowKey, dict[str, Answer]] = {}
-    for request, row, revision, *rest in connection.execute(text(_PREDICTIONS), asked):
-        answers.setdefault(RowKey(request, row), {})[revision] = parse_answer(rest)
-    labelled = {RowKey(request, row) for request, row in connection.execute(text(_LABELS), asked)}
-    return answers, labelled
+    @override
+    def list_served(self, entities: Collection[bytes] | None) -> Iterator[Sequence[Any]]:
+        yield from self.execute(_SERVED, {}) if entities is None else self.run(_SERVED_OF, entities)
 
+    @override
+    def _write_links(self, links: Collection[tuple[bytes, str, int]]) -> None:
+        """Store each link once for each day on which a record names it."""
+        whole = [one for one in links if one[2] == ALL_ROWS]
+        single = [one for one in links if one[2] != ALL_ROWS]
+        for statement, rows in ((_LINK_REQUESTS, whole), (_LINK_ROWS, single)):
+            if rows:
+                texts = (to_json(one, bytes_mode="hex").decode() for one in zip(*rows, strict=True))
+                values = dict(zip(("subjects", "requests", "rows"), texts, strict=True))
+                self.execute(statement, {"day": self.day, **values})
+        if reviewed := self.run(_REVIEWED, {request for _, request, _ in links}):
+            self.execute(COPY_REVIEW_SUBJECTS, {"requests": [one for (one,) in reviewed]})
 
-def _drop_waiting_pairs(
-    answers: dict[RowKey, dict[str, Answer]], labelled: set[RowKey]
-) -> CommitRows:
-    rows = CommitRows()
-    for key in answers.keys() - labelled:
-        for two in find_pairs(answers[key]):
-            pair, day = identify_pair(two)
-            rows.waiting[pair, day] -= 1
-            add_waiting(rows.segments, two, day, -1)
-    return rows
+    @override
+    def _delete_predictions(self, rows: Collection[RowKey]) -> Answers:
+        answers: Answers = {}
+        for one in self.delete("prediction", rows, "revision", *_ANSWER, "segments"):
+            answers.setdefault(RowKey._make(one[:2]), {})[one[2]] = parse_answer(one[3:])
+        return answers
+
+    @override
+    def _write_waiting(self, changes: CommitRows) -> None:
+        PostgresWriter(self._connection, self.day).write_waiting(changes)

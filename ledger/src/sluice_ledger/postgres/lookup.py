@@ -5,7 +5,6 @@ from datetime import date
 from itertools import chain
 from typing import Any
 
-from pydantic_core import to_json
 from sqlalchemy import Connection, text
 
 from sluice_ledger.aggregate.commit_rows import (
@@ -15,9 +14,9 @@ from sluice_ledger.aggregate.commit_rows import (
     LedgerPosition,
     RowKey,
 )
-from sluice_ledger.batch import RecordBatch, sha256_digest
+from sluice_ledger.batch import RecordBatch
 from sluice_ledger.label_parser import LabelParser, parser_for
-from sluice_ledger.postgres.request_index import ASKED, RequestIndex
+from sluice_ledger.postgres.request_index import RequestIndex
 from sluice_ledger.records import Target
 from sluice_ledger.tags import parse_tags
 from sluice_ledger.ticks import TICK_SECONDS
@@ -49,16 +48,6 @@ JOIN event USING (request_id, row_index) WHERE day = ANY(CAST(:days AS date[]))
 _EVENTS = """
 SELECT event_id, request_id, row_index, name, value
 FROM unnest(CAST(:events AS text[])) AS asked (event_id) JOIN event USING (event_id)
-"""
-_ANY_ERASED = "SELECT EXISTS (SELECT FROM erased)"
-_ERASED = f"""
-SELECT request FROM erased
-WHERE request = ANY(ARRAY(SELECT sha256(convert_to(id, 'UTF8')) FROM {ASKED}))
-"""  # noqa: S608 - built from constants
-_VISITS = """
-SELECT subject, deployment, tick FROM visit WHERE subject = ANY(ARRAY(
-    SELECT decode(value, 'hex') FROM json_array_elements_text(CAST(:subjects AS json))
-))
 """
 _TARGETS = """
 SELECT deployment, revision, classes, are_texts
@@ -102,8 +91,6 @@ def load_existing_rows(
             RowKey(request, row): label
             for request, row, label in _select_rows(connection, _LABELS, keys, days)
         },
-        erased=_load_erased(connection, requests),
-        visits=_load_visits(connection, batches),
     )
     _load_events(connection, found, batches, _select_rows(connection, _EVENTS_ABOUT, keys, days))
     if labelled or found.labels:
@@ -186,24 +173,6 @@ def _load_words(
         values = {"deployments": list(deployments), "revisions": list(revisions)}
         for deployment, revision, word in connection.execute(text(_LATEST_WORDS), values):
             found.words[deployment, revision].add(word)
-
-
-def _load_visits(
-    connection: Connection, batches: Sequence[RecordBatch]
-) -> dict[tuple[bytes, str], int]:
-    subjects = {one.subject for batch in batches for one in batch.predictions if one.subject}
-    if not subjects:
-        return {}
-    digests = to_json(list(map(sha256_digest, subjects)), bytes_mode="hex").decode()
-    rows = connection.execute(text(_VISITS), {"subjects": digests}).all()
-    return {(bytes(subject), deployment): tick for subject, deployment, tick in rows}
-
-
-def _load_erased(connection: Connection, requests: set[str]) -> frozenset[bytes]:
-    if not requests or not connection.execute(text(_ANY_ERASED)).scalar_one():
-        return frozenset()
-    rows = connection.execute(text(_ERASED), {"requests": to_json(requests).decode()})
-    return frozenset(bytes(request) for (request,) in rows)
 
 
 def _select_rows(

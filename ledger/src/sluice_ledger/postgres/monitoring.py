@@ -12,14 +12,14 @@ from datetime import date
 from functools import partial
 from typing import Any, ClassVar
 
-from sqlalchemy import Connection, text
+from sqlalchemy import Connection
 from typing_extensions import override
 
 from sluice_ledger.label_parser import LabelParser, parser_for
+from sluice_ledger.postgres.engine import run_statement
+from sluice_ledger.postgres.erase import COPY_REVIEW_SUBJECTS
 from sluice_ledger.postgres.lookup import LOCK_WRITER
-from sluice_ledger.postgres.write import COPY_REVIEW_SUBJECTS
 from sluice_ledger.records import Target
-from sluice_ledger.served_rows import ServedRow
 from sluice_ledger.snapshot import Execute, Rows
 from sluice_ledger.sql_monitoring import EXPIRED_AT_ONCE, SqlMonitoring
 
@@ -41,16 +41,11 @@ FROM ROWS FROM (json_to_recordset(CAST(:rows AS json)) AS (
     confidence double precision, reason text, at double precision, size integer, inputs text
 )) WITH ORDINALITY AS new
 LEFT JOIN label ON label.request_id = new.request_id AND label.row_index = new.row
-WHERE NOT EXISTS (SELECT FROM erased WHERE request = sha256(convert_to(new.request_id, 'UTF8')))
 ORDER BY ordinality
 ON CONFLICT (request_id, row_index, deployment) DO UPDATE
 SET inputs = excluded.inputs, size = excluded.size
 WHERE review.inputs IS NULL AND review.label IS NOT NULL
 RETURNING request_id
-"""
-_ERASED = """
-SELECT id FROM unnest(CAST(:requests AS text[])) AS asked (id)
-WHERE EXISTS (SELECT FROM erased WHERE request = sha256(convert_to(id, 'UTF8')))
 """
 _EXPIRE_REVIEWS = """
 DELETE FROM review WHERE (request_id, row_index, deployment) IN (
@@ -114,13 +109,6 @@ class PostgresMonitoring(SqlMonitoring):
         return len(new)
 
     @override
-    def _prepare_served(self, execute: Execute, rows: Sequence[ServedRow]) -> Sequence[ServedRow]:
-        execute(LOCK_WRITER, {})
-        requests = list({one.request_id for one in rows})
-        erased = {request for (request,) in execute(_ERASED, {"requests": requests})}
-        return [one for one in rows if one.request_id not in erased]
-
-    @override
     def _find_parser(self, execute: Execute, deployment: str, revision: str) -> LabelParser | None:
         who = {"deployment": deployment, "revision": revision}
         rows = execute(_TARGET, who)
@@ -128,9 +116,3 @@ class PostgresMonitoring(SqlMonitoring):
             return None
         ((classes, are_texts),) = rows
         return parser_for(Target(**who, classes=tuple(classes), are_texts=are_texts))
-
-
-def run_statement(connection: Connection, statement: str, values: Mapping[str, Any]) -> Rows:
-    """Run a statement with named values, and return its rows."""
-    result = connection.execute(text(statement), values)
-    return result.all() if result.returns_rows else ()

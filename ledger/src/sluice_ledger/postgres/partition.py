@@ -9,9 +9,18 @@ DAYS_AHEAD = 3
 PARTITIONED = (
     *("prediction", "label", "event", "subject", "paired", "arm", "kpi"),
     *("cohort", "labelled", "worth", "said", "agreed", "labelled_answer"),
-    *("segment_cohort", "segment_paired"),
+    *("segment_cohort", "segment_paired", "row_subject"),
 )
-BY_ROW = ("waiting", "conflict", "erased", "class", "segment_waiting", "visit", "claim")
+BY_ROW = (
+    "waiting",
+    "conflict",
+    "erased",
+    "class",
+    "segment_waiting",
+    "visit",
+    "claim",
+    "subject_key",
+)
 _NAME = re.compile(r"(?P<table>[a-z_]+)_(?P<day>\d{8})")
 _PARTITIONS = """
 SELECT child.relname FROM pg_inherits

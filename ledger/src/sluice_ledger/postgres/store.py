@@ -16,7 +16,7 @@ from typing_extensions import override
 from sluice_ledger.aggregate.aggregator import Aggregator
 from sluice_ledger.aggregate.commit_rows import LedgerPosition
 from sluice_ledger.base import DatabaseLedger
-from sluice_ledger.batch import BatchResult, ErasureResult, RecordBatch
+from sluice_ledger.batch import BatchResult, RecordBatch
 from sluice_ledger.errors import RefusedError, StoreError
 from sluice_ledger.namespaces import KeyDialect, KeyResolver
 from sluice_ledger.postgres import lookup
@@ -25,10 +25,10 @@ from sluice_ledger.postgres.backfill import (
     backfill_aggregates,
     backfill_labelled_answers,
 )
-from sluice_ledger.postgres.engine import TRANSACTION_SETTINGS, build_engine
-from sluice_ledger.postgres.erase import erase
+from sluice_ledger.postgres.engine import TRANSACTION_SETTINGS, build_engine, run_statement
+from sluice_ledger.postgres.erase import PostgresSubjects
 from sluice_ledger.postgres.migrate import migrate
-from sluice_ledger.postgres.monitoring import PostgresMonitoring, run_statement
+from sluice_ledger.postgres.monitoring import PostgresMonitoring
 from sluice_ledger.postgres.partition import drop_days, make_days
 from sluice_ledger.postgres.request_index import RequestIndex, expire_requests
 from sluice_ledger.postgres.snapshot import PostgresSnapshot
@@ -48,6 +48,7 @@ def utc_today() -> date:
 class PostgresLedger(PostgresMonitoring, DatabaseLedger):
     """A thread-safe `Ledger` in a PostgreSQL database."""
 
+    _LINKS_UNKEYED: ClassVar[bool] = True
     _KEY_DIALECT: ClassVar[KeyDialect] = KeyDialect(
         asked="json_array_elements_text(CAST(:keys AS json)) AS asked (value)",
         request_tables=("prediction", "review"),
@@ -58,6 +59,7 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
         url: str,
         today: Callable[[], date] = utc_today,
         clock: Callable[[], float] = time.time,
+        secrets: Sequence[str] = (),
     ) -> None:
         """Connect to the database and migrate it to the current schema version.
 
@@ -65,12 +67,14 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
             url: The database URL.
             today: Returns the day to store new records under.
             clock: Returns seconds since the epoch, used to assign records to ticks.
+            secrets: The secrets for the digests of subjects. See `sluice_ledger.subject_keys`.
 
         Raises:
             StoreError: The database is unreachable, has a newer schema, or has fsync disabled.
             LedgerError: The URL is not a valid PostgreSQL URL.
         """
         self._today = today
+        self._secrets = secrets
         self._clock = clock
         self._engine = build_engine(url)
         self._name = self._engine.url.render_as_string(hide_password=True)
@@ -85,13 +89,16 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
         """See `DatabaseLedger.append`."""
         with self._write_transaction("write") as (connection, present):
             index = RequestIndex(connection)
-            resolved = self._build_resolver(connection, present, index).resolve_batches(batches)
+            resolver = self._build_resolver(connection, present, index)
+            resolved = resolver.resolve_batches(batches)
             batches = [one.batch for one in resolved]
+            subjects = PostgresSubjects(connection, self._secrets, present.day, resolver)
+            self._admit(subjects, batches)
             existing = lookup.load_existing_rows(connection, batches, index)
+            subjects.complete(existing, (one for batch in batches for one in batch.predictions))
             aggregator = Aggregator(existing, present, batches)
             results = tuple(one.report(aggregator.add_batch(one.batch)) for one in resolved)
             writer = PostgresWriter(connection, present.day)
-            writer.write_subjects(one for batch in batches for one in batch.subjects)
             writer.write_commit(aggregator.rows, aggregator.position)
         return results
 
@@ -103,19 +110,6 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
                 connection.execute(text(lookup.DECLARE), [_target_values(one) for one in fit])
         if refusals:
             raise RefusedError(self._name, refusals)
-
-    def erase(self, subject: str) -> ErasureResult:
-        """Erase all data about a subject, in every namespace.
-
-        Later records for its requests are discarded.
-
-        Raises:
-            StoreError: Nothing was erased. A retry may help.
-        """
-        with self._write_transaction("erase") as (connection, present):
-            return erase(
-                connection, subject, present.day, self._build_resolver(connection, present)
-            )
 
     def maintain_partitions(self, days: int) -> tuple[date, ...]:
         """Create upcoming partitions, drop those older than `days`, and return the dropped days.
@@ -170,6 +164,13 @@ class PostgresLedger(PostgresMonitoring, DatabaseLedger):
     def _begin_resolving(self) -> Generator[KeyResolver]:
         with self._write_transaction("write") as (connection, present):
             yield self._build_resolver(connection, present)
+
+    @override
+    @contextlib.contextmanager
+    def _begin_subjects(self) -> Generator[PostgresSubjects]:
+        with self._write_transaction("write") as (connection, present):
+            resolver = self._build_resolver(connection, present)
+            yield PostgresSubjects(connection, self._secrets, present.day, resolver)
 
     def _build_resolver(
         self, connection: Connection, present: LedgerPosition, index: RequestIndex | None = None

@@ -13,10 +13,9 @@ from typing_extensions import override
 
 from sluice_ledger.aggregate.commit_rows import CommitRows, LedgerPosition, RowKey
 from sluice_ledger.aggregate.write import CountWriter
-from sluice_ledger.batch import RequestSubject
 from sluice_ledger.postgres.classes import count_classes
 from sluice_ledger.postgres.partition import name_partition
-from sluice_ledger.postgres.request_index import ASKED, add_requests
+from sluice_ledger.postgres.request_index import add_requests
 from sluice_ledger.snapshot import Rows, Values
 from sluice_ledger.tags import format_tags
 
@@ -35,21 +34,6 @@ ON CONFLICT (subject, deployment) DO UPDATE SET day = excluded.day, tick = exclu
 """
 _CONFLICT = """
 INSERT INTO conflict VALUES (:day, :kind, :request_id, :row, :witness, :kept, :refused, :at)
-ON CONFLICT DO NOTHING
-"""
-_SUBJECT = """
-INSERT INTO subject (day, subject, request_id)
-SELECT :day, decode(subject, 'hex'), request_id FROM ROWS FROM (
-    json_array_elements_text(CAST(:subjects AS json)),
-    json_array_elements_text(CAST(:requests AS json))
-) AS new (subject, request_id)
-ON CONFLICT DO NOTHING
-"""
-_REVIEWED = f"SELECT request_id FROM review WHERE request_id = ANY(ARRAY(SELECT id FROM {ASKED}))"  # noqa: S608
-COPY_REVIEW_SUBJECTS = """
-INSERT INTO review_subject
-SELECT request_id, row_index, deployment, subject FROM review JOIN subject USING (request_id)
-WHERE review.request_id = ANY(CAST(:requests AS text[]))
 ON CONFLICT DO NOTHING
 """
 _OF_ROW = "WHERE request_id = :request_id AND row_index = :row"
@@ -88,14 +72,6 @@ class PostgresWriter(CountWriter):
         self.write_counts(commit, now)
         self.write_monitoring(commit, now)
         self.execute(_PRESENT, [now._asdict()])
-
-    def write_subjects(self, subjects: Iterable[RequestSubject]) -> None:
-        """Record the subject of each request, once for each day on which a record names it."""
-        if pairs := {(one.subject, one.request_id) for one in subjects}:
-            digests, requests = _format_columns(pairs)
-            self.execute(_SUBJECT, [{"day": self.day, "subjects": digests, "requests": requests}])
-            if reviewed := self.connection.scalars(text(_REVIEWED), {"requests": requests}).all():
-                self.execute(COPY_REVIEW_SUBJECTS, [{"requests": list(reviewed)}])
 
     @override
     def execute(self, statement: str, rows: Sequence[Values]) -> None:

@@ -72,7 +72,8 @@ def build_service(settings: Settings, clock: Callable[[], float] = time.time) ->
     url = settings.database.get_secret_value()
     check_url(url)
     metrics = Metrics()
-    connection = LedgerConnection(partial(PostgresLedger, url, clock=clock))
+    secrets = settings.subject_keys.get_secret_value().replace(",", " ").split()
+    connection = LedgerConnection(partial(PostgresLedger, url, clock=clock, secrets=secrets))
     return Service(
         connection=connection,
         committer=GroupCommitter(connection.ledger, settings.commit_records, metrics),

@@ -4,7 +4,7 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from dataclasses import asdict, replace
+from dataclasses import replace
 from http import HTTPStatus
 from typing import Any
 
@@ -19,6 +19,7 @@ from sluice_ledger.errors import StoreError
 from sluice_ledger.records import Target
 from sluice_ledger.server.audit_routes import add_audit_routes
 from sluice_ledger.server.auth import Scope, TokensError
+from sluice_ledger.server.erasure_routes import add_erasure_routes
 from sluice_ledger.server.errors import RETRY_SECONDS, HttpError
 from sluice_ledger.server.handling import (
     Namespace,
@@ -70,7 +71,7 @@ def make_app(service: Service) -> FastAPI:
     add_monitoring_routes(app, service)
     add_audit_routes(app, service)
     _add_targets(app, service)
-    _add_erasure(app, service)
+    add_erasure_routes(app, service)
     _add_health(app, service)
     _add_error_handlers(app)
     _count_requests(app, service.metrics)
@@ -117,23 +118,6 @@ def _add_targets(app: FastAPI, service: Service) -> None:
                 lambda: service.connection.ledger(namespace).declare_targets(targets)
             )
         return Response(status_code=204)
-
-
-def _add_erasure(app: FastAPI, service: Service) -> None:
-    @app.post(
-        api_types.ERASURES,
-        dependencies=[Depends(require_scope(service, Scope.ERASE))],
-        openapi_extra=describe_body(api_types.ErasureIn),
-        response_model_exclude_defaults=True,
-    )
-    async def erase(request: Request) -> api_types.ErasureOut:
-        async with read_body(request, service) as body:
-            wanted = parse_model(api_types.ErasureIn, body)
-            gone = await asyncio.to_thread(
-                lambda: service.connection.ledger().erase(wanted.subject)
-            )
-        logger.info("Erased the data of a subject (requests: %d)", gone.requests)
-        return api_types.ErasureOut(**asdict(gone))
 
 
 def _add_health(app: FastAPI, service: Service) -> None:

@@ -40,6 +40,7 @@ BODY_MODELS: Final[tuple[type[BaseModel], ...]] = (
     *(record_type.body_model for record_type in RECORD_TYPES),
     api_types.TargetsIn,
     api_types.ErasureIn,
+    api_types.ErasureListIn,
     api_types.ActivityIn,
     Batch[SummaryFields],
     Batch[ReviewFields],

@@ -29,6 +29,9 @@ class Settings(BaseModel):
     `PGPASSWORD` or `PGPASSFILE`."""
     tokens_file: Path
     """File with the digest and scopes of each token. It is reloaded when it changes."""
+    subject_keys: SecretStr = SecretStr("")
+    """Random secrets for the digests of subjects, separated by commas, with the current one first.
+    By default, the ledger generates a key and keeps it in the database."""
     port: Annotated[int, Field(ge=0, le=65535)] = 8080
     """Port for the API, health checks and metrics. 0 selects any free port."""
     bind: str = "0.0.0.0"  # noqa: S104 - clients connect from outside the Pod
@@ -79,7 +82,7 @@ def _format_problem(field: str, error_type: str, message: str, given: Mapping[st
             " enableServiceLinks: false in the Pod spec"
         )
     if error_type != "extra_forbidden":
-        shown = "" if field == "database" else f" (got {given[field]!r})"
+        shown = "" if field in {"database", "subject_keys"} else f" (got {given[field]!r})"
         return f"{name}: {message}{shown}"
     near = get_close_matches(field, Settings.model_fields, n=1)
     return f"{name}: unknown setting" + (

@@ -8,10 +8,9 @@ from functools import lru_cache
 from typing import Any
 
 from sluice_ledger.aggregate.commit_rows import Answer, ExistingRows, KpiEventValue, RowKey
-from sluice_ledger.batch import RecordBatch, sha256_digest
-from sluice_ledger.blocks import PredictionBlock
+from sluice_ledger.batch import RecordBatch
 from sluice_ledger.label_parser import LabelParser
-from sluice_ledger.records import Prediction, Score
+from sluice_ledger.records import Score
 from sluice_ledger.sqlite.predictions import read_latest, unpack_blocks
 from sluice_ledger.tags import parse_tags
 
@@ -33,7 +32,6 @@ _REVIEWS = f"SELECT request_id, row_index FROM {_WANTED.format('review', 'row_in
 _EVENTS = "SELECT event_id, request_id, row, name, value FROM"
 _EVENTS_ABOUT = f"{_EVENTS} {_WANTED.format('event', 'row')}"
 _EVENT = f"{_EVENTS} event WHERE event_id = ?"
-_VISIT = "SELECT tick FROM visit WHERE subject = ? AND deployment = ?"
 _LATEST_WORDS = 1000
 Parsers = Mapping[tuple[str, str], LabelParser]
 
@@ -46,23 +44,12 @@ def load_for_batches(
     labels = [one for batch in batches for one in batch.labels]
     events = [one for batch in batches for one in batch.events]
     spans = {(one.request_id, one.row, one.row + 1) for batch in batches for one in batch.records}
-    found = _load_rows(connection, spans, parsers)
-    _load_visits(connection, found, predictions)
+    found = load_rows(connection, spans, parsers)
     for one in events:
         _add_events(found, connection.execute(_EVENT, (one.event_id,)))
     for by in found.list_undeclared(predictions) if labels else ():
         values = {"deployment": by[0], "revision": by[1], "most": _LATEST_WORDS}
         found.words[by] = set(read_latest(connection, Score.NUMBER, values))
-    return found
-
-
-def load_for_blocks(
-    connection: sqlite3.Connection, blocks: Sequence[PredictionBlock], parsers: Parsers
-) -> ExistingRows:
-    """Load all stored data that is needed to process these blocks."""
-    spans = {(one.request_id, one.first_row, one.rows.stop) for one in blocks}
-    found = _load_rows(connection, spans, parsers)
-    _load_visits(connection, found, blocks)
     return found
 
 
@@ -78,7 +65,7 @@ _share_answer = lru_cache(maxsize=1024)(parse_answer)
 """The rows of a classifier have few distinct values, because they omit the confidence."""
 
 
-def _load_rows(
+def load_rows(
     connection: sqlite3.Connection, spans: Iterable[tuple[str, int, int]], parsers: Parsers
 ) -> ExistingRows:
     """Load the records of each span, which is a request ID and a range of its rows."""
@@ -97,15 +84,3 @@ def _load_rows(
 def _add_events(found: ExistingRows, rows: Iterable[Sequence[Any]]) -> None:
     for event_id, request_id, row, name, value in rows:
         found.add_event(event_id, KpiEventValue(RowKey(request_id, row), name, value))
-
-
-def _load_visits(
-    connection: sqlite3.Connection,
-    found: ExistingRows,
-    predictions: Iterable[Prediction | PredictionBlock],
-) -> None:
-    for subject, deployment in {(one.subject, one.deployment) for one in predictions}:
-        if subject:
-            key = sha256_digest(subject), deployment
-            for (tick,) in connection.execute(_VISIT, key):
-                found.visits[key] = tick

@@ -22,6 +22,8 @@ Version 7 had no namespaces. Its rows keep their keys.
 Version 8 had no served features. Their tables start empty.
 
 Version 9 had no audit log. It starts empty.
+
+Version 10 did not link subjects to requests. Its unkeyed digests of users stay in `visit`.
 """
 
 import sqlite3
@@ -38,6 +40,7 @@ from sluice_ledger.sqlite.schema import (
     TO_VERSION_8,
     TO_VERSION_9,
     TO_VERSION_10,
+    TO_VERSION_11,
     VERSION,
 )
 from sluice_ledger.ticks import TICK_SECONDS
@@ -52,6 +55,7 @@ _TO = {
     8: TO_VERSION_8,
     9: TO_VERSION_9,
     10: TO_VERSION_10,
+    11: TO_VERSION_11,
 }
 
 

@@ -15,6 +15,7 @@ from sluice_ledger.monitoring import SummaryRecord
 from sluice_ledger.served_rows import ServedRow, digest_entity
 from sluice_ledger.snapshot import Execute, Rows
 from sluice_ledger.sql_monitoring import SqlMonitoring
+from sluice_ledger.subject_index import SubjectIndex
 
 ACTIVITY = """
 SELECT revision, last FROM json_each(:revisions) AS asked CROSS JOIN activity
@@ -75,10 +76,10 @@ class SqliteMonitoring(SqlMonitoring):
         return new
 
     @override
-    def _prepare_served(self, execute: Execute, rows: Sequence[ServedRow]) -> Sequence[ServedRow]:
+    def _prepare_served(self, index: SubjectIndex, rows: Sequence[ServedRow]) -> list[ServedRow]:
         """Delete expired data, because mirrored requests produce no summaries that would."""
-        self._delete_expired(execute)
-        return rows
+        self._delete_expired(index.execute)
+        return super()._prepare_served(index, rows)
 
     @override
     def _select_activity(self, execute: Execute, revisions: Sequence[tuple[str, str]]) -> Rows:

@@ -18,7 +18,7 @@ from typing_extensions import override
 from sluice_ledger.aggregate.aggregator import Aggregator
 from sluice_ledger.aggregate.commit_rows import ExistingRows, LedgerPosition
 from sluice_ledger.base import DatabaseLedger
-from sluice_ledger.batch import BatchResult, RecordBatch
+from sluice_ledger.batch import BatchResult, RecordBatch, find_block_subjects
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
 from sluice_ledger.errors import RefusedError, StoreError
 from sluice_ledger.label_parser import LabelParser, parser_for
@@ -28,6 +28,7 @@ from sluice_ledger.records import (
 )
 from sluice_ledger.sqlite import lookup
 from sluice_ledger.sqlite.backfill import backfill_counts
+from sluice_ledger.sqlite.erase import SqliteSubjects
 from sluice_ledger.sqlite.migration import create_tables, migrate
 from sluice_ledger.sqlite.monitoring import SqliteMonitoring, run_statement
 from sluice_ledger.sqlite.schema import COUNTS_VERSION, VERSION
@@ -42,6 +43,7 @@ _MIN_SQLITE = (3, 35)
 _BUSY_PAUSE_SECONDS = 0.01
 _PRIMARY_CODE = 0xFF
 """Mask for the primary code of an extended result code. Source: sqlite.org/rescode.html"""
+_EMPTY_LOG = "PRAGMA wal_checkpoint(TRUNCATE)"
 _POSITION = "SELECT last, tick FROM position"
 _TARGETS = (
     "SELECT sequence, deployment, revision, classes, are_texts FROM target WHERE sequence > ?"
@@ -57,6 +59,7 @@ WHERE classes <> excluded.classes OR are_texts <> excluded.are_texts
 class SqliteLedger(SqliteMonitoring, DatabaseLedger):
     """A thread-safe `Ledger` in one SQLite file."""
 
+    _LINKS_UNKEYED: ClassVar[bool] = False
     _KEY_DIALECT: ClassVar[KeyDialect] = KeyDialect(
         asked="json_each(:keys) AS asked", request_tables=("prediction", "block", "review")
     )
@@ -102,7 +105,11 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
             return self.append_predictions(expand_blocks(blocks))
         filled = [one for one in blocks if one.predictions]
         with self._write_transaction() as (connection, before):
-            existing = lookup.load_for_blocks(connection, filled, self._parsers)
+            subjects = SqliteSubjects(connection, self._build_resolver(connection))
+            subjects.admit(find_block_subjects(filled), {one.request_id for one in filled})
+            spans = {(one.request_id, one.first_row, one.rows.stop) for one in filled}
+            existing = lookup.load_rows(connection, spans, self._parsers)
+            subjects.complete(existing, filled)
             joined, aggregator = _find_joined(filled, existing), Aggregator(existing, before)
             for is_joined, run in groupby(filled, lambda one: one.request_id in joined):
                 if is_joined:
@@ -117,9 +124,13 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
     def append(self, batches: Sequence[RecordBatch]) -> tuple[BatchResult, ...]:
         """See `DatabaseLedger.append`."""
         with self._write_transaction() as (connection, before):
-            resolved = self._build_resolver(connection).resolve_batches(batches)
+            resolver = self._build_resolver(connection)
+            resolved = resolver.resolve_batches(batches)
             batches = [one.batch for one in resolved]
+            subjects = SqliteSubjects(connection, resolver)
+            self._admit(subjects, batches)
             existing = lookup.load_for_batches(connection, batches, self._parsers)
+            subjects.complete(existing, (one for batch in batches for one in batch.predictions))
             aggregator = Aggregator(existing, before, batches)
             results = tuple(one.report(aggregator.add_batch(one.batch)) for one in resolved)
             SqliteWriter(connection).write_commit(aggregator.rows, before, aggregator.position)
@@ -135,6 +146,27 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
                 connection.execute(_DECLARE, (one.deployment, one.revision, classes, one.are_texts))
         if refusals:
             raise RefusedError(self._name, refusals)
+
+    def purge(self) -> None:
+        """Rewrite the file and empty its write-ahead log, so that no deleted bytes remain.
+
+        Writers wait until this has finished.
+
+        Raises:
+            StoreError: Deleted bytes may remain. A retry may help.
+        """
+        with self._lock:
+            try:
+                self._connection.execute("VACUUM")
+                (is_busy, *_) = self._connection.execute(_EMPTY_LOG).fetchone()
+            except sqlite3.Error as error:
+                raise self._store_error("rewrite the file", error) from error
+        if is_busy:
+            raise StoreError(
+                f"{self._path}: cannot empty the write-ahead log while another process has an open"
+                " transaction; try again once that has finished",
+                code="DatabaseFailed",
+            )
 
     @override
     def close(self) -> None:
@@ -176,6 +208,12 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
     def _begin_resolving(self) -> Generator[KeyResolver]:
         with self._transaction("write", "IMMEDIATE") as connection:
             yield self._build_resolver(connection)
+
+    @override
+    @contextlib.contextmanager
+    def _begin_subjects(self) -> Generator[SqliteSubjects]:
+        with self._transaction("write", "IMMEDIATE") as connection:
+            yield SqliteSubjects(connection, self._build_resolver(connection))
 
     def _build_resolver(self, connection: sqlite3.Connection) -> KeyResolver:
         return KeyResolver(partial(run_statement, connection), self._KEY_DIALECT, lookup.DAY)
@@ -263,6 +301,8 @@ def _connect(path: Path) -> sqlite3.Connection:
         # On macOS, fsync may reorder writes, so that a power failure could corrupt the file.
         connection.execute("PRAGMA checkpoint_fullfsync = ON")
         connection.execute(lookup.CREATE_WANTED)
+        # PostgreSQL's function, for the statements that both databases share.
+        connection.create_function("decode", 2, lambda text, _: bytes.fromhex(text))
     except sqlite3.Error:
         connection.close()
         raise

@@ -1,0 +1,185 @@
+"""`ErasureStore` in the SQL that SQLite and PostgreSQL have in common."""
+# ruff: noqa: S608 - all statements are built from constants
+
+from abc import ABC, abstractmethod
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Sequence
+from contextlib import AbstractContextManager, suppress
+from dataclasses import fields
+from typing import ClassVar
+
+from sluice_ledger.aggregate.commit_rows import RowKey
+from sluice_ledger.batch import ErasureResult
+from sluice_ledger.erasure import (
+    KEYED_BYTES,
+    ErasureList,
+    ErasureReport,
+    list_spellings,
+    name_key,
+)
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.snapshot import Execute
+from sluice_ledger.subject_index import SubjectIndex
+from sluice_ledger.subject_keys import add_key, load_keys
+
+_LIST = "SELECT fingerprint, subject FROM erased_subject"
+_ADD = """
+INSERT INTO erased_subject SELECT decode(value, 'hex'), :fingerprint FROM {elements} WHERE true
+ON CONFLICT DO NOTHING
+"""
+_ADD_ENTITY_KEYS = """
+INSERT INTO subject_entity SELECT value FROM {elements} WHERE true ON CONFLICT DO NOTHING
+"""
+_REMOVE = "DELETE FROM erased_subject WHERE subject {digests} RETURNING subject"
+_VISITS = "DELETE FROM visit WHERE subject {digests} RETURNING subject"
+
+
+class _DryRunError(Exception):
+    """Rolls back the transaction of a dry run."""
+
+
+class SqlErasure(ABC):
+    """An `ErasureStore`, given transactions."""
+
+    _LINKS_UNKEYED: ClassVar[bool]
+    """Whether the versions with unkeyed digests linked them to requests."""
+    _name: str
+    _secrets: Sequence[str] = ()
+
+    def erase(self, subject: str) -> ErasureResult:
+        """Erase one subject. See `ErasureStore.erase_subjects`."""
+        counts = self.erase_subjects([subject]).counts
+        return ErasureResult(**{one.name: counts.get(one.name, 0) for one in fields(ErasureResult)})
+
+    def erase_subjects(self, subjects: Sequence[str], *, dry_run: bool = False) -> ErasureReport:
+        """See `ErasureStore.erase_subjects`."""
+        with suppress(_DryRunError), self._begin_subjects() as index:
+            report = self._erase_named(index, subjects)
+            if dry_run:
+                raise _DryRunError
+        return report
+
+    def read_erasures(self) -> ErasureList:
+        """See `ErasureStore.read_erasures`."""
+        with self._begin_read() as execute:
+            return read_list(execute, self._secrets)
+
+    def apply_erasures(self, erasures: ErasureList) -> ErasureReport:
+        """See `ErasureStore.apply_erasures`."""
+        with self._begin_subjects() as index:
+            index.run(_ADD_ENTITY_KEYS, erasures.entity_keys)
+            own = frozenset(digest for _, digest in index.execute(_LIST, {}))
+            new = ErasureList({key: digests - own for key, digests in erasures.digests.items()})
+            if not new:
+                return ErasureReport()
+            for key in new.digests:
+                add_key(index.execute, key, is_stored=True)
+            _add_to_list(index, new)
+            stored = {one for digests in new.digests.values() for one in digests}
+            stored |= set(filter(new.has_digest, _list_unkeyed(index)))
+            counts, _ = _erase_stored(index, stored)
+            counts["served_rows"] += _erase_served(index, None, new.has_digest)[0]
+        return ErasureReport(counts=dict(+counts, subjects=len(new)))
+
+    def allow_subjects(self, subjects: Sequence[str]) -> ErasureReport:
+        """See `ErasureStore.allow_subjects`."""
+        with self._begin_subjects() as index:
+            stored = [_list_stored(index, one) for one in subjects]
+            gone = {digest for (digest,) in index.run(_REMOVE, set().union(*stored))}
+        return ErasureReport(listed=_find_positions(stored, gone))
+
+    def _erase_named(self, index: SubjectIndex, subjects: Sequence[str]) -> ErasureReport:
+        stored = [_list_stored(index, one) for one in subjects]
+        listed = index.find_listed({one for subject in subjects for one in list_spellings(subject)})
+        positions = _find_positions(stored, listed)
+        new = (one for place, one in enumerate(subjects) if place not in positions)
+        _add_to_list(index, ErasureList.of(new, index.keys.available[0]))
+        counts, found = _erase_stored(index, set().union(*stored))
+        unlinked = () if self._LINKS_UNKEYED else [one for one in found if len(one) > KEYED_BYTES]
+        entities = {digest[:KEYED_BYTES]: digest for digest, _ in map(list_spellings, subjects)}
+        served, matched = _erase_served(index, entities, entities.__contains__)
+        counts["served_rows"] += served
+        return ErasureReport(
+            counts=dict(+counts),
+            found=_find_positions(stored, found | {entities[one] for one in matched}),
+            listed=positions,
+            lost_keys=index.keys.lost,
+            unlinked=len(_find_positions(stored, unlinked)),
+        )
+
+    @abstractmethod
+    def _begin_read(self) -> AbstractContextManager[Execute]:
+        """Open a transaction that reads from one snapshot."""
+
+    @abstractmethod
+    def _begin_subjects(self) -> AbstractContextManager[SubjectIndex]:
+        """Open a transaction that holds the writer lock."""
+
+
+def read_list(execute: Execute, secrets: Sequence[str]) -> ErasureList:
+    """Return the erasure list, with statements that have no values.
+
+    Raises:
+        LedgerError: The key of some entries is neither stored nor among the secrets.
+    """
+    keys, digests = load_keys(execute, secrets, may_write=False), defaultdict(set)
+    for fingerprint, digest in execute(_LIST, {}):
+        digests[fingerprint].add(digest)
+    if lost := sorted(digests.keys() & keys.lost):
+        raise LedgerError(
+            f"cannot read the erasure list without the subject key {lost[0]}; add its secret to"
+            " SLUICE_LEDGER_SUBJECT_KEYS",
+            code="SubjectKeyMissing",
+        )
+    return ErasureList(
+        {key: frozenset(digests[name_key(key)]) for key in keys.available},
+        frozenset(name for (name,) in execute("SELECT name FROM subject_entity", {})),
+    )
+
+
+def _list_stored(index: SubjectIndex, subject: str) -> set[bytes]:
+    """Return every digest under which any version may have stored a subject."""
+    spellings = list_spellings(subject)
+    return {*spellings, *(digest for one in spellings for digest in index.keys.list_digests(one))}
+
+
+def _find_positions(stored: Sequence[set[bytes]], digests: Collection[bytes]) -> tuple[int, ...]:
+    return tuple(place for place, own in enumerate(stored) if not own.isdisjoint(digests))
+
+
+def _add_to_list(index: SubjectIndex, erasures: ErasureList) -> None:
+    for key, digests in erasures.digests.items():
+        index.run(_ADD, digests, fingerprint=name_key(key))
+
+
+def _list_unkeyed(index: SubjectIndex) -> set[bytes]:
+    query = f"SELECT DISTINCT subject FROM {{}} WHERE length(subject) > {KEYED_BYTES}"
+    tables = (*index.DIALECT.links, "visit")
+    return {one for table in tables for (one,) in index.execute(query.format(table), {})}
+
+
+def _erase_stored(index: SubjectIndex, digests: set[bytes]) -> tuple[Counter[str], set[bytes]]:
+    """Delete the records of stored digests. Return their number, and the digests that had any."""
+    links = [
+        link
+        for table, row in index.DIALECT.links.items()
+        for link in index.run(
+            f"SELECT subject, request_id, {row} FROM {table} WHERE subject {{digests}}", digests
+        )
+    ]
+    visits = index.run(_VISITS, digests)
+    counts = index.erase_rows({RowKey(request, row) for _, request, row in links})
+    counts["visits"] = len(visits)
+    return counts, {one[0] for one in (*links, *visits)}
+
+
+def _erase_served(
+    index: SubjectIndex, entities: Collection[bytes] | None, is_erased: Callable[[bytes], bool]
+) -> tuple[int, set[bytes]]:
+    """Delete served features by entity key. Return their number, and the entities that had any."""
+    rows, matched = set(), set()
+    for request, row, names in index.list_served(entities):
+        if own := set(filter(is_erased, map(bytes.fromhex, names.split()))):
+            rows.add(RowKey(request, row))
+            matched |= own
+    return len(index.delete("served_row", rows)), matched

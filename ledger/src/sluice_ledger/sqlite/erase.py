@@ -1,0 +1,71 @@
+"""The SQLite-specific parts of `SubjectIndex`."""
+
+import sqlite3
+from collections.abc import Collection, Iterator, Sequence
+from functools import partial
+from typing import Any, ClassVar
+
+from typing_extensions import override
+
+from sluice_ledger.aggregate.commit_rows import CommitRows, RowKey
+from sluice_ledger.batch import ALL_ROWS
+from sluice_ledger.namespaces import KeyResolver
+from sluice_ledger.sqlite import lookup
+from sluice_ledger.sqlite.monitoring import run_statement
+from sluice_ledger.sqlite.write import SqliteWriter
+from sluice_ledger.subject_index import Answers, SubjectDialect, SubjectIndex
+from sluice_ledger.validation import MAX_ROW
+
+_SERVED = "SELECT request_id, row_index, entities FROM served_row WHERE entities IS NOT NULL"
+
+
+class SqliteSubjects(SubjectIndex):
+    """A `SubjectIndex` on a connection that has the function `decode`."""
+
+    DIALECT: ClassVar[SubjectDialect] = SubjectDialect(
+        fragments={
+            "elements": "json_each(:rows)",
+            "texts": "IN (SELECT value FROM json_each(:rows))",
+            "digests": "IN (SELECT decode(value, 'hex') FROM json_each(:rows))",
+            "rows": "json_each(:rows)",
+            "first": "json_extract(value, '$[0]')",
+            "second": "json_extract(value, '$[1]')",
+        },
+        row_columns=dict.fromkeys(
+            ("prediction", "label", "event", "conflict", "correction"), "row"
+        ),
+        links={"subject": str(ALL_ROWS), "row_subject": "row_index"},
+        copies=("row_subject", "correction"),
+    )
+
+    def __init__(self, connection: sqlite3.Connection, resolver: KeyResolver) -> None:
+        super().__init__(partial(run_statement, connection), (), lookup.DAY, resolver)
+        self._connection = connection
+
+    @override
+    def list_served(self, entities: Collection[bytes] | None) -> Iterator[Sequence[Any]]:
+        return self._connection.execute(_SERVED)
+
+    @override
+    def _write_links(self, links: Collection[tuple[bytes, str, int]]) -> None:
+        whole = [one[:2] for one in links if one[2] == ALL_ROWS]
+        single = [one for one in links if one[2] != ALL_ROWS]
+        self._connection.executemany("INSERT OR IGNORE INTO subject VALUES (?, ?)", whole)
+        self._connection.executemany("INSERT OR IGNORE INTO row_subject VALUES (?, ?, ?)", single)
+
+    @override
+    def _delete_predictions(self, rows: Collection[RowKey]) -> Answers:
+        """Unpack the blocks that have any of the rows, which loading them does, and delete them."""
+        self._connection.execute("PRAGMA secure_delete = ON")
+        spans = [
+            (request, 0, MAX_ROW + 1) if row == ALL_ROWS else (request, row, row + 1)
+            for request, row in rows
+        ]
+        answers = lookup.load_rows(self._connection, spans, {}).answers
+        numbers = [number for _, _, number in self.delete("prediction", rows, "sequence")]
+        self.run("DELETE FROM tag WHERE sequence {texts}", numbers)
+        return answers
+
+    @override
+    def _write_waiting(self, changes: CommitRows) -> None:
+        SqliteWriter(self._connection).write_waiting(changes)

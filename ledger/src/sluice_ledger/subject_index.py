@@ -1,0 +1,233 @@
+"""Links subjects to their records and deletes these, in the SQL that both databases have.
+
+`subject` links a subject to a whole request, and `row_subject` to one row. `erased_subject` is the
+erasure list. `erased` has a tombstone for each erased request or row, because late labels, review
+rows and served features do not name their subject.
+
+Invariant: no record of an erased subject is stored. A writer that receives one first erases its
+request, including the records that arrived earlier without a subject.
+
+Aggregates are kept, because counts do not identify anyone. Only the number of unlabelled pairs is
+reduced, because their labels will never be stored.
+"""
+# ruff: noqa: S608 - all statements are built from constants
+
+from abc import ABC, abstractmethod
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import date
+from functools import cached_property
+from typing import Any, ClassVar, Protocol, TypeVar
+
+from pydantic_core import to_json
+
+from sluice_ledger.aggregate.commit_rows import Answer, CommitRows, ExistingRows, RowKey
+from sluice_ledger.aggregate.segment_sums import add_waiting
+from sluice_ledger.aggregate.tally import find_pairs, identify_pair
+from sluice_ledger.batch import ALL_ROWS, RequestSubject, sha256_digest
+from sluice_ledger.blocks import PredictionBlock
+from sluice_ledger.namespaces import KeyResolver
+from sluice_ledger.records import Prediction
+from sluice_ledger.snapshot import Execute, Rows
+from sluice_ledger.subject_keys import SubjectKeys, load_keys
+
+Answers = dict[RowKey, dict[str, Answer]]
+
+_HAS_ROWS = "SELECT EXISTS (SELECT 1 FROM {table})"
+_LISTED = "SELECT subject FROM erased_subject WHERE subject {digests}"
+_ERASED = "SELECT request, row_index FROM erased WHERE request {digests}"
+_VISITS = "SELECT subject, deployment, tick FROM visit WHERE subject {digests}"
+_TOMBSTONES = """
+INSERT INTO erased (request, row_index, day)
+SELECT decode({first}, 'hex'), CAST({second} AS integer), :day FROM {rows} WHERE true
+ON CONFLICT (request, row_index) DO UPDATE SET day = excluded.day WHERE erased.day < excluded.day
+"""
+_OF_REQUESTS = "request_id {texts}"
+_OF_ROWS = "(request_id, {row}) IN (SELECT {first}, CAST({second} AS integer) FROM {rows})"
+_ANY_CONFLICT = "kind IN ('prediction', 'label', 'event') AND"
+"""Lets the database use the table's key, which starts with the kind."""
+
+
+class _OfRow(Protocol):
+    @property
+    def request_id(self) -> str: ...
+    @property
+    def row(self) -> int: ...
+
+
+OfRow = TypeVar("OfRow", bound=_OfRow)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SubjectDialect:
+    """The SQL that differs by database."""
+
+    fragments: Mapping[str, str]
+    """`texts` and `digests` test for the elements of the JSON array `:rows`. `elements` is a table
+    of them. If they are pairs, the table is `rows`, and `first` and `second` are their parts.
+    """
+    row_columns: Mapping[str, str]
+    """The tables whose column for the row is not named `row_index`."""
+    links: Mapping[str, str]
+    """The tables that link subjects to records, with the SQL for the row."""
+    copies: tuple[str, ...]
+    """Further tables that have request IDs, and whose rows are not counted."""
+
+
+class SubjectIndex(ABC):
+    """The subjects as seen by one transaction, which must hold the writer lock."""
+
+    DIALECT: ClassVar[SubjectDialect]
+
+    def __init__(
+        self, execute: Execute, secrets: Sequence[str], day: date, resolver: KeyResolver
+    ) -> None:
+        self.execute, self.day = execute, day
+        self._secrets, self._resolver = secrets, resolver
+        self._digests: dict[bytes, bytes] = {}
+        self._erased: Mapping[str, Collection[int]] = {}
+
+    @cached_property
+    def keys(self) -> SubjectKeys:
+        """The keys, which are loaded only if a record has a subject."""
+        return load_keys(self.execute, self._secrets, may_write=True)
+
+    def admit(self, links: Sequence[RequestSubject], requests: Collection[str]) -> None:
+        """Store the links of incoming records, or erase the records of those on the list.
+
+        Call this before the stored records of the requests are loaded, and `complete` afterwards.
+        """
+        unkeyed = {one.subject for one in links}
+        self._digests = digests = {one: self.keys.digest(one) for one in unkeyed}
+        if listed := self.find_listed(unkeyed):
+            self.erase_rows(
+                {RowKey(one.request_id, one.row) for one in links if one.subject in listed}
+            )
+        self._erased = self.find_erased(requests)
+        if kept := _drop_erased(links, self._erased):
+            self._write_links({(digests[one.subject], one.request_id, one.row) for one in kept})
+
+    def complete(
+        self, existing: ExistingRows, predictions: Iterable[Prediction | PredictionBlock]
+    ) -> None:
+        """Add the tombstones of the requests, and the visits of the users of the predictions."""
+        existing.erased = self._erased
+        unkeyed = {one: sha256_digest(one) for one in {one.subject for one in predictions} if one}
+        if not unkeyed:
+            return
+        existing.users = {
+            user: self._digests.get(one) or self.keys.digest(one) for user, one in unkeyed.items()
+        }
+        current = {one: one for one in existing.users.values()}
+        if len(self.keys.available) > 1 or self.keys.has_unkeyed_visits:
+            for user, one in unkeyed.items():
+                earlier = self.keys.list_digests(one)[1:] + [one] * self.keys.has_unkeyed_visits
+                current |= dict.fromkeys(earlier, existing.users[user])
+        for subject, deployment, tick in self.run(_VISITS, current):
+            key = current[subject], deployment
+            existing.visits[key] = max(tick, existing.visits.get(key, tick))
+
+    def find_listed(self, unkeyed: Collection[bytes]) -> set[bytes]:
+        """Return those of the unkeyed digests that are on the erasure list."""
+        if not (unkeyed and self._has_rows("erased_subject")):
+            return set()
+        keyed = {digest: one for one in unkeyed for digest in self.keys.list_digests(one)}
+        return {keyed[digest] for (digest,) in self.run(_LISTED, keyed)}
+
+    def find_erased(self, requests: Collection[str]) -> dict[str, set[int]]:
+        """Return the erased rows of those requests that have any."""
+        found: dict[str, set[int]] = {}
+        if requests and self._has_rows("erased"):
+            named = {sha256_digest(one): one for one in requests}
+            for digest, row in self.run(_ERASED, named):
+                found.setdefault(named[digest], set()).add(row)
+        return found
+
+    def drop_erased(self, records: Sequence[OfRow]) -> Sequence[OfRow]:
+        """Return the records whose request and row have not been erased."""
+        return _drop_erased(records, self.find_erased({one.request_id for one in records}))
+
+    def erase_rows(self, rows: Collection[RowKey]) -> Counter[str]:
+        """Delete all records of some rows or whole requests, and return their number by kind."""
+        requests = {one.request_id for one in rows}
+        self._resolver.keep_holders(requests)
+        answers = self._delete_predictions(rows)
+        labelled = set(map(RowKey._make, self.delete("label", rows)))
+        reviewed = self.delete("review", rows)
+        for table in self.DIALECT.copies:
+            self.delete(table, rows)
+        whole = [one.request_id for one in rows if one.row == ALL_ROWS]
+        self.run(f"DELETE FROM subject WHERE {_OF_REQUESTS}", whole)
+        # A resubmitted review row could be stored forever, so its tombstone never expires.
+        for gone, since in ((rows, self.day), (reviewed, date.max)):
+            tombstones = {(sha256_digest(request), row) for request, row in gone}
+            self.run(_TOMBSTONES, tombstones, day=since.isoformat())
+        self._write_waiting(_drop_waiting_pairs(answers, labelled))
+        return Counter(
+            requests=len(requests),
+            predictions=sum(map(len, answers.values())),
+            labels=len(labelled),
+            events=len(self.delete("event", rows)),
+            reviews=len(reviewed),
+            served_rows=len(self.delete("served_row", rows)),
+            conflicts=len(self.delete("conflict", rows)),
+        )
+
+    def delete(self, table: str, rows: Collection[RowKey], *columns: str) -> list[Sequence[Any]]:
+        """Delete from a table, and return the request ID, row and `columns` of each record."""
+        row = self.DIALECT.row_columns.get(table, "row_index")
+        start = f"DELETE FROM {table} WHERE {_ANY_CONFLICT if table == 'conflict' else ''}"
+        end = f"RETURNING {', '.join(('request_id', row, *columns))}"
+        whole = [one.request_id for one in rows if one.row == ALL_ROWS]
+        single = [tuple(one) for one in rows if one.row != ALL_ROWS]
+        return [
+            *self.run(f"{start} {_OF_REQUESTS} {end}", whole),
+            *self.run(f"{start} {_OF_ROWS.replace('{row}', row)} {end}", single),
+        ]
+
+    def run(self, statement: str, rows: Collection[Any], **values: Any) -> Rows:
+        """Run a statement with the fragments of the dialect, unless there are no rows."""
+        if not rows:
+            return ()
+        encoded = to_json(list(rows), bytes_mode="hex").decode()
+        return self.execute(statement.format(**self.DIALECT.fragments), {"rows": encoded, **values})
+
+    def _has_rows(self, table: str) -> bool:
+        return bool(self.execute(_HAS_ROWS.format(table=table), {})[0][0])
+
+    @abstractmethod
+    def list_served(self, entities: Collection[bytes] | None) -> Iterator[Sequence[Any]]:
+        """Yield the request ID, row and entities of at least the served rows with any of these."""
+
+    @abstractmethod
+    def _write_links(self, links: Collection[tuple[bytes, str, int]]) -> None:
+        """Store the keyed digest, request ID and row of each link."""
+
+    @abstractmethod
+    def _delete_predictions(self, rows: Collection[RowKey]) -> Answers:
+        """Delete predictions with their tags, and return them."""
+
+    @abstractmethod
+    def _write_waiting(self, changes: CommitRows) -> None:
+        """Change the number of unlabelled pairs."""
+
+
+def _drop_erased(
+    records: Sequence[OfRow], erased: Mapping[str, Collection[int]]
+) -> Sequence[OfRow]:
+    if not erased:
+        return records
+    return [
+        one for one in records if {ALL_ROWS, one.row}.isdisjoint(erased.get(one.request_id, ()))
+    ]
+
+
+def _drop_waiting_pairs(answers: Answers, labelled: set[RowKey]) -> CommitRows:
+    rows = CommitRows()
+    for key in answers.keys() - labelled:
+        for two in find_pairs(answers[key]):
+            pair, day = identify_pair(two)
+            rows.waiting[pair, day] -= 1
+            add_waiting(rows.segments, two, day, -1)
+    return rows

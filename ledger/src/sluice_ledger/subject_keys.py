@@ -1,0 +1,69 @@
+"""The keys of a ledger's subject digests.
+
+`subject_key` lists every key that the ledger has used. A ledger generates one and stores it there.
+If the service is given secrets, the table has only their fingerprints, so that a dump cannot be
+searched for a known subject. Writers use one key, and lookups use all of them.
+"""
+
+import hashlib
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import date
+from secrets import token_bytes
+
+from sluice_ledger.erasure import KEY_BYTES, apply_key, name_key
+from sluice_ledger.snapshot import Execute
+
+UNKEYED = "unkeyed"
+"""A migration adds this fingerprint if `visit` has unkeyed digests. It expires with them."""
+_KEYS = "SELECT fingerprint, secret FROM subject_key ORDER BY number"
+_ADD = """
+INSERT INTO subject_key
+SELECT :day, COALESCE(MAX(number), 0) + 1, :fingerprint, :secret FROM subject_key WHERE true
+ON CONFLICT DO NOTHING
+"""
+_HIDE = "UPDATE subject_key SET secret = NULL WHERE fingerprint = :fingerprint"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SubjectKeys:
+    """The keys that one transaction sees."""
+
+    available: tuple[bytes, ...]
+    """The first one is used for new digests."""
+    lost: tuple[str, ...]
+    """The fingerprints of the secrets that the service was once given, but is not given now."""
+    has_unkeyed_visits: bool
+
+    def digest(self, unkeyed: bytes) -> bytes:
+        """Return the digest under which a subject is stored now."""
+        return apply_key(self.available[0], unkeyed)
+
+    def list_digests(self, unkeyed: bytes) -> list[bytes]:
+        """Return the digest of a subject under each key."""
+        return [apply_key(key, unkeyed) for key in self.available]
+
+
+def load_keys(execute: Execute, secrets: Sequence[str], *, may_write: bool) -> SubjectKeys:
+    """Return the keys. With the writer lock, also record the current one, which may be new."""
+    given = [hashlib.sha256(one.encode()).digest() for one in secrets]
+    rows = {fingerprint: secret for fingerprint, secret in execute(_KEYS, {})}  # noqa: C416 - rows
+    stored = [bytes.fromhex(secret) for secret in rows.values() if secret]
+    if may_write and given and rows.get(name_key(given[0]), True):
+        add_key(execute, given[0])
+        execute(_HIDE, {"fingerprint": name_key(given[0])})
+    elif may_write and not (given or stored):
+        stored = [token_bytes(KEY_BYTES)]
+        add_key(execute, stored[0], is_stored=True)
+    available = tuple(dict.fromkeys(given + stored))
+    return SubjectKeys(
+        available=available,
+        lost=tuple(sorted(rows.keys() - {UNKEYED, *map(name_key, available)})),
+        has_unkeyed_visits=UNKEYED in rows,
+    )
+
+
+def add_key(execute: Execute, key: bytes, *, is_stored: bool = False) -> None:
+    """Record a key, unless its fingerprint is already listed."""
+    values = {"fingerprint": name_key(key), "secret": key.hex() if is_stored else None}
+    execute(_ADD, {"day": date.max.isoformat(), **values})

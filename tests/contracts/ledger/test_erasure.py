@@ -1,0 +1,202 @@
+"""Erasing subjects, on every backend."""
+
+import hashlib
+import sqlite3
+from contextlib import closing
+from dataclasses import replace
+
+import psycopg
+import pytest
+from sluice_ledger.batch import digest_user, sha256_digest
+from sluice_ledger.blocks import PredictionBlock, expand_blocks
+from sluice_ledger.erasure import ErasureList
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.postgres.store import PostgresLedger
+from sluice_ledger.records import MaturityQuery, PairQuery
+from sluice_ledger.sqlite.store import SqliteLedger
+from support.ledger.rows import answered, happened, queued, served, truth
+from support.ledger.world import Hands, new_database
+
+STABLE, CANDIDATE = "churn-a", "churn-b"
+ANN, BOB = "ann@example.com", "bob@example.com"
+
+
+def visit(ledger, request, user):
+    """Record everything that one request can leave in a ledger."""
+    tags = {"subject": digest_user(user), "segments": {f"{CANDIDATE}/town": "Ulm"}}
+    rows = [answered(request, by, row=row, **tags) for by in (STABLE, CANDIDATE) for row in (0, 1)]
+    ledger.append_predictions([*rows, answered(request, STABLE, "0")])
+    ledger.append_labels([truth(request)])
+    ledger.append_events([happened(f"bought-{request}", request)])
+    ledger.append_reviews([queued(request, inputs=f'{{"email": "{user}"}}')])
+    ledger.append_served([served(request, keys=[user])])
+
+
+def list_requests(ledger):
+    """Return the requests that the log, the review queue and the served features still have."""
+    reviews = [ledger.read_reviews("churn", 0, labelled=one).rows for one in (False, True)]
+    rows = [*ledger.read_predictions("churn", 0).predictions, *reviews[0], *reviews[1]]
+    return {one.request_id for one in (*rows, *ledger.read_served("churn", STABLE, 0).rows)}
+
+
+def test_an_erasure_deletes_every_record_of_a_subject_and_keeps_the_counts(ledger):
+    visit(ledger, "of-ann", ANN)
+    visit(ledger, "of-bob", BOB)
+    before = ledger.paired_outcomes("churn", STABLE, CANDIDATE, 0)
+
+    planned = ledger.erase_subjects(["unknown", ANN], dry_run=True)
+    assert (list_requests(ledger), bool(ledger.read_erasures())) == ({"of-ann", "of-bob"}, False)
+    report = ledger.erase_subjects(["unknown", ANN])
+
+    assert report == planned
+    kinds = ("requests", "labels", "events", "reviews", "served_rows", "conflicts", "visits")
+    assert report.counts == {"predictions": 4, **dict.fromkeys(kinds, 1)}
+    assert (report.found, report.listed, list_requests(ledger)) == ((1,), (), {"of-bob"})
+    assert ledger.paired_outcomes("churn", STABLE, CANDIDATE, 0) == replace(before, unlabelled=1)
+    query = PairQuery(deployment="churn", stable=STABLE, candidate=CANDIDATE, cursor=0)
+    assert ledger.paired_segments(query, ["town"]).columns["town"]["Ulm"].unlabelled == 1
+    assert len(ledger.read_labelled("churn", STABLE, 0).answers) == 1
+    erasures = ledger.read_erasures()
+    assert (ANN in erasures, BOB in erasures, len(erasures)) == (True, False, 2)
+    again = ledger.erase_subjects([ANN])
+    assert (again.counts, again.found, again.listed) == ({}, (), (0,))
+
+
+def test_late_records_are_discarded_until_the_subject_is_allowed_again(ledger):
+    ledger.append_labels([truth("spooled")])
+    ledger.append_reviews([queued("spooled")])
+    ledger.erase_subjects([ANN])
+
+    visit(ledger, "spooled", ANN)
+    ledger.append_served([served("anonymous", keys=[ANN])])
+    assert list_requests(ledger) == set()
+    assert ledger.take_labels([truth("spooled")]).erased == 1
+
+    assert ledger.allow_subjects([BOB, ANN]).listed == (1,)
+    visit(ledger, "spooled", ANN)
+    visit(ledger, "new", ANN)
+    assert list_requests(ledger) == {"new"}
+
+
+def test_a_row_subject_is_erased_without_the_other_rows_of_its_request(ledger):
+    block = PredictionBlock(
+        request_id="many",
+        first_row=0,
+        deployment="churn",
+        revision=STABLE,
+        predictions=["1"] * 300,
+        confidences=None,
+        mirrored=False,
+        at=1.0,
+        row_subjects=[None, *(digest_user(f"person-{row}") for row in range(1, 300))],
+    )
+    if isinstance(ledger, PostgresLedger):
+        ledger.append_predictions(expand_blocks([block]))
+    else:
+        ledger.append_blocks([block])
+    ledger.append_reviews([queued("many", row=row) for row in (7, 8)])
+
+    assert ledger.erase_subjects(["person-7", "person-290"]).counts["predictions"] == 2
+
+    assert ledger.append_predictions(expand_blocks([block, replace(block, request_id="b")])) == 298
+    labels = ledger.take_labels([truth("many", row=row) for row in (6, 7)])
+    assert (labels.new, labels.erased) == (1, 1)
+    assert [one.row for one in ledger.read_reviews("churn", 0, labelled=False).rows] == [8]
+
+
+def test_a_copy_of_the_list_erases_the_subjects_again(ledger):
+    visit(ledger, "of-ann", ANN)
+    visit(ledger, "of-bob", BOB)
+    ledger.append_served([served("anonymous", keys=[ANN])])
+    ledger.erase_subjects(["earlier"])
+    (key,) = ledger.read_erasures().digests
+    copy = ErasureList.of(["earlier", ANN], key)
+
+    counts = ledger.apply_erasures(copy).counts
+
+    assert (counts["subjects"], counts["predictions"], list_requests(ledger)) == (1, 4, {"of-bob"})
+    assert (ledger.read_erasures(), ledger.apply_erasures(copy).counts) == (copy, {})
+
+
+def test_a_purged_file_has_no_trace_of_the_subject(tmp_path):
+    path = tmp_path / "ledger.db"
+    with SqliteLedger(path) as ledger, SqliteLedger(path) as server:
+        visit(server, "of-ann", ANN)
+        visit(server, "of-bob", BOB)
+        ledger.erase_subjects([ANN])
+        ledger.purge()
+        content = b"".join(one.read_bytes() for one in tmp_path.iterdir())
+
+    def list_traces(request, user):
+        hashed = hashlib.sha256(user.encode()).hexdigest()
+        digests = (bytes.fromhex(hashed), hashlib.sha256(hashed.encode()).digest())
+        forms = (request.encode(), user.encode(), hashed[:32].encode(), *digests)
+        return [one in content for one in forms]
+
+    assert list_traces("of-ann", ANN) == [False] * 5
+    assert list_traces("of-bob", BOB) == [True, True, True, False, False]
+
+
+def count_users(ledger, clock, since):
+    clock.turn(600)
+    query = MaturityQuery(
+        deployment="churn", revision=STABLE, maturity_seconds=60, cursor=since, users_since=since
+    )
+    return ledger.cohort_outcomes(query).users
+
+
+def test_an_unkeyed_user_of_an_older_file_is_counted_once_and_reported_as_unlinked(tmp_path):
+    path, clock = tmp_path / "ledger.db", Hands()
+    with SqliteLedger(path, clock) as ledger, closing(sqlite3.connect(path)) as raw:
+        since = ledger.present_tick()
+        clock.turn(60)
+        ledger.append_predictions([answered("old", subject=digest_user(ANN))])
+        with raw:
+            raw.execute("UPDATE visit SET subject = ?", [sha256_digest(digest_user(ANN))])
+            raw.execute("DELETE FROM subject")
+            raw.execute("UPDATE subject_key SET fingerprint = 'unkeyed', secret = NULL")
+        clock.turn(60)
+        ledger.append_predictions([answered("new", subject=digest_user(ANN))])
+
+        assert count_users(ledger, clock, since) == 1
+        report = ledger.erase_subjects([ANN])
+        assert (report.counts["visits"], report.unlinked) == (2, 1)
+
+
+@pytest.mark.integration
+def test_unkeyed_digests_are_erased_by_name_and_by_the_list_of_another_key():
+    url = new_database()
+    with PostgresLedger(url) as ledger:
+        ledger.append_predictions(map(answered, (ANN, BOB, "other")))
+        with psycopg.connect(url.replace("+psycopg", "")) as raw:
+            for one in (ANN, BOB, "other"):
+                link = "INSERT INTO subject SELECT current_day, %s, %s FROM arrival"
+                raw.execute(link, [sha256_digest(digest_user(one)), one])
+
+        ledger.erase_subjects([ANN])
+        ledger.apply_erasures(ErasureList.of([BOB], b"k" * 32))
+        visit(ledger, "late", BOB)
+
+        assert list_requests(ledger) == {"other"}
+        assert [one in ledger.read_erasures() for one in (ANN, BOB, "other")] == [True, True, False]
+
+
+@pytest.mark.integration
+def test_secrets_stay_out_of_the_database_and_can_be_rotated():
+    url, clock = new_database(), Hands()
+    with PostgresLedger(url, clock=clock, secrets=["first"]) as ledger:
+        since = ledger.present_tick()
+        clock.turn(60)
+        visit(ledger, "before", ANN)
+        ledger.erase_subjects([BOB])
+    with PostgresLedger(url, clock=clock, secrets=["second"]) as ledger:
+        assert len(ledger.erase_subjects([ANN], dry_run=True).lost_keys) == 1
+        with pytest.raises(LedgerError, match="SLUICE_LEDGER_SUBJECT_KEYS"):
+            ledger.read_erasures()
+    with PostgresLedger(url, clock=clock, secrets=["second", "first"]) as ledger:
+        visit(ledger, "after", ANN)
+        visit(ledger, "late", BOB)
+        assert count_users(ledger, clock, since) == 1
+        assert (ledger.erase_subjects([ANN]).lost_keys, list_requests(ledger)) == ((), set())
+    with psycopg.connect(url.replace("+psycopg", "")) as raw:
+        assert raw.execute("SELECT secret FROM subject_key").fetchall() == [(None,), (None,)]
