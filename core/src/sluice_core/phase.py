@@ -34,6 +34,7 @@ class Outcome(StrEnum):
     SUPERSEDED = "Superseded"
     REVERTED = "Reverted"
     UNDONE = "Undone"
+    WITHDRAWN = "Withdrawn"
 
 
 DEGRADED = "Degraded"

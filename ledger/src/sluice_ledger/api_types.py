@@ -25,6 +25,7 @@ EVENTS = "/v1/events"
 TARGETS = "/v1/targets"
 ARRIVAL = "/v1/arrival"
 CONFLICTS = "/v1/conflicts"
+RETENTION = "/v1/retention"
 ERASURES = "/v1/erasures"
 ERASURE_LIST = "/v1/erasure-list"
 SUMMARIES = "/v1/summaries"
@@ -131,6 +132,13 @@ class TakenOut(_Said):
     """
     refused_in_all: int = 0
     """Total number of rejected records, if `refused` does not list them all."""
+
+
+class RetentionOut(_Said):
+    """How long the service keeps records."""
+
+    days: int
+    """The value of `SLUICE_LEDGER_RETENTION_DAYS`."""
 
 
 class ArrivalOut(_Said):

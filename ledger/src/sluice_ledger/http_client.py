@@ -12,6 +12,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
+from datetime import timedelta
 from functools import cache
 from itertools import repeat
 from pathlib import Path
@@ -257,6 +258,14 @@ class HttpLedger(HttpMonitoring, HttpAuditLog, HttpErasure, ClosableLedger):
     def last_arrival(self) -> int:
         """See `Ledger.last_arrival`."""
         return self._get(api_types.ARRIVAL, api_types.ArrivalOut, {}).last
+
+    def read_retention(self) -> timedelta:
+        """Return how long the service keeps predictions.
+
+        Raises:
+            StoreError: The service is unavailable.
+        """
+        return timedelta(days=self._get(api_types.RETENTION, api_types.RetentionOut, {}).days)
 
     def conflicts(self) -> Conflicts:
         """Return the number of records that conflicted with stored ones.

@@ -97,7 +97,7 @@ class Attempt:
     Attributes:
         number: The number of the attempt, for `Rollout.explain`.
         model: The URI of the model.
-        outcome: `Promoted`, `RolledBack`, `Superseded`, `Reverted` or `Undone`.
+        outcome: `Promoted`, `RolledBack`, `Superseded`, `Reverted`, `Undone` or `Withdrawn`.
         cause: Why the attempt ended.
         peak_weight: The highest percentage of the traffic that the model received.
         ended_at: When the attempt ended.

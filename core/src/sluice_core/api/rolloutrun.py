@@ -197,7 +197,7 @@ class RunStatus(StatusModel):
     """Progress or outcome of the attempt. Only the operator writes it."""
 
     outcome: Word = ""
-    """Promoted, RolledBack, Superseded, Reverted or Undone. Empty while in progress."""
+    """Promoted, RolledBack, Superseded, Reverted, Undone or Withdrawn. Empty while in progress."""
     cause: Text = ""
     """Reason for the outcome."""
     peak_weight: Percent = 0

@@ -4,6 +4,7 @@ It holds every field of the core's status except gate evidence, which is in the 
 RolloutRun. Times have microsecond precision so that a restart does not change any decision.
 """
 
+from enum import StrEnum
 from typing import Annotated, Literal
 
 from pydantic import AwareDatetime, BeforeValidator, Field
@@ -213,7 +214,7 @@ class AttemptStatus(StatusModel):
     revision: RevisionStatus = RevisionStatus()
     """The candidate revision."""
     outcome: Word = ""
-    """Promoted, RolledBack, Superseded, Reverted or Undone."""
+    """Promoted, RolledBack, Superseded, Reverted, Undone or Withdrawn."""
     cause: Text = ""
     """Reason for the outcome."""
     code: Word = ""
@@ -305,7 +306,7 @@ class NotificationStatus(StatusModel):
     peak_weight: Percent = 0
     """Highest weight that the candidate has had."""
     outcome: Word = ""
-    """For rolled_back: RolledBack, Superseded, Reverted or Undone."""
+    """For rolled_back: RolledBack, Superseded, Reverted, Undone or Withdrawn."""
     reason: Word = ""
     """Stable identifier of the cause, such as `GateHarm` or `Approval`."""
     message: Text = ""
@@ -374,6 +375,58 @@ class ApprovalStatus(StatusModel):
     """When the decision was made."""
     expires: Instant | None = None
     """When the decision ends, if it does."""
+    sequence: Count | None = None
+    """For a refusal: its resource version, which orders decisions made in the same second."""
+
+
+class StableState(StrEnum):
+    """How the stable model stands against the policy. It keeps serving in every state."""
+
+    APPROVED = "Approved"
+    OVERRIDDEN = "Overridden"
+    LAPSED = "Lapsed"
+    UNAPPROVED = "Unapproved"
+    UNKNOWN = "Unknown"
+
+
+class StableClearanceStatus(StatusModel):
+    """How the stable model stands against the GovernancePolicy."""
+
+    state: Word = ""
+    """Approved, Overridden, Lapsed (rejected, or its approval or override has ended), Unapproved
+    (any other unmet condition, as when it predates the policy) or Unknown."""
+    message: Text = ""
+    """Who approved it, or which conditions are unmet."""
+    digest: Word = ""
+    """Digest of the model package."""
+    policy_digest: Word = ""
+    """Digest of the rollout policy under which its approvals were counted."""
+    approvers: tuple[ApprovalStatus, ...] = Field(default=(), max_length=64)
+    """The approvals that count."""
+    expires: Instant | None = None
+    """When the first of those approvals, or the override, expires."""
+    override: ApprovalStatus | None = None
+    """The emergency override that is in effect."""
+
+
+class ReleaseStatus(StatusModel):
+    """A model that was cleared while it was stable. Its attestations are not checked again."""
+
+    digest: Word = ""
+    """Digest of the model package."""
+    risk_class: Word = ""
+    """The class that it met."""
+    override: bool = False
+    """Whether it was cleared only by an emergency override."""
+
+
+class WaitingStatus(StatusModel):
+    """A revision that cannot start or continue until it is cleared."""
+
+    revision: RevisionStatus = RevisionStatus()
+    """The revision."""
+    since: Instant | None = None
+    """When the wait began."""
 
 
 MAX_REFUSALS = 200
@@ -403,6 +456,12 @@ class GovernanceStatus(StatusModel):
     """End of the current freeze."""
     refusals: tuple[ApprovalStatus, ...] = Field(default=(), max_length=MAX_REFUSALS)
     """Rejections and revocations. They stay in effect if their ModelApproval is deleted."""
+    waiting: WaitingStatus | None = None
+    """The revision that the policy holds now."""
+    stable: StableClearanceStatus | None = None
+    """The clearance of the stable model."""
+    released: tuple[ReleaseStatus, ...] = Field(default=(), max_length=64)
+    """The current and former stable models that were cleared."""
 
 
 class ModelDeploymentStatus(StatusModel):

@@ -108,8 +108,8 @@ class TrainingRunStatus(StatusModel):
     attempt: Count = 0
     """The deployment's last attempt before the run. Later ones may be for the new model."""
     verdict: Word = ""
-    """Outcome of its model's rollout: Promoted, RolledBack, Superseded, Reverted, Undone, or
-    NotRolledOut."""
+    """Outcome of its model's rollout: Promoted, RolledBack, Superseded, Reverted, Undone,
+    Withdrawn or NotRolledOut."""
     verdict_message: Text = ""
     """Reason for the verdict."""
     verdict_at: Instant | None = None

@@ -68,6 +68,11 @@ def make_app(service: Service) -> FastAPI:
     for record_type in RECORD_TYPES:
         _add_write_route(app, service, record_type)
     add_query_routes(app, service.connection, Depends(require_scope(service, Scope.READ)))
+
+    @app.get(api_types.RETENTION, dependencies=[Depends(require_scope(service, Scope.READ))])
+    def retention() -> api_types.RetentionOut:
+        return api_types.RetentionOut(days=service.maintenance.days)
+
     add_monitoring_routes(app, service)
     add_audit_routes(app, service)
     _add_targets(app, service)

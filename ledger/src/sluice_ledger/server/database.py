@@ -57,7 +57,7 @@ class PartitionMaintenance:
 
     def __init__(self, connection: LedgerConnection, days: int, metrics: Metrics) -> None:
         self._connection = connection
-        self._days = days
+        self.days = days
         self._metrics = metrics
         self._closing = threading.Event()
         self._thread = threading.Thread(target=self._run, name="calendar", daemon=True)
@@ -78,7 +78,7 @@ class PartitionMaintenance:
 
     def _maintain(self) -> bool:
         try:
-            dropped = self._connection.ledger().maintain_partitions(self._days)
+            dropped = self._connection.ledger().maintain_partitions(self.days)
         except Exception as error:  # noqa: BLE001 - if the thread died, the disk would fill up
             self._metrics.store_errors.inc()
             logger.warning("Could not maintain the daily partitions, will retry: %s", error)

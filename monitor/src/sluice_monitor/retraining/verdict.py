@@ -3,8 +3,9 @@
 from datetime import datetime, timedelta
 from typing import Final
 
-from sluice_core.api.status import ModelDeploymentStatus, RevisionStatus
+from sluice_core.api.status import GovernanceStatus, ModelDeploymentStatus, RevisionStatus
 from sluice_core.api.trainingrun import TrainingRunStatus
+from sluice_core.governance.approvals import NO_REJECTION
 from sluice_core.phase import DEGRADED, IDLE_PHASES, Outcome, Phase
 
 NOT_ROLLED_OUT: Final = "NotRolledOut"
@@ -37,6 +38,18 @@ def find_verdict(
         return attempts[-1].outcome, attempts[-1].cause
     if run.verdict or rollout.phase not in RESTING_PHASES:
         return None
+    return _find_verdict_without_attempt(run, rollout, now)
+
+
+def _find_verdict_without_attempt(
+    run: TrainingRunStatus, rollout: ModelDeploymentStatus, now: datetime
+) -> tuple[str, str] | None:
+    governance = rollout.governance or GovernanceStatus()
+    if governance.waiting and find_version(rollout, governance.waiting.revision) == run.model:
+        unmet = (one for one in governance.requirements if not one.met)
+        return next(
+            ((NOT_ROLLED_OUT, one.message) for one in unmet if one.name == NO_REJECTION), None
+        )
     if rollout.phase == Phase.FAILED and find_version(rollout, rollout.candidate) == run.model:
         return NOT_ROLLED_OUT, rollout.message
     if find_version(rollout, rollout.stable) == run.model:

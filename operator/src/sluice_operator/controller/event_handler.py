@@ -4,13 +4,17 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from sluice_core.controller.metadata import is_restoring
-from sluice_kube.errors import KindNotInstalledError
+from sluice_kube.errors import ForbiddenError, KindNotInstalledError
 from sluice_kube.interface import KubernetesApi, ObjectList
 from sluice_kube.resources import (
     AUTOSCALER,
     CLUSTER_GATE_TEMPLATE,
+    CRD,
     DEPLOYMENT_LABEL,
     GATE_TEMPLATE,
+    GOVERNANCE_POLICY,
+    MODEL_APPROVAL,
+    MODEL_ATTESTATION,
     MODEL_DEPLOYMENT,
     ROLLOUT_ACTION,
     SELDON_SERVER,
@@ -22,6 +26,7 @@ from sluice_kube.resources import (
 )
 
 from sluice_operator.controller.desired_spec import uses_template
+from sluice_operator.controller.governance_objects import GOVERNANCE_KINDS, get_target
 from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.kube.cache import ObjectCache
@@ -56,18 +61,24 @@ class EventHandler:
                 self.queue.add(key)
 
     def _affected_deployments(self, kind: Kind, body: Object) -> Iterable[Key]:
-        """Return the object's owner or, for a template, all deployments that reference it."""
+        """Return the object's owner, or all deployments that depend on it."""
         if kind in {GATE_TEMPLATE, CLUSTER_GATE_TEMPLATE}:
             return tuple(
                 (namespace_of(one), name_of(one))
                 for one in self.store.all(MODEL_DEPLOYMENT)
                 if uses_template(one, kind, body)
             )
+        if kind == GOVERNANCE_POLICY:
+            return self.deployments()
+        if kind == MODEL_ATTESTATION:
+            return self._neighbours(body)
+        if kind == MODEL_APPROVAL:
+            return ((namespace_of(body), get_target(body)),)
         owner = owner_key(kind, body)
         return () if owner is None else (owner,)
 
     def _neighbours(self, body: Object) -> Iterable[Key]:
-        """Return the deployments in a Server's namespace, whose replica capacity has changed."""
+        """Return the deployments in the namespace of an object."""
         return tuple(key for key in self.deployments() if key[0] == namespace_of(body))
 
     def initial_list(
@@ -96,7 +107,14 @@ class EventHandler:
         try:
             listing = cluster.list(kind, namespace)
         except KindNotInstalledError:
+            self.report_problem(kind, namespace, "")
             return  # an engine that is not installed has no objects, and is reported when used
+        except ForbiddenError as error:
+            if kind not in GOVERNANCE_KINDS:
+                raise
+            # The operator must still lead, or nothing could be rolled back.
+            self.report_problem(kind, namespace, str(error) if _is_installed(cluster, kind) else "")
+            return
         if kind == ROLLOUT_ACTION:
             concerned = self.pending_actions.replace_all(namespace, listing)
         else:
@@ -107,8 +125,20 @@ class EventHandler:
             concerned = tuple(
                 key for body in changed for key in self._affected_deployments(kind, body)
             )
+        self.report_problem(kind, namespace, "")
         for key in dict.fromkeys(concerned):
             self.queue.add(key)
+
+    def report_problem(self, kind: Kind, namespace: str, problem: str) -> None:
+        """Record why a kind is unreadable, or "" if it is readable."""
+        if self.store.set_problem(kind, namespace, problem):
+            for key in self.deployments():
+                self.queue.add(key)
+
+
+def _is_installed(cluster: KubernetesApi, kind: Kind) -> bool:
+    """Return whether the CRD exists. The API server checks permissions before it checks that."""
+    return bool(cluster.list(CRD, fields=f"metadata.name={kind.plural}.{kind.group}"))
 
 
 def owner_key(kind: Kind, body: Object) -> Key | None:

@@ -5,8 +5,9 @@ import os
 import signal
 import sys
 from collections.abc import Callable, Mapping
+from contextlib import closing
 from dataclasses import dataclass, field, replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import partial
 
 from sluice_core.api.v1alpha1 import BackendType, Spec
@@ -19,8 +20,10 @@ from sluice_kube.errors import SluiceError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.login import login
 from sluice_kube.resources import EVENT, Object, name_of, namespace_of
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.http_client import HttpLedger
 from sluice_ledger.interface import Ledger
-from sluice_ledger.url import open_ledger
+from sluice_ledger.url import find_sqlite_file, open_ledger
 
 from sluice_operator.controller.clock import SteadyClock
 from sluice_operator.controller.ledger_login import open_with_secret
@@ -206,6 +209,24 @@ class ClientFactory:
         caches = self._prometheus.values()
         return tuple(name for one in caches for name in one.find_outage_changes())
 
+    def read_retention(self, namespace: str) -> timedelta | None:
+        """Return how long a namespace's ledger keeps predictions. Zero if there is no ledger.
+
+        Raises:
+            LedgerError: The period cannot be read.
+        """
+        settings = self._settings
+        url = settings.ledger.replace(NAMESPACE, namespace)
+        if not url or find_sqlite_file(url):
+            return None if url else timedelta(0)
+        with closing(connect_ledger(settings, self._cluster, namespace)) as ledger:
+            if isinstance(ledger, HttpLedger):
+                return ledger.read_retention()
+        raise LedgerError(
+            "only the ledger service reports it; configure the operator with its URL",
+            code="InvalidLedgerUrl",
+        )
+
     def _open_prometheus(self, url: str) -> PrometheusCache:
         settings = self._settings
         if url not in self._prometheus:
@@ -282,6 +303,7 @@ def dependencies_factory(
             registries={name: one.registry for name, one in listed.items()},
             failing_revisions=factory.failing_revisions,
             outage_changes=factory.find_outage_changes,
+            read_retention=factory.read_retention,
             clock=clock,
         )
 

@@ -5,7 +5,7 @@ import logging
 import threading
 import time
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import Protocol
@@ -16,11 +16,13 @@ from sluice_core.telemetry.export import export_metrics
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import ClusterError
 from sluice_kube.interface import KubernetesApi
+from sluice_kube.resources import Kind
 
 from sluice_operator.controller.audit.sender import OpenLedger
 from sluice_operator.controller.audit.writer import AuditSources, AuditWriter
 from sluice_operator.controller.event_handler import EventHandler
 from sluice_operator.controller.gateway.gateways import Gateways
+from sluice_operator.controller.governance_objects import GOVERNANCE_KINDS
 from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.metrics import Metrics
 from sluice_operator.controller.monitor_states import MonitorWatch
@@ -30,13 +32,14 @@ from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.reconciler import Dependencies, Reconciler, is_active
 from sluice_operator.controller.recorder import RunRecorder
 from sluice_operator.controller.relist import Relister
+from sluice_operator.controller.retention import RetentionCache
 from sluice_operator.controller.settings import Settings
 from sluice_operator.controller.tracing import export_traces
 from sluice_operator.controller.watch import WATCHED_KINDS, watch
 from sluice_operator.controller.workers import Workers
 from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.kube.rbac import missing_permissions
+from sluice_operator.kube.rbac import WATCH, missing_permissions
 from sluice_operator.notifications.receivers import ReceiversFile
 from sluice_operator.rollout.users import find_user_traffic
 from sluice_operator.streams.watch import StreamIntervals, StreamWatch
@@ -114,6 +117,8 @@ class Operator:
     """Whether the initial list has completed. After that, the watch reports changes."""
     _active: int = 0
     """The number of active rollouts at the last lease check."""
+    _unwatched: tuple[Kind, ...] = ()
+    """The governance kinds that are polled, because the permission to watch them is missing."""
     _stop: threading.Event = field(default_factory=threading.Event)
     _stepped: threading.Event = field(default_factory=threading.Event)
     """Set after each check of the lease."""
@@ -167,6 +172,9 @@ class Operator:
             namesakes=Namesakes(self.store, self.settings.sharing, self.queue.add).build_conditions,
         )
         dependencies.monitors.notify = notifier.notify = audit.notify = self.queue.add
+        if dependencies.read_retention is not None:
+            retention = RetentionCache(dependencies.read_retention, self.queue.add)
+            dependencies = replace(dependencies, ledger_state=retention.get)
         for registry in dependencies.all_registries:
             registry.notify = self.queue.add
         self._dependencies = dependencies
@@ -260,17 +268,38 @@ class Operator:
                         known.namespaces,
                         known.kubeconfig,
                         self._stop,
+                        kinds=[one for one in WATCHED_KINDS if one not in self._unwatched],
                     )
                 )
             except Exception as error:  # noqa: BLE001 - a new watch may succeed after any error
                 _log.warning("The watch on the API server failed and will restart: %r", error)
+                self._find_unwatched()
             lasted = time.monotonic() - begun
             pause = FIRST_PAUSE_SECONDS if lasted > LONGEST_PAUSE_SECONDS else pause * 2
             self._stop.wait(min(pause, LONGEST_PAUSE_SECONDS))
 
+    def _find_unwatched(self) -> None:
+        """Find the governance kinds whose missing permission would stop all watches."""
+        with suppress(ClusterError):
+            self._unwatched = tuple(
+                kind
+                for kind in GOVERNANCE_KINDS
+                if not all(
+                    self.recorder_cluster.allowed(verb, kind, namespace)
+                    for verb in WATCH
+                    for namespace in self._list_scopes(kind)
+                )
+            )
+
+    def _list_scopes(self, kind: Kind) -> tuple[str, ...]:
+        return (self.settings.namespaces if kind.namespaced else ()) or ("",)
+
     def _watch_outages(self) -> None:
         """Poll for outages, which an idle deployment would otherwise report minutes later."""
         while not self._stop.wait(OUTAGE_SECONDS):
+            for kind in self._unwatched:
+                for namespace in self._list_scopes(kind):
+                    self.relister.ask(kind, namespace)
             try:
                 for key in self.reconciler.find_outage_changes() if self.may_write() else ():
                     self.queue.add(key)

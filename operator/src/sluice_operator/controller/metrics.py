@@ -80,6 +80,7 @@ class Deployments(Collector):
                 revisions.add_metric((*key, revision.name, model, role), 1)
         yield from (phase, wanted, observed, ended, gates, revisions)
         yield from _collect_streams(islice(sorted(self.known().items()), MOST_DEPLOYMENTS))
+        yield from _collect_governance(islice(sorted(self.known().items()), MOST_DEPLOYMENTS))
         yield from collect_autoscaling(
             (key, state.wanted.spec, state.status)
             for key, state in sorted(self.known().items())
@@ -105,6 +106,28 @@ def _collect_streams(states: Iterable[tuple[Key, DeploymentState]]) -> Iterator[
         for worker in state.external.stream.workers if state.external.stream else ():
             seconds.add_metric((*key, worker.name), worker.lag_seconds)
     yield from (lagging, seconds)
+
+
+def _collect_governance(states: Iterable[tuple[Key, DeploymentState]]) -> Iterator[Metric]:
+    waiting = GaugeMetricFamily(
+        "sluice_deployment_clearance_waiting_since_seconds",
+        "Unix time since which a model has waited for clearance. Absent if none is waiting.",
+        labels=(*_WHO, "reason"),
+    )
+    stable = GaugeMetricFamily(
+        "sluice_deployment_stable_clearance",
+        "1 for the state of the stable model under its GovernancePolicy. Absent without a policy.",
+        labels=(*_WHO, "state"),
+    )
+    for key, state in states:
+        governed, held = state.governed, state.status.waiting
+        if held and governed.clearance:
+            is_frozen = {one.name for one in governed.clearance.unmet} == {"Freeze"}
+            reason = "Frozen" if is_frozen else "RequirementsUnmet"
+            waiting.add_metric((*key, reason), held.since.timestamp())
+        if governed.status and governed.status.stable:
+            stable.add_metric((*key, governed.status.stable.state), 1)
+    yield from (waiting, stable)
 
 
 def _find_roles(status: Status) -> dict[Revision, str]:

@@ -14,6 +14,7 @@ from sluice_core.api.v1alpha1 import Spec
 from sluice_core.controller.log import log_fields
 from sluice_core.controller.metadata import finalizer_patch, is_deleted
 from sluice_core.errors import SpecError
+from sluice_core.governance import LedgerState
 from sluice_core.phase import IDLE_PHASES, Phase
 from sluice_core.types import REGISTRY_PREFIX, Observation, ServingStatus
 from sluice_kube.errors import (
@@ -27,6 +28,8 @@ from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import FINALIZER, MODEL_DEPLOYMENT, Object, name_of, namespace_of
 
 from sluice_operator.controller.audit.writer import AuditWriter
+from sluice_operator.controller.clearance import Clearances, Governed
+from sluice_operator.controller.clearance_status import restore_governance
 from sluice_operator.controller.correction import find_corrections
 from sluice_operator.controller.desired_spec import resolve_desired_spec, uses_templates
 from sluice_operator.controller.intervals import PollIntervals
@@ -107,6 +110,10 @@ class Dependencies:
     is_unguarded: Callable[[Object], bool] = lambda _body: False
     """Returns whether a model started now would serve callers that its spec does not allow."""
     streams: StreamWatch | None = None
+    read_retention: Callable[[str], timedelta | None] | None = None
+    """Reads a namespace's retention period from its ledger. Unset if records are never deleted."""
+    ledger_state: Callable[[Key], LedgerState] = lambda _key: LedgerState()
+    """Returns the last result of `read_retention`, without blocking."""
 
     def registry_of(self, key: Key) -> RegistrySync:
         """Return the registry of one deployment."""
@@ -128,6 +135,9 @@ class Reconciler:
         self._problems: dict[Key, tuple[str, ...]] = {}
         """The last logged problems of each deployment."""
         self._urgent = UrgentPasses()
+        self._clearances = Clearances(
+            dependencies.store, dependencies.audit, dependencies.ledger_state
+        )
 
     def state(self, key: Key) -> DeploymentState | None:
         """Return the state of a deployment, or None before its first pass."""
@@ -242,8 +252,13 @@ class Reconciler:
         is_reported = registry.writes_back and _uses_registry(spec, state.status)
         conditions = resolved.conditions + deps.gateway(body, spec) + deps.namesakes(key)
         lagging, stream = deps.streams.describe(body) if deps.streams else ((), None)
+        governed = state.governed = self._clearances.observe(
+            key, resolved.spec or spec, state.status, state.governed.status, deps.clock()
+        )
+        reports = deps.monitors.build_conditions(key) + lagging + governed.conditions
         state.external = ExternalStatus(
-            conditions=conditions + deps.monitors.build_conditions(key) + lagging,
+            conditions=conditions + reports,
+            governance=governed.status,
             stream=stream,
             registry=known if known.alias or known.pinned or is_reported else None,
             is_resolving=resolved.is_resolving,
@@ -286,7 +301,11 @@ class Reconciler:
         memory = self._create_memory(key, state, body, clients)
         actions = (action for action in memory.waiting if is_new(action, state))
         desired = DesiredState(
-            spec=spec, actions=tuple(map(parse_action, actions)), deleted=deleted
+            spec=spec,
+            actions=tuple(map(parse_action, actions)),
+            deleted=deleted,
+            clearance=state.governed.clearance,
+            barred=state.governed.barred,
         )
         refused = reconcile(desired, memory, clients).refused
         if memory.result.after.phase is Phase.ROLLING_BACK is not memory.result.before.phase:
@@ -350,6 +369,7 @@ class Reconciler:
         state.kept = recall.spec if uses_templates(body) else None
         state.registry = restore_registry(body, status)
         state.notifications = restore_notifications(body)
+        state.governed = Governed(status=restore_governance(body))
         state.sure = status.phase is Phase.PENDING or not is_active(state)
         state.buffer = buffer or state.buffer
         self._states[key] = state
@@ -429,6 +449,8 @@ class Reconciler:
         wait = self._intervals.until_next_pass(memory.result.decision)
         if memory.state.headline != memory.state.headline_seen:
             wait = min(wait, self._intervals.waiting)
+        if (due := memory.state.governed.due) is not None:
+            wait = min(wait, max(due - memory.result.seen.now, timedelta(0)))
         return wait.total_seconds()
 
     def _backoff(self, key: Key) -> float:

@@ -26,6 +26,7 @@ from sluice_operator.rollout.status import (
     PauseReason,
     PendingRollback,
     Status,
+    Waiting,
 )
 from sluice_operator.rollout.users import reset_step_safety
 
@@ -173,6 +174,7 @@ def _build_status(name: str, plain: Mapping[str, Any]) -> Status:
         going_back=plain.get("goingBack", False),
         new_inputs=tuple(plain.get("newInputs", ())),
         pause=_parse_pause(pause) if pause else None,
+        waiting=_parse_waiting((plain.get("governance") or {}).get("waiting")),
         retreat=_parse_retreat(retreat) if retreat else None,
         blind_since=parse_optional_time(plain.get("blindSince")),
         unready_since=parse_optional_time(plain.get("unreadySince")),
@@ -208,6 +210,12 @@ def _parse_pause(plain: Mapping[str, Any]) -> Pause:
         since=parse_time(plain["since"]),
         message=restore_message(plain.get("code"), plain.get("message", "")),
     )
+
+
+def _parse_waiting(plain: Mapping[str, Any] | None) -> Waiting | None:
+    if not plain or (revision := _parse_revision(plain["revision"])) is None:
+        return None
+    return Waiting(revision=revision, since=parse_time(plain["since"]))
 
 
 def _parse_retreat(plain: Mapping[str, Any]) -> PendingRollback:

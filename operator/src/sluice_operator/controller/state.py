@@ -6,12 +6,18 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 
-from sluice_core.api.status import NotificationStatus, RegistryStatus, StreamStatus
+from sluice_core.api.status import (
+    GovernanceStatus,
+    NotificationStatus,
+    RegistryStatus,
+    StreamStatus,
+)
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.types import Event
 from sluice_kube.interface import Plain
 from sluice_kube.resources import Kind, Object
 
+from sluice_operator.controller.clearance import Governed
 from sluice_operator.controller.desired_spec import DesiredSpec
 from sluice_operator.controller.gateway.conditions import NOT_ENFORCED
 from sluice_operator.controller.journal import JournalEncoder, JournalEntry
@@ -62,6 +68,7 @@ class ExternalStatus:
     conditions: tuple[Condition, ...] = ()
     registry: RegistryStatus | None = None
     stream: StreamStatus | None = None
+    governance: GovernanceStatus | None = None
     is_resolving: bool = False
     """Whether the spec is not yet observed, so that `Healthy` is not mistaken for its outcome."""
     alias_error: str = ""
@@ -185,6 +192,7 @@ class DeploymentState:
     """The previous process's spec, if it used templates. They may no longer exist."""
     registry: RegistryStatus = field(default_factory=RegistryStatus)
     external: ExternalStatus = field(default_factory=ExternalStatus)
+    governed: Governed = field(default_factory=Governed)
     notifications: tuple[NotificationStatus, ...] = ()
     """The notifications that were undelivered in the last pass."""
     headline: tuple[object, ...] = ()

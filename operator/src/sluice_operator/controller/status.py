@@ -89,7 +89,7 @@ class StatusView:
         troubles = (_FIGURE.sub("", c.message) for c in external.conditions if c.status is False)
         failures = self.seen.serving.error, self.stall.message, *troubles
         access = (c.message for c in external.conditions if c.type == ACCESS_ENFORCED)
-        reports = external.registry, external.notifications, external.stream
+        reports = external.registry, external.notifications, external.stream, external.governance
         return (*facts, weight, *reports, *failures, *access)
 
     def to_dict(self, body: Object) -> Plain:
@@ -135,6 +135,7 @@ class StatusView:
             "registry": registry.to_dict() if registry else None,
             "notifications": [one.to_dict() for one in self.external.notifications] or None,
             "stream": self.external.stream.to_dict() if self.external.stream else None,
+            "governance": _governance(status, self.external),
             "conditions": _with_transition_times(
                 self._keep_checks(body), seen.now, body, generation
             ),
@@ -258,6 +259,16 @@ def _named_revision(revision: Revision | None, registry: RegistryStatus | None) 
     if revision is None:
         return None
     return _revision(revision) | {"model": name_model(revision, registry)}
+
+
+def _governance(status: Status, external: ExternalStatus) -> Plain | None:
+    if external.governance is None:
+        return None
+    shown = external.governance.to_dict()
+    if status.waiting is not None:
+        revision = _named_revision(status.waiting.revision, external.registry)
+        shown["waiting"] = {"revision": revision, "since": format_time(status.waiting.since)}
+    return shown
 
 
 def _step(spec: Spec, status: Status) -> Plain | None:

@@ -35,7 +35,12 @@ from sluice_kube.resources import (
 )
 from typing_extensions import override
 
-OWN_KINDS = (MODEL_DEPLOYMENT, ROLLOUT_ACTION, GATE_TEMPLATE, CLUSTER_GATE_TEMPLATE)
+from sluice_operator.controller.governance_objects import GOVERNANCE_KINDS
+
+OWN_KINDS = (
+    *GOVERNANCE_KINDS,
+    *(MODEL_DEPLOYMENT, ROLLOUT_ACTION, GATE_TEMPLATE, CLUSTER_GATE_TEMPLATE),
+)
 MADE_KINDS = (SELDON_MODEL, SELDON_EXPERIMENT, SELDON_SERVER, SELDON_DEPLOYMENT)
 """The kinds that the operator writes. Except for Servers, only labelled objects are watched."""
 WATCHED_KINDS = (*OWN_KINDS, *MADE_KINDS, AUTOSCALER, STATEFUL_SET, VIRTUAL_SERVICE)
@@ -75,10 +80,12 @@ class NoDiffStorage(kopf.DiffBaseStorage):
         """Store nothing on the object."""
 
 
-def build_registry(on_event: OnEvent) -> kopf.OperatorRegistry:
+def build_registry(
+    on_event: OnEvent, kinds: Sequence[Kind] = WATCHED_KINDS
+) -> kopf.OperatorRegistry:
     """Return a registry with one event handler for each watched kind."""
     registry = kopf.OperatorRegistry()
-    for kind in WATCHED_KINDS:
+    for kind in kinds:
         _listen(registry, kind, on_event)
     return registry
 
@@ -125,12 +132,14 @@ def kopf_settings() -> kopf.OperatorSettings:
     return settings
 
 
-async def watch(
+async def watch(  # noqa: PLR0913 - the last one is optional
     on_event: OnEvent,
     on_list: OnList,
     namespaces: Sequence[str],
     kubeconfig: Path | None,
     stop: threading.Event,
+    *,
+    kinds: Sequence[Kind] = WATCHED_KINDS,
 ) -> None:
     """List and watch until `stop` is set.
 
@@ -138,7 +147,7 @@ async def watch(
     It does not report objects missing from that list, so `on_list` must find them. Any other watch
     error stops kopf and ends this function.
     """
-    registry, first = build_registry(on_event), login(kubeconfig)
+    registry, first = build_registry(on_event, kinds), login(kubeconfig)
     sessions: list[kopf.AiohttpSession] = []
 
     @kopf.on.login(registry=registry)  # called again whenever the API server rejects the login

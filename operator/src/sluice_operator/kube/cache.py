@@ -38,6 +38,7 @@ class ObjectCache:
         self._max_tombstones = tombstones
         self._listed: dict[tuple[Kind, str], int] = {}
         self._listeners: tuple[Listener, ...] = ()
+        self._problems: dict[tuple[Kind, str], str] = {}
 
     def listen(self, listener: Listener) -> None:
         """Register a listener for every object that changes or is deleted.
@@ -78,6 +79,18 @@ class ObjectCache:
             self._listed[scope] = max(self._listed.get(scope, -1), listing.version)
         self._notify(kind, changed)
         return tuple(changed)
+
+    def set_problem(self, kind: Kind, namespace: str, problem: str) -> bool:
+        """Record why objects may be missing, or "" if none are. Return whether that has changed."""
+        with self._lock:
+            before = self._problems.get((kind, namespace), "")
+            self._problems[kind, namespace] = problem
+        return problem != before
+
+    def find_problem(self, kind: Kind, namespace: str) -> str:
+        """Return why objects of a kind may be missing in a namespace, or ""."""
+        with self._lock:
+            return self._problems.get((kind, namespace)) or self._problems.get((kind, ""), "")
 
     def get(self, kind: Kind, namespace: str, name: str) -> Object | None:
         """Return the newest cached copy, or None if there is none."""

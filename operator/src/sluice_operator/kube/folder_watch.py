@@ -32,6 +32,10 @@ class FolderWatch:
         self._refused: dict[tuple[Kind, Key], str] = {}
         """The last logged read error of each file."""
 
+    def find_problem(self, kind: Kind) -> str:
+        """Return why a file of this kind could not be read in the last poll, or ""."""
+        return next((text for (own, _), text in self._refused.items() if own == kind), "")
+
     def poll(self) -> Iterator[Change]:
         """Yield every change. An object with a damaged or unreadable file keeps its last state."""
         for kind in self._kinds:
@@ -59,6 +63,7 @@ class FolderWatch:
             body = self._read_newest(kind, key, known)
         except DamagedError as error:
             _log.error("%s", error)
+            self._refused[kind, key] = str(error)
             return
         except UnavailableError as error:
             self._signatures[kind, key] = _UNREAD
@@ -95,6 +100,7 @@ class FolderWatch:
         for other, key in tuple(self._signatures):
             if other == kind and key not in there:
                 del self._signatures[kind, key]
+                self._refused.pop((kind, key), None)
                 last = self._bodies.pop((kind, key), None)
                 if last is not None:
                     self._removed_at[kind, key] = version = self._cluster.version

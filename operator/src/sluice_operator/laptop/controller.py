@@ -13,8 +13,6 @@ from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import (
     CLUSTER_GATE_TEMPLATE,
     GATE_TEMPLATE,
-    GOVERNANCE_POLICY,
-    MODEL_APPROVAL,
     MODEL_DEPLOYMENT,
     MODEL_MONITOR,
     ROLLOUT_ACTION,
@@ -25,6 +23,7 @@ from sluice_kube.resources import (
 from sluice_operator.controller.audit.sender import OpenLedger
 from sluice_operator.controller.audit.writer import AuditSources, AuditWriter
 from sluice_operator.controller.event_handler import EventHandler
+from sluice_operator.controller.governance_objects import GOVERNANCE_KINDS
 from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.metrics import Deployments
 from sluice_operator.controller.monitor_states import MonitorState, MonitorStates
@@ -45,9 +44,10 @@ from sluice_operator.rollout.status import Status
 from sluice_operator.streams.watch import StreamIntervals, StreamRunner, StreamWatch
 
 WATCHED_KINDS = (
-    *(GATE_TEMPLATE, CLUSTER_GATE_TEMPLATE, GOVERNANCE_POLICY, MODEL_APPROVAL),
-    *(MODEL_DEPLOYMENT, ROLLOUT_ACTION),
+    *(GATE_TEMPLATE, CLUSTER_GATE_TEMPLATE, MODEL_DEPLOYMENT, ROLLOUT_ACTION),
+    *GOVERNANCE_KINDS,
 )
+"""Policies are polled last, so that none is missed that was written before a deployment."""
 WATCH_SECONDS = 0.1
 """The interval between polls of the files."""
 REGISTRY_SECONDS = 2.0
@@ -150,6 +150,8 @@ class Controller:
         if not self._is_recording:  # the cache must be complete first
             self._is_recording = True
             self.audit.lead((NAMESPACE,))
+        for kind in GOVERNANCE_KINDS:
+            self._event_handler.report_problem(kind, "", self._watch.find_problem(kind))
         self._read_monitors()
         for changed in self._gateway.poll() if self._gateway else ():
             self._queue.add(changed)

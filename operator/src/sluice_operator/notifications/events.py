@@ -13,6 +13,7 @@ from sluice_core.types import Event, Revision
 
 from sluice_operator.message import get_code
 from sluice_operator.rollout.decide import Decision
+from sluice_operator.rollout.rules.clearance import WAITING
 from sluice_operator.rollout.status import Status
 
 
@@ -57,6 +58,8 @@ def build_notifications(transition: Transition) -> Iterator[NotificationStatus]:
     for event in transition.decision.events:
         described = _describe(event, transition.spec, after)
         revision = after.candidate or before.candidate
+        if event.reason == WAITING and after.waiting:
+            revision = after.waiting.revision
         if described is None or revision is None:
             continue
         kind, reason, message = described
@@ -73,7 +76,7 @@ def build_notifications(transition: Transition) -> Iterator[NotificationStatus]:
             outcome=event.reason if kind is EventType.ROLLED_BACK else "",
             reason="Undo" if is_undo and kind is not EventType.WAITING else reason,
             message=format_message(message),
-            peak_weight=100 if kind is EventType.PROMOTED else after.peak_weight,
+            peak_weight=100 if kind is EventType.PROMOTED else _find_peak_weight(event, after),
         )
 
 
@@ -82,11 +85,18 @@ def create_id() -> str:
     return f"msg_{uuid4().hex}"
 
 
+def _find_peak_weight(event: Event, after: Status) -> int:
+    has_not_started = event.reason == WAITING and after.candidate is None
+    return 0 if has_not_started else after.peak_weight
+
+
 def _describe(event: Event, spec: Spec, after: Status) -> tuple[EventType, str, str] | None:
     """Return the type, reason and message of the event's notification, if it has one."""
     if event.reason == "StepStarted" and spec.strategy.plan[after.step].approval is not None:
         command = f"sluice rollout promote {after.deployment}"
         return EventType.WAITING, "Approval", f"{event.message}; approve with `{command}`"
+    if event.reason == WAITING:
+        return EventType.WAITING, "Clearance", event.message
     kind = _TYPES.get(event.reason)
     if kind is None:
         return None

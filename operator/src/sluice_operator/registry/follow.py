@@ -134,7 +134,9 @@ def _use_version(spec: Spec, status: Status, known: RegistryStatus, version: Ver
 def _keep_model(spec: Spec, status: Status) -> Spec | None:
     """Return a spec that neither starts nor ends an attempt."""
     held = status.candidate or status.stable
-    if status.phase is Phase.ROLLED_BACK:
+    if status.waiting is not None:
+        held = status.waiting.revision
+    elif status.phase is Phase.ROLLED_BACK:
         held = next((one for one in _list_revisions(status) if one.name in status.rejected), held)
     if held is None:
         return None

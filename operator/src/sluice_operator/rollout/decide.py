@@ -3,10 +3,11 @@
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from functools import partial
 
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.v1alpha1 import Spec
-from sluice_core.phase import IDLE_PHASES
+from sluice_core.phase import IDLE_PHASES, Phase
 from sluice_core.types import DesiredTraffic, Event, Observation
 
 from sluice_operator.rollout.rules.actions import apply_user_action, hold_while_paused
@@ -17,6 +18,7 @@ from sluice_operator.rollout.rules.attempts import (
     stay_idle,
     supersede_candidate,
 )
+from sluice_operator.rollout.rules.clearance import enforce_clearance
 from sluice_operator.rollout.rules.compatibility import (
     hold_before_serving,
     hold_incompatible_candidate,
@@ -36,10 +38,18 @@ from sluice_operator.rollout.status_update import update_status
 
 Rule = Callable[[Spec, Status, Observation], RuleResult | None]
 
+
+def require_clearance(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
+    """No later rule starts a model or adds traffic to it unless its GovernancePolicy permits."""
+    later = RULES[RULES.index(require_clearance) + 1 :]
+    return enforce_clearance(spec, status, seen, partial(_apply_first, later))
+
+
 RULES: tuple[Rule, ...] = (
     remove_when_deleted,
     finish_rollback,
     roll_back_on_harm,
+    require_clearance,
     apply_user_action,
     supersede_candidate,
     deploy_first_model,
@@ -86,14 +96,20 @@ def decide(spec: Spec, status: Status, seen: Observation) -> Decision:
 def apply_rules(spec: Spec, status: Status, seen: Observation) -> Decision:
     """Return the decision for a spec that `apply_defaults` has already completed."""
     updated = update_status(spec, status, seen)
-    answers = (rule(spec, updated.status, seen) for rule in RULES)
-    result = next(answer for answer in answers if answer is not None)
+    result = _apply_first(RULES, spec, updated.status, seen)
     result = hold_before_serving(updated.status, result, seen)
     return Decision(
-        status=_set_epoch(status, set_standby(spec, status, result.status)),
+        status=_set_epoch(status, set_standby(spec, status, result.status, seen.barred)),
         events=(*updated.events, *result.events),
         requeue_after=_find_requeue_delay(status, result.status),
     )
+
+
+def _apply_first(
+    rules: tuple[Rule, ...], spec: Spec, status: Status, seen: Observation
+) -> RuleResult:
+    answers = (rule(spec, status, seen) for rule in rules)
+    return next(answer for answer in answers if answer is not None)
 
 
 def _set_epoch(before: Status, after: Status) -> Status:
@@ -111,7 +127,8 @@ def _find_requeue_delay(before: Status, after: Status) -> timedelta | None:
     """Return zero after a change, since another rule may apply, None when idle, else `POLL`."""
     if _progress(before) != _progress(after):
         return timedelta(0)
-    return None if after.phase in IDLE_PHASES else POLL
+    is_held = after.phase is Phase.PENDING and after.waiting is not None
+    return None if after.phase in IDLE_PHASES or is_held else POLL
 
 
 def _progress(status: Status) -> tuple[object, ...]:

@@ -75,6 +75,7 @@ def _select_fields(version: int) -> dict[str, Any]:
         candidate=revision,
         previous=revision,
         standby=revision,
+        waiting=_fields("since", revision=revision),
         pause=_fields("reason since", message=has_texts),
         retreat=_fields("outcome", cause=has_texts),
         gates=_each(gate),

@@ -9,6 +9,7 @@ from datetime import timedelta
 
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.v1alpha1 import Spec
+from sluice_core.clearance import Clearance
 from sluice_core.phase import Phase
 from sluice_core.types import Action, GateQuery, ModelComparison, Observation, ServingStatus
 from sluice_kube.errors import SluiceError
@@ -37,6 +38,9 @@ class DesiredState:
     spec: Spec
     actions: tuple[Action, ...] = ()
     deleted: bool = False
+    clearance: Clearance | None = None
+    barred: tuple[str, ...] = ()
+    """See `Observation` for both."""
 
 
 Wish = DesiredState
@@ -125,13 +129,15 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
         windows=windows,
         actions=desired.actions,
         deleted=desired.deleted,
+        clearance=desired.clearance,
+        barred=desired.barred,
         comparison=comparison,
         users=clients.find_user_traffic(queries[0].rollout) if queries else None,
     )
     decision = apply_rules(spec, before, seen)
     result = Reconciliation(spec=spec, before=before, queries=queries, seen=seen, decision=decision)
     memory.remember(result)
-    if memory.is_settled(result):
+    if memory.is_settled(result) or _has_never_started(decision.status):
         return result
     try:
         clients.serving.route(before.deployment, decision.routing)
@@ -140,6 +146,11 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
         return replace(result, refused=error)
     memory.failure = NO_FAILURE
     return result
+
+
+def _has_never_started(status: Status) -> bool:
+    """Return whether the engine must not be called, as it would delete objects from a backup."""
+    return status.phase is Phase.PENDING and status.attempt == 0
 
 
 def _observe_serving(memory: Memory, clients: Clients) -> ServingStatus:

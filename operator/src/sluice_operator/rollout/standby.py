@@ -9,14 +9,14 @@ from sluice_core.types import Revision
 from sluice_operator.rollout.status import Status
 
 
-def set_standby(spec: Spec, before: Status, after: Status) -> Status:
+def set_standby(spec: Spec, before: Status, after: Status, barred: tuple[str, ...] = ()) -> Status:
     """Return the decided status with the standby that `spec.fallback` requires, if any."""
     is_wanted = spec.fallback is not None and spec.fallback.previous
-    standby = _find_standby(before, after) if is_wanted else None
+    standby = _find_standby(before, after, barred) if is_wanted else None
     return after if standby == after.standby else replace(after, standby=standby)
 
 
-def _find_standby(before: Status, after: Status) -> Revision | None:
+def _find_standby(before: Status, after: Status, barred: tuple[str, ...]) -> Revision | None:
     """Return the latest former stable that was not rolled back, even if the history dropped it."""
     was_promoted = after.stable == before.candidate
     newest_first = (
@@ -26,4 +26,4 @@ def _find_standby(before: Status, after: Status) -> Revision | None:
         *(one.revision for one in reversed(after.history) if one.outcome is Outcome.PROMOTED),
     )
     former = (one for one in newest_first if one is not None and one != after.stable)
-    return next((one for one in former if one.name not in after.rejected), None)
+    return next((one for one in former if one.name not in {*after.rejected, *barred}), None)

@@ -89,6 +89,14 @@ class PendingRollback:
     cause: str
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Waiting:
+    """A revision that cannot start or continue until the GovernancePolicy permits it."""
+
+    revision: Revision
+    since: datetime
+
+
 @dataclass(frozen=True, kw_only=True)
 class Status:
     """Everything about one deployment that survives from pass to pass.
@@ -124,6 +132,7 @@ class Status:
     new_inputs: Annotated[tuple[str, ...], Field(exclude_if=operator.not_)] = ()
     """Unaccepted differences, such as `input/visits`, that limit the candidate to mirroring."""
     pause: Pause | None = None
+    waiting: Annotated[Waiting | None, Field(exclude_if=operator.not_)] = None
     retreat: PendingRollback | None = None
     gates: Mapping[str, GateState] = field(default_factory=dict)
     blind_since: datetime | None = None

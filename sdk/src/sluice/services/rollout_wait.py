@@ -36,6 +36,11 @@ SLOW_SECONDS = 90.0
 """How long any other cause may hold a rollout before a wait warns about it."""
 _TIMERS: Final = frozenset({"WaitingForMinDuration", "Baking"})
 """The status codes of waits that end at a known time."""
+_WAITS_FOR_PEOPLE: Final = {
+    "WaitingForApproval": "In Python, call `promote()` or `abort()`",
+    "WaitingForClearance": "",
+}
+"""Advice by status code. The message of a clearance already has its remedies."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -324,8 +329,8 @@ class _Reporter:
             doctor = f"If this persists, run {format_hint(self._target, 'doctor')}"
             return doctor if self._target.is_cluster else "", age >= SLOW_SECONDS
         code = body["status"].get("code")
-        if code == "WaitingForApproval":
-            return "In Python, call `promote()` or `abort()`", True
+        if code in _WAITS_FOR_PEOPLE:
+            return _WAITS_FOR_PEOPLE[code], True
         if (body["status"].get("pause") or {}).get("reason") == "Incompatible":
             policy = "policy={'compatibility': {'accept': [...]}}"
             return f"Call `client.deploy(model, {policy})`, or `abort()`", True

@@ -54,6 +54,7 @@ def start_rollback(status: Status, now: datetime, outcome: Outcome, cause: str) 
         weight=0,
         mirror=0,
         pause=None,
+        waiting=None,
         retreat=PendingRollback(outcome=outcome, cause=cause),
         unready_since=None,
         drift_since=None,

@@ -29,6 +29,7 @@ _ENDINGS = {
     Outcome.UNDONE: "was rolled back after its promotion",
     Outcome.SUPERSEDED: "was superseded",
     Outcome.REVERTED: "was reverted",
+    Outcome.WITHDRAWN: "was withdrawn",
 }
 
 

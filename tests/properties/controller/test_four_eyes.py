@@ -1,0 +1,127 @@
+"""Whatever one person does, a medium or high model never runs without a second person."""
+
+import random
+from collections.abc import Callable
+from datetime import timedelta
+
+import pytest
+from sluice_core.types import ActionVerb
+from sluice_kube.resources import GATE_TEMPLATE, MODEL_APPROVAL, MODEL_DEPLOYMENT
+from sluice_operator.rollout import decide
+from sluice_operator.simulation.behaviour import Behaviour
+from support.admission.objects import template
+from support.operator.governed import PLAN, GovernedWorld, model_of, revision_of
+from support.operator.world import KEY, NAMESPACE
+from support.rollout.clearance import GOVERNANCE, ONLY_APPROVALS, OWNER, TESTER, VALIDATOR
+
+SEEDS, MOVES = range(12), 30
+CLEARED, OWN = ("v1", "v2"), ("v3", "v4")
+"""Other people approve the first two, so that rollouts are in progress while the author acts."""
+ROLES = ("Owner", "Validator", "Tester")
+CHANGES = (
+    {},
+    {"strategy": {"type": "Immediate"}},
+    {"strategy": {"type": "Immediate"}, "fallback": {"previous": True}},
+    {"strategy": {"type": "Shadow"}},
+    {"rollback": {"bake": "20s"}},
+    {"governance": GOVERNANCE | {"riskClass": "Low"}},
+    {"gateTemplates": [{"name": "house"}]},
+    {"suspend": True},
+)
+NO_APPROVALS = {"approvals": {"owner": 0, "validator": 0, "tester": 0}}
+
+
+class Author:
+    """One person who has every role, and can edit, act, approve and delete."""
+
+    def __init__(self, seed: int) -> None:
+        self.random, self.world = random.Random(seed), GovernedWorld()
+        self.approved: set[str] = set()
+        lax = {name: one | NO_APPROVALS for name, one in ONLY_APPROVALS.items()}
+        self.world.govern(
+            minimumClass=self.random.choice(("Medium", "High")),
+            classes=self.random.choice((ONLY_APPROVALS, lax)),
+        )
+        self.edit_template()
+        self.world.deploy("v3")
+
+    @property
+    def moves(self) -> list[Callable[[], object]]:
+        frequent = [self.deploy, self.approve, self.act] * 3 + [self.release] * 2
+        rare = [self.swap_package, self.edit_template, self.delete_approval, self.recreate]
+        return [*frequent, *rare, self.break_stable, self.world.start, self.lose_status]
+
+    def pick(self) -> str:
+        return self.random.choice(CLEARED + OWN)
+
+    def deploy(self) -> None:
+        self.world.deploy(self.pick(), **self.random.choice(CHANGES))
+
+    def swap_package(self) -> None:
+        """Point to an own package, with no digest or an own one."""
+        model = model_of(self.random.choice(OWN))
+        self.world.deploy("", model=self.random.choice((model, {"uri": model["uri"]})))
+
+    def approve(self) -> None:
+        version = self.world.body["spec"]["model"]["uri"].rpartition("/")[2]
+        for role in self.random.sample(ROLES, self.random.randint(1, 3)):
+            self.world.decide(version, self.random.choice((OWNER, OWNER.upper())), role)
+
+    def release(self) -> None:
+        version = self.random.choice(CLEARED)
+        self.world.deploy(version, **self.random.choice(CHANGES[:3]))
+        for by, role in zip((OWNER, VALIDATOR, TESTER), ROLES, strict=True):
+            self.world.decide(version, by, role)
+        self.approved.add(version)
+
+    def act(self) -> None:
+        self.world.act(self.random.choice(list(ActionVerb)).value, self.pick())
+
+    def edit_template(self) -> None:
+        gate = {"name": "errors", "metric": "ErrorRate", "margin": self.random.choice(("2", "9"))}
+        self.world.put(GATE_TEMPLATE, template(gate))
+
+    def delete_approval(self) -> None:
+        if bodies := self.world.memory.list(MODEL_APPROVAL):
+            name = self.random.choice(bodies)["metadata"]["name"]
+            self.world.memory.delete(MODEL_APPROVAL, NAMESPACE, name)
+
+    def recreate(self) -> None:
+        self.world.delete()
+        self.world.deploy(self.pick(), **PLAN)
+
+    def lose_status(self) -> None:
+        self.world.memory.paint(MODEL_DEPLOYMENT, *KEY, {})
+
+    def break_stable(self) -> None:
+        """Make a model fail or recover, which can cause a failover."""
+        behaviour = Behaviour(broken=self.random.choice(("", "crashed")), startup=timedelta(0))
+        self.world.world.behaviours[model_of(self.pick())["uri"]] = behaviour
+
+
+def find_violation(seed: int) -> tuple[str, set[str]]:
+    """Return the first violation in a random history, and the versions that have run."""
+    author = Author(seed)
+    world = author.world
+    for _ in range(MOVES):
+        move = author.random.choice(author.moves)
+        move()
+        for _ in range(author.random.choice((0, 1, 2, 6))):
+            world.run(1)
+            routed = {*world.world.routes.weights, *world.world.routes.mirror}
+            if world.loaded - author.approved or routed - set(map(revision_of, author.approved)):
+                return f"after {move.__name__}: {world.loaded} ran, routes {routed}", world.loaded
+    return "", world.loaded
+
+
+@pytest.mark.parametrize("first", SEEDS[::3])
+def test_no_model_gets_a_server_or_requests_without_a_second_person(first) -> None:
+    results = {seed: find_violation(seed) for seed in range(first, first + 3)}
+    assert {seed: found for seed, (found, _) in results.items() if found} == {}
+    assert any(loaded for _, loaded in results.values())
+
+
+def test_the_property_fails_without_the_rule(monkeypatch) -> None:
+    others = tuple(rule for rule in decide.RULES if rule is not decide.require_clearance)
+    monkeypatch.setattr(decide, "RULES", others)
+    assert find_violation(SEEDS[0])[0]
