@@ -69,6 +69,26 @@ groups:
           summary: The stream of {{ $labels.namespace }}/{{ $labels.deployment }} is behind, or is not being consumed
           description: Results, labels or events are delayed. See the ModelDeployment's StreamLagging condition for the cause.
           runbook_url: docs/operations/runbook.md#sluicestreamlagging
+      - alert: SluiceClearanceWaiting
+        # A freeze is planned, so it sends no alert.
+        expr: |-
+          time() - max by (namespace, deployment) (last_over_time(sluice_deployment_clearance_waiting_since_seconds{reason="RequirementsUnmet"}[3m])) > 3 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A model of {{ $labels.namespace }}/{{ $labels.deployment }} has waited for clearance for over 3 days
+          description: Traffic is unchanged. See the ModelDeployment's Approved condition for the unmet requirements.
+          runbook_url: docs/operations/runbook.md#sluiceclearancewaiting
+      - alert: SluiceStableUnapproved
+        expr: |-
+          max by (namespace, deployment) (last_over_time(sluice_deployment_stable_clearance{state!="Approved"}[3m]))
+            unless on (namespace, deployment) sluice_deployment_stable_clearance{state="Approved"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The stable model of {{ $labels.namespace }}/{{ $labels.deployment }} serves without the approval that its policy requires
+          description: Requests are not affected. See the ModelDeployment's Approved condition for the cause.
+          runbook_url: docs/operations/runbook.md#sluicestableunapproved
       - alert: SluiceRolledBack
         expr: |-
           time() - (

@@ -5,6 +5,7 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from sluice_core.api.modelmonitor import (
+    DATA_SIGNALS,
     MAX_COLUMNS,
     ColumnStatus,
     FigureStatus,
@@ -79,7 +80,7 @@ def assess_data(
 
 def assess_unknown(reason: str, message: str) -> Assessment:
     """Return an assessment in which every signal is unknown for the same reason."""
-    findings = (Finding(signal=one, alarm=None, reason=reason, message=message) for one in Signal)
+    findings = (Finding(signal=one, alarm=None, reason=reason, message=message) for one in DATA_SIGNALS)
     return Assessment(findings=tuple(findings))
 
 

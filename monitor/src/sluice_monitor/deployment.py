@@ -6,7 +6,7 @@ from typing import Self
 
 from sluice_components.predict.batch_revision import name_batch_revision
 from sluice_core.api.monitor import Monitor
-from sluice_core.api.status import ModelDeploymentStatus, RevisionStatus
+from sluice_core.api.status import GovernanceStatus, ModelDeploymentStatus, RevisionStatus
 from sluice_core.model_name import format_model
 from sluice_kube.interface import Plain
 from sluice_kube.resources import (
@@ -37,6 +37,7 @@ class Deployment:
     challenger: str = ""
     """The candidate, or else the revision of the last attempt if it is not the stable one."""
     is_on_trial: bool = False
+    governance: GovernanceStatus | None = None
 
     @classmethod
     def from_object(cls, body: Object) -> Self:
@@ -62,6 +63,7 @@ class Deployment:
             promoted_at=next(promotions, baking_since) or created,
             challenger="" if challenger == stable.name else challenger,
             is_on_trial=status.candidate is not None,
+            governance=status.governance,
         )
 
     @property

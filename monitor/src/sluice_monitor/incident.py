@@ -97,7 +97,7 @@ def _follow(
     news = [entry for entry in seen.retraining if (entry.reason, entry.message) not in known]
     status = status.model_copy(update={"owner": deployment.spec.owner})
     status = _record(status, news[: MAX_ENTRIES - len(status.timeline)])
-    if not deployment.spec.enabled:
+    if not deployment.spec.enabled and not seen.found.alarms:  # those of a policy remain
         return _close(status, "Unwatched", "monitor.enabled was set to false", seen.now)
     if revision == deployment.previous or not deployment.stable.name:
         return _take_alarms(status, seen)

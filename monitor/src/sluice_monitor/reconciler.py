@@ -13,6 +13,7 @@ from sluice_kube.resources import MODEL_MONITOR, Object, name_of, namespace_of
 from sluice_ledger.interface import Ledger
 
 from sluice_monitor.assessment import Assessment
+from sluice_monitor.clearance import assess_clearance
 from sluice_monitor.deployment import Deployment
 from sluice_monitor.incident import Observation
 from sluice_monitor.incident_log import IncidentLog
@@ -95,6 +96,7 @@ class Reconciler:
         found = Assessment(findings=())
         if is_enabled:
             found = self.skew.assess(self.watcher.assess(deployment, poll), deployment, poll)
+        found = assess_clearance(found, deployment)
         retraining = RetrainingView()
         if self._retrainer:
             retraining = self._retrainer.reconcile(body, runs, incidents.open, now)

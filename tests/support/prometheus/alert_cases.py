@@ -121,6 +121,28 @@ CASES = {
         minutes=5,
         labels=DEPLOYMENT,
     ),
+    "SluiceClearanceWaiting": Case(
+        series=(
+            of_leader(
+                "sluice_deployment_clearance_waiting_since_seconds"
+                f'{{{OF_DEPLOYMENT},reason="RequirementsUnmet"}}',
+                0,
+                -3 * 86400,
+            ),
+        ),
+        minutes=5,
+        labels=DEPLOYMENT,
+    ),
+    "SluiceStableUnapproved": Case(
+        series=tuple(
+            of_leader(
+                f'sluice_deployment_stable_clearance{{{OF_DEPLOYMENT},state="{state}"}}', *values
+            )
+            for state, values in {"Approved": (1, None), "Lapsed": (None, 1)}.items()
+        ),
+        minutes=5,
+        labels=DEPLOYMENT,
+    ),
     "SluiceRolledBack": Case(
         series=tuple(
             of_leader(

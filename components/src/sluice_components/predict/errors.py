@@ -13,3 +13,7 @@ class OutputError(ComponentError):
 
 class BatchError(ComponentError):
     """The target was written, but every row was rejected or the batch was not recorded."""
+
+
+class UnapprovedModelError(ComponentError):
+    """The GovernancePolicy no longer permits the model."""

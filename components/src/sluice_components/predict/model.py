@@ -1,8 +1,10 @@
 """Resolves a model package from a directory, an object store, the registry or a deployment."""
 
+import logging
 import re
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
+from datetime import UTC, datetime
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
@@ -15,6 +17,7 @@ from sluice_components import registry
 from sluice_components.credentials import hide_passwords
 from sluice_components.errors import RegistryUnavailableError
 from sluice_components.model_source import download
+from sluice_components.predict.clearance import check_clearance
 from sluice_components.predict.errors import UnknownModelError
 from sluice_components.predict.job import ModelChoice
 from sluice_components.register.repair import advise_repair
@@ -23,6 +26,8 @@ from sluice_components.retry import retry
 
 REGISTRY_PREFIX: Final = "models:"
 _REGISTERED: Final = re.compile(r"models:/(?P<name>[^/@]+)(/(?P<number>[0-9]+)|@(?P<alias>[^/@]+))")
+
+_log = logging.getLogger(__name__)
 
 
 def choose_stable(deployment: Object) -> ModelChoice:
@@ -95,6 +100,8 @@ def _ask_cluster(choice: ModelChoice) -> ModelChoice:
             f"{namespace}/{name}: no such deployment; check its name and --namespace",
             code="DeploymentNotFound",
         )
+    if warning := check_clearance(found, datetime.now(UTC)):
+        _log.warning("%s", warning)
     return choose_stable(found)
 
 

@@ -23,6 +23,10 @@ INFORMATIONAL = "Informational"
 class Signal(StrEnum):
     """A source of alarms. Each signal is a condition that is True during an alarm."""
 
+    APPROVAL_LAPSED = "ApprovalLapsed"
+    """The stable model was rejected, or its approval has ended."""
+    OVERRIDE = "Override"
+    """An emergency override of the GovernancePolicy is in effect."""
     DECAY = "Decay"
     """Delayed labels show more errors than on the hold-out set, overall or in one segment."""
     KPI_DECLINE = "KpiDecline"
@@ -41,6 +45,11 @@ class Signal(StrEnum):
     """No rows have arrived for an unusually long time."""
     STALE = "Stale"
     """The revision has been serving for longer than `maxAge`."""
+
+
+GOVERNANCE_SIGNALS = frozenset({Signal.APPROVAL_LAPSED, Signal.OVERRIDE})
+"""Signals that only deployments with a GovernancePolicy have."""
+DATA_SIGNALS = tuple(one for one in Signal if one not in GOVERNANCE_SIGNALS)
 
 
 class ColumnStatus(StatusModel):

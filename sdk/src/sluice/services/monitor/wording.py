@@ -12,6 +12,7 @@ from sluice_core.api.modelmonitor import (
     FigureStatus,
     Measurement,
     MonitorStatus,
+    DATA_SIGNALS,
     Signal,
     SkewShares,
     rank_column,
@@ -58,7 +59,7 @@ def format_traffic(status: MonitorStatus) -> str:
 
 def format_signals(status: MonitorStatus, *, is_outdated: bool) -> list[Row]:
     """Return one row per signal, alarms first. A signal without a condition is unknown, not OK."""
-    rows: dict[str, Row] = {one.value: (one.value, UNKNOWN, "not checked") for one in Signal}
+    rows: dict[str, Row] = {one.value: (one.value, UNKNOWN, "not checked") for one in DATA_SIGNALS}
     if not status.kpis:
         del rows[Signal.KPI_DECLINE]
     del rows[Signal.FEATURE_SKEW]  # only a model with feature views has this condition

@@ -17,6 +17,7 @@ from sluice_operator.laptop.home import Home
 from sluice.services.environment import STORE_LOCK
 from sluice.services.model_registry import tracking_uri
 from sluice.services.notices import show_steps
+from sluice.services.predict.clearance import require_clearance
 from sluice.services.predict.outcome import BatchOutcome
 from sluice.services.predict.settings import BatchSettings, ModelSettings
 from sluice.services.registry_access import find_user_registry
@@ -54,7 +55,7 @@ def predict_in_pipeline(settings: BatchSettings) -> BatchOutcome:
 @contextmanager
 def _open_batch(settings: BatchSettings) -> Iterator[tuple[BatchJob, Locations, Monitor]]:
     job = settings.build_job()
-    choice, monitor = resolve_model(settings.model)
+    choice, monitor = resolve_model(settings.model, is_batch=True)
     job, ledger = (
         job.model_copy(update={"model": choice}),
         _find_ledger(settings.ledger, settings.model.place),
@@ -63,7 +64,7 @@ def _open_batch(settings: BatchSettings) -> Iterator[tuple[BatchJob, Locations, 
         yield job, locations, monitor
 
 
-def resolve_model(settings: ModelSettings) -> tuple[ModelChoice, Monitor]:
+def resolve_model(settings: ModelSettings, *, is_batch: bool = False) -> tuple[ModelChoice, Monitor]:
     """Return the model and its monitor settings. A deployment stands for its stable revision."""
     choice = settings.choose()
     if not choice.deployment:
@@ -77,6 +78,8 @@ def resolve_model(settings: ModelSettings) -> tuple[ModelChoice, Monitor]:
             f"{error}; for a registered model, use a URI such as models:/{choice.deployment}/1",
             code="DeploymentNotFound",
         ) from None
+    if is_batch:
+        deployment = require_clearance(settings.place, deployment)
     return choose_stable(deployment), Monitor.model_validate(
         deployment["spec"].get("monitor") or {}
     )

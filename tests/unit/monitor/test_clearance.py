@@ -1,0 +1,56 @@
+"""A lapsed approval and an emergency override open incidents."""
+
+import pytest
+from sluice_core.api.status import ModelDeploymentStatus
+from sluice_core.api.trainingrun import TrainingRunStatus
+from sluice_kube.resources import MODEL_DEPLOYMENT
+from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_monitor.retraining.verdict import NOT_ROLLED_OUT, PICKUP_LIMIT, find_verdict
+from sluice_operator.laptop.home import Home
+from support.monitor.monitored_model import NAME, MonitoredModel
+from support.rollout.specs import NOW
+
+OVERRIDE = {"name": "urgent", "by": "owner@example.com", "reason": "outage"}
+
+
+@pytest.fixture
+def model(tmp_path):
+    with SqliteLedger(tmp_path / "ledger.db") as ledger:
+        yield MonitoredModel(Home(root=tmp_path).objects, ledger)
+
+
+def report(model: MonitoredModel, state: str, **more) -> None:
+    body = model.api.get(MODEL_DEPLOYMENT, model.namespace, NAME)
+    status = body["status"] | {"governance": {"stable": {"state": state}, **more}}
+    model.api.replace_status(MODEL_DEPLOYMENT, {**body, "status": status})
+    model.wait(3)
+
+
+def test_a_lapsed_approval_opens_an_incident_until_it_is_renewed(model):
+    report(model, "Unapproved")
+    assert model.incidents == []
+    report(model, "Lapsed")
+    (incident,) = model.incidents
+    assert (incident.status.signals, incident.status.severity) == (("ApprovalLapsed",), "warning")
+    report(model, "Approved")
+    assert model.endings == ["Recovered"]
+
+
+def test_an_override_opens_an_incident_even_if_monitoring_is_disabled(model):
+    model.apply(enabled=False)
+    report(model, "Approved", override=OVERRIDE)
+    assert model.endings == ["Open"]
+    assert "owner@example.com has overridden" in model.incidents[0].status.summary
+
+
+@pytest.mark.parametrize(
+    ("unmet", "verdict"), [("TwoPeople", None), ("NoRejection", (NOT_ROLLED_OUT, "why"))]
+)
+def test_a_retrained_model_has_no_verdict_while_it_waits_for_approval(unmet, verdict):
+    run = TrainingRunStatus(model="models:/churn/2", finished_at=NOW)
+    governance = {
+        "waiting": {"revision": {"uri": run.model}},
+        "requirements": [{"name": unmet, "message": "why"}],
+    }
+    rollout = ModelDeploymentStatus.model_validate({"phase": "Healthy", "governance": governance})
+    assert find_verdict(run, rollout, NOW + 2 * PICKUP_LIMIT) == verdict

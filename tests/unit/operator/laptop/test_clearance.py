@@ -1,0 +1,128 @@
+"""A GovernancePolicy in local mode: rollouts, the registry's champion, and batches."""
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from sluice.services.predict.local import resolve_model
+from sluice.services.predict.settings import ModelSettings
+from sluice.services.target import Target
+from sluice_components.predict.clearance import check_clearance
+from sluice_components.predict.errors import UnapprovedModelError
+from sluice_core.phase import Phase
+from sluice_kube.resources import GOVERNANCE_POLICY, MODEL_APPROVAL
+from sluice_operator.registry.interface import ModelVersion
+from support.local.simulated import HEALTHY, NAME, SimulatedLaptop, uri, wanted
+from support.rollout.clearance import (
+    GOVERNANCE,
+    OWNER,
+    VALIDATOR,
+    approval_body,
+    digest_of,
+    policy_body,
+)
+
+
+class Registry:
+    """The aliases of one model."""
+
+    def __init__(self) -> None:
+        self.aliases = {"challenger": "1"}
+
+    def get_alias(self, name: str, alias: str) -> ModelVersion:
+        return ModelVersion(number=self.aliases[alias], digest=digest_of(self.aliases[alias]))
+
+    def list_aliases(self) -> dict[tuple[str, str], str]:
+        return {(NAME, alias): number for alias, number in self.aliases.items()}
+
+    def get_source(self, name: str, version: str) -> str:
+        return f"file:///models/{version}"
+
+    def set_alias(self, name: str, alias: str, version: str) -> None:
+        self.aliases[alias] = version
+
+    def delete_alias(self, name: str, alias: str) -> None:
+        del self.aliases[alias]
+
+    def set_tag(self, name: str, version: str, key: str, value: str) -> None:
+        """Tags are not evidence, so none is kept."""
+
+
+class Laptop(SimulatedLaptop):
+    @property
+    def shown(self) -> dict:
+        return self.home.rollouts.find(NAME)["status"]
+
+    def decide(self, by: str, role: str, decision: str = "Approve") -> None:
+        digests = self.shown["governance"]["digest"], self.shown["governance"]["policyDigest"]
+        self.home.objects.create(MODEL_APPROVAL, approval_body(digests, by, role, decision))
+
+    def approve(self) -> None:
+        self.decide(OWNER, "Owner")
+        self.decide(VALIDATOR, "Validator")
+
+    def resolve_for_batch(self) -> str:
+        place, root = Target(home=self.home.root), self.home.root
+        settings = ModelSettings(place=place, model=NAME, workspace=root)
+        return resolve_model(settings, is_batch=True)[0].uri
+
+
+@pytest.fixture
+def laptop(tmp_path) -> Laptop:
+    """Follows an alias, whose first version is approved and serves."""
+    laptop = Laptop.at(tmp_path)
+    laptop.registry, laptop.world.now = Registry(), datetime.now(UTC)
+    laptop.world.behaviours = {uri("1"): HEALTHY, uri("2"): HEALTHY}
+    laptop.restart()
+    laptop.home.objects.create(GOVERNANCE_POLICY, policy_body())
+    alias = {"uri": f"models:/{NAME}@challenger"}
+    laptop.home.apply(wanted("", model=alias, governance=GOVERNANCE))
+    laptop.run(3)
+    assert (laptop.world.running, "champion" in laptop.registry.aliases) == ({}, False)
+    laptop.approve()
+    return laptop.until(Phase.HEALTHY).run(1)
+
+
+def test_a_moved_alias_waits_for_approval_and_so_does_the_champion(laptop):
+    laptop.registry.aliases["challenger"] = "2"
+    laptop.run(3)
+    laptop.restart()
+    laptop.run(3)
+    assert (len(laptop.world.running), laptop.registry.aliases["champion"]) == (1, "1")
+    assert laptop.heard("WaitingForClearance") == 2
+    laptop.approve()
+    laptop.until(Phase.PROGRESSING).until(Phase.HEALTHY).run(2)
+    assert laptop.registry.aliases["champion"] == "2"
+    assert all(one.equal for number in (1, 2) for one in laptop.home.replay(NAME, number))
+
+
+def test_a_damaged_policy_file_holds_an_approved_model(laptop):
+    path = laptop.home.objects.path(GOVERNANCE_POLICY, ("", "production"))
+    text = path.read_text()
+    laptop.registry.aliases["challenger"] = "2"
+    laptop.run(2).approve()
+    path.write_text("{")
+    laptop.restart()
+    laptop.run(3)
+    assert (laptop.status.attempt, "PolicyUnreadable" in laptop.shown["message"]) == (1, True)
+    path.write_text(text)
+    laptop.until(Phase.PROGRESSING)
+
+
+def test_a_batch_is_refused_after_a_revocation_that_no_controller_has_seen(laptop):
+    assert laptop.resolve_for_batch() == uri("1")
+    laptop.decide(VALIDATOR, "Validator", "Revoke")
+    with pytest.raises(UnapprovedModelError, match=f"revoked by {VALIDATOR}"):
+        laptop.resolve_for_batch()
+
+
+def test_a_scheduled_batch_checks_the_expiry_in_the_status():
+    now = datetime.now(UTC)
+
+    def check(**stable: str) -> str:
+        body = {"metadata": {"name": NAME}, "status": {"governance": {"stable": stable}}}
+        return check_clearance(body, now)
+
+    assert check(state="Approved", expires=(now + timedelta(hours=1)).isoformat()) == ""
+    assert "not cleared" in check(state="Unapproved")
+    with pytest.raises(UnapprovedModelError, match="expired"):
+        check(state="Overridden", expires=now.isoformat())
