@@ -80,7 +80,9 @@ def assess_data(
 
 def assess_unknown(reason: str, message: str) -> Assessment:
     """Return an assessment in which every signal is unknown for the same reason."""
-    findings = (Finding(signal=one, alarm=None, reason=reason, message=message) for one in DATA_SIGNALS)
+    findings = (
+        Finding(signal=one, alarm=None, reason=reason, message=message) for one in DATA_SIGNALS
+    )
     return Assessment(findings=tuple(findings))
 
 

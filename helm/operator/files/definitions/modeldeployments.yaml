@@ -2306,7 +2306,7 @@ spec:
                             maxLength: 128
                           maxItems: 16
                     outcome:
-                      description: Promoted, RolledBack, Superseded, Reverted or Undone.
+                      description: Promoted, RolledBack, Superseded, Reverted, Undone or Withdrawn.
                       type: string
                       maxLength: 128
                     cause:
@@ -2424,7 +2424,7 @@ spec:
                       maximum: 100
                       minimum: 0
                     outcome:
-                      description: 'For rolled_back: RolledBack, Superseded, Reverted or Undone.'
+                      description: 'For rolled_back: RolledBack, Superseded, Reverted, Undone or Withdrawn.'
                       type: string
                       maxLength: 128
                     reason:
@@ -2572,6 +2572,11 @@ spec:
                           description: When the decision ends, if it does.
                           type: string
                           format: date-time
+                        sequence:
+                          description: 'For a refusal: its resource version, which orders decisions made
+                            in the same second.'
+                          type: integer
+                          minimum: 0
                     maxItems: 64
                   expires:
                     description: When the first of the required approvals expires.
@@ -2617,6 +2622,11 @@ spec:
                         description: When the decision ends, if it does.
                         type: string
                         format: date-time
+                      sequence:
+                        description: 'For a refusal: its resource version, which orders decisions made
+                          in the same second.'
+                        type: integer
+                        minimum: 0
                   frozenUntil:
                     description: End of the current freeze.
                     type: string
@@ -2665,7 +2675,189 @@ spec:
                           description: When the decision ends, if it does.
                           type: string
                           format: date-time
+                        sequence:
+                          description: 'For a refusal: its resource version, which orders decisions made
+                            in the same second.'
+                          type: integer
+                          minimum: 0
                     maxItems: 200
+                  waiting:
+                    description: The revision that the policy holds now.
+                    type: object
+                    properties:
+                      revision:
+                        description: The revision.
+                        type: object
+                        properties:
+                          name:
+                            description: '`<deployment>-<hash of the model>`. Used for its Model, route
+                              and metrics.'
+                            type: string
+                            maxLength: 128
+                          uri:
+                            description: URI of the model package.
+                            type: string
+                            maxLength: 2048
+                          model:
+                            description: Name and version of the model for display, such as `churn/3`,
+                              or the end of its URI.
+                            type: string
+                            maxLength: 128
+                          digest:
+                            description: Required digest of the package.
+                            type: string
+                            maxLength: 128
+                          requirements:
+                            description: Capabilities that its model server must offer.
+                            type: array
+                            items:
+                              type: string
+                              maxLength: 128
+                            maxItems: 16
+                      since:
+                        description: When the wait began.
+                        type: string
+                        format: date-time
+                  stable:
+                    description: The clearance of the stable model.
+                    type: object
+                    properties:
+                      state:
+                        description: Approved, Overridden, Lapsed (rejected, or its approval or override
+                          has ended), Unapproved (any other unmet condition, as when it predates the policy)
+                          or Unknown.
+                        type: string
+                        maxLength: 128
+                      message:
+                        description: Who approved it, or which conditions are unmet.
+                        type: string
+                        maxLength: 4096
+                      digest:
+                        description: Digest of the model package.
+                        type: string
+                        maxLength: 128
+                      policyDigest:
+                        description: Digest of the rollout policy under which its approvals were counted.
+                        type: string
+                        maxLength: 128
+                      approvers:
+                        description: The approvals that count.
+                        type: array
+                        items:
+                          description: One person's decision, copied from a ModelApproval.
+                          type: object
+                          properties:
+                            name:
+                              description: Name of the ModelApproval.
+                              type: string
+                              maxLength: 512
+                            by:
+                              description: The person's user name.
+                              type: string
+                              maxLength: 512
+                            role:
+                              description: Owner, Validator or Tester. Empty for an override.
+                              type: string
+                              maxLength: 128
+                            decision:
+                              description: Approve, Reject, Revoke or Override.
+                              type: string
+                              maxLength: 128
+                            digest:
+                              description: Digest of the model package.
+                              type: string
+                              maxLength: 128
+                            policyDigest:
+                              description: Digest of the rollout policy.
+                              type: string
+                              maxLength: 128
+                            reason:
+                              description: Reason for the decision.
+                              type: string
+                              maxLength: 512
+                            at:
+                              description: When the decision was made.
+                              type: string
+                              format: date-time
+                            expires:
+                              description: When the decision ends, if it does.
+                              type: string
+                              format: date-time
+                            sequence:
+                              description: 'For a refusal: its resource version, which orders decisions
+                                made in the same second.'
+                              type: integer
+                              minimum: 0
+                        maxItems: 64
+                      expires:
+                        description: When the first of those approvals, or the override, expires.
+                        type: string
+                        format: date-time
+                      override:
+                        description: The emergency override that is in effect.
+                        type: object
+                        properties:
+                          name:
+                            description: Name of the ModelApproval.
+                            type: string
+                            maxLength: 512
+                          by:
+                            description: The person's user name.
+                            type: string
+                            maxLength: 512
+                          role:
+                            description: Owner, Validator or Tester. Empty for an override.
+                            type: string
+                            maxLength: 128
+                          decision:
+                            description: Approve, Reject, Revoke or Override.
+                            type: string
+                            maxLength: 128
+                          digest:
+                            description: Digest of the model package.
+                            type: string
+                            maxLength: 128
+                          policyDigest:
+                            description: Digest of the rollout policy.
+                            type: string
+                            maxLength: 128
+                          reason:
+                            description: Reason for the decision.
+                            type: string
+                            maxLength: 512
+                          at:
+                            description: When the decision was made.
+                            type: string
+                            format: date-time
+                          expires:
+                            description: When the decision ends, if it does.
+                            type: string
+                            format: date-time
+                          sequence:
+                            description: 'For a refusal: its resource version, which orders decisions
+                              made in the same second.'
+                            type: integer
+                            minimum: 0
+                  released:
+                    description: The current and former stable models that were cleared.
+                    type: array
+                    items:
+                      description: A model that was cleared while it was stable. Its attestations are
+                        not checked again.
+                      type: object
+                      properties:
+                        digest:
+                          description: Digest of the model package.
+                          type: string
+                          maxLength: 128
+                        riskClass:
+                          description: The class that it met.
+                          type: string
+                          maxLength: 128
+                        override:
+                          description: Whether it was cleared only by an emergency override.
+                          type: boolean
+                    maxItems: 64
               conditions:
                 description: Conditions for users, `kubectl wait` and GitOps tools.
                 type: array

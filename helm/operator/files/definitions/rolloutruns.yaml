@@ -125,7 +125,8 @@ spec:
             type: object
             properties:
               outcome:
-                description: Promoted, RolledBack, Superseded, Reverted or Undone. Empty while in progress.
+                description: Promoted, RolledBack, Superseded, Reverted, Undone or Withdrawn. Empty while
+                  in progress.
                 type: string
                 maxLength: 128
               cause:

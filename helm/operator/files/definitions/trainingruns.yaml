@@ -222,7 +222,7 @@ spec:
                 minimum: 0
               verdict:
                 description: 'Outcome of its model''s rollout: Promoted, RolledBack, Superseded, Reverted,
-                  Undone, or NotRolledOut.'
+                  Undone, Withdrawn or NotRolledOut.'
                 type: string
                 maxLength: 128
               verdictMessage:

@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 
 from sluice_core.api.incident import Incident
 from sluice_core.api.modelmonitor import (
+    DATA_SIGNALS,
     INFORMATIONAL,
     NOT_PROVEN,
     ColumnStatus,
     FigureStatus,
     Measurement,
     MonitorStatus,
-    DATA_SIGNALS,
     Signal,
     SkewShares,
     rank_column,

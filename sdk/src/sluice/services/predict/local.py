@@ -64,7 +64,9 @@ def _open_batch(settings: BatchSettings) -> Iterator[tuple[BatchJob, Locations, 
         yield job, locations, monitor
 
 
-def resolve_model(settings: ModelSettings, *, is_batch: bool = False) -> tuple[ModelChoice, Monitor]:
+def resolve_model(
+    settings: ModelSettings, *, is_batch: bool = False
+) -> tuple[ModelChoice, Monitor]:
     """Return the model and its monitor settings. A deployment stands for its stable revision."""
     choice = settings.choose()
     if not choice.deployment:
