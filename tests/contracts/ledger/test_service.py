@@ -465,7 +465,4 @@ def test_an_invalid_prediction_after_the_first_request_of_a_batch_keeps_its_posi
 
 
 def test_the_service_reports_its_retention_period(address):
-    with address.http("operator") as http:
-        token = http.headers["Authorization"].removeprefix("Bearer ")
-        with closing(HttpLedger(str(http.base_url).rstrip("/"), lambda: token, "ml")) as ledger:
-            assert ledger.read_retention().days == Settings.model_fields["retention_days"].default
+    assert address.ledger("operator").read_retention().days == 30

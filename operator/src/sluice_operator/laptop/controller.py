@@ -145,13 +145,10 @@ class Controller:
 
     def reconcile_due(self) -> None:
         """Reconcile every deployment that is due."""
-        for change in self._watch.poll():
-            self._event_handler(*change)
+        self._read_objects()
         if not self._is_recording:  # the cache must be complete first
             self._is_recording = True
             self.audit.lead((NAMESPACE,))
-        for kind in GOVERNANCE_KINDS:
-            self._event_handler.report_problem(kind, "", self._watch.find_problem(kind))
         self._read_monitors()
         for changed in self._gateway.poll() if self._gateway else ():
             self._queue.add(changed)
@@ -168,6 +165,12 @@ class Controller:
         for key, due in next_due.items():
             self._queue.add(key, due - self._clock())
         self._write_heartbeat()
+
+    def _read_objects(self) -> None:
+        for change in self._watch.poll():
+            self._event_handler(*change)
+        for kind in GOVERNANCE_KINDS:
+            self._event_handler.report_problem(kind, "", self._watch.find_problem(kind))
 
     def _read_monitors(self) -> None:
         for _, event, body in self._monitor_watch.poll():

@@ -9,12 +9,15 @@ from sluice.services.target import Target
 from sluice_components.predict.clearance import check_clearance
 from sluice_components.predict.errors import UnapprovedModelError
 from sluice_core.phase import Phase
-from sluice_kube.resources import GOVERNANCE_POLICY, MODEL_APPROVAL
+from sluice_core.types import ActionVerb
+from sluice_kube.resources import GOVERNANCE_POLICY, MODEL_APPROVAL, MODEL_DEPLOYMENT
 from sluice_operator.registry.interface import ModelVersion
+from support.local.audited import AuditedLaptop
 from support.local.simulated import HEALTHY, NAME, SimulatedLaptop, uri, wanted
 from support.rollout.clearance import (
     GOVERNANCE,
     OWNER,
+    TESTER,
     VALIDATOR,
     approval_body,
     digest_of,
@@ -126,3 +129,38 @@ def test_a_scheduled_batch_checks_the_expiry_in_the_status():
     assert "not cleared" in check(state="Unapproved")
     with pytest.raises(UnapprovedModelError, match="expired"):
         check(state="Overridden", expires=now.isoformat())
+
+
+@pytest.fixture
+def audited(tmp_path) -> AuditedLaptop:
+    """Has an audit log, and approvals for v1, which serves, and for v2."""
+    laptop = AuditedLaptop.at(tmp_path)
+    laptop.home.objects.create(GOVERNANCE_POLICY, policy_body())
+    laptop.deploy("v1")
+    for version in ("v1", "v2"):
+        laptop.decide(version, OWNER, "Owner")
+        laptop.decide(version, VALIDATOR, "Validator")
+    return laptop.until_stable("v1")
+
+
+def test_an_unavailable_audit_log_holds_a_promotion_but_not_a_rollback(audited):
+    audited.deploy("v2").until(Phase.PROGRESSING)
+    audited.set_available(is_available=False)
+    audited.restart()
+    audited.run(30)
+    assert (audited.status.weight, "AuditLog" in audited.status.message) == (20, True)
+    revision = audited.status.candidate.name
+    audited.home.rollouts.ask(NAME, ActionVerb.ABORT, revision, "worse", OWNER)
+    audited.look()
+    assert revision not in audited.world.routes.weights
+
+
+def test_the_log_keeps_a_deleted_rejection_for_a_deployment_that_is_created_again(audited):
+    rejection = audited.decide("v2", TESTER, "Validator", "Reject")
+    audited.run(1)
+    audited.home.objects.delete(MODEL_APPROVAL, "default", rejection["metadata"]["name"])
+    audited.home.objects.delete(MODEL_DEPLOYMENT, "default", NAME)
+    audited.run(2)
+    audited.restart()
+    audited.deploy("v2").run(5)
+    assert (audited.world.running, f"{TESTER} rejected" in audited.status.message) == ({}, True)
