@@ -155,7 +155,7 @@ class Clearances:
             policy_digest=compute_policy_digest(spec),
         )
         wanted, stable = build_revision(status.deployment, spec), status.stable
-        serving = stable and assessor.assess_served(stable, is_desired=stable == wanted)
+        serving = assessor.assess_served(stable, is_desired=stable == wanted) if stable else None
         if serving and stable == wanted:
             desired = serving
         else:

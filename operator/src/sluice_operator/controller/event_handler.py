@@ -113,7 +113,8 @@ class EventHandler:
             if kind not in GOVERNANCE_KINDS:
                 raise
             # The operator must still lead, or nothing could be rolled back.
-            self.report_problem(kind, namespace, str(error) if _is_installed(cluster, kind) else "")
+            if self.store.find_problem(kind, namespace) or _is_installed(cluster, kind):
+                self.report_problem(kind, namespace, str(error))
             return
         if kind == ROLLOUT_ACTION:
             concerned = self.pending_actions.replace_all(namespace, listing)
@@ -138,7 +139,7 @@ class EventHandler:
 
 def _is_installed(cluster: KubernetesApi, kind: Kind) -> bool:
     """Return whether the CRD exists. The API server checks permissions before it checks that."""
-    return bool(cluster.list(CRD, fields=f"metadata.name={kind.plural}.{kind.group}"))
+    return f"{kind.plural}.{kind.group}" in map(name_of, cluster.list(CRD))
 
 
 def owner_key(kind: Kind, body: Object) -> Key | None:

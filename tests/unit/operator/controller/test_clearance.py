@@ -6,6 +6,7 @@ import pytest
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.signing.keys import PrivateKey
 from sluice_kube.resources import (
+    CRD,
     EVENT,
     GATE_TEMPLATE,
     GOVERNANCE_POLICY,
@@ -64,6 +65,17 @@ def test_nothing_changes_without_a_policy() -> None:
     assert world.stable == "v1"
     assert "governance" not in world.status
     assert "Approved" not in {one["type"] for one in world.status["conditions"]}
+
+
+@pytest.mark.parametrize(("is_installed", "loaded"), [(False, {"v1"}), (True, set())])
+def test_a_forbidden_policy_holds_models_only_if_its_crd_exists(is_installed, loaded) -> None:
+    world = GovernedWorld()
+    if is_installed:
+        world.memory.create(CRD, {"metadata": {"name": "governancepolicies.sluice.dev"}})
+    world.memory.forbid("list", GOVERNANCE_POLICY)
+    world.deploy("v1")
+    world.run(3)
+    assert world.loaded == loaded
 
 
 def test_a_first_model_waits_longer_than_its_progress_deadline_for_two_people() -> None:
