@@ -67,6 +67,8 @@ settings:
   commitRecords: 20000
   # Time allowed for in-flight requests to finish during shutdown.
   graceSeconds: 20
+  # Interval at which new audit entries are covered by a signed checkpoint.
+  checkpointSeconds: 60
   # Minimum log level.
   logLevel: INFO
 # Database connection. Requires PostgreSQL 15 or later.
@@ -99,7 +101,17 @@ tokens:
   # Secret with the token digests in the key `tokens.json`. If empty, one token for each type of
   # client is generated once and kept.
   existingSecret: ''
-# ServiceAccount of the Pods. It has no permissions.
+# Signed checkpoints of the audit log.
+audit:
+  # Secret with the signing key in `audit-key`. Defaults to `tokens.existingSecret`. If that is
+  # empty too, a key is generated once and kept.
+  existingSecret: ''
+  # Copy each checkpoint to the ConfigMap `NAME-checkpoints`. Without a copy outside the database,
+  # truncation of the log cannot be detected.
+  configMap: true
+  # PersistentVolumeClaim to whose file `checkpoints` each checkpoint is also appended.
+  existingClaim: ''
+# ServiceAccount of the Pods. It can only update the ConfigMap of checkpoints.
 serviceAccount:
   # Create the ServiceAccount. If false, the one in `name` must exist.
   create: true

@@ -25,7 +25,10 @@ EARLIER = Path(__file__).with_name("earlier")
 """The charts of earlier commits, packed by helm, without READMEs."""
 DEFINITION = Path("operator") / "files" / "definitions" / "modeldeployments.yaml"
 KIND = "modeldeployments.sluice.dev"
-ADDED_SECRETS = {"3f53815": {"seldon-rclone-gs-public", "sluice-object-store-rclone"}}
+ADDED_SECRETS = {
+    "3f53815": {"seldon-rclone-gs-public", "sluice-object-store-rclone", "sluice-ledger-audit"},
+    "01d0ac0": {"sluice-ledger-audit"},
+}
 
 Objects = dict[tuple[str, str], Object]
 
@@ -222,9 +225,10 @@ def test_an_upgrade_brings_kinds_up_to_date(story: Story) -> None:
 
 
 def test_after_uninstalling_only_data_and_passwords_are_left(story: Story) -> None:
-    kinds = {
-        kind for kind, _ in story.uninstalled if (kind, _) != ("ConfigMap", "kube-root-ca.crt")
-    }
+    checkpoints = ("ConfigMap", "sluice-ledger-checkpoints")
+    others = set(story.uninstalled) - {checkpoints, ("ConfigMap", "kube-root-ca.crt")}
+    kinds = {kind for kind, _ in others}
+    assert checkpoints in story.uninstalled
     assert kinds == {"Secret", "PersistentVolumeClaim"}
     claims = {key for key in story.upgraded if key[0] == "PersistentVolumeClaim"}
     assert claims <= set(story.uninstalled)

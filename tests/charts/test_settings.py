@@ -3,6 +3,7 @@
 import base64
 from pathlib import Path
 
+import pytest
 from mlflow.server.security_utils import should_block_cors_request
 from sluice_ledger.server.auth import Scope, TokenStore
 from sluice_ledger.server.settings import settings_of as ledger_settings
@@ -116,24 +117,49 @@ def test_the_ledger_reads_its_defaults_from_the_chart() -> None:
 def test_each_ledger_token_grants_its_intended_access(tmp_path: Path) -> None:
     secret = named(rendered(profile("kind")), "Secret", "sluice-ledger")
     words = {key: base64.b64decode(value) for key, value in secret["data"].items()}
-    (tmp_path / "tokens.json").write_bytes(words["tokens.json"])
+    (tmp_path / "tokens.json").write_bytes(words["tokens-2.json"])
     tokens = TokenStore(tmp_path / "tokens.json")
     may = {
         name: entry.scopes
         for name in words
-        if name != "tokens.json" and (entry := tokens.find_entry(words[name].decode())) is not None
+        if name.endswith("-token")
+        and (entry := tokens.find_entry(words[name].decode())) is not None
     }
     assert may == {
-        "operator-token": (Scope.READ,),
+        "operator-token": (Scope.READ, Scope.OPERATE),
+        "audit-token": (Scope.AUDIT,),
         "serving-token": (Scope.WRITE,),
         "label-token": (Scope.LABEL,),
         "erase-token": (Scope.ERASE,),
         "monitor-token": (Scope.READ, Scope.MONITOR),
         "streams-token": (Scope.WRITE, Scope.LABEL, Scope.MONITOR),
         "review-token": (Scope.REVIEW, Scope.LABEL),
-        "training-token": (Scope.REVIEW,),
+        "training-token": (Scope.REVIEW, Scope.RECORD),
     }
     assert tokens.find_entry("guessed") is None
+    for scope in (Scope.AUDIT, Scope.OPERATE, Scope.RECORD):  # an older ledger still reads this key
+        assert f'"{scope}"'.encode() not in words["tokens.json"]
+
+
+@pytest.mark.parametrize(
+    ("sets", "secret"),
+    [
+        ((), "sluice-ledger-audit"),
+        (('tokens.existingSecret="mine"',), "mine"),
+        (('audit.existingSecret="key"', 'audit.existingClaim="worm"'), "key"),
+    ],
+)
+def test_the_ledger_finds_its_audit_key_and_the_places_for_checkpoints(sets, secret) -> None:
+    objects = rendered(alone("ledger", *sets))
+    pod = named(objects, "Deployment", "sluice-ledger")["spec"]["template"]["spec"]
+    volumes = {one["name"]: one for one in pod["volumes"]}
+    mounts = {one["name"]: Path(one["mountPath"]) for one in pod["containers"][0]["volumeMounts"]}
+    read = ledger_settings(environment(objects, "sluice-ledger"))
+    assert volumes["audit-key"]["secret"]["secretName"] == secret
+    assert read.audit_key_file == mounts["audit-key"] / "key"
+    assert "data" not in named(objects, "ConfigMap", read.checkpoint_config_map)
+    copy = mounts["checkpoints"] / "checkpoints" if secret == "key" else None
+    assert read.checkpoint_file == copy
 
 
 def test_every_secret_that_an_umbrella_pod_reads_is_created_with_its_key() -> None:

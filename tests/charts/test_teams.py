@@ -7,14 +7,19 @@ from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 import pytest
+from sluice.services.audit_log.checkpoints import load_kept_checkpoints
+from sluice.services.target import Target
 from sluice_core.api.v1alpha1 import Comparison, Metric, Spec
 from sluice_core.controller.settings import read_settings
 from sluice_core.types import GateQuery
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import MODEL_DEPLOYMENT
+from sluice_ledger.errors import LedgerError
 from sluice_ledger.http_client import HttpLedger
 from sluice_ledger.records import Label, Prediction
+from sluice_ledger.server.config_map import ConfigMapCopy
+from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_monitor.server.settings import Settings as MonitorSettings
 from sluice_operator.controller.factory import dependencies_factory
 from sluice_operator.controller.pending_actions import PendingActions
@@ -36,6 +41,7 @@ from support.charts.team_cluster import (
 )
 from support.kube.control_plane import ControlPlane
 from support.kube.shared_plane import borrow_control_plane
+from support.ledger.audit import SECRET, build_event
 
 
 @pytest.fixture(scope="module")
@@ -160,6 +166,27 @@ def record(plane: ControlPlane, urls: dict[str, str], team: str, rows: int, labe
         business.append_labels(
             Label(request_id="one", row=row, label=label, at=now) for row in range(rows)
         )
+
+
+def test_a_ledger_keeps_checkpoints_in_its_own_config_map_only(plane, tmp_path):
+    token = plane.kubectl("create", "token", "sluice-ledger", "--namespace=shop").stdout
+    (tmp_path / "token").write_text(token)
+    (tmp_path / "ca.crt").write_text((plane.folder / "ca.crt").read_text())
+    server = urlsplit(plane.url)
+    address = {"KUBERNETES_SERVICE_HOST": server.hostname, "KUBERNETES_SERVICE_PORT": server.port}
+    made = []
+    with SqliteLedger(tmp_path / "ledger.db") as ledger:
+        copy = ConfigMapCopy("sluice-ledger-checkpoints", lambda: ledger, address, tmp_path)
+        (tmp_path / "namespace").write_text("shop")
+        for number in (0, 1, 1):
+            ledger.append_audit([build_event(number)])
+            made.append(ledger.sign_checkpoint([SECRET]))
+            copy.keep(made[-1])
+        (tmp_path / "namespace").write_text("bank")
+        with pytest.raises(LedgerError, match="forbidden"):
+            copy.keep(made[-1])
+    kept = load_kept_checkpoints(Target(kubeconfig=plane.kubeconfig, namespace="shop"))
+    assert kept == {"ConfigMap sluice-ledger-checkpoints": made[:2]}
 
 
 def test_a_pod_without_resources_gets_defaults_and_one_over_quota_is_rejected(plane):

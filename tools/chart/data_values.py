@@ -147,8 +147,27 @@ class Tokens(Part):
     client is generated once and kept."""
 
 
+class Audit(Part):
+    """Signed checkpoints of the audit log."""
+
+    existing_secret: Filled = ""
+    """Secret with the signing key in `audit-key`. Defaults to `tokens.existingSecret`. If that
+    is empty too, a key is generated once and kept."""
+    config_map: bool = True
+    """Copy each checkpoint to the ConfigMap `NAME-checkpoints`. Without a copy outside the
+    database, truncation of the log cannot be detected."""
+    existing_claim: Filled = ""
+    """PersistentVolumeClaim to whose file `checkpoints` each checkpoint is also appended."""
+
+
 LedgerSettings: Any = settings_part(
-    "LedgerSettings", Settings, without={"database", "tokens_file", "port", "bind"}, instead={}
+    "LedgerSettings",
+    Settings,
+    without={
+        *("database", "tokens_file", "port", "bind"),
+        *("audit_key_file", "checkpoint_file", "checkpoint_config_map"),
+    },
+    instead={},
 )
 
 
@@ -165,8 +184,10 @@ class LedgerValues(Chart):
     """Database connection. Requires PostgreSQL 15 or later."""
     tokens: Tokens = Tokens()
     """Tokens that clients authenticate with."""
+    audit: Audit = Audit()
+    """Signed checkpoints of the audit log."""
     service_account: Account = Account()
-    """ServiceAccount of the Pods. It has no permissions."""
+    """ServiceAccount of the Pods. It can only update the ConfigMap of checkpoints."""
     resources: Resources = sized("200m", "192Mi", "2", "512Mi")
     """Resources of each replica."""
     disruption_budget: Disruption = Disruption()

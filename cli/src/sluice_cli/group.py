@@ -14,7 +14,7 @@ TASKS = {
     "Deploy and roll out": ("up", "down", "apply", "delete", "rollout", "rehearse"),
     "Predict and label": ("ask", "predict", "ledger", "review"),
     "Monitor and retrain": ("monitor", "incidents", "retrain"),
-    "Administer": ("doctor", "open", "token", "notifications", "backup", "task"),
+    "Administer": ("doctor", "open", "token", "notifications", "backup", "audit", "task"),
 }
 """The sections of `sluice --help`, and the commands in each."""
 _SOURCE_FLAGS = ("--from", "--query")

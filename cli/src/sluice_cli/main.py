@@ -9,6 +9,7 @@ import typer
 
 from sluice_cli.commands import (
     ask,
+    audit,
     backup,
     demo,
     doctor,
@@ -81,6 +82,7 @@ app.add_typer(review.app, name="review", cls=Group)
 app.add_typer(pipeline.app, name="pipeline", cls=Group)
 app.add_typer(package.app, name="package", cls=Group)
 app.add_typer(ledger.app, name="ledger", cls=Group)
+app.add_typer(audit.app, name="audit", cls=Group)
 app.add_typer(token.app, name="token", cls=Group)
 app.add_typer(notifications.app, name="notifications", cls=Group)
 app.add_typer(backup.app, name="backup", cls=Group)

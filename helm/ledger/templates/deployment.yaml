@@ -1,5 +1,6 @@
 {{- include "sluice.reject" (list . (include "sluice.databaseProblems" . | fromJsonArray)) }}
 {{- $name := include "sluice.fullname" . }}
+{{- $audit := include "ledger.audit" . | fromJson }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -34,6 +35,13 @@ spec:
               valueFrom: {secretKeyRef: {name: {{ tpl .existingSecret $ }}, key: {{ .key }}}}
             {{- end }}
             - {name: SLUICE_LEDGER_TOKENS_FILE, value: /etc/sluice/tokens/tokens.json}
+            - {name: SLUICE_LEDGER_AUDIT_KEY_FILE, value: /etc/sluice/audit/key}
+            {{- if $audit.configMap }}
+            - {name: SLUICE_LEDGER_CHECKPOINT_CONFIG_MAP, value: {{ $name }}-checkpoints}
+            {{- end }}
+            {{- if $audit.existingClaim }}
+            - {name: SLUICE_LEDGER_CHECKPOINT_FILE, value: /var/lib/sluice/audit/checkpoints}
+            {{- end }}
             - {name: SLUICE_LEDGER_PORT, value: "8080"}
             {{- range $setting, $value := .Values.settings }}
             - {name: SLUICE_LEDGER_{{ snakecase $setting | upper }}, value: {{ kindIs "float64" $value | ternary ($value | int64 | toString) (toString $value) | quote }}}
@@ -60,13 +68,33 @@ spec:
           securityContext: {{- include "sluice.containerSecurity" . | nindent 12 }}
           volumeMounts:
             - {name: tokens, mountPath: /etc/sluice/tokens, readOnly: true}
+            - {name: audit-key, mountPath: /etc/sluice/audit, readOnly: true}
+            {{- if $audit.configMap }}
+            - {name: api-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+            {{- end }}
+            {{- if $audit.existingClaim }}
+            - {name: checkpoints, mountPath: /var/lib/sluice/audit}
+            {{- end }}
             - {name: tmp, mountPath: /tmp}
             {{- include "sluice.databaseCaMount" . | nindent 12 }}
       volumes:
         - name: tokens
           secret:
             secretName: {{ tpl (default $name .Values.tokens.existingSecret) . }}
-            items: [{key: tokens.json, path: tokens.json}]
+            items: [{key: {{ if .Values.tokens.existingSecret }}tokens.json{{ else }}tokens-2.json{{ end }}, path: tokens.json}]
+        - name: audit-key
+          secret:
+            secretName: {{ tpl (default (printf "%s-audit" $name) $audit.existingSecret) . }}
+            items: [{key: audit-key, path: key}]
+            # A Secret that predates the audit log has no key. The log then has no checkpoints.
+            optional: true
+        {{- if $audit.configMap }}
+        {{- include "sluice.apiToken" . | nindent 8 }}
+        {{- end }}
+        {{- with $audit.existingClaim }}
+        - name: checkpoints
+          persistentVolumeClaim: {claimName: {{ tpl . $ }}}
+        {{- end }}
         - name: tmp
           emptyDir: {}
         {{- include "sluice.databaseCaVolume" . | nindent 8 }}

@@ -2,11 +2,15 @@
 {{- if not .Values.tokens.existingSecret }}
 {{- $name := include "sluice.fullname" . }}
 {{- $holders := list }}
+{{- $earlier := list }}
 {{- $tokens := dict }}
-{{- range $who, $scopes := dict "serving" "write" "label" "label" "operator" "read" "erase" "erase" "monitor" "read monitor" "review" "review label" "training" "review" "streams" "write label monitor" }}
+{{- $added := dict "operator" "operate" "training" "record" "audit" "audit" }}
+{{- range $who, $scopes := dict "serving" "write" "label" "label" "operator" "read" "erase" "erase" "monitor" "read monitor" "review" "review label" "training" "review" "streams" "write label monitor" "audit" "" }}
 {{- $token := include "sluice.kept" (list $ $name (printf "%s-token" $who) 43) }}
 {{- $_ := set $tokens (printf "%s-token" $who) $token }}
-{{- $holders = append $holders (dict "name" $who "sha256" ($token | b64dec | sha256sum) "scopes" (splitList " " $scopes)) }}
+{{- $entry := dict "name" $who "sha256" ($token | b64dec | sha256sum) }}
+{{- if $scopes }}{{ $earlier = append $earlier (merge (dict "scopes" (splitList " " $scopes)) $entry) }}{{ end }}
+{{- $holders = append $holders (merge (dict "scopes" (append (splitList " " $scopes) (get $added $who) | compact)) $entry) }}
 {{- end }}
 apiVersion: v1
 kind: Secret
@@ -19,5 +23,7 @@ metadata:
 type: Opaque
 data:
   {{- toYaml $tokens | nindent 2 }}
-  tokens.json: {{ dict "tokens" $holders | toJson | b64enc }}
+  {{- /* During an upgrade, the old Pods reload tokens.json, and would reject the audit log's scopes. */}}
+  tokens.json: {{ dict "tokens" $earlier | toJson | b64enc }}
+  tokens-2.json: {{ dict "tokens" $holders | toJson | b64enc }}
 {{- end }}

@@ -260,3 +260,12 @@ groups:
           summary: The ledger in {{ $labels.namespace }} cannot write to its database
           description: Model servers buffer predictions on disk in the meantime. Check that the database is running and has free disk space.
           runbook_url: docs/operations/runbook.md#sluiceledgerstorefails
+      - alert: SluiceAuditCheckpointsStopped
+        # The range covers a new Pod's start and its first attempt.
+        expr: max by (namespace) (max_over_time(sluice_ledger_checkpoints_failing[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The ledger in {{ $labels.namespace }} cannot sign or copy checkpoints of the audit log
+          description: Entries are still recorded, but their removal could not be detected. The ledger's log names the cause.
+          runbook_url: docs/operations/runbook.md#sluiceauditcheckpointsstopped

@@ -8,7 +8,7 @@ from typing import Self
 
 from typing_extensions import override
 
-from sluice_ledger.audit.sql import SqlAuditLog
+from sluice_ledger.audit.signer import SignedAuditLog
 from sluice_ledger.batch import BatchResult, RecordBatch, add_refusals, find_subjects
 from sluice_ledger.errors import Refusal, RefusedError
 from sluice_ledger.monitoring import PAGE_ROWS
@@ -37,7 +37,7 @@ class ClosableLedger(QueryMethods, ABC):
         self.close()
 
 
-class DatabaseLedger(NamespacedStore, SqlAuditLog, ClosableLedger):
+class DatabaseLedger(NamespacedStore, SignedAuditLog, ClosableLedger):
     """A ledger that validates and stores records directly in a database."""
 
     _name: str

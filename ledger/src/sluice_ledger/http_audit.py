@@ -76,7 +76,18 @@ class HttpAuditLog(ABC):
 
     def get_checkpoint(self) -> Checkpoint | None:
         """See `AuditLog.get_checkpoint`."""
-        found = self._call("GET", api_types.AUDIT_CHECKPOINT, api_types.CheckpointOut)
+        return self._fetch_checkpoint("GET")
+
+    def request_checkpoint(self) -> Checkpoint | None:
+        """Have the service sign and copy a checkpoint now. Return None if the log is empty.
+
+        Raises:
+            LedgerError: The service has no usable key, or cannot copy the checkpoint.
+        """
+        return self._fetch_checkpoint("POST")
+
+    def _fetch_checkpoint(self, method: str) -> Checkpoint | None:
+        found = self._call(method, api_types.AUDIT_CHECKPOINT, api_types.CheckpointOut)
         return next(iter(parse_checkpoints(found.note, self._url)), None)
 
     @abstractmethod

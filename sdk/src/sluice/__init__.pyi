@@ -43,6 +43,7 @@ from .errors import SluiceWarning as SluiceWarning
 from .errors import TrainingError as TrainingError
 from .errors import UnavailableError as UnavailableError
 from .errors import WaitTimeoutError as WaitTimeoutError
+from .services.audit_log.verification import AuditVerification as AuditVerification
 from .services.features.results import FeatureValues as FeatureValues
 from .services.features.results import FeatureView as FeatureView
 from .services.model_version import ModelVersion as ModelVersion

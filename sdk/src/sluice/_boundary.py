@@ -57,6 +57,10 @@ _CODES: Final[dict[str, type[errors.SluiceError]]] = {
     "BatchNotRecorded": errors.UnavailableError,
     "AllRowsRejected": errors.InvalidInputError,
     "InvalidModelUri": errors.InvalidInputError,
+    **dict.fromkeys(
+        ("InvalidCheckpoint", "InvalidAuditKey", "InvalidAuditLogFile", "InvalidRedaction"),
+        errors.InvalidInputError,
+    ),
     **dict.fromkeys(("SparkUnavailable", "NoSparkWorkers"), errors.UnavailableError),
     "SparkAccessDenied": errors.AccessError,
     "StoreUnavailable": errors.UnavailableError,

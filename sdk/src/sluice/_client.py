@@ -1,5 +1,6 @@
 """The client for a local installation or a cluster."""
 
+from sluice._audit_log import AuditLogIntegrity
 from sluice._batches import Batches
 from sluice._deployments import Deployments
 from sluice._features import Features
@@ -23,6 +24,7 @@ class Client(
     Tokens,
     Notifications,
     Operations,
+    AuditLogIntegrity,
 ):
     """A client for one installation of Sluice: local mode, or a namespace of a cluster.
 

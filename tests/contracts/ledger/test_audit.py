@@ -7,7 +7,9 @@ from datetime import datetime, timedelta, timezone
 
 import pytest
 from sluice_ledger.audit import AuditKind, AuditQuery, list_entries
+from sluice_ledger.audit.log_file import export_pages
 from sluice_ledger.audit.sql import PAGE_ENTRIES
+from sluice_ledger.audit.verify import verify_log
 from sluice_ledger.errors import LedgerError, RefusedError
 from support.ledger.audit import BEGIN, build_event, list_ids
 
@@ -78,6 +80,8 @@ def test_pages_are_limited_in_number_and_size_and_cover_the_log(ledger):
     assert len(ledger.read_audit(AuditQuery(), len(large)).entries) == PAGE_ENTRIES
     assert list_ids(ledger) == [one.id for one in events]
     assert list_ids(ledger, newest_first=True) == [one.id for one in reversed(events)]
+    verdict = verify_log(export_pages(ledger))
+    assert (verdict.problems, verdict.entries) == ((), len(events))
 
 
 def test_concurrent_writers_leave_no_gap_and_no_duplicate(world, ledger):
@@ -88,6 +92,7 @@ def test_concurrent_writers_leave_no_gap_and_no_duplicate(world, ledger):
     with ThreadPoolExecutor(4) as pool:
         assert sum(pool.map(write, (0, 5, 10, 15))) == 25
     assert [one.sequence for one in list_entries(ledger, AuditQuery())] == list(range(25))
+    assert verify_log(export_pages(ledger)).problems == ()
 
 
 def test_a_redaction_deletes_the_body_and_is_recorded(ledger):
@@ -102,3 +107,5 @@ def test_a_redaction_deletes_the_body_and_is_recorded(ledger):
     assert (redacted.is_redacted, redacted.actor, redacted.data) == (True, "", {})
     assert (record.actor, record.data["entries"]) == (redact["actor"], [1])
     assert ledger.append_audit([build_event(1)]) == 0
+    verdict = verify_log(export_pages(ledger))
+    assert (verdict.problems, verdict.redacted) == ((), 1)

@@ -149,6 +149,7 @@ LEDGER_PROBES: Mapping[str, tuple[str, str, Plain | None]] = {
     "read": ("GET", "/v1/arrival", None),
     "monitor": ("GET", "/v1/summaries?deployment=churn&revision=churn-1&cursor=0", None),
     "review": ("GET", "/v1/reviews?deployment=churn&cursor=0&labelled=false", None),
+    "audit": ("GET", "/v1/audit/entries", None),
     "erase": ("POST", "/v1/erasures", {"subject": "a-customer"}),
 }
 """A request that needs each scope."""
@@ -238,7 +239,7 @@ def team_ledgers(plane: ControlPlane) -> Iterator[dict[str, str]]:
         server, urls = running.enter_context(postgres()), {}
         for team in TEAMS:
             tokens = plane.folder / f"{team}-tokens.json"
-            tokens.write_text(read_secret(plane, team, "sluice-ledger")["tokens.json"])
+            tokens.write_text(read_secret(plane, team, "sluice-ledger")["tokens-2.json"])
             started = service(server.database(), plane.folder, tokens_file=tokens)
             url = urls[team] = running.enter_context(started).url
             eventually(lambda url=url: httpx.get(f"{url}/readyz", trust_env=False).is_success, 60)
@@ -251,7 +252,7 @@ def ask_ledgers(plane: ControlPlane, urls: Mapping[str, str]) -> dict[str, dict[
     with httpx.Client(trust_env=False) as client:
         for team in TEAMS:
             tokens = read_secret(plane, team, "sluice-ledger")
-            for key in sorted(tokens.keys() - {"tokens.json"}):
+            for key in sorted(one for one in tokens if one.endswith("-token")):
                 client.headers["authorization"] = f"Bearer {tokens[key]}"
                 scopes = {f"{one}'s ledger": _try_scopes(client, urls[one]) for one in TEAMS}
                 answers[f"{team}: `{key}`"] = scopes

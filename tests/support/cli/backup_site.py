@@ -77,10 +77,12 @@ class Site:
         return rows
 
     def read_all(self) -> tuple[object, ...]:
-        """All rows and all objects."""
+        """All rows and all objects, except for the audit log, to which a restore appends."""
         files = (path for path in self.store.root.rglob("*") if path.is_file())
         objects = {str(path.relative_to(self.store.root)): path.read_bytes() for path in files}
-        return self.read_rows(self.ledger), self.read_rows(self.mlflow), objects
+        ledger = self.read_rows(self.ledger)
+        records = {name: rows for name, rows in ledger.items() if not name.startswith("audit_")}
+        return records, self.read_rows(self.mlflow), objects
 
 
 def store_variables(prefix: str, store: ObjectStore) -> dict[str, str]:

@@ -6,6 +6,7 @@ from typing import Any
 from sluice_ledger.audit import AuditEvent, AuditKind, AuditLog, AuditQuery, list_entries
 
 BEGIN = datetime(2026, 3, 1, tzinfo=UTC)
+SECRET = "the-first-secret-" + "0" * 20
 
 
 def build_event(number: int, **fields: Any) -> AuditEvent:

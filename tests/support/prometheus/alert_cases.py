@@ -237,6 +237,9 @@ CASES = {
         ),
         minutes=5,
     ),
+    "SluiceAuditCheckpointsStopped": Case(
+        series=(gauge("sluice_ledger_checkpoints_failing{}", 0, 1, at_start=(0,) * 4),), minutes=15
+    ),
     "SluiceIncident": Case(
         series=(
             PASSES,

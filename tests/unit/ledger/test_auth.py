@@ -95,3 +95,24 @@ def test_a_service_with_invalid_settings_reports_them_and_exits(path):
     assert done.returncode == 1
     assert "postgresql+psycopg://USER" in done.stderr
     assert "Traceback" not in done.stderr
+
+
+def test_a_file_that_predates_the_audit_log_lets_the_operator_and_training_write_it(path):
+    scopes = (["read"], ["review"], ["read", "monitor"], ["review", "label"], ["write"], ["audit"])
+    entries = [
+        {"name": "one", "sha256": token_digest(str(number)), "scopes": one}
+        for number, one in enumerate(scopes)
+    ]
+
+    def list_added(count: int) -> list[tuple[Scope, ...]]:
+        store = TokenStore(write(path, *entries[:count]))
+        return [store.find_entry(str(n)).scopes[len(scopes[n]) :] for n in range(count)]
+
+    assert list_added(5) == [(Scope.OPERATE,), (Scope.RECORD,), (), (), ()]
+    assert not any(list_added(6))
+
+
+def test_a_token_that_erases_cannot_be_limited_to_namespaces(path):
+    limited = {"name": "one", "sha256": "0" * 64, "scopes": ["erase"], "namespaces": ["shop"]}
+    with pytest.raises(TokensError, match="covers all namespaces"):
+        TokenStore(write(path, limited))

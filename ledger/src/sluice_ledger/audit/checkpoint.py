@@ -1,11 +1,14 @@
 """Checkpoints: a log's name, size and root hash, in a note that is signed with Ed25519.
 
+One extension line holds the time, which shows whether a checkpoint predates a restore.
+
 Source: c2sp.org/tlog-checkpoint and c2sp.org/signed-note.
 """
 
 import re
 from base64 import b64decode, b64encode
 from dataclasses import dataclass
+from datetime import datetime
 from hashlib import sha256
 from typing import Self
 
@@ -13,10 +16,15 @@ from typing_extensions import override
 
 from sluice_ledger.errors import LedgerError
 
+ORIGIN_PREFIX = "sluice-audit/"
+CONFIG_MAP_KEY = "checkpoints"
+_TIME = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z"
 _ED25519 = b"\x01"
 _HASH = r"[A-Za-z0-9+/]{43}="
 _BASE64 = r"(?:[A-Za-z0-9+/]{4})+(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?"
-_NOTE = re.compile(rf"(\S+)\n(0|[1-9][0-9]{{0,18}})\n({_HASH})\n\n((?:— [^\s+]+ {_BASE64}\n)+)")
+_NOTE = re.compile(
+    rf"(\S+)\n([1-9][0-9]{{0,18}})\n({_HASH})\n({_TIME})\n\n((?:— [^\s+]+ {_BASE64}\n)+)"
+)
 _VERIFIER = re.compile(r"([^\s+]+)\+[0-9a-f]{8}\+([A-Za-z0-9+/]{44})")
 _ID_BYTES = 4
 
@@ -76,19 +84,26 @@ class Checkpoint:
     """The name of the log."""
     size: int
     root: bytes
+    time: datetime
+    """When it was signed, in UTC."""
     signatures: tuple[tuple[str, bytes], ...] = ()
     """Each key's name, and its ID followed by the signature."""
 
     @property
     def text(self) -> str:
         """The part that is signed."""
-        return f"{self.origin}\n{self.size}\n{b64encode(self.root).decode()}\n"
+        root = b64encode(self.root).decode()
+        return f"{self.origin}\n{self.size}\n{root}\n{self.time:%Y-%m-%dT%H:%M:%S.%fZ}\n"
 
     @property
     def note(self) -> str:
         """The text with its signatures."""
         lines = (f"— {name} {b64encode(signed).decode()}\n" for name, signed in self.signatures)
         return f"{self.text}\n{''.join(lines)}"
+
+    def names_key(self, key: PublicKey) -> bool:
+        """Return whether one of the signatures claims to be this key's."""
+        return any(signature.startswith(key.id) for _, signature in self.signatures)
 
     def is_signed_by(self, key: PublicKey) -> bool:
         """Return whether one of the signatures is valid for this key."""
@@ -110,21 +125,30 @@ def parse_checkpoints(text: str, source: str) -> list[Checkpoint]:
         if text[position] == "\n":
             position += 1
             continue
-        if not (found := _NOTE.match(text, position)):
+        found = _NOTE.match(text, position)
+        if not (found and (time := _parse_time(found[4]))):
             line = text.count("\n", 0, position) + 1
             raise LedgerError(
                 f"{source}:{line}: not a signed checkpoint; expected the log's name, size and root"
-                " hash, an empty line and a signature, as written by `sluice audit checkpoint`",
+                " hash, a time and a signature, as written by `sluice audit checkpoint`",
                 code="InvalidCheckpoint",
             )
-        lines = map(str.split, found[4].splitlines())
+        lines = map(str.split, found[5].splitlines())
         checkpoints.append(
             Checkpoint(
                 origin=found[1],
                 size=int(found[2]),
                 root=b64decode(found[3]),
+                time=time,
                 signatures=tuple((name, b64decode(signed)) for _, name, signed in lines),
             )
         )
         position = found.end()
     return checkpoints
+
+
+def _parse_time(text: str) -> datetime | None:
+    try:
+        return datetime.fromisoformat(text)
+    except ValueError:
+        return None

@@ -24,6 +24,8 @@ LEDGER_KINDS = frozenset({AuditKind.KEY, AuditKind.REDACTION})
 """The kinds that only the ledger writes."""
 PERMANENT_KINDS = LEDGER_KINDS | {AuditKind.RESTORE}
 """The kinds that cannot be redacted, because verification reads them."""
+STARTUP_KINDS = ("policy", "gap", "key")
+"""The kinds that a new installation writes before it is used or restored."""
 _REDACTED = '{"actor":"","data":{}}'
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND = timedelta(microseconds=1)

@@ -43,7 +43,7 @@ _ROWS_AT_ONCE = 1_000
 _MAX_SEQUENCE = 2**63 - 1
 
 _HEAD = "SELECT size, subtrees FROM audit_head"
-_LOCK_HEAD = "UPDATE audit_head SET size = size RETURNING size, subtrees"
+LOCK_HEAD = "UPDATE audit_head SET size = size RETURNING size, subtrees"
 _SELECT = """
 SELECT {columns} FROM audit_entry LEFT JOIN audit_body USING (sequence)
 WHERE {condition} ORDER BY sequence {order} LIMIT :most
@@ -74,7 +74,7 @@ class SqlAuditLog(ABC):
         """See `AuditLog.append_audit`. The service passes the client's token as `writer`."""
         valid, refusals = encode_events(events, self._namespace)
         with self._begin_write() as execute:
-            new = self._append_entries(execute, load_tree(execute, _LOCK_HEAD), valid, writer)
+            new = self._append_entries(execute, load_tree(execute, LOCK_HEAD), valid, writer)
         if refusals:
             raise RefusedError(self._name, refusals)
         return new
@@ -96,7 +96,7 @@ class SqlAuditLog(ABC):
         if not (reason.strip() and 0 < len(sequences) <= MAX_REDACTED):
             raise _refuse_redaction(f"specify a reason and 1 to {MAX_REDACTED} entries")
         with self._begin_write() as execute:
-            tree = load_tree(execute, _LOCK_HEAD)
+            tree = load_tree(execute, LOCK_HEAD)
             deleted = [one for one in sorted(set(sequences)) if self._delete_body(execute, one)]
             if deleted:
                 data = {"entries": deleted, "reason": reason}

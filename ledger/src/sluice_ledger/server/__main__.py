@@ -8,17 +8,20 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 
 import uvicorn
 
+from sluice_ledger.audit.copies import Checkpointer, Keep, append_checkpoint
+from sluice_ledger.audit.keys import read_secrets
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.postgres.engine import check_url
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.server.app import make_app
 from sluice_ledger.server.auth import Scope, TokenStore, generate_token, token_digest
 from sluice_ledger.server.backpressure import BodyMemoryLimit
+from sluice_ledger.server.config_map import ConfigMapCopy
 from sluice_ledger.server.database import LedgerConnection, PartitionMaintenance
 from sluice_ledger.server.group_commit import GroupCommitter
 from sluice_ledger.server.handling import Service
@@ -74,7 +77,15 @@ def build_service(settings: Settings, clock: Callable[[], float] = time.time) ->
     metrics = Metrics()
     secrets = settings.subject_keys.get_secret_value().replace(",", " ").split()
     connection = LedgerConnection(partial(PostgresLedger, url, clock=clock, secrets=secrets))
+    checkpointer = Checkpointer(
+        connection.ledger,
+        partial(read_secrets, settings.audit_key_file),
+        list(_list_places(settings, connection)),
+        settings.checkpoint_seconds,
+    )
+    metrics.checkpoints_failing.set_function(checkpointer.is_failing)
     return Service(
+        checkpointer=checkpointer,
         connection=connection,
         committer=GroupCommitter(connection.ledger, settings.commit_records, metrics),
         maintenance=PartitionMaintenance(connection, settings.retention_days, metrics),
@@ -83,6 +94,13 @@ def build_service(settings: Settings, clock: Callable[[], float] = time.time) ->
         metrics=metrics,
         body_bytes=settings.body_bytes,
     )
+
+
+def _list_places(settings: Settings, connection: LedgerConnection) -> Iterator[Keep]:
+    if settings.checkpoint_file:
+        yield partial(append_checkpoint, settings.checkpoint_file)
+    if settings.checkpoint_config_map:
+        yield ConfigMapCopy(settings.checkpoint_config_map, connection.ledger, os.environ).keep
 
 
 def _parse_arguments() -> argparse.Namespace:

@@ -124,6 +124,11 @@ def _add_proofs(app: FastAPI, service: Service) -> None:
         found = service.connection.ledger().get_checkpoint()
         return api_types.CheckpointOut(note=found.note if found else "")
 
+    @app.post(api_types.AUDIT_CHECKPOINT, dependencies=[may_read])
+    def make_checkpoint() -> api_types.CheckpointOut:
+        made = service.checkpointer.make_checkpoint()
+        return api_types.CheckpointOut(note=made.note if made else "")
+
 
 def _check_events(events: list[AuditEvent], holder: TokenEntry, namespace: str) -> None:
     """Reject the whole request if any event is invalid, or not one that the token may write."""

@@ -13,6 +13,7 @@ from pydantic import BaseModel, Field, ValidationError
 from pydantic.json_schema import models_json_schema
 
 from sluice_ledger import api_types
+from sluice_ledger.audit.copies import Checkpointer
 from sluice_ledger.batch import BatchResult
 from sluice_ledger.errors import Refusal
 from sluice_ledger.server.auth import Scope, TokenEntry, TokenStore
@@ -63,20 +64,23 @@ class Service:
     connection: LedgerConnection
     committer: GroupCommitter
     maintenance: PartitionMaintenance
+    checkpointer: Checkpointer
     tokens: TokenStore
     memory_limit: BodyMemoryLimit
     metrics: Metrics
     body_bytes: int
 
     def start(self) -> None:
-        """Start the writer and partition maintenance threads."""
+        """Start the threads for writing, partition maintenance and checkpoints."""
         self.committer.start()
         self.maintenance.start()
+        self.checkpointer.start()
 
     def close(self) -> None:
         """Write the queued records, then close the database connection."""
         self.committer.close()
         self.maintenance.close()
+        self.checkpointer.close()
         self.connection.close()
 
 

@@ -22,6 +22,11 @@ class Metrics:
             ["path", "status"],
             registry=self.registry,
         )
+        self.checkpoints_failing = Gauge(
+            "sluice_ledger_checkpoints_failing",
+            "1 if the last attempt to sign and copy a checkpoint of the audit log failed or hangs",
+            registry=self.registry,
+        )
         self._measure_database()
 
     def _measure_database(self) -> None:

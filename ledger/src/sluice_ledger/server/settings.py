@@ -46,6 +46,14 @@ class Settings(BaseModel):
     """Maximum records per commit. Concurrent requests share a commit."""
     grace_seconds: Annotated[int, Field(ge=1, le=600)] = 20
     """Time allowed for in-flight requests to finish during shutdown."""
+    audit_key_file: Path | None = None
+    """File with the secret that signs checkpoints of the audit log. It is read for each one."""
+    checkpoint_seconds: Annotated[int, Field(ge=1, le=120)] = 60
+    """Interval at which new audit entries are covered by a signed checkpoint."""
+    checkpoint_file: Path | None = None
+    """File to which each checkpoint is appended."""
+    checkpoint_config_map: Annotated[str, Field(pattern=r"^[a-z0-9.-]*$")] = ""
+    """ConfigMap in the Pod's namespace to which each checkpoint is added."""
     log_level: Literal["DEBUG", "INFO", "WARNING", "ERROR"] = "INFO"
     """Minimum log level."""
 

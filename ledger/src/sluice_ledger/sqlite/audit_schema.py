@@ -29,8 +29,7 @@ CREATE TABLE audit_body (
 );
 
 CREATE TABLE audit_checkpoint (
-    size     INTEGER PRIMARY KEY,
-    subtrees TEXT NOT NULL,
-    note     TEXT NOT NULL
+    size INTEGER PRIMARY KEY,
+    note TEXT NOT NULL
 );
 """

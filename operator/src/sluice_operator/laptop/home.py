@@ -60,6 +60,7 @@ KINDS = (
 PENDING_AUDIT = "audit-pending"
 """The folder of events that commands could not add to the audit log yet."""
 KNOWN_FILES = (
+    "audit",
     *("objects", "runs", "spool", "logs", "envoy", "servers", "lock", "looked", "endpoint.json"),
     *("ledger.db*", "earlier", "deployments", "templates", "actions", "status", "view", "tokens"),
     *("features.db*", "receivers.yaml", PENDING_AUDIT),

@@ -57,6 +57,7 @@ from sluice_operator.streams.local import LocalStreams
 from sluice_package.atomic_write import write_text_atomically
 
 from sluice.services.audit_events import follow_pending
+from sluice.services.audit_log.checkpoints import sign_regularly
 from sluice.services.error_messages import KNOWN_ERRORS, format_error
 from sluice.services.local_labels import run_label_server
 from sluice.services.local_views import fill_on_resolve
@@ -104,6 +105,7 @@ def serve(
         if store:  # another store may be shared, so only `sluice features fill` writes to it
             resolve = fill_on_resolve(resolve, store, workspace)
         with (
+            sign_regularly(home.root),
             run_label_server(home, exposed=place.is_exposed) as labels,
             LocalEngine(replace(place, label_port=labels), runtime, resolve) as engine,
             _run_monitor(home, workspace, metrics_port) as metrics,

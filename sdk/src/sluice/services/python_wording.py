@@ -59,12 +59,16 @@ _CALLS: Final = {
     "features prune": "client.prune_features()",
     "token create": "client.create_token({})",
     "token list": "client.tokens({})",
+    "audit verify": "client.verify_audit_log()",
+    "audit checkpoint": "client.checkpoint_audit_log()",
+    "audit download": "client.download_audit_log()",
+    "audit record-restore": "client.record_restore()",
     "backup list": "client.backups()",
     "backup restore": "client.restore()",
 }
 """The call for each command with its flags. `{}` stands for the command's arguments."""
 _GROUPS: Final = frozenset(
-    ("rollout", "pipeline", "ledger", "review", "incidents", "token", "backup", "features")
+    ("rollout", "pipeline", "ledger", "review", "incidents", "token", "backup", "features", "audit")
 )
 _CLIENT_FLAGS: Final = frozenset(("-n", "-w", "--home", "--context", "--kubeconfig"))
 """The flags whose values the caller has already given to the client."""

@@ -23,6 +23,9 @@ from sluice.services.backup.manifest import dump_manifest, parse_manifest
 from sluice.services.backup.procedure import create_backup, restore_backup
 from sluice.services.backup.repository import open_repository
 from sluice.services.backup.s3 import Bucket
+from sluice_ledger.audit import AuditKind
+from sluice_ledger.audit.log_file import export_pages
+from sluice_ledger.audit.verify import verify_log
 from support.cli.backup_site import (
     BUCKET,
     PASSWORD,
@@ -37,6 +40,7 @@ from support.cli.backup_site import (
 from support.cli.command_line import sluice
 from support.cli.printed import assert_code, assert_error, assert_line, find_numbers
 from support.eventually import eventually
+from support.ledger.audit import SECRET, build_event, list_ids
 from support.ledger.rows import served
 from support.messages import assert_message
 
@@ -80,6 +84,8 @@ def source(server, installed, tmp_path_factory):
         with site.open_ledger() as ledger:
             write_answers(ledger, range(3000))
             ledger.append_served([served("r1", keys=["7"])])
+            ledger.append_audit(map(build_event, range(3)))
+            ledger.sign_checkpoint([SECRET])
         client = connect_mlflow(site)
         client.create_registered_model("churn")
         client.create_model_version("churn", site.store.put(BUCKET, PACKAGE, b"a model"))
@@ -171,8 +177,13 @@ def test_services_that_run_during_a_restore_continue_with_all_data(source, made,
         assert not registry.search_registered_models()
     with target.open_ledger() as ledger:
         assert not ledger.in_namespace("shop").arm_outcomes("churn", "churn-a", 0).total
+        ledger.append_audit([build_event(9, kind=AuditKind.POLICY)])
         done = restore(target, made, "-o", "json")
         assert done.returncode == 0, done.stderr
+        assert list_ids(ledger) == ["e0", "e1", "e2", "3", json.loads(done.stdout)["name"], "e9"]
+        verdict = verify_log(export_pages(ledger), [ledger.get_checkpoint()])
+        assert (verdict.problems, verdict.confirmed) == ((), 4)
+        assert "Entry 4 records a restore" in verdict.warnings[0]
         assert target.read_all() == source.read_all()
         write_answers(ledger, range(2990, 3010))
         counted = ledger.arm_outcomes("churn", "churn-a", 0)
@@ -268,6 +279,13 @@ def test_live_data_in_any_part_blocks_the_whole_restore_unless_it_is_skipped(sou
     assert len(target.read_rows(target.ledger)["prediction"]) == 1
 
 
+def test_a_restore_does_not_replace_an_audit_log_with_history(made, target):
+    with target.open_ledger() as ledger:
+        ledger.append_audit([build_event(9)])
+        assert_code(refused(target, made), "LiveData", "audit_entry")
+        assert list_ids(ledger) == ["e9"]
+
+
 def test_rows_that_arrive_after_the_check_are_not_dropped(made, target):
     with target.connect(target.ledger) as writer, ThreadPoolExecutor() as pool:
         writer.execute("BEGIN; INSERT INTO erased VALUES ('x', '2026-01-01')")
@@ -276,7 +294,7 @@ def test_rows_that_arrive_after_the_check_are_not_dropped(made, target):
         )
         done = restore(target, made, "--skip", "mlflow")
     assert_code(done.stderr, "ProgramFailed", " erased")
-    seeded = {"arrival", "ledger_version", "request_index"}
+    seeded = {"arrival", "audit_head", "ledger_version", "request_index"}
     assert target.read_rows(target.ledger).keys() == {"erased", *seeded}
 
 
@@ -304,6 +322,8 @@ def test_a_restore_that_was_killed_is_completed_by_the_next(source, made, target
         done.stdout, "ledger.dump", mask=[r"(?m)^(?!ledger\.dump|bucket).*\n?", r"[\d.]+ \w*B\b"]
     )
     assert [1, 2] in [find_numbers(line) for line in done.stdout.splitlines()]
+    with target.open_ledger() as ledger:
+        assert len(list_ids(ledger, kinds=(AuditKind.RESTORE,))) == 1
     assert target.read_all() == source.read_all()
 
 

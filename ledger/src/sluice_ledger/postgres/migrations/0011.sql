@@ -29,7 +29,6 @@ CREATE TABLE audit_body (
 );
 
 CREATE TABLE audit_checkpoint (
-    size     bigint PRIMARY KEY,
-    subtrees text NOT NULL,
-    note     text NOT NULL
+    size bigint PRIMARY KEY,
+    note text NOT NULL
 );

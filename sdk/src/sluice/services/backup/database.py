@@ -17,6 +17,7 @@ import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from psycopg.sql import SQL, Composed, Identifier, Literal
 from sluice_core.text import format_count
+from sluice_ledger.audit.records import STARTUP_KINDS
 from sluice_ledger.postgres.migrate import migrations
 
 from sluice.services.backup import database_objects, postgres_tools
@@ -74,7 +75,7 @@ LAYOUTS: Final = {
         )
         | dict.fromkeys(("audit_head", "audit_body", "audit_checkpoint"), "true")
         # The operator records the policies as soon as it starts.
-        | {"audit_entry": "kind IN ('policy', 'gap', 'key')"},
+        | {"audit_entry": f"kind IN {STARTUP_KINDS}"},
     ),
     Part.MLFLOW: Layout(
         version_table="alembic_version",

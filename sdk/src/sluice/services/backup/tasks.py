@@ -20,6 +20,7 @@ from sluice.services.backup.catalog import (
 from sluice.services.backup.cluster import ClusterStore
 from sluice.services.backup.database import DatabaseStore
 from sluice.services.backup.errors import BackupError
+from sluice.services.backup.ledger_store import LedgerStore
 from sluice.services.backup.manifest import File
 from sluice.services.backup.part import Part
 from sluice.services.backup.procedure import Pruned, create_backup, expire_backups, restore_backup
@@ -68,7 +69,7 @@ class Installation:
                 " check both URLs",
                 code="SharedDatabase",
             )
-        return DatabaseStore(part, self.databases[part])
+        return (LedgerStore if part is Part.LEDGER else DatabaseStore)(part, self.databases[part])
 
 
 def create(location: str, installation: Installation) -> Backup:

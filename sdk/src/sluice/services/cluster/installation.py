@@ -189,6 +189,10 @@ class ClusterInstallation:
             return ""
         return self._read_ledger_token(self._find_service("ledger", 8080), f"{role}-token")
 
+    def find_checkpoint_map(self) -> str:
+        """Return the name of the ConfigMap to which the ledger copies its audit checkpoints."""
+        return f"{self._find_service('ledger', 8080) or 'sluice-ledger'}-checkpoints"
+
     def open_registry(self, local_port: int = 0) -> str:
         """Return the registry's URL. To download packages and artifacts, also call `open_store`.
 

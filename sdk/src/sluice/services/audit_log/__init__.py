@@ -1,0 +1,1 @@
+"""Signs, downloads, verifies and maintains the audit log of an installation."""
