@@ -8,17 +8,27 @@ import httpx
 import pytest
 import sluice
 import yaml
+from sluice.services.approvals import requests
 from sluice.services.backup.cluster import APPROVALS_KEPT
 from sluice.services.doctor.diagnosis import diagnose
 from sluice.services.doctor.group import Group
 from sluice.services.doctor.result import CheckStatus
 from sluice.services.doctor.suggested_commands import SuggestedCommands
-from support.admission.objects import Document, approval, attestation, deployment, policy
+from support.admission.objects import (
+    DIGEST,
+    POLICY_DIGEST,
+    Document,
+    approval,
+    attestation,
+    deployment,
+    policy,
+)
 from support.cli.command_line import sluice as run_sluice
 from support.cli.printed import assert_code
 from support.cli.real_commands import fault_of
 from support.eventually import eventually
 from support.kube.control_plane import ControlPlane
+from support.kube.control_plane_namespace import MERGE
 from support.kube.sluice_kinds import MANIFESTS, Admission, install_kinds, policy_in_force, resource
 from support.messages import assert_message
 
@@ -99,7 +109,7 @@ def list_requests(user: str) -> dict[str, tuple[str, str, Document | None]]:
 
 
 def ask(client: httpx.Client, method: str, path: str, body: Document | None) -> str:
-    headers = {"content-type": "application/merge-patch+json"} if method == "PATCH" else {}
+    headers = MERGE if method == "PATCH" else {}
     params = {} if method == "GET" else {"dryRun": "All"}
     response = client.request(method, path, json=body, headers=headers, params=params)
     is_refused = response.status_code == httpx.codes.FORBIDDEN or any(
@@ -147,6 +157,40 @@ def test_a_denial_names_its_cause(plane, user, spec, words) -> None:
             lambda: admission.says(body, APPROVALS).partition("denied request: ")[2], within=30
         )
     assert_message(told, *words)
+
+
+def test_the_command_records_the_authenticated_user_of_a_namespace(
+    plane, namespace, tmp_path: Path, monkeypatch
+) -> None:
+    monkeypatch.setattr(requests, "ANSWER_SECONDS", 0)  # no operator is running
+    user, body = "local-validator@example.com", deployment(model={"uri": "file:///none"})
+    body["spec"]["model"]["digest"] = DIGEST
+    governance = {"policy": "production", "digest": DIGEST, "policyDigest": POLICY_DIGEST}
+    status = {"status": {"observedGeneration": 1, "governance": governance}}
+    with plane.client() as admin:
+        bind(admin, namespace, user, "sluice-validator")
+        assert Admission(admin, namespace).creates(body)
+        path = resource(namespace, "modeldeployments", "churn/status")
+        admin.patch(path, json=status, headers=MERGE).raise_for_status()
+    where = ("--reason", "reviewed", "--yes", "-n", namespace, "--kubeconfig")
+    login = plane.kubeconfig_for(user)
+
+    def run(*words: str):
+        return run_sluice(tmp_path, *words, *where, login)
+
+    eventually(lambda: run("approve", "churn", "--role", "validator").returncode == 0, within=30)
+    assert_code(
+        run("approve", "churn", "--role", "owner").stderr, "AdmissionDenied", "sluice-owner"
+    )
+    assert_code(
+        run("override", "churn", "--expires", "24h").stderr, "AdmissionDenied", "breakglass"
+    )
+    named = run("reject", "churn", "--role", "validator", "--as", "other@example.com")
+    assert_code(named.stderr, "ConflictingArguments", "--as")
+    client = sluice.Client(kubeconfig=login, namespace=namespace)
+    with pytest.warns(sluice.errors.SluiceWarning, match="cannot attach"):  # there is no registry
+        (decision,) = client.approval_request("churn").decisions
+    assert (decision.by, decision.policy_digest) == (user, POLICY_DIGEST)
 
 
 @pytest.mark.filterwarnings("ignore::sluice.errors.SluiceWarning")  # Sluice is not installed

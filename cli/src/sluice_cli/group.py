@@ -12,6 +12,7 @@ TASKS = {
     "Commands": ("demo", "init", "train"),  # scripts that read the help look for this heading
     "Manage models": ("runs", "verify", "package", "pipeline", "impact", "features"),
     "Deploy and roll out": ("up", "down", "apply", "delete", "rollout", "rehearse"),
+    "Approve releases": ("approvals", "approve", "reject", "revoke", "override"),
     "Predict and label": ("ask", "predict", "ledger", "review"),
     "Monitor and retrain": ("monitor", "incidents", "retrain"),
     "Administer": ("doctor", "open", "token", "notifications", "backup", "audit", "task"),

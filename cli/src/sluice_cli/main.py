@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 
 from sluice_cli.commands import (
+    approvals,
     ask,
     audit,
     backup,
@@ -70,6 +71,8 @@ def read_options(
 for command in (
     *(project.init, project.train, runs.runs, verify.verify),
     *(local.up, local.down, local.apply, local.delete),
+    *(approvals.approvals, approvals.approve, approvals.reject, approvals.revoke),
+    approvals.override,
     *(ask.ask, predict.predict, monitor.monitor, retrain.retrain, impact.impact),
     *(rehearse.rehearse, doctor.doctor, demo.demo, task.task),
 ):

@@ -45,6 +45,8 @@ def render_rollout(view: RolloutView) -> RenderableType:
         body.append(_segments_table(view))
     if "stream" in view:
         body += _render_stream(view["stream"])
+    if "governance" in view:
+        body += _render_governance(view)
     if view["error"]:
         body.append(Text(f"engine: {view['error']}", style="red"))
     body += (
@@ -112,6 +114,16 @@ def _render_gates(view: RolloutView) -> RenderableType:
         verdict = Text(gate["verdict"], _VERDICT_STYLES[gate["verdict"]])
         table.add_row(gate["name"], gate["role"], verdict, Text(gate["explanation"]))
     return table
+
+
+def _render_governance(view: RolloutView) -> Iterator[Text]:
+    governance = view["governance"]
+    for one in (one for one in view["conditions"] if one["type"] == "Approved"):
+        is_clear = one["reason"] == "Approved"
+        if one["message"] not in view["message"]:
+            yield Text(f"governance: {one['message']}", style="" if is_clear else "yellow")
+        if not is_clear and "command" in governance:
+            yield Text(f"to see the evidence and how to approve, run `{governance['command']}`")
 
 
 def _render_stream(stream: Mapping[str, Any]) -> Iterator[RenderableType]:

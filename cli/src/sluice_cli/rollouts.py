@@ -62,11 +62,19 @@ def show_all(target: Target, output: Output) -> None:
     else:
         print_line(escape(f"no deployments in {rollouts.place}"))
     for view in views:
-        if view["outage"]:
-            console.print(Text(f"{view['name']}: outage: {view['outage']}", "red"), soft_wrap=True)
-        if view.get("stream", {}).get("lagging"):
-            text = f"{view['name']}: stream: {view['stream']['message']}"
-            console.print(Text(text, "red"), soft_wrap=True)
+        for text, style in _list_problems(view):
+            console.print(Text(f"{view['name']}: {text}", style), soft_wrap=True)
+
+
+def _list_problems(view: RolloutView) -> Iterator[tuple[str, str]]:
+    """Yield what needs attention, with its style."""
+    if waiting := view.get("governance", {}).get("waiting"):
+        command = view["governance"]["command"]
+        yield f"{waiting} is waiting for clearance; see `{command}`", "yellow"
+    if view["outage"]:
+        yield f"outage: {view['outage']}", "red"
+    if view.get("stream", {}).get("lagging"):
+        yield f"stream: {view['stream']['message']}", "red"
 
 
 def show(target: Target, name: str, output: Output) -> int:
@@ -97,13 +105,18 @@ def show_changes(first: RolloutView) -> Iterator[Callable[[RolloutView], None]]:
             yield lambda view: live.update(render_rollout(view))
         return
     last = first
-    shown: tuple[str, int | None] | None = None
+    shown: tuple[object, ...] = ()
 
     def update(view: RolloutView) -> None:
         nonlocal last, shown
-        last, where = view, (view["phase"], (view["step"] or {}).get("index"))
+        governance = view.get("governance", {})
+        awaited = governance["unmet"] if governance.get("waiting") else None
+        last, where = view, (view["phase"], (view["step"] or {}).get("index"), awaited)
         if where != shown and not is_over(view):
             line = format_headline(view).plain.replace("\n", ": ")
+            line += (
+                f". See `{governance['command']}`" if awaited and "command" in governance else ""
+            )
             err_console.print(line, markup=False, soft_wrap=True)
         shown = where
 

@@ -43,6 +43,11 @@ from .errors import SluiceWarning as SluiceWarning
 from .errors import TrainingError as TrainingError
 from .errors import UnavailableError as UnavailableError
 from .errors import WaitTimeoutError as WaitTimeoutError
+from .services.approvals.results import ApprovalRequest as ApprovalRequest
+from .services.approvals.results import Condition as Condition
+from .services.approvals.results import Decision as Decision
+from .services.approvals.results import DecisionResult as DecisionResult
+from .services.approvals.results import ModelEvidence as ModelEvidence
 from .services.audit_log.verification import AuditVerification as AuditVerification
 from .services.features.results import FeatureValues as FeatureValues
 from .services.features.results import FeatureView as FeatureView

@@ -1,5 +1,6 @@
 """The client for a local installation or a cluster."""
 
+from sluice._approvals import Approvals
 from sluice._audit_log import AuditLogIntegrity
 from sluice._batches import Batches
 from sluice._deployments import Deployments
@@ -18,6 +19,7 @@ class Client(
     Features,
     Batches,
     Deployments,
+    Approvals,
     Predictions,
     Monitoring,
     Reviews,

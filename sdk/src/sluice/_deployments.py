@@ -111,6 +111,7 @@ class Deployments(ClientBase):
             manifest: The path of a YAML file, one object as a dict, or a list of objects.
         """
         from sluice.services import local
+        from sluice.services.approvals.attach import attach_to_deployments
         from sluice.services.notices import inform
         from sluice.services.rollout_wait import find_desired
 
@@ -125,6 +126,8 @@ class Deployments(ClientBase):
             local.ensure_running(target.home, self._workspace)
         else:
             local.apply_documents(wanted, target.home, Path.cwd())
+        names = (one.metadata.name for one in wanted.deployments)
+        attach_to_deployments(target, names, self._workspace)
         return [
             Rollout(name=one.metadata.name, _target=target, _model=find_desired(one.to_dict()))
             for one in wanted.deployments

@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from sluice.services.target import HOME, Target
+from sluice.services.target import HOME, Target, format_hint
 
 from sluice_cli.options import HomeOption, WorkspaceOption, with_target_excluding
 
@@ -72,11 +72,15 @@ def apply(
     ],
 ) -> None:
     """Apply a ModelDeployment, like kubectl. The controller then rolls out its model."""
+    from sluice.services.approvals.attach import attach_to_deployments
+
     if target.is_cluster:
         from sluice.services.cluster.apply import apply_file
 
-        for watch in apply_file(file, target, lambda name: _print(f"{name} applied")):
-            _print(f"to follow the rollout, run {watch}")
+        target, deployments = apply_file(file, target, lambda name: _print(f"{name} applied"))
+        attach_to_deployments(target, deployments)
+        for name in deployments:
+            _print(f"to follow the rollout, run {format_hint(target, 'rollout', 'watch', name)}")
         return
     from sluice.services import local
     from sluice.services.home import report_new_home
@@ -86,7 +90,9 @@ def apply(
         names = local.apply_file(file, target.home)
         for name in names:
             _print(f"{name} applied")
-        if any(one.startswith(DEPLOYMENT) for one in names) and not local.is_running(target.home):
+        deployments = [one.partition("/")[2] for one in names if one.startswith(DEPLOYMENT)]
+        attach_to_deployments(target, deployments)
+        if deployments and not local.is_running(target.home):
             _print("Sluice is not running; start it with `sluice up`", "yellow")
 
 

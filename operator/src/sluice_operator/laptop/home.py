@@ -222,7 +222,7 @@ class Home:
     def ask(self, name: str, verb: ActionVerb, revision: str, reason: str) -> Action:
         """Submit an action, which the controller executes in its next pass."""
         self.create()
-        asked = self.rollouts.ask(name, verb, revision, reason, _find_user())
+        asked = self.rollouts.ask(name, verb, revision, reason, find_user())
         answered = [body for body in self.rollouts.actions(name) if body.get("status")]
         for old in answered[:-MAX_FINISHED_ACTIONS]:
             self.objects.delete(ROLLOUT_ACTION, NAMESPACE, name_of(old))
@@ -264,7 +264,8 @@ def read_json(path: Path) -> Any:
         return None
 
 
-def _find_user() -> str:
+def find_user() -> str:
+    """Return the login name, which local mode records as the author of a request."""
     try:
         return getpass.getuser()
     except (KeyError, OSError):  # a container may run under a UID that has no name

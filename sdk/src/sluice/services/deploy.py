@@ -22,6 +22,7 @@ from sluice_operator.rollout.quality import find_quality_gates
 from sluice_package.package import ModelPackage
 
 from sluice.services import local
+from sluice.services.approvals.attach import attach_to_deployments, is_governed
 from sluice.services.audit_events import submit_event
 from sluice.services.cluster import apply as cluster
 from sluice.services.cluster.objects import ClusterObjects
@@ -61,6 +62,8 @@ class _Release:
     """The URI for the spec, which may be an alias."""
     model: Model
     open_package: Callable[[], AbstractContextManager[ModelPackage]]
+    must_pin: bool = False
+    """Whether a GovernancePolicy requires the digest in the spec."""
 
 
 class _Place:
@@ -99,7 +102,11 @@ def deploy_model(target: Target, workspace: Path, request: DeployRequest) -> tup
         place = _Place(target, workspace, resources)
         body = place.rollouts.cluster.get(MODEL_DEPLOYMENT, place.rollouts.namespace, name)
         release = _prepare(place, request.model)
+        if is_governed(place.rollouts, body or {"spec": request.policy}):
+            release = _pin(release)
         (_update if body else _create)(place, name, release, request)
+    if release.must_pin:
+        attach_to_deployments(target, [name], workspace)
     if not target.is_cluster:
         local.ensure_running(target.home, workspace)
     return name, replace(release.model, first_attempt=find_first_attempt(body or {}, release.model))
@@ -153,6 +160,13 @@ def _prepare(place: _Place, model: ModelVersion | str) -> _Release:
     _check_digest(registry, uri, found.digest, digest)
     exact = Model(uri=format_version(found.name, found.version), digest=found.digest)
     return _Release(uri=uri, model=exact, open_package=partial(registry.open_package, exact.uri))
+
+
+def _pin(release: _Release) -> _Release:
+    if not release.model.digest:
+        with release.open_package() as package:
+            release = replace(release, model=replace(release.model, digest=package.digest))
+    return replace(release, must_pin=True)
 
 
 @contextmanager
@@ -262,7 +276,7 @@ def _choose_model(place: _Place, body: Object, release: _Release) -> Model:
     if (revision := next(known, None)) is not None:
         return Model(uri=release.uri, digest=revision.get("digest", ""))
     # A digest that the owner did not specify would block the owner's next change of the URI.
-    return release.model if current.get("digest") else Model(uri=release.uri)
+    return release.model if current.get("digest") or release.must_pin else Model(uri=release.uri)
 
 
 def _merge_spec(spec: Object, policy: Mapping[str, Any], model: Model) -> Object:

@@ -1,6 +1,7 @@
 """Stores and deletes policies, approvals and attestations, in a cluster or in local mode."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final
 
@@ -81,7 +82,7 @@ def _check_unchanged(api: KubernetesApi, namespace: str, record: Record) -> None
 
 def warn_about_policies(api: KubernetesApi, namespace: str, applied: Sequence[str]) -> None:
     """Warn if a policy that was just applied has no effect in local mode, or conflicts."""
-    matching = list(_find_matching(api, namespace))
+    matching = [one.metadata.name for one in list_policies(api, namespace)]
     for name in applied:
         if name not in matching:
             warn(f"{name} has no effect in local mode; add `{namespace}` to its spec.namespaces")
@@ -92,10 +93,13 @@ def warn_about_policies(api: KubernetesApi, namespace: str, applied: Sequence[st
         )
 
 
-def _find_matching(api: KubernetesApi, namespace: str) -> Iterator[str]:
+def list_policies(api: KubernetesApi, namespace: str) -> list[GovernancePolicy]:
+    """Return the policies that govern a namespace. The operator reports unreadable ones."""
+    found = []
     for body in api.list(GOVERNANCE_POLICY):
-        if GovernancePolicy.model_validate(body).spec.matches(namespace):
-            yield name_of(body)
+        with suppress(ValueError):
+            found.append(GovernancePolicy.model_validate(body))
+    return [one for one in found if one.spec.matches(namespace)]
 
 
 def delete_governance_object(api: KubernetesApi, namespace: str, kind: Kind, name: str) -> str:

@@ -57,6 +57,8 @@ _CALLS: Final = {
     "features fill": "client.fill_features()",
     "features fill --replace-source": "client.fill_features(replace_source=True)",
     "features prune": "client.prune_features()",
+    "approvals": "client.approval_request({})",
+    "reject": "client.reject()",
     "token create": "client.create_token({})",
     "token list": "client.tokens({})",
     "audit verify": "client.verify_audit_log()",

@@ -45,10 +45,24 @@ def build_view(body: Object) -> RolloutView:
         "outage": _find_outage(status, conditions),
         "modelNames": _collect_model_names(status, roles),
         **({"stream": stream} if (stream := _describe_stream(status)) else {}),
+        **({"governance": _describe_governance(status)} if "governance" in status else {}),
     }
 
 
 ROLES = ("stable", "candidate", "previous")
+
+
+def _describe_governance(status: Mapping[str, Any]) -> dict[str, Any]:
+    """Return how the desired model stands. `waiting` is the model that the policy holds, if any."""
+    governance = status["governance"]
+    unmet = [one for one in governance.get("requirements", ()) if not one["met"]]
+    held = (governance.get("waiting") or {}).get("revision")
+    return {
+        **{name: governance[name] for name in ("policy", "riskClass", "digest", "policyDigest")},
+        "unmet": [{"name": one["name"], "message": one["message"]} for one in unmet],
+        "waiting": held["uri"] if held else None,
+        "rejected": bool(held) and any(one["name"] == "NoRejection" for one in unmet),
+    }
 
 
 def _describe_stream(status: Mapping[str, Any]) -> dict[str, Any] | None:

@@ -23,6 +23,7 @@ from sluice.services.rollouts import (
     CLUSTER_REFRESH_SECONDS,
     PENDING_MESSAGE,
     is_over,
+    is_rejected,
     is_up_to_date,
     open_rollouts,
 )
@@ -38,9 +39,9 @@ _TIMERS: Final = frozenset({"WaitingForMinDuration", "Baking"})
 """The status codes of waits that end at a known time."""
 _WAITS_FOR_PEOPLE: Final = {
     "WaitingForApproval": "In Python, call `promote()` or `abort()`",
-    "WaitingForClearance": "",
+    "WaitingForClearance": "To see the evidence and how to approve, run {approvals}",
 }
-"""Advice by status code. The message of a clearance already has its remedies."""
+"""Advice by status code."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -243,9 +244,7 @@ def _has_arrived(body: Object, view: RolloutView, model: Model | None, *, bake: 
     is_stable = is_stable and view["stable"] not in view["rejected"]  # an undo is in progress
     if is_stable and _stable_has_all_traffic(view):
         return not (bake and view["phase"] == Phase.BAKING)
-    for one in view["conditions"]:
-        if one["reason"] in {"TemplateUnmet", "AliasUnresolved"}:
-            raise RolloutError(f"{name}: {one['message']}", code=one["reason"])
+    _check_can_start(view, model)
     if model is None:
         return False
     is_failed = is_stable and view["phase"] == DEGRADED and is_over(view)
@@ -254,10 +253,18 @@ def _has_arrived(body: Object, view: RolloutView, model: Model | None, *, bake: 
     if _awaits_alias(body, model):
         return False
     is_leaving = view["phase"] == Phase.ROLLING_BACK and model.matches(status.get("candidate"))
-    is_rejected = view["phase"] == Phase.ROLLED_BACK and is_over(view) and find_attempt(body, model)
-    if not is_leaving and (_is_superseded(body, model) or (is_rejected and not is_stable)):
+    is_ended = view["phase"] == Phase.ROLLED_BACK and is_over(view) and find_attempt(body, model)
+    if not is_leaving and (_is_superseded(body, model) or (is_ended and not is_stable)):
         _raise_ending(body, view, model)
     return False
+
+
+def _check_can_start(view: RolloutView, model: Model | None) -> None:
+    for one in view["conditions"]:
+        if one["reason"] in {"TemplateUnmet", "AliasUnresolved"}:
+            raise RolloutError(f"{view['name']}: {one['message']}", code=one["reason"])
+    if is_rejected(view) and model is not None and model.uri == view["governance"]["waiting"]:
+        raise RolloutError(f"{view['name']}: {view['message']}", code="ModelRejected")
 
 
 def _stable_has_all_traffic(view: RolloutView) -> bool:
@@ -330,7 +337,8 @@ class _Reporter:
             return doctor if self._target.is_cluster else "", age >= SLOW_SECONDS
         code = body["status"].get("code")
         if code in _WAITS_FOR_PEOPLE:
-            return _WAITS_FOR_PEOPLE[code], True
+            approvals = format_hint(self._target, "approvals", self._name)
+            return _WAITS_FOR_PEOPLE[code].format(approvals=approvals), True
         if (body["status"].get("pause") or {}).get("reason") == "Incompatible":
             policy = "policy={'compatibility': {'accept': [...]}}"
             return f"Call `client.deploy(model, {policy})`, or `abort()`", True

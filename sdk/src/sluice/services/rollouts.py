@@ -44,7 +44,7 @@ class Snapshot:
         """Whether the desired model has all traffic, or None if the outcome is still pending."""
         if not self.is_settled or self.view["phase"] == STOPPED or _lacks_version(self.view):
             return None
-        return bool(self.view["phase"] == "Healthy")
+        return bool(self.view["phase"] == "Healthy") and not is_rejected(self.view)
 
 
 def open_cluster(target: Target) -> tuple["KubernetesClient", Rollouts]:
@@ -134,11 +134,18 @@ def is_over(view: RolloutView) -> bool:
     """Return whether the rollout has settled. It has not while a model server is starting."""
     if view["phase"] == STOPPED or (view["phase"] == "Pending" and _lacks_version(view)):
         return True
+    if view.get("governance", {}).get("waiting"):
+        return is_rejected(view)
     if _is_reconciling(view):  # an idle phase between two attempts is not an outcome
         return False
     if view["phase"] == DEGRADED:
         return view["stable"] in view["failed"] or view["stable"] in view.get("ready", ())
     return view["phase"] in {phase.value for phase in IDLE_PHASES}
+
+
+def is_rejected(view: RolloutView) -> bool:
+    """Return whether an approver has rejected the desired model, so that it will not start."""
+    return bool(view.get("governance", {}).get("rejected"))
 
 
 def _is_reconciling(view: RolloutView) -> bool:
@@ -173,6 +180,8 @@ def _observed_view(target: Target, body: Object) -> RolloutView:
             code="NotReconciled",
         )
     view = build_view(body)
+    if "governance" in view:
+        view["governance"]["command"] = target.format_command("approvals", view["name"])
     return view if target.is_cluster else mark_if_stopped(view, Home(root=target.home))
 
 

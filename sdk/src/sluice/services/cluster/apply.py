@@ -24,19 +24,19 @@ from sluice.services.governance_objects import (
     delete_governance_object,
 )
 from sluice.services.object_names import DEPLOYMENT, parse_object_name
-from sluice.services.target import Target, format_hint
+from sluice.services.target import Target
 
 _Document = ModelDeployment | Template | GovernanceObject
 _KINDS = {kind.kind: kind for kind in (MODEL_DEPLOYMENT, *TEMPLATES.values(), *KINDS.values())}
 
 
-def apply_file(file: Path, target: Target, on_applied: Callable[[str], None]) -> list[str]:
-    """Apply the objects in a file, and return a command to watch each deployment."""
+def apply_file(
+    file: Path, target: Target, on_applied: Callable[[str], None]
+) -> tuple[Target, list[str]]:
+    """Apply the objects in a file. Return the target with their namespace, and the deployments."""
     wanted = load_documents(file)
     target = apply_documents(wanted, str(file), target, on_applied)
-    return [
-        format_hint(target, "rollout", "watch", one.metadata.name) for one in wanted.deployments
-    ]
+    return target, [one.metadata.name for one in wanted.deployments]
 
 
 def apply_documents(

@@ -1,0 +1,149 @@
+"""Shows approval requests, and records a decision after the user has confirmed it."""
+
+import sys
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import typer
+from rich.console import RenderableType
+from rich.table import Table
+from rich.text import Text
+from sluice.services.approvals.decisions import Intent, check_digests, check_intent, record_decision
+from sluice.services.approvals.requests import list_requests, read_request
+from sluice.services.approvals.results import ApprovalRequest, DecisionResult, format_time
+from sluice.services.target import DEFAULT_WORKSPACE, Target
+from sluice.services.text import to_one_line
+
+from sluice_cli.options import Output
+from sluice_cli.output import (
+    TitledPanel,
+    console,
+    err_console,
+    print_json,
+    print_text,
+    print_warning,
+    render_table,
+)
+
+_ROLES = {f"{role}Approval": role.lower() for role in ("Owner", "Validator", "Tester")}
+
+
+class Selection(NamedTuple):
+    """The options that select a model, and confirm a decision about it."""
+
+    name: str
+    stable: bool
+    digest: str
+    policy_digest: str
+    yes: bool
+
+
+def show_waiting(target: Target, output: Output) -> None:
+    """Print each model that has unmet conditions."""
+    requests = list_requests(target)
+    if output is Output.JSON:
+        print_json([one.to_dict() for one in requests])
+        return
+    if not requests:
+        print_text("no model is waiting for approval")
+    for one in requests:
+        waived = f", overridden until {format_time(one.override.expires)}" if one.override else ""
+        model = one.summarize()["model"] + (f", class {one.risk_class}" if one.risk_class else "")
+        print_text(f"{one.deployment}: {model}{waived}")
+        for unmet in one.unmet:
+            print_text(f"  {unmet.name}: {to_one_line(unmet.message)}")
+        command = target.format_command("approvals", one.deployment, *_select_stable(one))
+        print_text(f"  to see the evidence, run `{command}`")
+
+
+def show_request(target: Target, name: str, output: Output, *, stable: bool) -> None:
+    """Print one model's evidence and conditions, and the commands that approve exactly it."""
+    request = read_request(target, name, DEFAULT_WORKSPACE, stable=stable)
+    if output is Output.JSON:
+        print_json(request.to_dict())
+        return
+    console.print(_render_request(request))
+    digests = ("--digest", request.digest, "--policy-digest", request.policy_digest)
+    for role in (
+        _ROLES[one.name] for one in request.unmet if one.name in _ROLES and request.digest
+    ):
+        words = ("--role", role, "--reason", "TEXT", *_select_stable(request), *digests)
+        print_text(f"to approve as {role}: {target.format_command('approve', name, *words)}")
+
+
+def _select_stable(request: ApprovalRequest) -> tuple[str, ...]:
+    return ("--stable",) if request.is_stable else ()
+
+
+def decide(target: Target, selection: Selection, intent: Intent, output: Output) -> None:
+    """Show a request, ask for confirmation, and record the decision about what was shown."""
+    is_approval = intent.decision == "Approve"
+    request = read_request(
+        target, selection.name, DEFAULT_WORKSPACE, stable=selection.stable, attach=is_approval
+    )
+    check_digests(request, selection.digest, selection.policy_digest)
+    check_intent(target, request, intent)
+    (err_console if output is Output.JSON else console).print(_render_request(request))
+    if not (selection.yes or (selection.digest and selection.policy_digest)):
+        _confirm(request, intent)
+    result = record_decision(target, request, intent)
+    if output is Output.JSON:
+        print_json(result.to_dict())
+    else:
+        _print_result(request, result)
+
+
+def _confirm(request: ApprovalRequest, intent: Intent) -> None:
+    if not sys.stdin.isatty():
+        raise typer.BadParameter(
+            "nothing was recorded, because there is no terminal to confirm on; pass --digest and"
+            " --policy-digest as shown above, or --yes"
+        )
+    role = f", role {intent.role}" if intent.role else ""
+    question = f"{intent.decision} {request.model.uri} as {intent.by}{role}?"
+    err_console.print(question, markup=False, soft_wrap=True, end="")
+    typer.confirm("", abort=True, err=True)
+
+
+def _print_result(request: ApprovalRequest, result: DecisionResult) -> None:
+    one = result.decision
+    role = f" as {one.role}" if one.role else ""
+    until = f" until {format_time(one.expires)}" if one.expires else ""
+    print_text(
+        f"recorded: {one.decision} of {request.model.uri} by {one.by}{role}{until} ({one.name})"
+    )
+    if result.counted is None and request.policy:
+        print_warning("Sluice is not running; the decision takes effect after `sluice up`")
+    if result.counted is False:
+        print_warning("the status does not count this decision, or not yet")
+    title = "waived" if result.counted and one.decision == "Override" else "unmet"
+    for unmet in result.unmet:
+        print_text(f"{title}: {unmet.name}: {to_one_line(unmet.message)}")
+    if result.counted and not result.unmet and one.decision == "Approve":
+        print_text("all conditions are met")
+
+
+def _render_request(request: ApprovalRequest) -> RenderableType:
+    parts = (part for section in _list_sections(request) for part in (section, Text()))
+    return TitledPanel(request.deployment, *list(parts)[:-1])
+
+
+def _list_sections(request: ApprovalRequest) -> Iterator[RenderableType]:
+    yield _render_pairs(request.summarize())
+    head, *rows = request.compare()
+    if rows:
+        yield render_table(head, rows)
+    if notes := [to_one_line(note) for note in request.list_notes()]:
+        yield Text("\n".join(notes), style="yellow")
+    yield render_table(("rollout policy", ""), request.rollout_policy.items())
+    conditions = ((one.name, "yes" if one.met else "NO", one.message) for one in request.conditions)
+    yield render_table(("condition", "met", "details"), conditions)
+    head, *rows = request.list_decisions()
+    if rows:
+        yield render_table(head, rows)
+
+
+def _render_pairs(fields: dict[str, str]) -> Table:
+    table = render_table(("", ""), fields.items())
+    table.show_header = False
+    return table

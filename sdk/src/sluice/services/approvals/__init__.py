@@ -1,0 +1,1 @@
+"""Reviews of the models that wait for approval, and the decisions about them."""

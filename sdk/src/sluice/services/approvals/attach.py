@@ -1,0 +1,87 @@
+"""Attaches a model's evidence to a governed namespace, so that users need no extra step."""
+
+from collections.abc import Iterable
+from pathlib import Path
+
+from sluice_core.api.attestation import AttestationSpec, ModelAttestation
+from sluice_core.text import hide_passwords
+from sluice_kube.errors import ClusterError, ForbiddenError
+from sluice_kube.resources import MODEL_DEPLOYMENT, Object
+from sluice_operator.controller.rollouts import Rollouts
+from sluice_operator.laptop.home import Home
+from sluice_operator.registry.uri import parse_alias
+
+from sluice.services.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.governance_objects import create_record, list_policies
+from sluice.services.local import find_endpoint
+from sluice.services.notices import warn
+from sluice.services.rollout_wait import Model
+from sluice.services.rollouts import open_rollouts
+from sluice.services.target import DEFAULT_WORKSPACE, Target, format_hint
+
+
+def is_governed(rollouts: Rollouts, deployment: Object) -> bool:
+    """Return whether a policy applies. For users who cannot read policies, the object decides."""
+    try:
+        return bool(list_policies(rollouts.cluster, rollouts.namespace))
+    except ForbiddenError:
+        return any("governance" in (deployment.get(part) or {}) for part in ("spec", "status"))
+    except ClusterError:  # the CRD is not installed, or the next request reports the problem
+        return False
+
+
+def attach_to_deployments(
+    target: Target, names: Iterable[str], workspace: Path = DEFAULT_WORKSPACE
+) -> None:
+    """Attach the evidence of the models that these deployments specify. A failure only warns."""
+    rollouts = open_rollouts(target)
+    for name in names:
+        body = rollouts.cluster.get(MODEL_DEPLOYMENT, rollouts.namespace, name)
+        if body is None or not is_governed(rollouts, body):
+            continue
+        stated = body["spec"]["model"]
+        model = Model(uri=stated["uri"], digest=stated.get("digest", ""))
+        found = fetch_attestations(target, model, workspace)
+        submit(target, rollouts, model, found)
+        if not model.digest and not parse_alias(model.uri):
+            value = f" to {found[0].digest}" if found else ""
+            warn(f"{name}: the GovernancePolicy requires a digest; set spec.model.digest{value}")
+
+
+def fetch_attestations(target: Target, model: Model, workspace: Path) -> list[AttestationSpec]:
+    """Build a model's attestations from its package. If that fails, warn and return none."""
+    from sluice.services.attestations import build_attestations  # noqa: PLC0415 - slow to import
+    from sluice.services.registry_access import open_registry  # noqa: PLC0415 - slow to import
+
+    endpoint = None if target.is_cluster else find_endpoint(Home(root=target.home))
+    try:
+        with open_registry(
+            target, (endpoint and endpoint.workspace) or workspace, None
+        ) as registry:
+            return build_attestations(model.uri, registry, model.digest)
+    except KNOWN_ERRORS as error:
+        _warn_unattached(target, model, error)
+        return []
+
+
+def submit(
+    target: Target, rollouts: Rollouts, model: Model, specs: Iterable[AttestationSpec]
+) -> bool:
+    """Create the missing attestations, and return whether there were any. A failure only warns."""
+    from sluice.services.attestations import build_object  # noqa: PLC0415 - slow to import
+
+    records = (ModelAttestation.model_validate(build_object(spec)) for spec in specs)
+    try:
+        created = [create_record(rollouts.cluster, rollouts.namespace, one) for one in records]
+    except KNOWN_ERRORS as error:
+        _warn_unattached(target, model, error)
+        return False
+    return any(created)
+
+
+def _warn_unattached(target: Target, model: Model, error: BaseException) -> None:
+    uri = hide_passwords(model.uri)
+    warn(
+        f"cannot attach the evidence of {uri}: {format_message(error)}. A user with access to the"
+        f" package can run {format_hint(target, 'stage', 'attest', uri)}"
+    )
