@@ -50,6 +50,7 @@ CANARY = deployment(
         "ungated": False,
         "maxWeightBeforeObjectives": 50,
         "steps": [
+            {"preview": {"testers": ["qa"]}},
             {"name": "copy", "mirror": {"percent": 50}},
             {"setWeight": 10},
             {

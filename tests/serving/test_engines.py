@@ -289,10 +289,13 @@ def test_mlserver_metrics_count_a_response_on_the_direct_route(server):
     assert read_metric(server, "sluice_busy_seconds_total", revision="onnx") > 0
 
 
-def test_every_row_of_a_large_request_is_recorded_and_none_of_a_fallback(server):
+def test_every_row_of_a_large_request_is_recorded_and_none_of_a_fallback_or_tester(server):
     marked = {"x-sluice-fallback": "error"}
     answer = server.client.post("/v2/models/onnx/infer", json=one_loan(id="for"), headers=marked)
     assert answer.json()["parameters"]["fallback"] == "error"
+    marked = {"x-sluice-fallback": "preview"}
+    answer = server.client.post("/v2/models/onnx/infer", json=one_loan(id="for"), headers=marked)
+    assert "fallback" not in answer.json()["parameters"]
     server.infer("onnx", request_of(loans(60_000), id="large"))
     eventually(lambda: count_recorded(server, "onnx", "large") == 60_000, within=60)
     assert count_recorded(server, "onnx", "for") == 0

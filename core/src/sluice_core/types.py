@@ -66,6 +66,8 @@ class DesiredTraffic:
     """
     attempt: int = field(default=0, compare=False, repr=False)
     """Number of the attempt. The gateway counts users from scratch in each one."""
+    testers: tuple[str, ...] = field(default=(), repr=False)
+    """Clients or users whose requests go to the candidate, and count for no gate."""
 
     @cached_property
     def revisions(self) -> tuple[Revision, ...]:
@@ -118,6 +120,29 @@ class UserTraffic:
     """Whether too many requests get no response from either revision to count users."""
     has_missed_pins: Annotated[bool, Field(exclude_if=operator.not_)] = False
     """Whether many requests do not reach the revision that their user is assigned to."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PreviewRoute:
+    """What the gateway reports about the route for testers."""
+
+    is_open: bool | None = None
+    """Whether testers reach the candidate. None if this is unknown or differs between replicas."""
+    problem: str = ""
+    """Why the gateway cannot route testers."""
+    settle: timedelta = timedelta(0)
+    """How long the evidence sources could still count a tester's request."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SignOff:
+    """The current decisions of testers about the candidate."""
+
+    approved_by: tuple[str, ...] = ()
+    rejection: str = ""
+    """Who rejected the candidate, and why."""
+    problem: str = ""
+    """Why no decision can refer to the candidate."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -451,6 +476,10 @@ class Observation:
     """What the GovernancePolicy permits for the model in the spec. Absent without a policy."""
     barred: Annotated[tuple[str, ...], Field(exclude_if=operator.not_)] = ()
     """Former stable revisions that the policy does not permit as a standby."""
+    preview: Annotated[PreviewRoute | None, Field(exclude_if=operator.not_)] = None
+    """Present only during a preview step."""
+    sign_off: Annotated[SignOff | None, Field(exclude_if=operator.not_)] = None
+    """Present only for the candidate of a strategy with a preview step."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

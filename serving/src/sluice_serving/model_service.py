@@ -36,6 +36,7 @@ from sluice_serving.recorder import AnsweredRequest, PredictionRecorder
 from sluice_serving.request_id import (
     DEADLINE_HEADER,
     FALLBACK_HEADER,
+    PREVIEW,
     REQUEST_ID_HEADER,
     RequestIdentity,
     decode_header,
@@ -210,7 +211,7 @@ class ModelService:
         response.parameters = build_parameters(
             revision=self.settings.revision,
             digest=self.digest,
-            fallback=identity.fallback,
+            fallback=identity.fallback.removeprefix(PREVIEW),
             outputs_problem=checked.problem,
             **lookup,
         )

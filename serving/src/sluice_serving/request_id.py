@@ -13,6 +13,8 @@ from sluice_serving.errors import RejectedRequestError, RequestProblem
 REQUEST_ID_HEADER = "x-request-id"
 MIRROR_HEADER = "x-sluice-mirror"
 FALLBACK_HEADER = "x-sluice-fallback"
+PREVIEW = "preview"
+"""Marks a tester's request in that header, so that it is neither counted nor recorded."""
 DEADLINE_HEADER = "x-sluice-deadline"
 RECORDS_HEADER = "x-sluice-records"
 """Marks a micro-batch from the stream scorer."""
@@ -38,7 +40,7 @@ class RequestIdentity:
     request_id: str
     mirrored: bool
     fallback: str = ""
-    """Why the gateway fell back to this revision. Empty for regular requests."""
+    """Why the gateway fell back to this revision, or `PREVIEW`. Empty for regular requests."""
     deadline: float | None = None
     """When the gateway times out, in seconds since the epoch."""
     subject: str | None = None

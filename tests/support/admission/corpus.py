@@ -40,6 +40,8 @@ from support.admission.objects import (
     without,
 )
 
+PREVIEWED = {"type": "Canary", "steps": [{"preview": {"testers": ["qa"]}}, {"setWeight": 10}]}
+
 
 @dataclass(frozen=True, kw_only=True)
 class Case:
@@ -208,6 +210,16 @@ CASES: tuple[Case, ...] = (
         "mirror-comes-first",
         steps(MIRROR, {"setWeight": 10}),
         steps({"setWeight": 10}, MIRROR),
+    ),
+    _pair(
+        "preview-comes-first",
+        steps({"preview": {"testers": ["qa"]}}, MIRROR, {"setWeight": 10}),
+        steps(MIRROR, {"preview": {"testers": ["qa"]}}, {"setWeight": 10}),
+    ),
+    _pair(
+        "preview-needs-the-gateway",
+        deployment(strategy=PREVIEWED, backend={"type": "SeldonV2"}),
+        deployment(strategy=PREVIEWED, backend={"type": "SeldonV1"}),
     ),
     _pair(
         "blue-green-switches-at-once",

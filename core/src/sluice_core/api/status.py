@@ -93,6 +93,19 @@ class ServedRevisionStatus(StatusModel):
     """Percentage of requests that the router mirrors to it, if any."""
 
 
+class PreviewStatus(StatusModel):
+    """The progress of a preview step."""
+
+    stage: Word = ""
+    """Opening, Open, Closing, Settling or Over. Testers reach the candidate while it is Open."""
+    since: Instant | None = None
+    """When the stage began."""
+    testers: tuple[Line, ...] = Field(default=(), max_length=64)
+    """The testers that the gateway is configured with."""
+    action: Word = ""
+    """SkipStep or PromoteFull, if a user has ended the preview."""
+
+
 class PauseStatus(StatusModel):
     """A pause in a rollout."""
 
@@ -510,6 +523,8 @@ class ModelDeploymentStatus(StatusModel):
     """Whether the attempt restores an earlier stable revision (Undo), without steps."""
     new_inputs: tuple[Line, ...] = Field(default=(), max_length=64)
     """Unaccepted differences, such as `input/visits`, that limit the candidate to mirroring."""
+    preview: PreviewStatus | None = None
+    """The preview step, while it runs."""
     stable_away: bool = False
     """Whether stable was unavailable in the last reconcile pass."""
     blind_since: Instant | None = None

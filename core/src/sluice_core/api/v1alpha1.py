@@ -66,6 +66,7 @@ __all__ = [
     "OnNoData",
     "OnTimeout",
     "PauseStep",
+    "PreviewStep",
     "Rollback",
     "Spec",
     "Step",
@@ -116,6 +117,11 @@ class StrategyType(StrEnum):
     """Both revisions serve at fixed weights. Stable stays unless the primary gate is proven."""
     IMMEDIATE = "Immediate"
     """The candidate gets all requests at once, unchecked. Only the bake protects clients."""
+
+
+MAX_TESTERS = 64
+_TESTER = r"^[^\x00-\x20\x7f]([^\x00-\x1f\x7f]*[^\x00-\x20\x7f])?$"
+"""A header value has no control characters, and no spaces at its ends."""
 
 
 class OnInconclusive(StrEnum):
@@ -209,6 +215,17 @@ class ApprovalStep(ApiModel):
     """Action if there is no approval within `timeout`."""
 
 
+class PreviewStep(ApiModel):
+    """Only named testers reach the candidate, until a tester signs off or rejects it."""
+
+    testers: tuple[Annotated[str, Field(min_length=1, max_length=256, pattern=_TESTER)], ...] = (
+        Field(min_length=1, max_length=MAX_TESTERS)
+    )
+    """Client names if `spec.access` requires a token. Otherwise, values of the header
+    `x-sluice-user`, which is not authenticated.
+    """
+
+
 class Step(ApiModel):
     """One rollout step. Set exactly one field besides `name`."""
 
@@ -224,11 +241,13 @@ class Step(ApiModel):
     """Wait for gate verdicts."""
     approval: ApprovalStep | None = None
     """Wait for manual approval."""
+    preview: PreviewStep | None = Field(default=None, repr=False)
+    """Send testers to the candidate and wait for their sign-off. Only as the first step."""
 
     @property
     def kinds(self) -> tuple[str, ...]:
         """The step kinds that are set. Admission ensures that there is exactly one."""
-        every = ("set_weight", "mirror", "pause", "analysis", "approval")
+        every = ("set_weight", "mirror", "pause", "analysis", "approval", "preview")
         return tuple(kind for kind in every if getattr(self, kind) is not None)
 
     @property
@@ -289,6 +308,11 @@ class Strategy(ApiModel):
     def plan(self) -> tuple[Step, ...]:
         """The steps to run, with an experiment expanded into steps."""
         return self.steps if self.experiment is None else self.experiment.plan
+
+    @property
+    def preview(self) -> PreviewStep | None:
+        """The preview step, if any. Admission ensures that it is the first step."""
+        return self.steps[0].preview if self.steps else None
 
 
 class TemplateKind(StrEnum):

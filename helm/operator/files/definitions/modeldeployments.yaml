@@ -321,11 +321,29 @@ spec:
                             message: 'timeout: 0s leaves no time to approve; use a value such as 24h'
                           - rule: self.onTimeout != 'Rollback' || has(self.timeout)
                             message: 'timeout: missing; onTimeout: Rollback requires it, for example 24h'
+                        preview:
+                          description: Send testers to the candidate and wait for their sign-off. Only
+                            as the first step.
+                          type: object
+                          required:
+                          - testers
+                          properties:
+                            testers:
+                              description: Client names if `spec.access` requires a token. Otherwise,
+                                values of the header `x-sluice-user`, which is not authenticated.
+                              type: array
+                              items:
+                                type: string
+                                maxLength: 256
+                                minLength: 1
+                                pattern: ^[^\x00-\x20\x7f]([^\x00-\x1f\x7f]*[^\x00-\x20\x7f])?$
+                              maxItems: 64
+                              minItems: 1
                       x-kubernetes-validations:
                       - rule: '[has(self.setWeight), has(self.mirror), has(self.pause), has(self.analysis),
-                          has(self.approval)].exists_one(set, set)'
-                        message: a step must set exactly one of setWeight, mirror, pause, analysis, approval;
-                          use a separate step for each
+                          has(self.approval), has(self.preview)].exists_one(set, set)'
+                        message: a step must set exactly one of setWeight, mirror, pause, analysis, approval,
+                          preview; use a separate step for each
                     maxItems: 32
                   experiment:
                     description: 'ABTest: the experiment that runs instead of steps.'
@@ -413,6 +431,10 @@ spec:
                     0)).map(s, has(s.setWeight) ? 1 : 0).isSorted()'
                   message: 'steps: requests cannot be mirrored to a candidate that has live traffic; move
                     mirror steps before the first setWeight'
+                - rule: '!self.steps.exists(s, has(s.preview)) || (has(self.steps[0].preview) && self.steps.exists_one(s,
+                    has(s.preview)))'
+                  message: 'steps: a preview must be the first step, so that gates do not count the requests
+                    of testers; move it there, and keep only one'
                 - rule: self.type != 'ABTest' || has(self.experiment)
                   message: 'experiment: missing; ABTest requires it, for example experiment: {weight:
                     50, primaryGate: fast, duration: 168h}'
@@ -1695,6 +1717,9 @@ spec:
                 maximum: 50
                 minimum: 1
             x-kubernetes-validations:
+            - rule: self.backend.type != 'SeldonV1' || !self.strategy.steps.exists(s, has(s.preview))
+              message: 'strategy.steps: a preview requires the Sluice gateway, which Seldon Core 1 does
+                not use; set backend.type: SeldonV2, or use an approval step'
             - rule: self.gateTemplates.size() > 0 || self.strategy.steps.all(s, !has(s.analysis) || s.analysis.gates.all(n,
                 self.gates.exists(g, g.name == n)))
               message: 'strategy.steps: an analysis refers to a gate that is not in spec.gates; correct
@@ -2092,6 +2117,30 @@ spec:
                   type: string
                   maxLength: 512
                 maxItems: 64
+              preview:
+                description: The preview step, while it runs.
+                type: object
+                properties:
+                  stage:
+                    description: Opening, Open, Closing, Settling or Over. Testers reach the candidate
+                      while it is Open.
+                    type: string
+                    maxLength: 128
+                  since:
+                    description: When the stage began.
+                    type: string
+                    format: date-time
+                  testers:
+                    description: The testers that the gateway is configured with.
+                    type: array
+                    items:
+                      type: string
+                      maxLength: 512
+                    maxItems: 64
+                  action:
+                    description: SkipStep or PromoteFull, if a user has ended the preview.
+                    type: string
+                    maxLength: 128
               stableAway:
                 description: Whether stable was unavailable in the last reconcile pass.
                 type: boolean

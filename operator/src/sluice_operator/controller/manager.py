@@ -163,6 +163,10 @@ class Operator:
         dependencies = replace(
             built,
             audit=audit,
+            clients=lambda body, spec: replace(
+                built.clients(body, spec),
+                observe_preview=lambda _: self.gateways.observe_preview(body),
+            ),
             gateway=lambda body, _: (
                 self.gateways.build_conditions(body) + self.gateways.build_user_conditions(body)
             ),

@@ -33,7 +33,17 @@ from sluice_operator.rollout.status import Attempt, GateState, Status
 IGNORED = "ActionIgnored"
 RESTARTED = "executed before the operator restarted; see the RolloutRun for the result"
 _ABOUT_CANDIDATE = frozenset(
-    {"GateHarm", "GateSafe", "Paused", "Resumed", "RollingBack", "SteppedByHand", "StepStarted"}
+    {
+        "GateHarm",
+        "GateSafe",
+        "Paused",
+        "PreviewEnded",
+        "PreviewUnavailable",
+        "Resumed",
+        "RollingBack",
+        "SteppedByHand",
+        "StepStarted",
+    }
 )
 """Reasons of events that are about the judged revision, but do not always mention it."""
 _GATE_FIELDS = (

@@ -46,6 +46,7 @@ from sluice_operator.controller.reconcile_result import (
     pending_writes,
 )
 from sluice_operator.controller.restore import restore_registry, restore_state
+from sluice_operator.controller.sign_off import read_sign_off
 from sluice_operator.controller.state import DeploymentState, ExternalStatus, PendingWrites
 from sluice_operator.controller.urgent import UrgentPasses
 from sluice_operator.controller.workqueue import Key
@@ -306,6 +307,7 @@ class Reconciler:
             deleted=deleted,
             clearance=state.governed.clearance,
             barred=state.governed.barred,
+            sign_off=read_sign_off(self._deps.store, key, spec, state.status, self._deps.clock()),
         )
         refused = reconcile(desired, memory, clients).refused
         if memory.result.after.phase is Phase.ROLLING_BACK is not memory.result.before.phase:

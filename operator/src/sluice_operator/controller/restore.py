@@ -9,7 +9,7 @@ from pydantic import TypeAdapter
 from sluice_core.api.status import RegistryStatus
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.phase import DEGRADED, Outcome, Phase
-from sluice_core.types import Revision
+from sluice_core.types import ActionVerb, Revision
 from sluice_kube.errors import SluiceError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import ROLLOUT_RUN, Object, name_of, namespace_of, resource_version
@@ -25,6 +25,8 @@ from sluice_operator.rollout.status import (
     Pause,
     PauseReason,
     PendingRollback,
+    Preview,
+    PreviewStage,
     Status,
     Waiting,
 )
@@ -173,6 +175,7 @@ def _build_status(name: str, plain: Mapping[str, Any]) -> Status:
         peak_weight=traffic.get("peakWeight", 0),
         going_back=plain.get("goingBack", False),
         new_inputs=tuple(plain.get("newInputs", ())),
+        preview=_parse_preview(plain["preview"]) if plain.get("preview") else None,
         pause=_parse_pause(pause) if pause else None,
         waiting=_parse_waiting((plain.get("governance") or {}).get("waiting")),
         retreat=_parse_retreat(retreat) if retreat else None,
@@ -216,6 +219,15 @@ def _parse_waiting(plain: Mapping[str, Any] | None) -> Waiting | None:
     if not plain or (revision := _parse_revision(plain["revision"])) is None:
         return None
     return Waiting(revision=revision, since=parse_time(plain["since"]))
+
+
+def _parse_preview(plain: Mapping[str, Any]) -> Preview:
+    return Preview(
+        stage=PreviewStage(plain["stage"]),
+        since=parse_time(plain["since"]),
+        testers=tuple(plain.get("testers", ())),
+        action=ActionVerb(plain["action"]) if plain.get("action") else None,
+    )
 
 
 def _parse_retreat(plain: Mapping[str, Any]) -> PendingRollback:

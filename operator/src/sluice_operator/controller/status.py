@@ -122,6 +122,7 @@ class StatusView:
             "retreat": _retreat(status),
             "goingBack": status.going_back or None,
             "newInputs": list(status.new_inputs) or None,
+            "preview": _preview(status),
             "stableAway": status.stable_away or None,
             "blindSince": _optional(status.blind_since),
             "unreadySince": _optional(status.unready_since),
@@ -336,6 +337,19 @@ def _pause(status: Status) -> Plain | None:
         "phase": status.phase.value,
         **_code(status.pause.message),
     }
+
+
+def _preview(status: Status) -> Plain | None:
+    if (preview := status.preview) is None:
+        return None
+    return _without_none(
+        {
+            "stage": preview.stage.value,
+            "since": format_time(preview.since),
+            "testers": list(preview.testers) or None,
+            "action": preview.action and preview.action.value,
+        }
+    )
 
 
 def _retreat(status: Status) -> Plain | None:

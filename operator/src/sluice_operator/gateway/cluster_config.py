@@ -8,7 +8,7 @@ import tarfile
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from sluice_operator.gateway import access, fallback, users
+from sluice_operator.gateway import access, preview
 from sluice_operator.gateway.cluster_names import build_header_mutation
 from sluice_operator.gateway.cluster_routes import (
     BUFFER,
@@ -81,7 +81,7 @@ def _build_enforcing_listener() -> Json:
         "access_log": [_build_response_counter()],
     }
     guards = access.build_http_filters(lambda name: _watch(f"filter-{name}"), disabled=True)
-    return _build_listener(guards, [*fallback.build_filters(), users.build_filter()], options)
+    return _build_listener(guards, preview.build_routing_filters(), options)
 
 
 def _watch(name: str) -> Json:

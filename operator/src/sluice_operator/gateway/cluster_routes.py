@@ -10,6 +10,7 @@ from sluice_operator.gateway.envoy_api import Json, build_typed
 from sluice_operator.gateway.fallback import GATEWAY_HEADERS
 from sluice_operator.gateway.paths import REWRITE
 from sluice_operator.gateway.policy import AccessPolicy
+from sluice_operator.gateway.preview import PreviewSettings, build_route_config
 from sluice_operator.gateway.users import PIN_PREFIX, UserSplit, build_seldon_config, pin_first_try
 
 SELDON_CLUSTER = "seldon"
@@ -67,6 +68,7 @@ class HostSettings:
     """False where its name is taken by a revision of another deployment."""
     split: UserSplit | None = field(default=None, compare=False)
     """Not compared, because a new weight does not make the other settings pending."""
+    preview: PreviewSettings | None = field(default=None, compare=False)
 
 
 def build_plain_routes() -> Json:
@@ -88,7 +90,8 @@ def build_routes(hosts: Mapping[str, HostSettings], *, require_access: bool) -> 
     built = []
     for name, one in sorted(hosts.items()):
         host = _build_host(name, list_domains(name, has_entry=one.has_entry))
-        host["typed_per_filter_config"] = one.answers | build_seldon_config(one.split)
+        testers = build_route_config(one.preview, one.policy, for_seldon=True)
+        host["typed_per_filter_config"] = one.answers | build_seldon_config(one.split) | testers
         if one.split:
             host = _add_user_routes(host)
         built.append(protect_route(host, name, one.policy))

@@ -170,6 +170,7 @@ function envoy_on_request(handle)
   local fallback = handle:filterContext():get("fallback")
   if outputs then handle:headers():replace("x-sluice-outputs", outputs) end
   if not (fallback and can_repeat(handle:headers())) then return end
+  if handle:headers():get("x-sluice-fallback") then return end -- a tester; see preview.lua
 
   local buffer = handle:body(true)
   local body = buffer:getBytes(0, buffer:length())

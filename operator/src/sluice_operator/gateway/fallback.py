@@ -19,7 +19,7 @@ from sluice_operator.gateway.envoy_api import Json
 
 FILTER = "sluice.fallback"
 FALLBACK_HEADER = "x-sluice-fallback"
-"""On a request, the reason for the fallback. On a response, the source of the response."""
+"""On a request, the reason for the fallback, or `preview`. On a response, its source."""
 GATEWAY_HEADERS = (FALLBACK_HEADER, "x-sluice-deadline", "x-sluice-outputs", "x-sluice-records")
 """Model servers trust these headers, so clients must not be able to send them."""
 STATS_TAGS = (
@@ -86,7 +86,7 @@ def read_revisions(status: Mapping[str, Any]) -> tuple[str, ...]:
 
 
 def format_cluster_name(revision: str) -> str:
-    """Return the name of a revision's fallback cluster, whose counters no gate reads."""
+    """Return the name of a revision's cluster for fallbacks and testers, which no gate reads."""
     return f"{revision}_fallback"
 
 

@@ -111,16 +111,16 @@ def build_access_conditions(policy: AccessPolicy | None) -> tuple[Condition, ...
     return (Condition(type=ACCESS_ENFORCED, status=True, reason="Enforced", message=message),)
 
 
+def lower_address(name: str) -> str:
+    """Convert a client name that is an address to lower case, like identify_client.lua."""
+    return name.encode().lower().decode() if "@" in name else name  # ASCII letters only
+
+
 def _lower_addresses(policy: AccessPolicy) -> AccessPolicy:
-    """Convert the addresses among the client names to lower case, like identify_client.lua."""
-
-    def lower(name: str) -> str:
-        return name.encode().lower().decode() if "@" in name else name  # ASCII letters only
-
     if policy.allowed_clients:
-        policy = replace(policy, allowed_clients=tuple(map(lower, policy.allowed_clients)))
+        policy = replace(policy, allowed_clients=tuple(map(lower_address, policy.allowed_clients)))
     if policy.limits:
-        by_name = {lower(one.name): one for one in policy.limits.clients}
+        by_name = {lower_address(one.name): one for one in policy.limits.clients}
         clients = tuple(one.model_copy(update={"name": name}) for name, one in by_name.items())
         policy = replace(policy, limits=policy.limits.model_copy(update={"clients": clients}))
     return policy

@@ -290,6 +290,7 @@ function envoy_on_request(handle)
   local is_named = key ~= nil and key ~= ""
   local is_sticky = not is_named and headers:get(context:get("route_header")) ~= nil
   if not (is_named or is_sticky or named_rollouts[context:get("rollout")]) then return end
+  if headers:get("x-sluice-fallback") then return end -- a tester; see preview.lua
 
   local plan, request = context:get("plan"), {is_counted = true}
   local state = find_state(plan)

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Self
 
 from sluice_core.errors import ServingEngineError
-from sluice_core.types import DesiredTraffic, Routes, ServingStatus
+from sluice_core.types import DesiredTraffic, PreviewRoute, Routes, ServingStatus
 
 from sluice_operator.gateway.policy import UNDECLARED
 from sluice_operator.local.envoy import Envoy
@@ -128,6 +128,13 @@ class LocalEngine:
             routes=routes,
             error=error,
         )
+
+    def observe_preview(self, name: str) -> PreviewRoute:
+        """Return whether Envoy sends the testers of a deployment to its candidate."""
+        try:
+            return PreviewRoute(is_open=name in self._envoy.admin.previews())
+        except ServingEngineError as error:
+            return PreviewRoute(problem=str(error))
 
     def find_interface(self, revision: str) -> ModelInterface | None:
         """Return the interface of a running revision, or None if it has no readable package."""

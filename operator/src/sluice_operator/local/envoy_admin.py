@@ -9,6 +9,7 @@ from sluice_core.local.cpu_usage import scale_timeout
 from sluice_core.types import Routes
 
 from sluice_operator.gateway.fallback import format_cluster_name
+from sluice_operator.local.envoy_config import PREVIEW_ROUTE
 from sluice_operator.local.free_ports import LOOPBACK
 
 PREFIX = "/v2/models/"
@@ -23,10 +24,16 @@ def parse_routes(dump: Json) -> dict[str, Routes]:
     """
     rules: dict[str, list[Json]] = {}
     for rule in _list_routes(dump):
-        if "route" in rule:  # the others are direct responses from Envoy
+        if "route" in rule and rule.get("name") != PREVIEW_ROUTE:  # not a direct response
             path = rule["match"].get("path_separated_prefix", "")
             rules.setdefault(parse_deployment(path), []).append(rule["route"])
     return {name: _merge_actions(actions) for name, actions in rules.items() if name}
+
+
+def parse_previews(dump: Json) -> frozenset[str]:
+    """Parse the deployments with a route for testers from a dump of `dynamic_route_configs`."""
+    matches = (rule["match"] for rule in _list_routes(dump) if rule.get("name") == PREVIEW_ROUTE)
+    return frozenset(parse_deployment(one.get("path_separated_prefix", "")) for one in matches)
 
 
 def parse_clusters(dump: Json) -> frozenset[str]:
@@ -95,6 +102,14 @@ class EnvoyAdmin:
             ServingEngineError: Envoy does not respond.
         """
         return parse_routes(self._json("/config_dump", resource="dynamic_route_configs"))
+
+    def previews(self) -> frozenset[str]:
+        """Return the deployments whose testers reach the candidate.
+
+        Raises:
+            ServingEngineError: Envoy does not respond.
+        """
+        return parse_previews(self._json("/config_dump", resource="dynamic_route_configs"))
 
     def clusters(self) -> frozenset[str]:
         """Return the names of the clusters that Envoy can send requests to.

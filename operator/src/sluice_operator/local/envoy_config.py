@@ -17,10 +17,11 @@ from sluice_core.api.fallback import Fallback
 from sluice_core.api.outputs import Outputs
 from sluice_core.types import Routes
 
-from sluice_operator.gateway import access, fallback, users
+from sluice_operator.gateway import access, fallback, preview, users
 from sluice_operator.gateway.envoy_api import Json, build_header
 from sluice_operator.gateway.paths import KSERVE_PATH, REWRITE
 from sluice_operator.gateway.policy import AccessPolicy
+from sluice_operator.gateway.preview import PreviewSettings
 
 LOOPBACK = "127.0.0.1"
 ROUTE_HEADER = "x-sluice-route"
@@ -30,6 +31,8 @@ MIRROR_HEADER = "x-sluice-mirror"
 ROUTE_TABLE = "sluice"
 LABEL_CLUSTER = "sluice_labels"
 """No revision can have this name, because it is not a DNS label."""
+PREVIEW_ROUTE = "preview"
+"""The name of the routes for testers."""
 REQUEST_TIMEOUT = "15s"
 CONNECT_TIMEOUT = "1s"
 UPSTREAM_IDLE = "2s"
@@ -51,6 +54,7 @@ UNKNOWN_PATH = (
     " /v1/models/NAME:predict, and labels to /v1/labels; this port accepts only HTTP requests, not"
     " gRPC"
 )
+_REMOVED = {"request_headers_to_remove": [MIRROR_HEADER, "authorization", "origin"]}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -64,6 +68,8 @@ class GatewaySettings:
     """Filled in by the engine, from the desired traffic."""
     split: users.UserSplit | None = None
     """Filled in by the engine while there is a candidate."""
+    preview: PreviewSettings | None = None
+    """Filled in by the engine while testers may reach the candidate."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -116,7 +122,7 @@ def build_bootstrap(layout: EnvoyLayout) -> Json:
 
 
 def build_clusters(ports: Mapping[str, int], others: Sequence[Json] = ()) -> Json:
-    """Build two clusters for each revision: one for normal traffic and one for fallbacks."""
+    """Build two clusters for each revision: one that gates count, and one that they do not."""
     clusters = (
         {"@type": "type.googleapis.com/envoy.config.cluster.v3.Cluster", **_cluster(name, port)}
         for revision, port in sorted(ports.items())
@@ -136,10 +142,14 @@ def build_routes(
     unprotected: list[Json] = []
     for name in sorted(deployments):
         policy = settings[name].access if settings else None
+        testers = settings[name].preview if settings else None
         (protected if policy and not policy.anonymous else unprotected).extend(
             _add_filters(rule, name, settings[name]) if settings else rule
             for match in _match_deployment(name)
-            for rule in _deployment_routes(name, match, deployments[name])
+            for rule in (
+                *_preview_routes(match, testers),
+                *_deployment_routes(name, match, deployments[name]),
+            )
         )
     any_model = {"safe_regex": {"regex": f"/v2/models/.+|{KSERVE_PATH}"}}
     unknown = (
@@ -200,6 +210,7 @@ def _add_filters(rule: Json, deployment: str, settings: GatewaySettings) -> Json
         deployment, settings.fallback, settings.outputs, settings.fallback_revisions
     )
     configs |= users.build_local_config(settings.split, ROUTE_HEADER)
+    configs |= preview.build_route_config(settings.preview, settings.access)
     return access.protect_route(
         {**rule, "typed_per_filter_config": configs}, deployment, settings.access
     )
@@ -211,8 +222,21 @@ def _deployment_routes(deployment: str, match: Json, wanted: Routes) -> list[Jso
         said = f"no model server of {deployment} is ready yet; try again soon"
         return [_direct_response(match, HTTPStatus.SERVICE_UNAVAILABLE, said)]
     sticky = [_sticky_route(match, name, wanted) for name in sorted(wanted.weights)]
-    removed = {"request_headers_to_remove": [MIRROR_HEADER, "authorization", "origin"]}
-    return [rule | removed for rule in (*sticky, _weighted_route(match, wanted))]
+    return [rule | _REMOVED for rule in (*sticky, _weighted_route(match, wanted))]
+
+
+def _preview_routes(match: Json, testers: PreviewSettings | None) -> list[Json]:
+    """Return the route for testers, if any. No gate reads the counters of its cluster."""
+    if testers is None:
+        return []
+    cluster = fallback.format_cluster_name(testers.candidate)
+    rule = {
+        "name": PREVIEW_ROUTE,
+        "match": {**match, "dynamic_metadata": [preview.IS_TESTER]},
+        "route": {"cluster": cluster, **_route_options(Routes())},
+        "response_headers_to_add": [_revision_header(testers.candidate)],
+    }
+    return [rule | _REMOVED]
 
 
 def _sticky_route(match: Json, revision: str, wanted: Routes) -> Json:
@@ -328,8 +352,7 @@ def _http(layout: EnvoyLayout) -> Json:
         "rds": {"route_config_name": ROUTE_TABLE, "config_source": _watch_file(layout.routes)},
         "http_filters": [
             *checks,
-            *fallback.build_filters(),
-            users.build_filter(),
+            *preview.build_routing_filters(),
             {"name": "router", "typed_config": router},
         ],
         "local_reply_config": {"mappers": access.build_reply_mappers()},

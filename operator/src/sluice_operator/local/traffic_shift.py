@@ -18,6 +18,7 @@ from sluice_core.types import DesiredTraffic, Revision, Routes
 
 from sluice_operator.gateway.fallback import list_revisions
 from sluice_operator.gateway.policy import AccessPolicy
+from sluice_operator.gateway.preview import find_preview
 from sluice_operator.gateway.users import find_split
 from sluice_operator.local.envoy import Envoy
 from sluice_operator.local.envoy_config import GatewaySettings
@@ -236,6 +237,7 @@ class TrafficShifter:
                 split=find_split(
                     name, self._desired[name], routes[name], self._instances.get(name, "")
                 ),
+                preview=find_preview(self._desired[name]),
             )
             for name, one in settings.items()
         }

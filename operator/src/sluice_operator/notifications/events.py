@@ -97,6 +97,8 @@ def _describe(event: Event, spec: Spec, after: Status) -> tuple[EventType, str, 
         return EventType.WAITING, "Approval", f"{event.message}; approve with `{command}`"
     if event.reason == WAITING:
         return EventType.WAITING, "Clearance", event.message
+    if event.reason in {"PreviewOpened", "PreviewUnavailable"}:
+        return EventType.WAITING, "Preview", event.message
     kind = _TYPES.get(event.reason)
     if kind is None:
         return None

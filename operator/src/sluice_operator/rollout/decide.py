@@ -24,6 +24,11 @@ from sluice_operator.rollout.rules.compatibility import (
     hold_incompatible_candidate,
 )
 from sluice_operator.rollout.rules.failover import fail_over_to_candidate
+from sluice_operator.rollout.rules.preview import (
+    end_stale_preview,
+    roll_back_if_tester_rejects,
+    run_preview,
+)
 from sluice_operator.rollout.rules.promotion import bake, finish_promotion
 from sluice_operator.rollout.rules.result import RuleResult
 from sluice_operator.rollout.rules.rollback import (
@@ -52,6 +57,7 @@ RULES: tuple[Rule, ...] = (
     require_clearance,
     apply_user_action,
     supersede_candidate,
+    roll_back_if_tester_rejects,
     deploy_first_model,
     stay_idle,
     start_attempt_if_changed,
@@ -63,6 +69,7 @@ RULES: tuple[Rule, ...] = (
     wait_for_metrics,
     bake,
     finish_promotion,
+    run_preview,
     run_step,
 )
 
@@ -99,7 +106,9 @@ def apply_rules(spec: Spec, status: Status, seen: Observation) -> Decision:
     result = _apply_first(RULES, spec, updated.status, seen)
     result = hold_before_serving(updated.status, result, seen)
     return Decision(
-        status=_set_epoch(status, set_standby(spec, status, result.status, seen.barred)),
+        status=_set_epoch(
+            status, set_standby(spec, status, end_stale_preview(result.status), seen.barred)
+        ),
         events=(*updated.events, *result.events),
         requeue_after=_find_requeue_delay(status, result.status),
     )
@@ -133,4 +142,5 @@ def _find_requeue_delay(before: Status, after: Status) -> timedelta | None:
 
 def _progress(status: Status) -> tuple[object, ...]:
     pause = status.pause and (status.pause.reason, status.pause.since)
-    return (status.phase, status.step, pause, status.last_action)
+    preview = status.preview and status.preview.stage
+    return (status.phase, status.step, pause, preview, status.last_action)

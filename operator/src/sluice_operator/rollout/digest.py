@@ -76,6 +76,7 @@ def _select_fields(version: int) -> dict[str, Any]:
         previous=revision,
         standby=revision,
         waiting=_fields("since", revision=revision),
+        preview=_fields("stage since testers action"),
         pause=_fields("reason since", message=has_texts),
         retreat=_fields("outcome", cause=has_texts),
         gates=_each(gate),

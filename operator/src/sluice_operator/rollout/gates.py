@@ -179,7 +179,8 @@ def find_active_gates(spec: Spec, status: Status) -> tuple[Gate, ...]:
 
     Gates are queried before the candidate's first request, so that their cursors precede it. During
     a bake only the new stable serves, so comparisons and SampleRatio stop. The built-in quality
-    guardrail continues, because labels for the canary's predictions may still arrive.
+    guardrail continues, because labels for the canary's predictions may still arrive. No gate is
+    queried during a preview.
     """
     if status.phase is Phase.BAKING:
         return tuple(
@@ -188,7 +189,7 @@ def find_active_gates(spec: Spec, status: Status) -> tuple[Gate, ...]:
             if (gate.comparison is Comparison.ABSOLUTE and gate.metric is not Metric.SAMPLE_RATIO)
             or adapts_maturity(gate)
         )
-    return spec.gates if status.on_trial else ()
+    return spec.gates if status.on_trial and not status.is_previewing else ()
 
 
 def find_missing_sources(spec: Spec, windows: Iterable[Window]) -> dict[str, str]:

@@ -11,6 +11,7 @@ from sluice_core.types import (
     GateQuery,
     ModelComparison,
     Outage,
+    PreviewRoute,
     ServingStatus,
     UserTraffic,
     Window,
@@ -67,5 +68,9 @@ class Clients:
     """Returns a revision's latest requests if it rejected or failed nearly all of them."""
     find_user_traffic: Callable[[str], UserTraffic | None] = lambda _: None
     """Returns what the gateway reports about the users of an attempt, given its rollout ID."""
+    observe_preview: Callable[[str], PreviewRoute] = lambda _: PreviewRoute(
+        is_open=False, problem="there is no gateway"
+    )
+    """Returns whether the gateway sends the testers of a deployment to its candidate."""
     builtin_metrics: frozenset[str] = frozenset()
     """Metrics that have a source here. Only built-in guardrails on these are added."""

@@ -11,7 +11,14 @@ from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.clearance import Clearance
 from sluice_core.phase import Phase
-from sluice_core.types import Action, GateQuery, ModelComparison, Observation, ServingStatus
+from sluice_core.types import (
+    Action,
+    GateQuery,
+    ModelComparison,
+    Observation,
+    ServingStatus,
+    SignOff,
+)
 from sluice_kube.errors import SluiceError
 
 from sluice_operator.rollout.builtin_gates import add_builtin_gates
@@ -41,6 +48,7 @@ class DesiredState:
     clearance: Clearance | None = None
     barred: tuple[str, ...] = ()
     """See `Observation` for both."""
+    sign_off: SignOff | None = None
 
 
 Wish = DesiredState
@@ -133,6 +141,8 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
         barred=desired.barred,
         comparison=comparison,
         users=clients.find_user_traffic(queries[0].rollout) if queries else None,
+        preview=clients.observe_preview(before.deployment) if before.preview else None,
+        sign_off=desired.sign_off,
     )
     decision = apply_rules(spec, before, seen)
     result = Reconciliation(spec=spec, before=before, queries=queries, seen=seen, decision=decision)

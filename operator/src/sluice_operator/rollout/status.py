@@ -10,7 +10,7 @@ from typing import Annotated
 
 from pydantic import Field
 from sluice_core.phase import TRIAL_PHASES, Outcome, Phase
-from sluice_core.types import Cohort, DesiredTraffic, Revision, UserTraffic
+from sluice_core.types import ActionVerb, Cohort, DesiredTraffic, Revision, UserTraffic
 
 from sluice_operator.judge.evidence import Evidence
 from sluice_operator.judge.hypothesis import GateHypotheses
@@ -44,6 +44,40 @@ class Pause:
     reason: PauseReason
     since: datetime
     message: str = ""
+
+
+class PreviewStage(StrEnum):
+    """How far a preview step has progressed."""
+
+    OPENING = "Opening"
+    OPEN = "Open"
+    """The gateway has confirmed that testers reach the candidate."""
+    CLOSING = "Closing"
+    SETTLING = "Settling"
+    """The route is gone, but evidence sources may still report the requests of testers."""
+    OVER = "Over"
+    """Gates are queried again."""
+
+
+OPEN_STAGES = frozenset({PreviewStage.OPENING, PreviewStage.OPEN})
+"""Stages in which the gateway must route testers to the candidate."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Preview:
+    """The state of a preview step."""
+
+    stage: PreviewStage
+    since: datetime
+    """When the stage began."""
+    testers: tuple[str, ...]
+    action: ActionVerb | None = None
+    """The action with which a user has ended the preview."""
+
+    @classmethod
+    def skip(cls, now: datetime) -> "Preview":
+        """Return the state of a preview that ends before it has opened."""
+        return cls(stage=PreviewStage.SETTLING, since=now, testers=())
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -131,6 +165,7 @@ class Status:
     """Whether the attempt restores an earlier stable revision (Undo), without steps."""
     new_inputs: Annotated[tuple[str, ...], Field(exclude_if=operator.not_)] = ()
     """Unaccepted differences, such as `input/visits`, that limit the candidate to mirroring."""
+    preview: Annotated[Preview | None, Field(exclude_if=operator.not_)] = None
     pause: Pause | None = None
     waiting: Annotated[Waiting | None, Field(exclude_if=operator.not_)] = None
     retreat: PendingRollback | None = None
@@ -173,7 +208,23 @@ class Status:
             epoch=self.epoch,
             preparing_since=self._preparing_since,
             attempt=self.attempt,
+            testers=self._testers,
         )
+
+    @property
+    def _testers(self) -> tuple[str, ...]:
+        return self.preview.testers if self.preview and self.preview.stage in OPEN_STAGES else ()
+
+    @property
+    def was_candidate_stable(self) -> bool:
+        """Whether the candidate is an earlier stable revision, which needs no testers."""
+        promoted = (one.revision for one in self.history if one.outcome is Outcome.PROMOTED)
+        return self.candidate in promoted
+
+    @property
+    def is_previewing(self) -> bool:
+        """Whether the candidate's counters may include the requests of testers."""
+        return self.preview is not None and self.preview.stage is not PreviewStage.OVER
 
     @property
     def _preparing_since(self) -> datetime | None:

@@ -18,7 +18,7 @@ from sluice_operator.rollout.gates import (
 )
 from sluice_operator.rollout.reconcile import DesiredState, Reconciliation
 from sluice_operator.rollout.segment_columns import remove_segments
-from sluice_operator.rollout.status import PauseReason, Status
+from sluice_operator.rollout.status import PauseReason, PreviewStage, Status
 from sluice_operator.simulation.behaviour import Behaviour, Incident, Traffic
 from sluice_operator.simulation.fast_forward import FastForward
 from sluice_operator.simulation.profile import Profile
@@ -192,10 +192,14 @@ class _TrialRun:
         if status is None or status.candidate is None or status.step >= len(steps):
             return ()
         waits = status.phase in {Phase.SHADOWING, Phase.PROGRESSING} and steps[status.step].approval
-        if not waits and (status.pause is None or status.pause.reason is not PauseReason.STEP):
+        preview = status.preview
+        is_previewed = bool(preview and preview.stage is PreviewStage.OPEN and not preview.action)
+        is_paused = status.pause is not None and status.pause.reason is PauseReason.STEP
+        if not (waits or is_previewed or is_paused):
             return ()
         self.asked += 1
         verb = ActionVerb.PROMOTE if waits else ActionVerb.RESUME
+        verb = ActionVerb.SKIP_STEP if is_previewed else verb
         name = status.candidate.name
         return (Action(id=f"{self.asked:06d}", verb=verb, revision=name, by="rehearsal"),)
 

@@ -10,6 +10,7 @@ from sluice_core.types import (
     DesiredTraffic,
     GateQuery,
     ModelComparison,
+    PreviewRoute,
     Routes,
     ServingStatus,
     Window,
@@ -44,6 +45,8 @@ class World:
     seed: int = 1
     now: datetime = START
     routes: Routes = field(default_factory=Routes)
+    testers: tuple[str, ...] = ()
+    """The testers that the router sends to the candidate. They send no requests."""
     router_down: bool = False
     """Whether the router rejects changes and cannot be read."""
     router_deaf: bool = False
@@ -69,6 +72,7 @@ class World:
             evidence=self,
             clock=lambda: self.now,
             compare_models=lambda *_: ModelComparison(task=self.task) if self.task else None,
+            observe_preview=lambda _: PreviewRoute(is_open=bool(self.testers)),
             builtin_metrics=_ALL_METRICS if self.task else frozenset(),
         )
 
@@ -90,7 +94,7 @@ class World:
         if self.router_down:
             raise ServingEngineError(ROUTER_DOWN_MESSAGE, code="RouterUnreachable")
         if not self._blocked(routing) and not self.router_deaf:
-            self.routes = routing.routes
+            self.routes, self.testers = routing.routes, routing.testers
         keep = {r.name for r in routing.revisions} | {*self.routes.weights, *self.routes.mirror}
         self.running = {name: run for name, run in self.running.items() if name in keep}
 

@@ -155,6 +155,7 @@ def _build_clients(engine: LocalEngine, home: Home) -> Clients:
         compare_models=partial(compare_models, read_interface),
         find_outage=envoy.find_outage,
         find_user_traffic=evidence.find_user_traffic,
+        observe_preview=engine.observe_preview,
         builtin_metrics=frozenset(sources),
     )
 

@@ -152,6 +152,8 @@ def format_step_end(step: Step) -> str:
     if step.pause is not None:
         rest = step.pause.duration
         return "when a user resumes it" if rest is None else f"after {format_duration(rest)}"
+    if step.preview is not None:
+        return "when a tester signs off"
     if step.approval is not None:
         timeout, then = step.approval.timeout, step.approval.on_timeout
         limit = "" if timeout is None else f"; after {format_duration(timeout)}: {then}"

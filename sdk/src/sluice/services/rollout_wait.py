@@ -35,7 +35,8 @@ IDLE_SECONDS = 10.0
 """How long a gate may receive no data before a wait warns about it."""
 SLOW_SECONDS = 90.0
 """How long any other cause may hold a rollout before a wait warns about it."""
-_TIMERS: Final = frozenset({"WaitingForMinDuration", "Baking"})
+_NEED_PEOPLE: Final = frozenset({"Suspended", "WaitingForSignOff", "PreviewUnavailable"})
+_TIMERS: Final = frozenset({"WaitingForMinDuration", "Baking", "SettlingAfterPreview"})
 """The status codes of waits that end at a known time."""
 _WAITS_FOR_PEOPLE: Final = {
     "WaitingForApproval": "In Python, call `promote()` or `abort()`",
@@ -342,8 +343,8 @@ class _Reporter:
         if (body["status"].get("pause") or {}).get("reason") == "Incompatible":
             policy = "policy={'compatibility': {'accept': [...]}}"
             return f"Call `client.deploy(model, {policy})`, or `abort()`", True
-        if view["phase"] == "Paused" or code == "Suspended":
-            return "" if code == "Suspended" else "Call `resume()`, `skip()` or `abort()`", True
+        if view["phase"] == "Paused" or code in _NEED_PEOPLE:
+            return "" if code in _NEED_PEOPLE else "Call `resume()`, `skip()` or `abort()`", True
         if code != "WaitingForGates":
             return "", age >= SLOW_SECONDS and code not in _TIMERS
         named = set(re.findall(r"[\w-]+", view["message"]))

@@ -108,6 +108,31 @@ def test_a_new_weight_reaches_the_gateway_and_other_settings_stay_loaded():
     assert conditions == {"churn": (LOADED,)}
 
 
+def test_a_preview_is_open_or_closed_only_when_all_pods_agree():
+    written, pods = [], [0, 0]
+    delivery = SimpleNamespace(
+        namespace="shop",
+        read_protected=list,
+        write=lambda config, _: written.append(config.versions),
+        list_pods=lambda: [
+            GatewayPod(name="gateway", uid="1", is_ready=True, versions=written[at])
+            for at in (pods if written else ())
+        ],
+        refresh=lambda _: None,
+    )
+    reader = HostReader(MemoryApiServer(), ObjectCache(), "shop", require_access=False)
+    sync, body = GatewaySync(reader, delivery, require_access=False), build_rollout(0)
+    states = []
+    for now, (stage, *loaded) in enumerate(
+        (("Opening", 0, 0), ("Open", 0, 0), ("Closing", 0, 0), ("Closing", 0, 2), ("Closing", 2, 2))
+    ):
+        pods[:] = loaded
+        body["status"]["preview"] = {"stage": stage, "testers": ["qa"]}
+        sync.step({"churn": body}, now)
+        states.append(sync.observe_preview("churn").is_open)
+    assert states == [None, True, True, None, False]
+
+
 @pytest.mark.parametrize(
     ("namespace", "spec"), [("shop", {"backend": {"type": "SeldonV1"}}), ("bank", {})]
 )

@@ -3,6 +3,7 @@
 from datetime import timedelta
 
 import pytest
+from sluice_operator.controller.gateway.gateways import SETTLE
 from sluice_operator.evidence.prometheus.metric_names import (
     RUNTIME,
     SELDON_V1,
@@ -43,6 +44,29 @@ def test_a_window_ends_where_both_revisions_were_scraped(story):
     story.scrape(11, CANDIDATE, c200=13)
     story.go(11)
     assert counts(ask(source, cursor=window.cursor)) == ((0, 0), (3, 0))
+
+
+@pytest.mark.parametrize("is_scraped", [True, False], ids=["scraped", "after an outage"])
+def test_a_gate_that_starts_after_a_preview_counts_no_request_of_a_tester(story, is_scraped):
+    """The testers' errors follow the scrape at second 1, and their last request ends at 17."""
+    source, over = source_on(story.memory), 2 + SETTLE.total_seconds()
+    ask(source)
+
+    def scrape(second, served):
+        story.scrape(second, STABLE, c200=1000)
+        story.scrape(second, CANDIDATE, c200=10 + served, c500=50)
+        story.go(second)
+
+    if is_scraped:
+        scrape(over - 5, 0)
+    story.go(over)
+    cursor = ask(source).cursor
+    scrape(over + 5, 0)
+    first = ask(source, cursor=cursor)
+    scrape(over + 10, 3)
+    assert counts(first) == ((0, 0), (0, 0))
+    assert counts(ask(source, cursor=first.cursor)) == ((0, 0), (3, 0))
+    assert source.find_outage(CANDIDATE) is None
 
 
 def test_without_a_new_scrape_the_cursor_is_unchanged(story):

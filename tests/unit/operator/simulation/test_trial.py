@@ -77,8 +77,9 @@ def test_an_inconclusive_analysis_pauses_or_rolls_back_at_its_deadline():
     assert run_trial(trial(home, **slow), 1).end is TrialOutcome.ROLLED_BACK
 
 
-def test_approvals_and_pauses_are_resolved_automatically():
-    spec = spec_of({"setWeight": 10}, {"approval": {}}, {"pause": {}}, check("slo"))
+def test_previews_approvals_and_pauses_are_resolved_automatically():
+    preview = {"preview": {"testers": ["qa"]}}
+    spec = spec_of(preview, {"setWeight": 10}, {"approval": {}}, {"pause": {}}, check("slo"))
     assert run_trial(trial(spec), 1).end is TrialOutcome.PROMOTED
 
 

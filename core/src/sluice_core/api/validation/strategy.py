@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from datetime import timedelta
 
-from sluice_core.api.v1alpha1 import OnTimeout, Spec, Step, StrategyType
+from sluice_core.api.v1alpha1 import BackendType, OnTimeout, Spec, Step, StrategyType
 from sluice_core.api.validation.rule import Check, Rule
 
 
@@ -130,6 +130,25 @@ def _experiment_may_have_its_weight(spec: Spec) -> Iterator[str]:
         )
 
 
+def _preview_comes_first(spec: Spec) -> Iterator[str]:
+    for i, step in enumerate(spec.strategy.steps):
+        if i and step.preview is not None:
+            yield f"spec.strategy.steps[{i}].preview: {_PREVIEW_FIRST}"
+
+
+def _preview_needs_the_gateway(spec: Spec) -> Iterator[str]:
+    if spec.strategy.preview is not None and spec.backend.type is BackendType.SELDON_V1:
+        yield f"spec.strategy.steps[0].preview: {_PREVIEW_GATEWAY}"
+
+
+_PREVIEW_FIRST = (
+    "a preview must be the first step, so that gates do not count the requests of testers; move it"
+    " there, and keep only one"
+)
+_PREVIEW_GATEWAY = (
+    "a preview requires the Sluice gateway, which Seldon Core 1 does not use; set backend.type:"
+    " SeldonV2, or use an approval step"
+)
 _SETS_WEIGHT = "has(s.setWeight)"
 _SENDS_REQUESTS = "has(s.setWeight) || (has(s.mirror) && s.mirror.percent > 0)"
 _ORDER = (
@@ -214,6 +233,21 @@ STRATEGY = (
         check=_mirror_comes_first,
     ),
     Rule(
+        name="preview-comes-first",
+        at="spec.strategy",
+        cel="!self.steps.exists(s, has(s.preview))"
+        " || (has(self.steps[0].preview) && self.steps.exists_one(s, has(s.preview)))",
+        message=f"steps: {_PREVIEW_FIRST}",
+        check=_preview_comes_first,
+    ),
+    Rule(
+        name="preview-needs-the-gateway",
+        at="spec",
+        cel="self.backend.type != 'SeldonV1' || !self.strategy.steps.exists(s, has(s.preview))",
+        message=f"strategy.steps: {_PREVIEW_GATEWAY}",
+        check=_preview_needs_the_gateway,
+    ),
+    Rule(
         name="experiment-is-needed",
         at="spec.strategy",
         cel="self.type != 'ABTest' || has(self.experiment)",
@@ -239,7 +273,7 @@ STRATEGY = (
 )
 
 _STEP = "spec.strategy.steps[]"
-_KINDS = "setWeight, mirror, pause, analysis, approval"
+_KINDS = "setWeight, mirror, pause, analysis, approval, preview"
 _ZERO = timedelta(0)
 
 
@@ -313,7 +347,7 @@ STEP = (
         name="one-kind-per-step",
         at=_STEP,
         cel="[has(self.setWeight), has(self.mirror), has(self.pause), has(self.analysis),"
-        " has(self.approval)].exists_one(set, set)",
+        " has(self.approval), has(self.preview)].exists_one(set, set)",
         message=f"a step must set exactly one of {_KINDS}; use a separate step for each",
         check=_each_step(_one_kind_per_step),
     ),

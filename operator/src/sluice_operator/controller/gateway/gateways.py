@@ -4,8 +4,10 @@ import logging
 import threading
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from datetime import timedelta
 
+from sluice_core.types import PreviewRoute
 from sluice_kube.errors import ClusterError
 from sluice_kube.interface import KubernetesApi, Plain
 from sluice_kube.resources import (
@@ -23,10 +25,15 @@ from sluice_operator.controller.gateway.hosts import HostReader, select_fields, 
 from sluice_operator.controller.gateway.sync import GRACE_SECONDS, GatewaySync
 from sluice_operator.controller.gateway.user_watch import NOT_SCRAPED, UserWatch
 from sluice_operator.controller.workqueue import Key
+from sluice_operator.evidence.prometheus.counters import CACHED_MS
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.rollout.conditions import Condition
 
 PASS_SECONDS = 1.0
+SETTLE = timedelta(milliseconds=CACHED_MS, seconds=30)
+"""Seldon's counters include testers. After this time, their last requests have ended and been
+scraped, and no sample from before that is recent enough to start a gate or to detect an outage.
+"""
 Report = tuple[Plain, tuple[Condition, ...]]
 """The gateway fields of a spec, and the conditions that apply to exactly those values."""
 
@@ -46,6 +53,15 @@ class Gateways:
     """Whether the gates of a deployment have read the gateway's counters in this attempt."""
     _reports: dict[str, Mapping[str, Report]] = field(default_factory=dict)
     _users: dict[str, Mapping[str, Condition]] = field(default_factory=dict)
+
+    _previews: dict[str, Mapping[str, PreviewRoute]] = field(default_factory=dict)
+
+    def observe_preview(self, body: Object) -> PreviewRoute:
+        """Return whether the gateway sends the testers of a deployment to its candidate."""
+        if namespace_of(body) not in self.namespaces:
+            return PreviewRoute(is_open=False, problem=self._find_obstacle(body))
+        found = self._previews.get(namespace_of(body), {}).get(name_of(body), PreviewRoute())
+        return replace(found, settle=SETTLE)
 
     def build_conditions(self, body: Object) -> tuple[Condition, ...]:
         """Return the gateway conditions of a deployment, or none if it needs no gateway."""
@@ -94,6 +110,7 @@ class Gateways:
             )
             self._reports.pop(namespace, None)
             self._users.pop(namespace, None)
+            self._previews.pop(namespace, None)
             watch = UserWatch(delivery.find_named_rollouts)
             while not stop.wait(PASS_SECONDS) and is_leading():
                 synced_at = self._step(sync, watch, namespace, synced_at)
@@ -102,15 +119,20 @@ class Gateways:
         """Run one sync pass, and return the time of the last success or reported failure."""
         listed, now = self.store.all(MODEL_DEPLOYMENT), time.monotonic()
         bodies = {name_of(one): one for one in listed if namespace_of(one) == namespace}
+        previewing = [
+            name for name, one in bodies.items() if "preview" in (one.get("status") or {})
+        ]
         try:
             conditions = sync.step(bodies, now)
             self._report_users(namespace, watch.step(bodies, now))
+            self._previews[namespace] = {name: sync.observe_preview(name) for name in previewing}
         except Exception as failed:  # noqa: BLE001 - if this thread ended, no token could be revoked
             if now - synced_at < GRACE_SECONDS:
                 return synced_at
             error = f"the gateway cannot be updated: {failed}"
             _log.warning("%s: %s", namespace, error, exc_info=not isinstance(failed, ClusterError))
             conditions = {name: self._build_unconfirmed(one, error) for name, one in bodies.items()}
+            self._previews[namespace] = dict.fromkeys(previewing, PreviewRoute(problem=error))
         reports = {name: (select_fields(bodies[name]), one) for name, one in conditions.items()}
         before, self._reports[namespace] = self._reports.get(namespace, {}), reports
         for name, report in reports.items():

@@ -18,6 +18,7 @@ from sluice_operator.gateway.cluster_names import resembles_revision
 from sluice_operator.gateway.cluster_routes import SELDON_CLUSTER, HostSettings
 from sluice_operator.gateway.fallback import build_route_config, read_revisions
 from sluice_operator.gateway.policy import AccessPolicy, resolve_policy
+from sluice_operator.gateway.preview import read_preview
 from sluice_operator.gateway.users import UserSplit, read_split
 from sluice_operator.kube.cache import ObjectCache
 
@@ -87,7 +88,8 @@ class HostReader:
         entry = self._store.get(SELDON_MODEL, self._namespace, name)
         owner = entry["metadata"].get("labels", {}).get(DEPLOYMENT_LABEL, name) if entry else name
         split = find_split(body)
-        basis = fields, revisions, split, owner, self._secrets.get(_find_secret(body))
+        preview = read_preview(body.get("status") or {}) if split else None
+        basis = fields, revisions, split, preview, owner, self._secrets.get(_find_secret(body))
         if (known := self._built.get(name)) and known[0] == basis:
             return known
         policy = resolve_policy(body, None, self._read_tokens)
@@ -95,7 +97,12 @@ class HostReader:
             policy = _UNDECLARED
         answers, error = _build_answers(name, fields, revisions)
         host = HostSettings(
-            policy=policy, answers=answers, error=error, has_entry=owner == name, split=split
+            policy=policy,
+            answers=answers,
+            error=error,
+            has_entry=owner == name,
+            split=split,
+            preview=preview,
         )
         return basis, host
 

@@ -5,6 +5,7 @@ import math
 from collections import deque
 from collections.abc import Mapping, Sequence
 
+from sluice_core.types import PreviewRoute
 from sluice_kube.errors import ClusterError
 from sluice_kube.resources import Object
 
@@ -37,6 +38,8 @@ class GatewaySync:
         An older one still has the current settings of most deployments.
         """
         self._loaded: set[str] = set()
+        self._in_pods: Sequence[Hosts] = ()
+        """The hosts in each ready Pod. Empty unless those of all Pods are known."""
         self._behind_since: float | None = None
         self._check_at = -math.inf
         self._error = ""
@@ -50,7 +53,8 @@ class GatewaySync:
         protected = self._protected if self._config else self._delivery.read_protected()
         hosts = self._reader.read(bodies, protected, now)
         is_same = hosts == self._hosts and all(
-            one.split == self._hosts[name].split for name, one in hosts.items()
+            (one.split, one.preview) == (self._hosts[name].split, self._hosts[name].preview)
+            for name, one in hosts.items()
         )
         if self._config is None or not is_same:
             self._config = build_config(hosts, require_access=self._require_access)
@@ -60,6 +64,11 @@ class GatewaySync:
         if now >= self._check_at:
             self._note(self._deliver(self._config), now)
         return {name: self._build_conditions(name) for name in hosts.keys() & bodies.keys()}
+
+    def observe_preview(self, name: str) -> PreviewRoute:
+        """Return whether all ready Pods send the testers of a deployment to its candidate."""
+        found = {name in hosts and hosts[name].preview is not None for hosts in self._in_pods}
+        return PreviewRoute(is_open=found.pop() if len(found) == 1 else None, problem=self._error)
 
     @property
     def _protected(self) -> list[str]:
@@ -88,6 +97,7 @@ class GatewaySync:
         """
         found = (next((h for v, h in self._history if v <= pod.versions), None) for pod in pods)
         states = [state for state in found if state is not None]
+        self._in_pods = states if len(states) == len(pods) else ()
         if not pods or len(states) < len(pods):
             self._loaded = set() if self._error else self._loaded
             return

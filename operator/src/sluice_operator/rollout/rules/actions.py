@@ -22,7 +22,7 @@ from sluice_operator.rollout.rules.result import (
     with_event,
 )
 from sluice_operator.rollout.rules.steps import advance
-from sluice_operator.rollout.status import PauseReason, Status
+from sluice_operator.rollout.status import PauseReason, Preview, Status
 
 _CLOCK_RESTARTS = frozenset({PauseReason.INCONCLUSIVE, PauseReason.UNAPPROVED})
 """After these pauses, Resume restarts the step's timer."""
@@ -146,6 +146,8 @@ def _waits_for_user(spec: Spec, status: Status) -> bool:
 def _skip(spec: Spec, status: Status, action: Action, seen: Observation) -> RuleResult | None:
     if not _can_step(status, action):
         return None
+    if _is_at_preview(spec, status):
+        return _end_preview(spec, status, action, seen)
     result = advance(spec, status, seen.now, to=status.step + 1, by_hand=True)
     return _add_cause(result, spec, status, action, seen)
 
@@ -155,7 +157,26 @@ def _promote_full(
 ) -> RuleResult | None:
     if not _can_step(status, action):
         return None
+    if _is_at_preview(spec, status):
+        return _end_preview(spec, status, action, seen)
     return _add_cause(start_promotion(status, seen.now), spec, status, action, seen)
+
+
+def _is_at_preview(spec: Spec, status: Status) -> bool:
+    is_due = spec.strategy.preview is not None and not status.was_candidate_stable
+    return not status.step and (is_due or status.preview is not None)
+
+
+def _end_preview(spec: Spec, status: Status, action: Action, seen: Observation) -> RuleResult:
+    """Store the action. `run_preview` executes it once testers cannot affect any gate."""
+    if seen.clearance is not None and not seen.clearance.signed_off:
+        why = Message("SignOffRequired", "is not possible: the policy requires a tester's sign-off")
+        return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
+    is_full = action.verb is ActionVerb.PROMOTE_FULL
+    verb = action.verb if is_full else ActionVerb.SKIP_STEP
+    preview = replace(status.preview or Preview.skip(seen.now), action=verb)
+    ending = RuleResult(status=replace(status, preview=preview, pause=None))
+    return _add_cause(ending, spec, status, action, seen)
 
 
 def _can_step(status: Status, action: Action) -> bool:

@@ -179,7 +179,7 @@ def prepare_candidate(spec: Spec, status: Status, seen: Observation) -> RuleResu
         if status.going_back or spec.strategy.type is StrategyType.IMMEDIATE:
             return start_promotion(status, seen.now)
         if unseen := find_missing_sources(spec, seen.windows):
-            return stay(status, _format_missing_sources(name, unseen))
+            return stay(status, format_missing_sources(name, unseen))
         return advance(spec, status, seen.now, to=0)
     waited = seen.now - status.since if status.since else spec.progress_deadline * 0
     if waited > spec.progress_deadline:
@@ -189,7 +189,8 @@ def prepare_candidate(spec: Spec, status: Status, seen: Observation) -> RuleResu
     return stay(status, _format_waiting(name))
 
 
-def _format_missing_sources(name: str, errors: dict[str, str]) -> Message:
+def format_missing_sources(name: str, errors: dict[str, str]) -> Message:
+    """Describe the gates whose sources must be available before the candidate gets traffic."""
     listed = "; ".join(f"{gate}: {error}" for gate, error in errors.items())
     text = f"Waiting for metrics before sending traffic to {name}: {listed}"
     return Message(
