@@ -164,7 +164,7 @@ LedgerSettings: Any = settings_part(
     "LedgerSettings",
     Settings,
     without={
-        *("database", "tokens_file", "port", "bind"),
+        *("database", "tokens_file", "port", "bind", "subject_keys"),
         *("audit_key_file", "checkpoint_file", "checkpoint_config_map"),
     },
     instead={},
