@@ -11,7 +11,6 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import AbstractContextManager
 from datetime import UTC, datetime
-from functools import partial
 from typing import Any, ClassVar
 
 from sluice_ledger.audit.checkpoint import Checkpoint, parse_checkpoints
@@ -44,10 +43,15 @@ _MAX_SEQUENCE = 2**63 - 1
 
 _HEAD = "SELECT size, subtrees FROM audit_head"
 LOCK_HEAD = "UPDATE audit_head SET size = size RETURNING size, subtrees"
-_SELECT = """
-SELECT {columns} FROM audit_entry LEFT JOIN audit_body USING (sequence)
-WHERE {condition} ORDER BY sequence {order} LIMIT :most
+_RANGE = "sequence BETWEEN :first AND :last"
+_BACKWARDS = "sequence < :cursor AND sequence + 0 >= 0"
+"""Without statistics, as after a restore, PostgreSQL would sort all rows between two bounds."""
+_ENTRIES = """
+SELECT sequence, id, kind, time, arrived, namespace, deployment, digest, writer, commitment, leaf
+FROM audit_entry WHERE {condition} ORDER BY sequence {order} LIMIT :most
 """
+_BODIES = "FROM audit_body WHERE {}"
+_MATCHING = "sequence IN (SELECT sequence FROM audit_entry WHERE {})"
 _ENTRY_COLUMNS = AuditRecord._fields[:-2]
 _BODY_COLUMNS = ("sequence", "salt", "body")
 _NUMBERS = frozenset({"sequence", "time", "arrived"})
@@ -208,40 +212,46 @@ def select_page(
     execute: Execute, query: AuditQuery, cursor: int, namespace: str = ""
 ) -> RecordPage:
     """Return matching records, limited both in number and in size."""
-    condition, values = _build_condition(query, namespace)
+    conditions, values = _build_conditions(query, namespace)
     cursor, most = max(cursor, 0), min(query.limit or PAGE_ENTRIES, PAGE_ENTRIES)
-    first, end = (0, cursor) if query.newest_first else (cursor, 0)
-    values |= {"first": first, "last": end - 1 if end else _MAX_SEQUENCE}
-    select = partial(
-        _SELECT.format, condition=condition, order="DESC" if query.newest_first else "ASC"
+    start, order = (_BACKWARDS, "DESC") if query.newest_first else ("sequence >= :cursor", "ASC")
+    rows = execute(
+        _ENTRIES.format(condition=" AND ".join((start, *conditions)), order=order),
+        values | {"cursor": cursor or query.newest_first * _MAX_SEQUENCE, "most": most + 1},
     )
-    sizes = execute(select(columns="length(body)"), values | {"most": most + 1})
-    count = total = 0
-    for (size,) in sizes[:most]:
-        count, total = count + 1, total + (size or 0)
-        if total > PAGE_CHARACTERS:
+    if not rows:
+        return RecordPage(records=[], cursor=cursor, more=False)
+    # Two range scans cost PostgreSQL a fraction of what a join would.
+    condition = " AND ".join((_RANGE, *conditions))
+    source = _BODIES.format(_MATCHING.format(condition) if conditions else _RANGE)
+    count = min(len(rows), most)
+    while True:
+        values["first"], values["last"] = sorted((rows[0][0], rows[count - 1][0]))
+        ((size,),) = execute(f"SELECT SUM(length(body)) {source}", values)
+        if count == 1 or (size or 0) <= PAGE_CHARACTERS:
             break
-    rows = execute(select(columns=", ".join(AuditRecord._fields)), values | {"most": count})
-    records = list(map(AuditRecord._make, rows))
-    after = records[-1].sequence + (not query.newest_first) if records else cursor
-    return RecordPage(records=records, cursor=after, more=len(sizes) > count)
+        count //= 2
+    bodies = {one[0]: one[1:] for one in execute(f"SELECT sequence, salt, body {source}", values)}
+    records = [AuditRecord._make((*one, *bodies.get(one[0], (None, None)))) for one in rows[:count]]
+    after = records[-1].sequence + (not query.newest_first)
+    return RecordPage(records=records, cursor=after, more=len(rows) > count)
 
 
-def _build_condition(query: AuditQuery, namespace: str) -> tuple[str, dict[str, Any]]:
+def _build_conditions(query: AuditQuery, namespace: str) -> tuple[list[str], dict[str, Any]]:
     equal = {
         "namespace": query.namespace or namespace,
         "deployment": query.deployment,
         "digest": query.digest,
     }
     values: dict[str, Any] = {name: value for name, value in equal.items() if value}
-    conditions = ["sequence BETWEEN :first AND :last", *(f"{name} = :{name}" for name in values)]
+    conditions = [f"{name} = :{name}" for name in values]
     for name, operator, time in (("since", ">=", query.since), ("until", "<=", query.until)):
         if time:
             values[name] = to_microseconds(time)
             conditions.append(f"time {operator} :{name}")
     if kinds := {f"kind{place}": str(kind) for place, kind in enumerate(set(query.kinds))}:
         conditions.append(f"kind IN ({', '.join(f':{name}' for name in kinds)})")
-    return " AND ".join(conditions), values | kinds
+    return conditions, values | kinds
 
 
 def _add_leaf(tree: MerkleTree, event: EncodedEvent, arrived: int, writer: str) -> AuditRecord:
