@@ -5,9 +5,10 @@ from collections.abc import Callable
 from datetime import timedelta
 
 import pytest
+from sluice_core.governance import approvals
 from sluice_core.types import ActionVerb
 from sluice_kube.resources import GATE_TEMPLATE, MODEL_APPROVAL, MODEL_DEPLOYMENT
-from sluice_operator.rollout import decide
+from sluice_operator.rollout import decide, reconcile
 from sluice_operator.simulation.behaviour import Behaviour
 from support.admission.objects import template
 from support.operator.governed import PLAN, GovernedWorld, model_of, revision_of
@@ -124,4 +125,10 @@ def test_no_model_gets_a_server_or_requests_without_a_second_person(first) -> No
 def test_the_property_fails_without_the_rule(monkeypatch) -> None:
     others = tuple(rule for rule in decide.RULES if rule is not decide.require_clearance)
     monkeypatch.setattr(decide, "RULES", others)
+    monkeypatch.setattr(reconcile, "find_permitted_traffic", lambda _, status, __: status.routing)
     assert find_violation(SEEDS[0])[0]
+
+
+def test_the_property_fails_if_letter_case_makes_a_second_person(monkeypatch) -> None:
+    monkeypatch.setattr(approvals, "identify_person", str)
+    assert any(find_violation(seed)[0] for seed in SEEDS)

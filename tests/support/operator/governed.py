@@ -6,6 +6,7 @@ from typing import Any
 from sluice_core.api.gate_templates import resolve_spec
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.governance import compute_policy_digest
+from sluice_core.types import DesiredTraffic
 from sluice_kube.resources import (
     GATE_TEMPLATE,
     GOVERNANCE_POLICY,
@@ -16,6 +17,7 @@ from sluice_kube.resources import (
 from sluice_operator.controller.governance_objects import GOVERNANCE_KINDS
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.rollout.revision import build_revision
+from sluice_operator.simulation.world import World
 from typing_extensions import override
 
 from support.kube.memory_api_server import MemoryApiServer
@@ -54,12 +56,19 @@ def revision_of(version: str) -> str:
     return build_revision(NAME, Spec.model_validate(PLAN | {"model": model_of(version)})).name
 
 
+@dataclass(kw_only=True)
+class RecordingWorld(World):
+    loaded: set[str] = field(default_factory=set)
+
+    @override
+    def route(self, name: str, routing: DesiredTraffic) -> None:
+        self.loaded |= {one.uri.rpartition("/")[2] for one in routing.revisions}
+        super().route(name, routing)
+
+
 @dataclass
 class GovernedWorld(OperatorWorld):
-    """Also records every model that has ever had a server."""
-
-    loaded: set[str] = field(default_factory=set)
-    """The versions that have had a model server."""
+    world: RecordingWorld = field(default_factory=RecordingWorld)
     asked: int = 0
 
     @override
@@ -73,10 +82,10 @@ class GovernedWorld(OperatorWorld):
             self.event_handler.read(self.memory, kind, "")
         super().watch()
 
-    @override
-    def work(self) -> None:
-        super().work()
-        self.loaded |= self.running
+    @property
+    def loaded(self) -> set[str]:
+        """The versions for which the operator has ever requested a model server."""
+        return self.world.loaded
 
     @property
     def running(self) -> set[str]:

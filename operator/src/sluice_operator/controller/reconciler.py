@@ -68,6 +68,7 @@ from sluice_operator.rollout.reconcile import (
     Reconciliation,
     reconcile,
 )
+from sluice_operator.rollout.rules.clearance import find_permitted_traffic
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.timers import shift_times
 from sluice_operator.streams.clients import add_stream
@@ -391,8 +392,15 @@ class Reconciler:
         shown["traffic"] = {**shown.get("traffic", {}), "epoch": status.epoch}
         written = write_status(self._deps.cluster, self._deps.store, state, body, shown)
         state.status, state.saved = status, replace(state.saved, epoch=status.epoch)
+        engine, governed = self._deps.clients(written, spec).serving, state.governed
+        seen = Observation(
+            now=self._deps.clock(),
+            serving=engine.observe(status.deployment) if governed.clearance else ServingStatus(),
+            clearance=governed.clearance,
+            barred=governed.barred,
+        )
         try:
-            self._deps.clients(written, spec).serving.route(status.deployment, status.routing)
+            engine.route(status.deployment, find_permitted_traffic(spec, status, seen))
         except SpecError as error:  # the routing is invalid, so no write is in flight
             key = namespace_of(body), name_of(body)
             _log.info(

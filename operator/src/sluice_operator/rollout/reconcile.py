@@ -32,6 +32,7 @@ from sluice_operator.rollout.engine_failure import (
 from sluice_operator.rollout.gate_defaults import fill_gate_defaults
 from sluice_operator.rollout.gates import build_queries
 from sluice_operator.rollout.interfaces import Clients
+from sluice_operator.rollout.rules.clearance import find_permitted_traffic
 from sluice_operator.rollout.status import ALL_TRAFFIC, Status
 
 JUDGING_PHASES = frozenset({Phase.SHADOWING, Phase.PROGRESSING, Phase.BAKING})
@@ -150,7 +151,9 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
     if memory.is_settled(result) or _has_never_started(decision.status):
         return result
     try:
-        clients.serving.route(before.deployment, decision.routing)
+        clients.serving.route(
+            before.deployment, find_permitted_traffic(spec, decision.status, seen)
+        )
     except SluiceError as error:
         memory.failure = build_engine_failure(error)
         return replace(result, refused=error)

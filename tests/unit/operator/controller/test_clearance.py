@@ -4,7 +4,10 @@ from datetime import timedelta
 
 import pytest
 from sluice_core.api.status import ModelDeploymentStatus
+from sluice_core.governance import assess
+from sluice_core.phase import Phase
 from sluice_core.signing.keys import PrivateKey
+from sluice_core.types import Observation, Routes
 from sluice_kube.resources import (
     CRD,
     EVENT,
@@ -15,11 +18,21 @@ from sluice_kube.resources import (
     ROLLOUT_ACTION,
 )
 from sluice_operator.controller.metrics import Deployments
+from sluice_operator.notifications.events import Transition, build_notifications
+from sluice_operator.rollout.decide import decide
 from sluice_operator.simulation.behaviour import Behaviour
 from support.admission.objects import template
 from support.operator.governed import PLAN, GovernedWorld, model_of, revision_of
 from support.operator.world import NAMESPACE
-from support.rollout.clearance import ONLY_APPROVALS, OWNER, TESTER, VALIDATOR, digest_of
+from support.rollout.clearance import (
+    ONLY_APPROVALS,
+    OWNER,
+    TESTER,
+    VALIDATOR,
+    build_policy,
+    digest_of,
+)
+from support.rollout.specs import NOW, spec, status
 from support.signing import attest_stage, trust
 
 IMMEDIATE = {"strategy": {"type": "Immediate"}}
@@ -149,6 +162,26 @@ def test_a_candidate_that_loses_its_approval_is_withdrawn_until_it_has_one(trial
     trial.approve("v2")
     trial.until(lambda: trial.stable == "v2")
     assert all(trial.replays())
+
+
+def test_a_candidate_that_was_revoked_during_an_outage_is_not_loaded_again(trial) -> None:
+    trial.world.running, trial.world.routes = {}, Routes()
+    trial.loaded.clear()
+    trial.decide("v2", VALIDATOR, "Validator", "Revoke")
+    trial.start()
+    trial.run(10)
+    assert (trial.loaded, trial.share_of("v1")) == ({"v1"}, 100)
+
+
+def test_a_wait_is_a_notification_about_the_waiting_model() -> None:
+    own = spec(model=model_of("v2"))
+    before = status(phase=Phase.HEALTHY, candidate=None, weight=0, peak_weight=100)
+    clearance = assess((build_policy(),), "ml", "churn", own, digest_of("v2"), (), None, NOW)
+    decision = decide(own, before, Observation(now=NOW, clearance=clearance))
+    transition = Transition(spec=own, before=before, decision=decision, name_model=lambda r: r.uri)
+    (sent,) = build_notifications(transition)
+    assert (sent.type, sent.reason, sent.peak_weight) == ("waiting", "Clearance", 0)
+    assert sent.model == own.model.uri
 
 
 def test_a_loosened_template_voids_the_approval(world) -> None:

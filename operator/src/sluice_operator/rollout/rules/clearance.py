@@ -10,7 +10,7 @@ from dataclasses import replace
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.clearance import Clearance, Effect, Requirement
 from sluice_core.phase import Outcome, Phase
-from sluice_core.types import Event, Observation, Revision
+from sluice_core.types import DesiredTraffic, Event, Observation, Revision, Routes
 
 from sluice_operator.message import Message, get_code
 from sluice_operator.rollout.revision import build_revision
@@ -48,6 +48,32 @@ def enforce_clearance(
     if seen.clearance is not None and (held := _check(spec, status, seen, proposed, propose)):
         return held
     return _end_wait(status, proposed, seen)
+
+
+def find_permitted_traffic(spec: Spec, status: Status, seen: Observation) -> DesiredTraffic:
+    """Return the desired traffic without the stopped servers that must not start again.
+
+    A candidate stays in the status until its rollback has finished. After a restart of the engine,
+    that would load a model which has lost its clearance in the meantime.
+    """
+    if seen.clearance is None:
+        return status.routing
+    if status.standby is not None and status.standby.name in seen.barred:
+        status = replace(status, standby=None)
+    candidate, routes = status.candidate, seen.serving.routes or Routes()
+    if candidate is None or candidate.name in {
+        *seen.serving.ready,
+        *routes.weights,
+        *routes.mirror,
+    }:
+        return status.routing
+    is_return = status.going_back or _was_stable(status, candidate)
+    is_cleared = (
+        candidate == build_revision(status.deployment, spec) and not seen.clearance.must_stop
+    )
+    if status.phase is not Phase.ROLLING_BACK and (is_return or is_cleared):
+        return status.routing
+    return replace(status, candidate=None, weight=0, mirror=0, pause=None).routing
 
 
 def _check(
