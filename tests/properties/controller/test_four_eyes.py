@@ -28,6 +28,10 @@ CHANGES = (
     {"governance": GOVERNANCE | {"riskClass": "Low"}},
     {"gateTemplates": [{"name": "house"}]},
     {"suspend": True},
+    {
+        "strategy": PLAN["strategy"]
+        | {"steps": [{"preview": {"testers": [OWNER]}}, {"setWeight": 9}]}
+    },
 )
 NO_APPROVALS = {"approvals": {"owner": 0, "validator": 0, "tester": 0}}
 

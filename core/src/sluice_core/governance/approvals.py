@@ -47,6 +47,7 @@ class Decisions:
     policy_digest: str
     items: tuple[ModelApproval, ...]
     now: datetime
+    approve_flags: str = ""
 
     @classmethod
     def select(
@@ -176,9 +177,10 @@ class Decisions:
     ) -> Requirement:
         message = f"approved by {', '.join(one.by for one in seated)}"
         if missing := count - len(seated):
+            command = f"sluice approve {self.target} {self.approve_flags}".rstrip()
             message = (
                 f"needs {format_count(missing, 'more approval' if seated else 'approval')} from"
-                f" `sluice approve {self.target} --role {role.lower()}`"
+                f" `{command} --role {role.lower()}`"
             ) + (f", because {notes[0]}" if notes else "")
         return Requirement(
             name=f"{role}Approval",

@@ -41,6 +41,7 @@ def assess(  # noqa: PLR0913, PLR0917 - independent facts, which every caller mu
     *,
     ledger: LedgerState | None = None,
     policy_digest: str = "",
+    approve_flags: str = "",
 ) -> Clearance | None:
     """Return what the policy permits for a model, or None if no policy governs the namespace.
 
@@ -56,12 +57,15 @@ def assess(  # noqa: PLR0913, PLR0917 - independent facts, which every caller mu
         now: The current time.
         ledger: The state of the ledger. None omits the requirements on it.
         policy_digest: The rollout policy that approvals must be for. Default: that of `spec`.
+        approve_flags: The options with which `sluice approve` selects this model, for messages.
     """
     matching = select_policies(policies, namespace)
     if not matching:
         return None
     digests = digest, policy_digest or compute_policy_digest(spec)
-    decisions = Decisions.select(approvals, name, digests, now)
+    decisions = replace(
+        Decisions.select(approvals, name, digests, now), approve_flags=approve_flags
+    )
     rejections = decisions.check_rejections()
     base = Clearance(
         policy="",

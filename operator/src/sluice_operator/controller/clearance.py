@@ -12,7 +12,6 @@ from sluice_core.api.v1alpha1 import Spec
 from sluice_core.clearance import Clearance
 from sluice_core.governance import LedgerState, PackageEvidence, assess, compute_policy_digest
 from sluice_core.governance.assessment import Policy
-from sluice_core.phase import Outcome
 from sluice_core.types import Revision
 from sluice_kube.resources import Object
 
@@ -89,8 +88,9 @@ class _Assessor:
         of this revision then count under the rollout policy for which they were given.
         """
         digest = revision.digest
+        evidence = self._find_needed_evidence(digest)
         results = (
-            self._assess(digest, self._find_needed_evidence(digest), one)
+            self._assess(digest, evidence, one, is_replaced=not is_desired)
             for one in self._list_policy_digests(digest, is_desired=is_desired)
         )
         return min(results, key=lambda one: (not one.is_approved, len(one.unmet)))
@@ -107,12 +107,18 @@ class _Assessor:
         return None if release and not release.override else self.read_evidence(digest, False)  # noqa: FBT003 - a callable
 
     def _assess(
-        self, digest: str, evidence: PackageEvidence | None, policy_digest: str
+        self,
+        digest: str,
+        evidence: PackageEvidence | None,
+        policy_digest: str,
+        *,
+        is_replaced: bool = False,
     ) -> Clearance:
         found = assess(
             *(self.policies, *self.key, self.spec, digest, self.approvals, evidence, self.now),
             ledger=self.ledger,
             policy_digest=policy_digest,
+            approve_flags="--stable" if is_replaced else "",
         )
         assert found is not None
         return found
@@ -219,8 +225,7 @@ def _list_barred(assessor: _Assessor, status: Status) -> Iterator[str]:
     fallback = assessor.spec.fallback
     if fallback is None or not fallback.previous:
         return
-    promoted = (one.revision for one in status.history if one.outcome is Outcome.PROMOTED)
-    former = (status.stable, status.previous, status.standby, *promoted)
+    former = (status.stable, status.previous, status.standby, *status.promoted)
     for revision in dict.fromkeys(filter(None, former)):
         clearance = assessor.assess_served(revision, is_desired=False)
         is_kept = revision in status.routing.revisions and not clearance.is_refused

@@ -218,8 +218,12 @@ class Status:
     @property
     def was_candidate_stable(self) -> bool:
         """Whether the candidate is an earlier stable revision, which needs no testers."""
-        promoted = (one.revision for one in self.history if one.outcome is Outcome.PROMOTED)
-        return self.candidate in promoted
+        return self.candidate in self.promoted
+
+    @property
+    def promoted(self) -> tuple[Revision, ...]:
+        """The revisions that the history shows to have been stable. A return needs no approval."""
+        return tuple(one.revision for one in self.history if one.outcome is Outcome.PROMOTED)
 
     @property
     def is_previewing(self) -> bool:

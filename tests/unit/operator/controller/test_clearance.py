@@ -365,6 +365,23 @@ def test_a_high_model_without_a_preview_step_waits_for_its_tester(world) -> None
     world.until(lambda: world.stable == "v2")
 
 
+def test_a_high_model_with_a_preview_step_gets_no_clients_before_its_sign_off(world) -> None:
+    world.govern(minimumClass="High")
+    steps = [{"preview": {"testers": [TESTER]}}, {"setWeight": 10}]
+    world.deploy("v2", strategy=PLAN["strategy"] | {"steps": steps})
+    world.approve("v2")
+    world.decide("v2", VALIDATOR, "Tester")
+    for verb in ("Promote", "SkipStep", "PromoteFull"):
+        world.run(5)
+        world.act(verb, "v2")
+    world.run(5)
+    assert (world.running, world.status["traffic"]["peakWeight"]) == ({"v1", "v2"}, 0)
+    assert "approve churn --stable --role tester" in world.governance["stable"]["message"]
+    world.decide("v2", TESTER, "Tester")
+    world.until(lambda: world.stable == "v2")
+    assert all(world.replays())
+
+
 def test_a_stage_result_is_required_for_the_release_but_not_afterwards(world) -> None:
     key, now = PrivateKey.generate(), world.world.now
     classes = {"medium": ONLY_APPROVALS["medium"] | {"stage": {"minSoak": "0s"}}}

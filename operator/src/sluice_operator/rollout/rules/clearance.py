@@ -67,13 +67,13 @@ def find_permitted_traffic(spec: Spec, status: Status, seen: Observation) -> Des
         *routes.mirror,
     }:
         return status.routing
-    is_return = status.going_back or _was_stable(status, candidate)
+    is_return = status.going_back or status.was_candidate_stable
     is_cleared = (
         candidate == build_revision(status.deployment, spec) and not seen.clearance.must_stop
     )
     if status.phase is not Phase.ROLLING_BACK and (is_return or is_cleared):
         return status.routing
-    return replace(status, candidate=None, weight=0, mirror=0, pause=None).routing
+    return replace(status, candidate=None, weight=0, mirror=0, pause=None, preview=None).routing
 
 
 def _check(
@@ -89,7 +89,7 @@ def _check(
     if subject != wanted and seen.actions:  # A superseded candidate is removed before any action.
         without = replace(seen, actions=())
         return enforce_clearance(spec, status, without, propose) or propose(spec, status, without)
-    if _was_stable(status, subject):
+    if subject in status.promoted:
         return None
     if subject != status.candidate:
         unmet = _list_unmet(seen, _find_start_effects(spec, status))
@@ -115,16 +115,9 @@ def _check_running(status: Status, seen: Observation, proposed: RuleResult) -> R
     return RuleResult(status=replace(status, last_action=after.last_action), events=events)
 
 
-def _was_stable(status: Status, revision: Revision) -> bool:
-    """Return whether the revision is an earlier stable one, to which a return is always allowed."""
-    promoted = (one.revision for one in status.history if one.outcome is Outcome.PROMOTED)
-    return revision in promoted
-
-
 def _find_start_effects(spec: Spec, status: Status) -> frozenset[Effect]:
     """Return what prevents a start. Testers need a running candidate only for a preview step."""
-    steps = spec.strategy.plan
-    has_preview = status.stable is not None and bool(steps) and "preview" in steps[0].kinds
+    has_preview = status.stable is not None and spec.strategy.preview is not None
     return _ALL - {Effect.SIGN_OFF} if has_preview else _ALL
 
 
@@ -141,7 +134,8 @@ def _find_progress_effects(before: Status, after: Status) -> frozenset[Effect]:
     if after.mirror > before.mirror:
         return _ALL - {Effect.FREEZE}
     has_moved = (after.phase, after.step) != (before.phase, before.step)
-    return _TO_LOAD if has_moved else frozenset()
+    has_new_testers = set(after.routing.testers) - set(before.routing.testers)
+    return _TO_LOAD if has_moved or has_new_testers else frozenset()
 
 
 def _list_unmet(seen: Observation, effects: frozenset[Effect]) -> tuple[Requirement, ...]:
@@ -171,7 +165,7 @@ def _keep_baking(
 ) -> RuleResult | None:
     """Keep the guardrails and the rollback target while the next model cannot start."""
     unmet = _list_unmet(seen, _find_start_effects(spec, status))
-    if not unmet or wanted.name in status.rejected or _was_stable(status, wanted):
+    if not unmet or wanted.name in status.rejected or wanted in status.promoted:
         return None
     baking = bake(spec, status, seen)
     assert baking is not None
