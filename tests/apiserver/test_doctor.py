@@ -106,7 +106,7 @@ def test_the_command_for_an_empty_cluster_installs_what_was_missing(
 ) -> None:
     """The fixture has already run the command."""
     missing = {f"customresourcedefinition {name}" for name in definitions(ward.client)}
-    assert len(missing) == 8
+    assert len(missing) == 11
     expected = {f"namespace {ward.namespace}", "release sluice", *missing}
     assert set(empty) == expected | {f"customresourcedefinition {SELDON_2[0]}"}
     assert {empty[what].next_command for what in expected} == {ward.remedy.install()}

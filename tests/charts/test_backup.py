@@ -108,8 +108,8 @@ def test_a_team_backs_up_its_namespace_and_restores_nothing_cluster_scoped():
     objects = ours(ChartValues(chart="sluice", files=tuple(map(str, files))), "shop")
     words = pod_of(named(objects, "CronJob", "sluice-backup"))["containers"][0]["args"]
     assert {"s3://backups/shop", "--namespace=shop"} <= set(words)
-    (rule,) = named(objects, "ClusterRole", "sluice-backup-shop")["rules"]
-    assert rule["verbs"] == ["get", "list"]
+    rules = named(objects, "ClusterRole", "sluice-backup-shop")["rules"]
+    assert [rule["verbs"] for rule in rules] == [["get", "list"]] * 2
 
 
 def test_a_restore_without_the_values_of_the_backup_is_rejected():

@@ -209,6 +209,14 @@ def test_the_namespace_outlives_the_release_of_its_team(plane):
     assert kubectl(plane, "get", "namespace/gone", "-o", "jsonpath={.status.phase}") == "Active"
 
 
+def test_only_the_named_people_get_a_role_for_approvals():
+    sets = ("members.groups={shop}", "governance.validators.groups={model-risk}")
+    objects = rendered(ChartValues(chart="team", sets=sets), "sluice", "shop")
+    (subject,) = named(objects, "RoleBinding", "sluice-validator")["subjects"]
+    assert (subject["kind"], subject["name"]) == ("Group", "model-risk")
+    assert not {"sluice-owner", "sluice-emergency"} & {one["metadata"]["name"] for one in objects}
+
+
 def test_a_quota_is_written_as_kubernetes_reads_it():
     values = ChartValues(chart="team", sets=("quota.pods=2000000", "quota.limits\\.memory=null"))
     hard = named(rendered(values, "sluice", "shop"), "ResourceQuota", "team")["spec"]["hard"]

@@ -137,7 +137,8 @@ def _list_sections(request: ApprovalRequest) -> Iterator[RenderableType]:
         yield Text("\n".join(notes), style="yellow")
     yield render_table(("rollout policy", ""), request.rollout_policy.items())
     conditions = ((one.name, "yes" if one.met else "NO", one.message) for one in request.conditions)
-    yield render_table(("condition", "met", "details"), conditions)
+    if request.conditions:
+        yield render_table(("condition", "met", "details"), conditions)
     head, *rows = request.list_decisions()
     if rows:
         yield render_table(head, rows)

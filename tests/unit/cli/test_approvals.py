@@ -15,6 +15,7 @@ from sluice.services.approvals import requests
 from sluice_components.register.signatures import sign_package, write_signature
 from sluice_core.phase import Phase
 from sluice_core.signing.keys import PrivateKey
+from sluice_core.types import ActionVerb
 from sluice_kube.resources import MODEL_APPROVAL, MODEL_ATTESTATION
 from sluice_operator.laptop.lock import hold_lock
 from sluice_package.package import ModelPackage
@@ -254,6 +255,23 @@ def test_without_a_policy_nothing_is_attached_or_approved(site, models):
     assert site.count(MODEL_ATTESTATION) == 0
     assert_code(site.decide("approve", "owner", OWNER).stderr, "NotGoverned", "rollout promote")
     assert_code(site.run("delete governancepolicy/production").stderr, "ObjectNotFound")
+
+
+def test_a_tester_decides_about_a_preview_without_a_policy(site, models):
+    site.run("delete governancepolicy/production")
+    site.deploy(models[0])
+    site.laptop.until(Phase.HEALTHY)
+    steps = [{"preview": {"testers": ["qa"]}}, *PLAN["strategy"]["steps"]]
+    site.deploy(models[1], strategy={"type": "Canary", "steps": steps})
+    site.laptop.until(Phase.PROGRESSING).run(2)
+    assert "TesterApproval" in site.run("approvals").stdout
+    assert_code(site.decide("approve", "owner", OWNER).stderr, "NotGoverned", "tester")
+    assert site.decide("reject", "tester", "tester@example.com").returncode == 0
+    site.laptop.until(Phase.ROLLED_BACK)
+    assert site.client.approvals() == []
+    assert site.decide("approve", "tester", "tester@example.com").returncode == 0
+    site.laptop.home.ask(NAME, ActionVerb.RETRY, site.laptop.status.rejected[-1], "")
+    assert site.laptop.until(Phase.HEALTHY).status.stable.uri == models[1]["uri"]
 
 
 def test_apply_guards_local_policies_and_approvals(site):

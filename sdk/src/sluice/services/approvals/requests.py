@@ -201,7 +201,7 @@ def read_subject(place: Namespace, name: str, *, stable: bool) -> tuple[Object, 
         raise SpecError(f"{name} {missing}, so there is nothing to decide", code="NoRevision")
     raise SpecError(
         f"{name} needs no approval, because no GovernancePolicy governs the namespace"
-        f" {place.rollouts.namespace} and no preview is waiting. To pass an approval step, run"
+        f" {place.rollouts.namespace} and it has no preview step. To pass an approval step, run"
         f" {format_hint(place.target, 'rollout', 'promote', name)}",
         code="NotGoverned",
     )
@@ -251,18 +251,17 @@ def _find_stable(body: Object) -> Subject | None:
 
 
 def _find_previewed(place: Namespace, body: Object) -> Subject | None:
-    """Return the candidate of a preview step that no policy governs."""
-    status = body.get("status") or {}
-    candidate = status.get("candidate")
-    if not candidate or not status.get("preview") or not is_up_to_date(body):
+    """Return the model of a preview that no policy governs, also after a tester's rejection."""
+    steps, model = body["spec"]["strategy"].get("steps", ()), find_desired(body)
+    if not any("preview" in step for step in steps) or model is None or not is_up_to_date(body):
         return None
-    is_waiting = status["preview"]["stage"] in {"Opening", "Open"}
+    status = body["status"]
+    is_waiting = (status.get("preview") or {}).get("stage") in {"Opening", "Open"}
+    sign_off = Condition(name="TesterApproval", met=False, message=status["message"])
     return Subject(
-        model=Model(uri=candidate["uri"], digest=candidate.get("digest", "")),
+        model=model,
         policy_digest=compute_policy_digest(place.resolve_spec(body)),
-        conditions=(
-            Condition(name="TesterApproval", met=not is_waiting, message=status["message"]),
-        ),
+        conditions=(sign_off,) if is_waiting else (),
     )
 
 
