@@ -49,6 +49,14 @@ from .services.approvals.results import Decision as Decision
 from .services.approvals.results import DecisionResult as DecisionResult
 from .services.approvals.results import ModelEvidence as ModelEvidence
 from .services.audit_log.verification import AuditVerification as AuditVerification
+from .services.audit_trail.dossier import Dossier as Dossier
+from .services.audit_trail.results import AuditedDeployment as AuditedDeployment
+from .services.audit_trail.results import AuditedModel as AuditedModel
+from .services.audit_trail.results import AuditGap as AuditGap
+from .services.audit_trail.results import ExceptionList as ExceptionList
+from .services.audit_trail.results import ModelTrace as ModelTrace
+from .services.audit_trail.results import RequestTrace as RequestTrace
+from .services.audit_trail.results import ServingHistory as ServingHistory
 from .services.features.results import FeatureValues as FeatureValues
 from .services.features.results import FeatureView as FeatureView
 from .services.model_version import ModelVersion as ModelVersion

@@ -2,6 +2,7 @@
 
 from sluice._approvals import Approvals
 from sluice._audit_log import AuditLogIntegrity
+from sluice._audit_trail import AuditQuestions
 from sluice._batches import Batches
 from sluice._deployments import Deployments
 from sluice._features import Features
@@ -27,6 +28,7 @@ class Client(
     Notifications,
     Operations,
     AuditLogIntegrity,
+    AuditQuestions,
 ):
     """A client for one installation of Sluice: local mode, or a namespace of a cluster.
 

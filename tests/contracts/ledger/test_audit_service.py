@@ -2,9 +2,10 @@
 
 import json
 from contextlib import closing
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 
 import pytest
+from sluice_core.types import Revision
 from sluice_ledger.audit import AuditKind, AuditQuery
 from sluice_ledger.audit.copies import read_checkpoints
 from sluice_ledger.audit.log_file import export_pages
@@ -12,9 +13,12 @@ from sluice_ledger.audit.verify import verify_log
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.postgres.store import PostgresLedger, utc_today
 from sluice_ledger.server.auth import token_digest
+from sluice_operator.controller.audit.events import build_traffic_event
+from sluice_operator.rollout.status import Status
 from support.cli.command_line import sluice
 from support.eventually import eventually
 from support.ledger.audit import SECRET, build_event, list_ids
+from support.ledger.rows import answered
 from support.ledger.service import TOKENS, service, token_of, tokens_file
 from support.ledger.world import new_database
 
@@ -49,6 +53,19 @@ def test_each_token_writes_only_its_own_kinds(address):
         "privacy": ["erasure"],
         "recorder": ["training"],
     }
+
+
+def test_an_auditor_traces_a_request_in_its_namespace(address, tmp_path):
+    with address.ledger() as everyone:
+        for namespace, version in (("depot", "1"), ("mill", "2")):
+            revision = Revision(name=f"churn-{version}", uri=f"models:/churn/{version}")
+            status = Status(deployment="churn", stable=revision, epoch=1)
+            event = build_traffic_event("uid", status, None, datetime.fromtimestamp(0, UTC))
+            everyone.in_namespace(namespace).append_audit([event])
+            everyone.in_namespace(namespace).append_predictions([answered("r1", revision.name)])
+    line = ("audit", "request", "r1", "--ledger", f"{address.url}?namespace=mill", "-o", "json")
+    found = json.loads(sluice(tmp_path, *line, SLUICE_LEDGER_TOKEN=token_of("auditor")).stdout)
+    assert [one["deployment"]["models"][0]["model"] for one in found["predictions"]] == ["churn/2"]
 
 
 def test_a_limited_token_stays_in_its_namespace(address):

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 from sluice.services.target import Target
 
+from sluice_cli.commands import audit_questions
 from sluice_cli.commands.ledger import LedgerOption
 from sluice_cli.options import Output, OutputOption, with_target_excluding
 
@@ -13,6 +14,7 @@ if TYPE_CHECKING:
     from sluice.services.audit_log.verification import AuditVerification
 
 app = typer.Typer(help="Inspect and verify the audit log.", no_args_is_help=True)
+app.add_typer(audit_questions.app)
 ReasonOption = Annotated[str, typer.Option("--reason", help="the reason, which the log keeps")]
 
 

@@ -59,7 +59,7 @@ class _Verifier:
         self._tree = MerkleTree()
         self._is_broken = False
         """Whether a problem has made all later roots meaningless."""
-        self._next = self._count = self._redacted = self._signed = 0
+        self._next = self._count = self._redacted = self._signed = self._gaps = 0
         self._bodiless: set[int] = set()
         self._keys: list[PublicKey] = []
         self._key_entry = 0
@@ -75,6 +75,7 @@ class _Verifier:
             if record.sequence != self._next:
                 self._report_order(record.sequence)
             self._next = max(self._next, record.sequence + 1)
+            self._gaps += record.kind == AuditKind.GAP
             tree.append(self._check_record(record))
             if tree.size in self._kept_sizes and not self._is_broken:
                 self._roots[tree.size] = tree.compute_root()
@@ -90,6 +91,11 @@ class _Verifier:
         self._break(ProblemKind.UNREADABLE, self._next, message)
 
     def conclude(self) -> Verdict:
+        if self._gaps:
+            self._warnings.append(
+                f"The log records {self._gaps} {'gap' if self._gaps == 1 else 'gaps'} in which"
+                " events are missing. See `sluice audit log --kind gap`."
+            )
         for sequence in sorted(self._bodiless)[:MAX_PROBLEMS]:
             message = f"The body of entry {sequence} was deleted without a recorded redaction."
             self._problems.append(_build(ProblemKind.BODY_DELETED, sequence, message))

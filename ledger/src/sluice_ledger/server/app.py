@@ -67,7 +67,9 @@ def make_app(service: Service) -> FastAPI:
     )
     for record_type in RECORD_TYPES:
         _add_write_route(app, service, record_type)
-    add_query_routes(app, service.connection, Depends(require_scope(service, Scope.READ)))
+    reading = Depends(require_scope(service, Scope.READ))
+    auditing = Depends(require_scope(service, Scope.READ, Scope.AUDIT))
+    add_query_routes(app, service.connection, reading, auditing)
 
     @app.get(api_types.RETENTION, dependencies=[Depends(require_scope(service, Scope.READ))])
     def retention() -> api_types.RetentionOut:

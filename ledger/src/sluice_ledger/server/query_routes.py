@@ -9,15 +9,17 @@ from fastapi.responses import Response
 from pydantic import BaseModel, TypeAdapter, create_model
 
 from sluice_ledger import api_types
-from sluice_ledger.queries import QUERIES, Query
+from sluice_ledger.queries import QUERIES, Query, RequestQuery
 from sluice_ledger.server.database import LedgerConnection
 from sluice_ledger.server.handling import NamespaceField
 
 
-def add_query_routes(app: FastAPI, connection: LedgerConnection, allowed: Any) -> None:
-    """Add all query routes. `allowed` is the dependency that checks read access."""
+def add_query_routes(
+    app: FastAPI, connection: LedgerConnection, allowed: Any, auditing: Any
+) -> None:
+    """Add all query routes. `allowed` checks read access, and `auditing` also admits auditors."""
     for kind in QUERIES:
-        _add_query(app, connection, kind, allowed)
+        _add_query(app, connection, kind, auditing if kind is RequestQuery else allowed)
 
     @app.get(api_types.ARRIVAL, dependencies=[allowed])
     def arrival() -> api_types.ArrivalOut:

@@ -2,7 +2,9 @@
 
 import pytest
 from sluice_core.controller.leader_election import LeaderElector
-from sluice_kube.resources import EVENT, LEASE, MODEL_DEPLOYMENT
+from sluice_kube.resources import EVENT, LEASE, MODEL_APPROVAL, MODEL_DEPLOYMENT
+from sluice_ledger.audit import AuditQuery
+from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.controller.manager import STUCK_SECONDS, Operator
 from sluice_operator.controller.reconciler import Dependencies
 from sluice_operator.controller.settings import Settings
@@ -11,12 +13,13 @@ from sluice_operator.simulation.world import World
 from support.kube.memory_api_server import MemoryApiServer
 from support.messages import assert_message
 from support.operator.world import CANARY, KEY, NAME, NAMESPACE
+from support.rollout.clearance import OWNER, approval_body, digest_of
 
 
 class Replica:
     """An operator with a manual clock, whose threads are not started."""
 
-    def __init__(self) -> None:
+    def __init__(self, open_ledger=None) -> None:
         self.memory = MemoryApiServer()
         self.seconds = 0.0
         self.elector = LeaderElector(self.memory, "sluice", "sluice-operator", "me", self.clock)
@@ -25,6 +28,7 @@ class Replica:
             settings=Settings(identity="me"),
             cluster=self.memory,
             recorder_cluster=self.memory,
+            open_ledger=open_ledger,
             leadership=self.elector,
             build_dependencies=lambda cluster, store, pending_actions: Dependencies(
                 cluster=cluster,
@@ -59,6 +63,25 @@ def replica():
     }
     replica.memory.create(MODEL_DEPLOYMENT, body)
     return replica
+
+
+def test_only_the_leader_writes_the_audit_log(tmp_path):
+    replica = Replica(lambda namespace: SqliteLedger(tmp_path / "db").in_namespace(namespace))
+    spec = {"model": {"uri": "s3://models/v1"}} | CANARY
+    metadata = {"name": NAME, "namespace": NAMESPACE}
+    replica.memory.create(MODEL_DEPLOYMENT, {"metadata": metadata, "spec": spec})
+    rejection = approval_body((digest_of("1"), digest_of("2")), OWNER, "Owner", "Reject")
+    replica.memory.create(MODEL_APPROVAL, rejection | {"metadata": metadata})
+    audit = replica.operator._dependencies.audit
+    replica.read()
+    audit.run_once()
+    assert not (tmp_path / "db").exists()
+    replica.lead()
+    replica.operator.reconciler.reconcile(KEY)
+    audit.run_once()
+    with SqliteLedger(tmp_path / "db") as ledger:
+        entries = ledger.read_audit(AuditQuery(namespace=NAMESPACE)).entries
+    assert sorted(one.kind for one in entries) == ["approval", "deployment", "traffic"]
 
 
 def test_a_replica_is_unready_until_the_initial_sync_is_done(replica):

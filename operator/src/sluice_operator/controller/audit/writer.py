@@ -191,7 +191,16 @@ class AuditWriter:
         finally:
             with self._lock:
                 self._lock.wait_for(self._is_flushed, FLUSH_SECONDS)
-            self._queue.close()
+            self.close()
+
+    def close(self) -> None:
+        """Stop sending, and close the connections that are not in use."""
+        self._queue.close()
+        with self._lock:
+            idle = [lane for lane in self._lanes.values() if lane.busy_since is None]
+            self._lanes.clear()
+        for lane in idle:
+            lane.sender.close()
 
     def run_once(self) -> None:
         """Send all that is due, in the calling thread."""
@@ -239,8 +248,11 @@ class AuditWriter:
             self._serve(key)
 
     def _serve(self, key: Key) -> None:
-        if (lane := self._lanes.get(key[0])) is not None:
-            lane.busy_since, problem, known = self._clock(), "", len(lane.approvals)
+        with self._lock:
+            if (lane := self._lanes.get(key[0])) is not None:
+                lane.busy_since = self._clock()
+        if lane is not None:
+            problem, known = "", len(lane.approvals)
             try:
                 self._deliver(key[0], lane)
             except (LedgerError, SluiceError) as error:

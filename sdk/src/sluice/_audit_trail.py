@@ -1,0 +1,139 @@
+"""Questions about the audit log."""
+
+from collections.abc import Iterable
+from datetime import date, datetime
+from typing import TYPE_CHECKING
+
+from sluice._base import ClientBase, PathLike, make_absolute
+from sluice._boundary import public
+
+if TYPE_CHECKING:
+    from sluice_ledger.audit import AuditEntry
+
+    from sluice.services.audit_trail.dossier import Dossier
+    from sluice.services.audit_trail.results import (
+        ExceptionList,
+        ModelTrace,
+        RequestTrace,
+        ServingHistory,
+    )
+    from sluice.services.audit_trail.trail import AuditSource
+
+Moment = datetime | date | str
+
+
+class AuditQuestions(ClientBase):
+    """The methods of `Client` that answer questions from the audit log.
+
+    A time is a `datetime`, a `date`, or a text such as `2026-03-01 14:30 UTC` or `3h ago`. Without
+    a zone, it is in local time. Each result lists what the log cannot show in its `gaps`.
+    """
+
+    def _find_audit_source(self) -> "AuditSource":
+        from sluice.services.audit_trail.trail import AuditSource
+
+        return AuditSource(target=self._target, workspace=self._workspace)
+
+    @public
+    def audit_inventory(self) -> "ServingHistory":
+        """Return the models that serve now, with their owners, risk classes and approvers."""
+        from sluice.services.audit_trail.questions import list_inventory
+
+        return list_inventory(self._find_audit_source())
+
+    @public
+    def audit_at(self, time: Moment, *, deployment: str | None = None) -> "ServingHistory":
+        """Return the models that served at a time or on a day. Without a zone, it is local time."""
+        from sluice.services.audit_trail.questions import find_serving
+        from sluice.services.audit_trail.times import parse_period
+
+        return find_serving(self._find_audit_source(), parse_period(time), deployment)
+
+    @public
+    def audit_request(self, request_id: str, *, deployment: str | None = None) -> "RequestTrace":
+        """Trace a prediction back to its model, approvals, training run and data.
+
+        Raises:
+            NotFoundError: The ledger has no prediction with this request ID.
+        """
+        from sluice.services.audit_trail.questions import trace_request
+
+        return trace_request(self._find_audit_source(), request_id, deployment)
+
+    @public
+    def audit_model(self, model: str, *, deployment: str | None = None) -> "ModelTrace":
+        """Return who trained and approved a model, given its `models:/` URI, revision or digest."""
+        from sluice.services.audit_trail.questions import trace_model
+
+        return trace_model(self._find_audit_source(), model, deployment)
+
+    @public
+    def audit_exceptions(
+        self,
+        *,
+        deployment: str | None = None,
+        since: Moment | None = None,
+        until: Moment | None = None,
+    ) -> "ExceptionList":
+        """Return overrides, skipped steps, manual promotions and unapproved stable models."""
+        from sluice.services.audit_trail.questions import list_exceptions
+        from sluice.services.audit_trail.times import parse_range
+
+        return list_exceptions(self._find_audit_source(), deployment, *parse_range(since, until))
+
+    @public
+    def audit_entries(
+        self,
+        *,
+        deployment: str | None = None,
+        kinds: str | Iterable[str] = (),
+        model: str | None = None,
+        since: Moment | None = None,
+        until: Moment | None = None,
+        limit: int | None = None,
+    ) -> "list[AuditEntry]":
+        """Return the matching entries in the order of the log, or only the last `limit`."""
+        from sluice.services.audit_trail.questions import EntryFilter, read_entries
+        from sluice.services.audit_trail.times import parse_range
+
+        start, end = parse_range(since, until)
+        wanted = EntryFilter(
+            name=deployment or "",
+            kinds=(kinds,) if isinstance(kinds, str) else tuple(kinds),
+            model=model or "",
+            since=start,
+            until=end,
+            limit=limit or 0,
+        )
+        return read_entries(self._find_audit_source(), wanted)
+
+    @public
+    def export_dossier(
+        self,
+        name: str,
+        to: PathLike,
+        *,
+        model: str | None = None,
+        timezone: str | None = None,
+        log: bool = True,
+    ) -> "Dossier":
+        """Write a printable dossier of a deployment's model. It is not a conformity assessment.
+
+        Args:
+            name: The name of the deployment.
+            to: A new or empty folder.
+            model: A `models:/` URI, revision or digest. Defaults to the last stable model.
+            timezone: The zone of the page's times, such as `UTC`. Defaults to local time.
+            log: Whether to include the log for offline verification. It has all deployments.
+        """
+        from sluice.services.audit_trail.dossier import DossierOptions, export_dossier
+        from sluice.services.audit_trail.times import parse_zone
+
+        options = DossierOptions(
+            name=name,
+            folder=make_absolute(to),
+            model=model or "",
+            zone=parse_zone(timezone),
+            with_log=log,
+        )
+        return export_dossier(self._find_audit_source(), options)

@@ -1,0 +1,1 @@
+"""Answers questions about deployments and models from the audit log."""

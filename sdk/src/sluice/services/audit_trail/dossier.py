@@ -1,0 +1,261 @@
+"""Writes a deployment's dossier: a page, the same content as JSON, and the log to verify it."""
+
+import json
+import shlex
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, tzinfo
+from importlib.resources import files
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Final
+
+from jinja2 import Environment, StrictUndefined
+from pydantic_core import to_jsonable_python
+from sluice_core.api.incident import Incident
+from sluice_core.governance.evidence import read_package_files
+from sluice_core.types import REGISTRY_PREFIX
+from sluice_kube.resources import MODEL_ATTESTATION
+from sluice_ledger.audit import AuditKind
+from sluice_ledger.audit.verdict import AuditProblem, ProblemKind
+from sluice_ledger.errors import LedgerError
+from sluice_package.layout import LINEAGE, METRICS
+
+from sluice.errors import InvalidInputError, NotFoundError
+from sluice.services.audit_log.checkpoints import load_kept_checkpoints, make_checkpoint
+from sluice.services.audit_log.verification import AuditVerification, download_log, verify_file
+from sluice.services.audit_trail import wording
+from sluice.services.audit_trail.exceptions import find_exceptions
+from sluice.services.audit_trail.history import DeploymentHistory
+from sluice.services.audit_trail.questions import find_present, resolve_model
+from sluice.services.audit_trail.results import AuditedModel, AuditGap, AuditResult
+from sluice.services.audit_trail.sections import MAX_ROWS, Material, Plain, build_sections
+from sluice.services.audit_trail.trail import AuditSource, AuditTrail, open_trail
+from sluice.services.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.monitor.incidents import read_incidents
+from sluice.services.notices import warn
+from sluice.services.rollouts import open_rollouts
+
+PAGE: Final = "dossier.html"
+CONTENT: Final = "dossier.json"
+LOG: Final = "audit-log.jsonl"
+CHECKPOINTS: Final = "checkpoints.txt"
+DISCLAIMER: Final = (
+    "This dossier lists what Sluice has recorded, in the order of Annex IV of the EU AI Act. It is"
+    " not a conformity assessment, and it does not show that any law or standard is met."
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DossierOptions:
+    """What to export, and where."""
+
+    name: str
+    folder: Path
+    model: str = ""
+    """A digest, URI or revision. Defaults to the last stable model."""
+    zone: tzinfo | None = None
+    with_log: bool = True
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Dossier(AuditResult):
+    """An exported dossier.
+
+    Attributes:
+        page: The HTML file. The other files are in the same folder.
+        digest: The digest of the model that it describes.
+        verified: Whether the log passed verification.
+        gaps: What Sluice can record, but does not have.
+    """
+
+    page: Path
+    files: tuple[str, ...]
+    digest: str
+    verified: bool
+    gaps: tuple[str, ...]
+
+
+def export_dossier(source: AuditSource, options: DossierOptions) -> Dossier:
+    """Write a dossier to a new or empty folder. A failed export leaves no files.
+
+    Raises:
+        InvalidInputError: The folder is in use.
+        NotFoundError: The log does not have the deployment or the model.
+    """
+    folder = options.folder
+    if folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
+        raise InvalidInputError(
+            f"{folder} already exists and is not an empty folder; choose another name",
+            code="FileExists",
+        )
+    with open_trail(source, options.name) as trail:
+        material, gaps = _collect(trail, options), trail.list_gaps(None, None)
+    folder.parent.mkdir(parents=True, exist_ok=True)
+    with TemporaryDirectory(dir=folder.parent, prefix=".sluice-") as scratch:
+        made = Path(scratch)
+        verification = _copy_log(source, made)
+        if not options.with_log:
+            for file in list(made.iterdir()):
+                file.unlink()
+        content = _build_content(material, gaps, verification, made)
+        text = json.dumps(to_jsonable_python(content, inf_nan_mode="strings"), indent=2)
+        (made / CONTENT).write_text(f"{text}\n", encoding="utf-8")
+        (made / PAGE).write_text(_render(content, material.words), encoding="utf-8")
+        folder.mkdir(exist_ok=True)
+        names = tuple(file.replace(folder / file.name).name for file in sorted(made.iterdir()))
+    return Dossier(
+        page=folder / PAGE,
+        files=names,
+        digest=material.model.digest,
+        verified=verification.passed,
+        gaps=tuple(content["gaps"]),
+    )
+
+
+def _collect(trail: AuditTrail, options: DossierOptions) -> Material:
+    if len(trail.histories) > 1:
+        raise InvalidInputError(
+            f"several namespaces have a deployment {options.name}; add ?namespace=NAME to the"
+            f" ledger's URL, for one of {', '.join(key[0] for key in trail.histories)}",
+            code="AmbiguousDeployment",
+        )
+    (history,) = trail.histories.values()
+    digest = resolve_model(trail, options.model) if options.model else ""
+    revision = history.find_model(digest) if digest else _find_last_stable(history)
+    if revision is None:
+        command = trail.source.target.format_command("audit", "log", "--deployment", options.name)
+        raise NotFoundError(
+            f"the audit log has no {options.model or 'model'} in the deployment {options.name}; see"
+            f" `{command}`",
+            code="ModelVersionNotFound",
+        )
+    deployment = history.describe_last_use(revision, find_present(trail))
+    (model,) = deployment.models
+    ends = [
+        one.time
+        for one in history.select(AuditKind.VERDICT)
+        if one.data.get("revision") == model.revision
+    ]
+    material = Material(
+        history=history,
+        deployment=deployment,
+        model=model,
+        spec=history.find_spec(ends[-1] if ends else None).get("spec", {}),
+        exceptions=find_exceptions(trail),
+        words=wording.Wording(options.zone),
+    )
+    incidents, problems = _read_incidents(trail.source, options.name)
+    material = replace(material, incidents=incidents, incident_problems=problems)
+    try:
+        lineage, evaluation = _read_package(trail.source, model)
+    except KNOWN_ERRORS as error:
+        return replace(material, package_problem=format_message(error))
+    return replace(material, lineage=lineage, evaluation=evaluation)
+
+
+def _find_last_stable(history: DeploymentHistory) -> Plain | None:
+    traffic = reversed(history.select(AuditKind.TRAFFIC))
+    return next((one.data["revisions"][0] for one in traffic if one.data.get("revisions")), None)
+
+
+def _read_incidents(source: AuditSource, name: str) -> tuple[Sequence[Incident], Sequence[str]]:
+    if source.url:
+        return (), ("only the ledger was read",)
+    try:
+        return read_incidents(open_rollouts(source.target), name)
+    except KNOWN_ERRORS as error:
+        return (), (format_message(error),)
+
+
+def _read_package(source: AuditSource, model: AuditedModel) -> tuple[Plain, Plain]:
+    """Return a package's lineage and evaluation, checked against its digest.
+
+    An attestation is preferred, because an auditor may have no access to the registry.
+    """
+    if not model.digest:
+        raise NotFoundError(
+            "the log has no digest to check it against", code="ModelVersionNotFound"
+        )
+    if attested := _find_attested(source, model.digest):
+        return attested.get(LINEAGE, {}), attested.get(METRICS, {})
+    from sluice.services.attestations import open_stored  # noqa: PLC0415 - slow to import
+    from sluice.services.registry_access import open_registry  # noqa: PLC0415 - slow to import
+
+    named = None if model.uri.startswith(REGISTRY_PREFIX) else ""
+    with (
+        open_registry(source.target, source.workspace, named) as registry,
+        open_stored(model.uri, registry, model.digest) as stored,
+    ):
+        return stored.package.lineage, stored.package.metrics
+
+
+def _find_attested(source: AuditSource, digest: str) -> Plain | None:
+    try:
+        rollouts = open_rollouts(source.target)
+        specs = [
+            one["spec"] for one in rollouts.cluster.list(MODEL_ATTESTATION, rollouts.namespace)
+        ]
+        found = next((s for s in specs if (s["digest"], s["type"]) == (digest, "Package")), None)
+        return read_package_files(found["content"], digest) if found else None
+    except KNOWN_ERRORS:  # the registry may have it
+        return None
+
+
+def _copy_log(source: AuditSource, folder: Path) -> AuditVerification:
+    """Copy the log and its checkpoints, and verify the copies."""
+    kept = {} if source.url else load_kept_checkpoints(source.target)
+    notes = [one.note for found in kept.values() for one in found]
+    try:
+        notes.append(make_checkpoint(source.target, source.url, None).checkpoint.note)
+    except LedgerError as error:
+        warn(f"cannot sign the newest entries: {error}")
+    if notes:
+        (folder / CHECKPOINTS).write_text("\n".join(dict.fromkeys(notes)), encoding="utf-8")
+    try:
+        download_log(source.target, source.url, folder / LOG)
+    except LedgerError as error:
+        if error.code != "NamespaceForbidden":
+            raise
+        problem = AuditProblem(kind=ProblemKind.UNREADABLE, entry=0, message=str(error))
+        counts = {"entries": 0, "redacted": 0, "signed": 0, "confirmed": 0}
+        return AuditVerification(**counts, kept_in=(), key="", problems=(problem,), warnings=())
+    return verify_file(folder / LOG, [folder / CHECKPOINTS] if notes else [], [])
+
+
+def _build_content(
+    material: Material, gaps: Sequence[AuditGap], verification: AuditVerification, folder: Path
+) -> dict[str, Any]:
+    sections = build_sections(material)
+    record_gaps = [
+        *(f"The log did not pass verification: {one.message}" for one in verification.problems),
+        *(f"{material.words.format_gap(replace(one, deployment=''))}." for one in gaps),
+    ]
+    if verification.passed and not verification.signed:
+        record_gaps.append("The log has no signed checkpoint.")
+    command = ["sluice", "audit", "verify", "--file", LOG]
+    if (folder / CHECKPOINTS).exists():
+        command += ("--checkpoint", CHECKPOINTS, "--key", verification.key)
+    return {
+        "disclaimer": DISCLAIMER,
+        "exported": datetime.now(UTC),
+        "deployment": material.deployment,
+        "gaps": [*(gap for one in sections for gap in one.gaps), *record_gaps],
+        "sections": sections,
+        "exceptions": material.exceptions,
+        "record": {
+            "gaps": record_gaps,
+            "verification": {**verification.to_dict(), "kept_in": ()},
+            "command": shlex.join(command) if (folder / LOG).exists() else "",
+        },
+        "lineage": material.lineage,
+        "evaluation": material.evaluation,
+    }
+
+
+def _render(content: Plain, words: wording.Wording) -> str:
+    environment = Environment(autoescape=True, undefined=StrictUndefined)
+    template = environment.from_string(
+        (files("sluice.services.audit_trail") / "dossier.html.jinja").read_text(encoding="utf-8")
+    )
+    return template.render(**content, words=words, wording=wording, max_rows=MAX_ROWS)

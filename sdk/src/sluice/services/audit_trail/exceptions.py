@@ -1,0 +1,86 @@
+"""Finds the departures from the usual release process in a log."""
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Final
+
+from sluice_core.types import ActionVerb
+from sluice_ledger.audit import AuditEntry, AuditKind, AuditQuery
+
+from sluice.services.audit_trail.history import DeploymentHistory, order
+from sluice.services.audit_trail.results import RecordedException
+from sluice.services.audit_trail.trail import AuditTrail
+
+_WAIVERS: Final = frozenset({ActionVerb.SKIP_STEP, ActionVerb.PROMOTE_FULL, ActionVerb.PROMOTE})
+"""`Promote` can also end a pause after an inconclusive analysis."""
+_COMMAND: Final = re.compile(r" from `[^`]*`")
+_UNAPPROVED: Final = frozenset({"Unapproved", "Lapsed"})
+
+
+def find_exceptions(trail: AuditTrail) -> list[RecordedException]:
+    """Return all exceptions, oldest first."""
+    found = list(_list_removed_policies(trail))
+    for history in trail.histories.values():
+        found += (*_list_waivers(history), *_list_immediate(history), *_list_unapproved(history))
+    return sorted(found, key=lambda one: (one.time, one.entry))
+
+
+def _list_waivers(history: DeploymentHistory) -> Iterator[RecordedException]:
+    for entry in history.select(AuditKind.OVERRIDE):
+        model = history.find_model(entry.digest)
+        yield _build(entry, "Override", model, entry.data.get("reason", ""), entry.actor)
+    for entry in history.select(AuditKind.ACTION):
+        data = entry.data
+        if "verb" not in data:
+            yield _build(entry, "UnknownAction", None, data.get("message", "redacted"))
+        elif data["verb"] in _WAIVERS and data.get("state") == "Done":
+            model = history.find_revision(data["revision"])
+            yield _build(entry, data["verb"], model, data["reason"], entry.actor)
+
+
+def _list_immediate(history: DeploymentHistory) -> Iterator[RecordedException]:
+    specs = history.select(AuditKind.DEPLOYMENT)
+    for entry in history.select(AuditKind.VERDICT):
+        if entry.data.get("code") == "AllStepsDone" and specs and specs[0].time <= entry.time:
+            strategy = history.find_spec(entry.time).get("spec", {}).get("strategy", {})
+            if strategy.get("type") == "Immediate":
+                reason = "The strategy Immediate replaced the stable model without analysis steps"
+                yield _build(entry, "ImmediatePromotion", entry.data, reason)
+
+
+def _list_unapproved(history: DeploymentHistory) -> Iterator[RecordedException]:
+    last = None
+    for entry in history.select(AuditKind.CLEARANCE):
+        stable = entry.data.get("stable") or {}
+        state = stable.get("digest", ""), stable.get("state")
+        if state[1] in _UNAPPROVED and state != last:
+            model = history.find_model(state[0]) if state[0] else None
+            reason = _COMMAND.sub("", stable.get("message", ""))
+            yield _build(entry, "UnapprovedStable", model or {}, reason)
+        last = last if state[1] == "Unknown" else state
+
+
+def _list_removed_policies(trail: AuditTrail) -> Iterator[RecordedException]:
+    namespaces = {namespace for namespace, _ in trail.histories}
+    last: dict[str, Iterable[Mapping[str, Any]]] = {}
+    for entry in sorted(trail.read(AuditQuery(kinds=(AuditKind.POLICY,))), key=order):
+        before, last[entry.namespace] = last.get(entry.namespace), entry.data.get("policies", ())
+        if before and not last[entry.namespace] and entry.namespace in namespaces:
+            names = ", ".join(one["name"] for one in before)
+            yield _build(entry, "PolicyRemoved", None, f"{names} no longer governs the namespace")
+
+
+def _build(
+    entry: AuditEntry, kind: str, model: Mapping[str, Any] | None, reason: str, by: str = ""
+) -> RecordedException:
+    return RecordedException(
+        time=entry.time,
+        kind=kind,
+        namespace=entry.namespace,
+        deployment=entry.deployment,
+        model=model.get("model", "") if model else "",
+        digest=entry.digest if model is None else model.get("digest", ""),
+        by=by,
+        reason=reason,
+        entry=entry.sequence,
+    )

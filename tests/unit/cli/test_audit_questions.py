@@ -1,0 +1,335 @@
+"""The questions of `sluice audit`, about rollouts in a simulated local installation."""
+
+import json
+import re
+import shlex
+import shutil
+import sqlite3
+from contextlib import closing
+from dataclasses import dataclass
+from datetime import datetime
+from pathlib import Path
+
+import pytest
+from sluice import Client, NotFoundError
+from sluice.services.attestations import attest_package, submit_attestations
+from sluice.services.backup.restored_status import build_deployment_status
+from sluice_cli.commands.audit_questions import _KINDS
+from sluice_components.register.audit import build_events
+from sluice_components.registry import RegisteredVersion
+from sluice_core.phase import Phase
+from sluice_core.types import ActionVerb
+from sluice_kube.resources import GOVERNANCE_POLICY, MODEL_DEPLOYMENT, ROLLOUT_RUN
+from sluice_ledger.audit import AuditKind
+from sluice_ledger.audit.folder import EventFolder
+from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_operator.laptop.home import NAMESPACE
+from sluice_package.package import ModelPackage
+from support.cli.command_line import sluice
+from support.cli.printed import assert_code
+from support.ledger.rows import answered
+from support.local.audited import AuditedLaptop
+from support.local.simulated import NAME, TICK, uri
+from support.models.package_making import trip_package
+from support.rollout.clearance import OWNER, VALIDATOR, digest_of, policy_body
+
+RESPONDER = "on-call@example.com"
+
+
+@dataclass(frozen=True)
+class Site:
+    """Version 1 predates the policy. 2 is a real package, approved and promoted fully."""
+
+    folder: Path
+    package: ModelPackage
+    canary: datetime
+    """A time at which version 2 had 20% of the traffic."""
+
+
+def approve(laptop, version: str, validator: str = VALIDATOR, **spec) -> None:
+    laptop.decide(version, OWNER, "Owner", **spec)
+    laptop.decide(version, validator, "Validator", **spec)
+
+
+@pytest.fixture(scope="module")
+def made(tmp_path_factory) -> Site:
+    folder = tmp_path_factory.mktemp("site")
+    trip_package(folder)
+    package = ModelPackage.open(folder / "package")
+    version = RegisteredVersion(
+        name=NAME, version="2", run="run-2", source="", digest=package.digest
+    )
+    EventFolder(folder / "build/sluice/audit").put(build_events(package, NAME, version, OWNER))
+    laptop = AuditedLaptop.at(folder / ".sluice").deploy("1").until_stable("1").run(2)
+    laptop.home.objects.create(GOVERNANCE_POLICY, policy_body())
+    submit_attestations(laptop.home.rollouts, attest_package(package, ()))
+    laptop.deploy("2", model={"uri": uri("2"), "digest": package.digest}).run(2)
+    approve(laptop, "2", digest=package.digest, reason="Checked <b>by group</b>")
+    status = laptop.until(Phase.PROGRESSING).run(2).status
+    canary, at = laptop.now, laptop.now.timestamp()
+    with SqliteLedger(laptop.ledger_file) as ledger:
+        ledger.append_predictions([answered("r1", status.candidate.name, at=at)])
+        ledger.append_predictions([answered("r0", status.stable.name, at=at)])
+    laptop.run(1).home.ask(NAME, ActionVerb.PROMOTE_FULL, status.candidate.name, "Month end")
+    laptop.until_stable("2").run(2).controller.audit.close()  # leaves the ledger in one file
+    return Site(folder, package, canary)
+
+
+@pytest.fixture
+def site(made, tmp_path) -> Site:
+    for name in (".sluice", "build"):
+        shutil.copytree(made.folder / name, tmp_path / name)
+    return Site(tmp_path, made.package, made.canary)
+
+
+def ask(folder: Path, *words: str):
+    done = sluice(folder, "audit", *words, "-o", "json")
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout)
+
+
+def list_models(answer) -> list[tuple]:
+    return [
+        (model["model"], model["weight"], sorted(model["approvers"]))
+        for one in answer["deployments"]
+        for model in one["models"]
+    ]
+
+
+def test_the_inventory_names_the_model_its_owner_and_its_class(site):
+    answer = ask(site.folder, "inventory")
+    assert (list_models(answer), answer["gaps"]) == ([("churn/2", 100, [OWNER, VALIDATOR])], [])
+    shown = sluice(site.folder, "audit", "inventory", "--timezone", "Asia/Tokyo")
+    assert f"owner: {OWNER}; risk class: Medium" in shown.stdout
+    assert re.search(r"2026-01-01 09:00:\d\d \+09:00 +stable 100% +churn/2", shown.stdout)
+    assert "not running" in shown.stderr
+
+
+def test_a_moment_has_one_traffic_split_and_a_day_has_all(site):
+    assert list_models(ask(site.folder, "at", site.canary.isoformat())) == [
+        ("churn/1", 80, []),
+        ("churn/2", 20, [OWNER, VALIDATOR]),
+    ]
+    periods = ask(site.folder, "at", "2026-01-01", "UTC")["deployments"]
+    assert [one["models"][-1]["weight"] for one in periods] == [100, 100, 0, 20, 100, 100]
+    assert [one["until"] for one in periods] == [*(one["since"] for one in periods[1:]), None]
+
+
+def test_a_time_before_the_log_is_a_gap(site):
+    answer = ask(site.folder, "at", "2025-06-01")
+    assert (answer["deployments"], [one["reason"] for one in answer["gaps"]]) == ([], ["BeforeLog"])
+
+
+def test_a_request_leads_to_its_approvals_run_and_data(site):
+    trace = Client(
+        home=site.folder / ".sluice", workspace=site.folder / "build/sluice"
+    ).audit_request("r1")
+    (model,) = trace.predictions[0].deployment.models
+    assert (model.digest, model.weight, trace.gaps) == (site.package.digest, 20, ())
+    assert [(one.by, one.by_trainer) for one in model.decisions] == [
+        (OWNER, True),
+        (VALIDATOR, False),
+    ]
+    assert model.training.run == "run-2"
+    shown = sluice(site.folder, "audit", "request", "r1").stdout
+    for fact in (site.package.digest, site.package.lineage["data"]["raw"], VALIDATOR, "TwoPeople"):
+        assert fact in shown
+    assert [one["reason"] for one in ask(site.folder, "request", "r0")["gaps"]] == ["NoTraining"]
+
+
+def test_a_model_is_found_by_uri_revision_or_digest(site):
+    answer = ask(site.folder, "model", uri("2"))
+    (model,) = answer["deployments"][0]["models"]
+    assert model["requirements"]
+    assert all(one["met"] for one in model["requirements"])
+    for name in (model["revision"], "churn/2", site.package.digest[7:15]):
+        assert ask(site.folder, "model", name) == answer
+    assert f"{OWNER} (trainer)" in sluice(site.folder, "audit", "model", "churn/2").stdout
+
+
+def continue_at(site: Site) -> AuditedLaptop:
+    laptop = AuditedLaptop.at(site.folder / ".sluice")
+    laptop.pass_time(site.canary - laptop.now + (site.canary - laptop.now) * 10)
+    return laptop
+
+
+def test_a_revocation_changes_the_present_answer_but_not_the_past(site):
+    laptop = continue_at(site)
+    laptop.decide("2", VALIDATOR, "Validator", "Revoke", digest=site.package.digest)
+    laptop.run(2)
+    assert list_models(ask(site.folder, "at", site.canary.isoformat()))[1][2] == [OWNER, VALIDATOR]
+    assert f"{VALIDATOR} (revoked)" in sluice(site.folder, "audit", "inventory").stdout
+    last = ask(site.folder, "exceptions")["exceptions"][-1]
+    assert (last["kind"], last["model"]) == ("UnapprovedStable", "churn/2")
+
+
+def test_every_kind_of_exception_is_listed_once(site):
+    laptop = continue_at(site).deploy("3")
+    laptop.decide("3", RESPONDER, None, "Override", expires="2026-01-01T04:00:00Z", reason="Outage")
+    laptop.until(Phase.PROGRESSING).run(2).ask(ActionVerb.SKIP_STEP, "2")  # ignored
+    laptop.run(1).home.ask(NAME, ActionVerb.SKIP_STEP, laptop.status.candidate.name, "")
+    laptop.until_stable("3").home.objects.delete(GOVERNANCE_POLICY, "", "production")
+    laptop.run(1).deploy("4", strategy={"type": "Immediate"}).until_stable("4")
+    found = ask(site.folder, "exceptions")["exceptions"]
+    assert [(one["kind"], one["model"]) for one in found] == [
+        ("UnapprovedStable", "churn/1"),
+        ("PromoteFull", "churn/2"),
+        ("Override", "churn/3"),
+        ("SkipStep", "churn/3"),
+        ("PolicyRemoved", ""),
+        ("ImmediatePromotion", "churn/4"),
+    ]
+    shown = sluice(site.folder, "audit", "exceptions", "--since", found[2]["time"]).stdout
+    assert re.search(rf"Override +churn/3 +{RESPONDER} +Outage", shown)
+    assert "PromoteFull" not in shown
+    (retired,) = ask(site.folder, "model", "churn/2")["deployments"]
+    assert retired["risk_class"] == "Medium"  # as of its last use, before the policy was removed
+    assert sorted(retired["models"][0]["approvers"]) == [OWNER, VALIDATOR]
+
+
+def test_the_log_has_tokens_without_their_secret(site):
+    secret = sluice(site.folder, "token", "create", NAME, "shop", SLUICE_ACTOR=OWNER).stdout.strip()
+    sluice(site.folder, "token", "revoke", NAME, "shop")
+    entries = ask(site.folder, "log", "--kind", "token")
+    assert [one["data"]["change"] for one in entries] == ["created", "revoked"]
+    assert entries[0]["actor"] == OWNER
+    assert secret[-20:] not in json.dumps(entries)
+    shown = sluice(site.folder, "audit", "log", "--limit", "0").stdout
+    assert len(shown.splitlines()) == len(ask(site.folder, "log", "--limit", "0")) + 1
+    assert set(_KINDS) == set(AuditKind)
+
+
+def test_a_command_succeeds_without_the_log_and_is_recorded_later(site):
+    file = site.folder / ".sluice" / "ledger.db"
+    file.rename(file.with_name("kept"))
+    file.write_text("not a database, so the ledger is unavailable")
+    created = sluice(site.folder, "token", "create", NAME, "shop")
+    assert (created.returncode, "cannot add to the audit log yet" in created.stderr) == (0, True)
+    file.with_name("kept").replace(file)
+    for _ in range(2):
+        assert len(ask(site.folder, "log", "--kind", "token")) == 1
+
+
+def test_a_deployment_that_the_log_lacks_is_shown_with_a_gap(site):
+    for file in (site.folder / ".sluice").glob("ledger.db*"):
+        file.unlink()
+    answer = ask(site.folder, "inventory")
+    assert list_models(answer) == [("churn/2", 100, [])]
+    assert answer["deployments"][0]["owner"] == OWNER
+    assert [one["reason"] for one in answer["gaps"]] == ["NotInLog"]
+    assert [one["reason"] for one in ask(site.folder, "at", "now")["gaps"]] == ["NotInLog"]
+
+
+def test_a_dossier_marks_its_gaps_and_verifies_offline(site):
+    result = ask(site.folder, "export", NAME, "--to", "out")
+    assert (result["digest"], result["verified"]) == (site.package.digest, True)
+    assert result["gaps"] == [
+        "Performance was not measured by protected group.",
+        "These gates had not proven the model safe at the end: errors.",
+    ]
+    page = (site.folder / "out/dossier.html").read_text()
+    assert re.findall(r'<h2 id="section-(\d)"', page) == list("123456789")
+    for fact in (
+        "Checked &lt;b&gt;by group",
+        "roc_auc &gt;= 0.6",
+        "Month end",
+        *result["gaps"],
+    ):
+        assert fact in page
+    assert not re.search("complian|complies|conforms", page, re.IGNORECASE)
+    assert_code(sluice(site.folder, "audit", "export", NAME, "--to", "out").stderr, "FileExists")
+    shutil.rmtree(site.folder / ".sluice")
+    command = json.loads((site.folder / "out/dossier.json").read_text())["record"]["command"]
+    offline = sluice(site.folder / "out", *shlex.split(command)[1:])
+    assert (offline.returncode, "Warning" in offline.stdout) == (0, False)
+
+
+def test_a_dossier_states_that_the_log_was_changed_and_the_package_is_missing(site):
+    with closing(sqlite3.connect(site.folder / ".sluice/ledger.db", isolation_level=None)) as raw:
+        for (trigger,) in raw.execute(
+            "SELECT name FROM sqlite_master WHERE type = 'trigger'"
+        ).fetchall():
+            raw.execute(f"DROP TRIGGER {trigger}")
+        raw.execute("UPDATE audit_body SET body = replace(body, 'Month end', 'Routine')")
+    done = sluice(site.folder, "audit", "export", NAME, "--model", "churn/1", "--no-log")
+    assert done.returncode == 1
+    for gap in (
+        "did not pass verification",
+        "package could not be read",
+        "No approval by a person",
+    ):
+        assert gap in done.stdout
+    assert {one.name for one in (site.folder / "churn-dossier").iterdir()} == {
+        "dossier.html",
+        "dossier.json",
+    }
+
+
+@pytest.mark.parametrize(
+    ("line", "code"),
+    [
+        ("at 2999-01-01", "InvalidTime"),
+        ("at now -d fraud", "DeploymentNotFound"),
+        ("request unknown", "RequestNotFound"),
+        ("request ''", "RequestNotFound"),
+        ("model churn/9", "ModelVersionNotFound"),
+        ("log --kind approvals", "InvalidAuditQuery"),
+        ("export fraud", "DeploymentNotFound"),
+        ("inventory --home elsewhere", "LedgerNotFound"),
+    ],
+)
+def test_bad_input_is_reported(site, line, code):
+    done = sluice(site.folder, "audit", *shlex.split(line))
+    assert done.returncode == 1
+    assert_code(done.stderr, code)
+
+
+@pytest.mark.integration
+def test_the_past_is_known_after_60_attempts_a_deletion_and_a_restore(tmp_path):
+    laptop = AuditedLaptop.at(tmp_path / ".sluice")
+    objects, client = laptop.home.objects, Client(home=laptop.home.root)
+    objects.create(GOVERNANCE_POLICY, policy_body())
+    expected = {}
+    for version in map(str, range(1, 61)):
+        laptop.deploy(version, strategy={"type": "Immediate"})
+        approve(laptop, version, validator := f"validator-{version}@example.com")
+        laptop.run(1).until_stable(version)
+        expected[laptop.now - TICK / 2] = (
+            laptop.status.stable.name,
+            digest_of(version),
+            {OWNER, validator},
+        )
+    assert laptop.status.attempt == 60
+    assert len(objects.list(ROLLOUT_RUN)) < 20
+
+    def check_past() -> None:
+        for time in (*list(expected)[::20], max(expected)):
+            (model,) = client.audit_at(time).deployments[0].models
+            assert (model.revision, model.digest, set(model.approvers)) == expected[time]
+
+    saved = objects.get(MODEL_DEPLOYMENT, NAMESPACE, NAME)
+    with closing(sqlite3.connect(laptop.ledger_file)) as source:
+        source.execute("VACUUM INTO ?", (str(tmp_path / "backup.db"),))
+    laptop.run(1).home.delete(NAME)
+    assert laptop.run(5).home.deployments() == ()
+    assert client.audit_inventory().deployments == ()
+    check_past()
+
+    restored = AuditedLaptop.at(tmp_path / "restored")
+    restored.pass_time(laptop.now - restored.now)
+    shutil.copyfile(tmp_path / "backup.db", restored.ledger_file)
+    client = Client(home=restored.home.root)
+    client.record_restore(reason="The disk failed")
+    metadata = {"name": NAME, "namespace": NAMESPACE}
+    body = restored.home.objects.create(MODEL_DEPLOYMENT, {**saved, "metadata": metadata})
+    status = build_deployment_status(saved["status"], "backup", restored.now.isoformat())
+    restored.home.objects.replace_status(MODEL_DEPLOYMENT, {**body, "status": status})
+    restored.run(3)
+    check_past()
+    assert len(restored.read_log(AuditKind.VERDICT)) == 60
+    assert {one.reason for one in client.audit_exceptions().gaps} == {"LedgerRestored", "Recreated"}
+    verification = client.verify_audit_log()
+    assert verification.passed
+    assert any("records 1 gap" in one for one in verification.warnings)
+    with pytest.raises(NotFoundError):
+        client.audit_request("unknown")
