@@ -101,6 +101,9 @@ tokens:
   # Secret with the token digests in the key `tokens.json`. If empty, one token for each type of
   # client is generated once and kept.
   existingSecret: ''
+# Secret with the keys for the digests of subjects in `subject-keys`, separated by commas, with the
+# current one first. If empty, a key is generated and kept in the database.
+subjectKeySecret: ''
 # Signed checkpoints of the audit log.
 audit:
   # Secret with the signing key in `audit-key`. Defaults to `tokens.existingSecret`. If that is

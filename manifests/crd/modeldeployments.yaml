@@ -1606,6 +1606,12 @@ spec:
                     type: string
                     maxLength: 256
                     minLength: 1
+                  subjectField:
+                    description: 'Field of a record that names the person it is about, for erasure, if
+                      that is not the user. Default: the header `x-sluice-subject`.'
+                    type: string
+                    maxLength: 256
+                    minLength: 1
                   replicas:
                     description: Consumer pods in a cluster, which share the partitions. Local mode runs
                       one process.

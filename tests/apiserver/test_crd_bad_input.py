@@ -165,6 +165,7 @@ SCALED = deployment(
         **{topic: topic for topic in ("input", "output", "rejected", "labels", "events", "log")},
         "idField": "order_id",
         "userField": "customer",
+        "subjectField": "applicant",
         "replicas": 2,
         "maxLag": "30s",
     },

@@ -13,6 +13,7 @@ from sluice_ledger.segments import request_segments
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.url import sqlite_url
 from sluice_package.package import ModelPackage
+from sluice_serving.errors import RejectedRequestError
 from sluice_serving.model_service import ModelService
 from sluice_serving.request_body import parse_body
 from sluice_serving.request_id import identify_request
@@ -130,3 +131,25 @@ def test_segments_and_users_reach_the_ledger_without_raw_values(packages, tmp_pa
     with closing(sqlite3.connect(file)) as raw:
         assert raw.execute("SELECT COUNT(*) FROM visit").fetchone() == (1,)
     assert not any(b"secret" in one.read_bytes() for one in tmp_path.rglob("*") if one.is_file())
+
+
+def test_the_subjects_of_rows_can_be_erased_and_are_not_counted_as_users(packages, tmp_path):
+    file, spool = tmp_path / "ledger.db", str(tmp_path / "spool")
+    settings = RuntimeSettings(
+        deployment="loans", revision="about", ledger=sqlite_url(file), spool=spool
+    )
+
+    def send(name, column):
+        headers = {"x-sluice-subject": "ann", "x-sluice-subject-column": column}
+        body = request_of(loans(3), id=name, parameters={"headers": headers})
+        service.handle(InferenceRequest.model_validate(add_plan(body, [7, None, "bob"])), "loans")
+
+    with closing(ModelService.from_package(packages["old"], settings)) as service:
+        send("header", "")
+        send("column", "plan")
+        with pytest.raises(RejectedRequestError, match="names the input 'plna'"):
+            send("misspelt", "plna")
+    with SqliteLedger(file) as ledger:
+        assert ledger.erase_subjects(["7", "ann"]).counts == {"requests": 2, "predictions": 5}
+        (left,) = ledger.read_predictions("loans", 0).predictions
+    assert (left.request_id, left.row) == ("column", 2)

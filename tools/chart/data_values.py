@@ -184,6 +184,9 @@ class LedgerValues(Chart):
     """Database connection. Requires PostgreSQL 15 or later."""
     tokens: Tokens = Tokens()
     """Tokens that clients authenticate with."""
+    subject_key_secret: Filled = ""
+    """Secret with the keys for the digests of subjects in `subject-keys`, separated by commas, with
+    the current one first. If empty, a key is generated and kept in the database."""
     audit: Audit = Audit()
     """Signed checkpoints of the audit log."""
     service_account: Account = Account()

@@ -15,7 +15,7 @@ TASKS = {
     "Approve releases": ("approvals", "approve", "reject", "revoke", "override"),
     "Predict and label": ("ask", "predict", "ledger", "review"),
     "Monitor and retrain": ("monitor", "incidents", "retrain"),
-    "Administer": ("doctor", "open", "token", "notifications", "backup", "audit", "task"),
+    "Administer": ("doctor", "open", "token", "notifications", "backup", "erase", "audit", "task"),
 }
 """The sections of `sluice --help`, and the commands in each."""
 _SOURCE_FLAGS = ("--from", "--query")

@@ -14,6 +14,7 @@ from sluice_cli.commands import (
     backup,
     demo,
     doctor,
+    erase,
     features,
     impact,
     incidents,
@@ -74,7 +75,7 @@ for command in (
     *(approvals.approvals, approvals.approve, approvals.reject, approvals.revoke),
     approvals.override,
     *(ask.ask, predict.predict, monitor.monitor, retrain.retrain, impact.impact),
-    *(rehearse.rehearse, doctor.doctor, demo.demo, task.task),
+    *(rehearse.rehearse, doctor.doctor, erase.erase, demo.demo, task.task),
 ):
     app.command()(command)
 app.command("open")(open_ui.open_components)

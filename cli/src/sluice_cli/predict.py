@@ -63,6 +63,7 @@ class PredictOptions:
     host: str
     image: str
     probabilities: bool = False
+    subject_column: str = ""
     engine: str = ""
 
     def __post_init__(self) -> None:
@@ -108,6 +109,7 @@ class PredictOptions:
             keep=tuple(filter(None, kept)) if self.keep else None,
             prefix=self.prefix,
             probabilities=self.probabilities,
+            subject_column=self.subject_column,
             record=not self.no_record,
             base=self.base,
             ledger=self.ledger or "",

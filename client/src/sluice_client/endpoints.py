@@ -5,7 +5,7 @@ import re
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field, fields, replace
 from difflib import get_close_matches
 from http import HTTPStatus
 from typing import Any, Final, TypeAlias
@@ -27,12 +27,46 @@ from sluice_client.retries import (
 
 Token: TypeAlias = str | Callable[[], str]
 USER_HEADER: Final = "x-sluice-user"
+SUBJECT_HEADER: Final = "x-sluice-subject"
+SUBJECT_COLUMN_HEADER: Final = "x-sluice-subject-column"
 FALLBACK_HEADER: Final = "x-sluice-fallback"
 METADATA_SECONDS: Final = 60.0
 """How long the metadata is reused."""
 METADATA_TIMEOUT_SHARE: Final = 0.25
 """The share of a prediction's timeout that its metadata request may take."""
 _V2: Final = "V2 inference protocol"
+
+
+@dataclass(frozen=True, slots=True)
+class People:
+    """The people that a request is from and about. See `Predictor.predict`."""
+
+    user: str | int | None = None
+    subject: str | int | None = None
+    subject_column: str | None = None
+
+    def build_headers(self) -> dict[str, str]:
+        """Return the headers, whose values may be empty.
+
+        Raises:
+            InvalidInputError: A header cannot contain a value, which the message omits.
+        """
+        if isinstance(self.subject, float):
+            raise InvalidInputError(
+                "`subject` is a float; use a string or an integer", code="InvalidSubject"
+            )
+        headers = {}
+        names = (USER_HEADER, SUBJECT_HEADER, SUBJECT_COLUMN_HEADER)
+        for header, one in zip(names, fields(self), strict=True):
+            value = getattr(self, one.name)
+            headers[header] = key = "" if value is None else str(value)
+            if key != key.strip() or not key.isprintable():
+                raise InvalidInputError(
+                    f"`{one.name}` has a control character, or begins or ends with a space; remove"
+                    " it, because an HTTP header cannot contain it",
+                    code="InvalidUser" if header == USER_HEADER else "InvalidSubject",
+                )
+        return headers
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,8 +78,8 @@ class Server:
     timeout: float
     retries: int
 
-    def build_headers(self, user: str | int | None = None) -> dict[bytes, bytes]:
-        """Return the headers for the token and the user.
+    def build_headers(self, people: People | None = None) -> dict[bytes, bytes]:
+        """Return the headers for the token, the user and the subject.
 
         Raises:
             InvalidInputError: A header cannot contain the value, which the message omits.
@@ -57,14 +91,8 @@ class Server:
                 " without `Bearer`",
                 code="InvalidToken",
             )
-        key = "" if user is None else str(user)
-        if key != key.strip() or not key.isprintable():
-            raise InvalidInputError(
-                "`user` has a control character, or begins or ends with a space; remove it, because"
-                " an HTTP header cannot contain it",
-                code="InvalidUser",
-            )
-        headers = {"authorization": token and f"Bearer {token}", USER_HEADER: key}
+        headers = {"authorization": token and f"Bearer {token}"}
+        headers |= people.build_headers() if people else {}
         return {name.encode(): value.encode() for name, value in headers.items() if value}
 
     def join(self, path: str) -> httpx.URL:
@@ -124,7 +152,7 @@ class ModelEndpoint:
     def predict(
         self,
         records: Sequence[v2.Record],
-        user: str | int | None,
+        people: People,
         request_id: str | int | None,
         probabilities: bool,
     ) -> Exchange[list[Prediction]]:
@@ -134,11 +162,12 @@ class ModelEndpoint:
         field that applications do not send.
         """
         server, started = self._server, time.monotonic()
-        columns, headers = v2.build_columns(records), server.build_headers(user)
+        columns, headers = v2.build_columns(records), server.build_headers(people)
         sent_id = str(uuid4()) if request_id is None else format_id(request_id, "request_id")
-        if started >= self._expires or self._find_extra(columns):
+        fields_sent = [name for name in columns if name != people.subject_column]
+        if started >= self._expires or self._find_extra(fields_sent):
             yield from self._refresh(started)
-        if extra := self._find_extra(columns):
+        if extra := self._find_extra(fields_sent):
             raise _describe_extra(extra, self._declared, columns)
         inputs = [
             v2.build_tensor(name, self._choose_datatype(name, values), values)

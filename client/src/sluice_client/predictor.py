@@ -15,7 +15,7 @@ from typing import Any, Final, Generic, Self, TypeVar
 import httpx
 
 from sluice_client.connections import Connections, Http
-from sluice_client.endpoints import ModelEndpoint, Server, Token, format_id, submit
+from sluice_client.endpoints import ModelEndpoint, People, Server, Token, format_id, submit
 from sluice_client.errors import InvalidInputError, SluiceWarning
 from sluice_client.results import ModelMetadata, Prediction, Submission
 from sluice_client.retries import Exchange, Outcome, Request
@@ -153,11 +153,13 @@ class Predictor(_Base[httpx.Client]):
 
     _kind = httpx.Client
 
-    def predict(
+    def predict(  # noqa: PLR0913 - keyword-only options
         self,
         record: Record,
         *,
         user: str | int | None = None,
+        subject: str | int | None = None,
+        subject_column: str | None = None,
         request_id: str | int | None = None,
         probabilities: bool = False,
     ) -> Prediction:
@@ -166,6 +168,8 @@ class Predictor(_Base[httpx.Client]):
         Args:
             record: The value of each input, by name. None and NaN are missing values.
             user: The ID of the end user, who then stays on one revision during a rollout.
+            subject: The person that the record is about, for erasure, if that is not the user.
+            subject_column: The field with each record's subject. The model need not use it.
             request_id: A unique ID that a label can refer to later. Defaults to a random UUID.
             probabilities: Whether to add `outputs["probabilities"]`.
 
@@ -176,18 +180,22 @@ class Predictor(_Base[httpx.Client]):
             UnavailableError: The server is unreachable, overloaded or too slow.
             SluiceError: The model failed.
         """
-        return self._run(self._model.predict([record], user, request_id, probabilities))[0]
+        people = People(user, subject, subject_column)
+        return self._run(self._model.predict([record], people, request_id, probabilities))[0]
 
-    def predict_many(
+    def predict_many(  # noqa: PLR0913 - keyword-only options
         self,
         records: Iterable[Record],
         *,
         user: str | int | None = None,
+        subject: str | int | None = None,
+        subject_column: str | None = None,
         request_id: str | int | None = None,
         probabilities: bool = False,
     ) -> list[Prediction]:
         """Send several records in one request. The predictions share an ID and differ in `row`."""
-        return self._run(self._model.predict(list(records), user, request_id, probabilities))
+        people = People(user, subject, subject_column)
+        return self._run(self._model.predict(list(records), people, request_id, probabilities))
 
     def metadata(self) -> ModelMetadata:
         """Return the names and datatypes of the model's inputs."""
@@ -270,27 +278,37 @@ class AsyncPredictor(_Base[httpx.AsyncClient]):
 
     _kind = httpx.AsyncClient
 
-    async def predict(
+    async def predict(  # noqa: PLR0913 - keyword-only options
         self,
         record: Record,
         *,
         user: str | int | None = None,
+        subject: str | int | None = None,
+        subject_column: str | None = None,
         request_id: str | int | None = None,
         probabilities: bool = False,
     ) -> Prediction:
         """Return the prediction for one record. See `Predictor.predict`."""
-        return (await self._run(self._model.predict([record], user, request_id, probabilities)))[0]
+        people = People(user, subject, subject_column)
+        return (await self._run(self._model.predict([record], people, request_id, probabilities)))[
+            0
+        ]
 
-    async def predict_many(
+    async def predict_many(  # noqa: PLR0913 - keyword-only options
         self,
         records: Iterable[Record],
         *,
         user: str | int | None = None,
+        subject: str | int | None = None,
+        subject_column: str | None = None,
         request_id: str | int | None = None,
         probabilities: bool = False,
     ) -> list[Prediction]:
         """Send several records in one request. The predictions share an ID and differ in `row`."""
-        return await self._run(self._model.predict(list(records), user, request_id, probabilities))
+        people = People(user, subject, subject_column)
+        return await self._run(
+            self._model.predict(list(records), people, request_id, probabilities)
+        )
 
     async def metadata(self) -> ModelMetadata:
         """Return the names and datatypes of the model's inputs."""

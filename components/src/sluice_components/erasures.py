@@ -11,7 +11,7 @@ from sluice_ledger.url import find_sqlite_file, open_ledger, sqlite_url
 
 from sluice_components.errors import SourceError, StoreUnavailableError
 
-_LEDGER_URL = "SLUICE_LEDGER_URL"
+LEDGER_URL = "SLUICE_LEDGER_URL"
 
 
 def load_erasures(base: Path | str = ".", url: str = "") -> ErasureList:
@@ -25,7 +25,7 @@ def load_erasures(base: Path | str = ".", url: str = "") -> ErasureList:
         StoreUnavailableError: The ledger is unavailable. A retry may help.
         SourceError: The list cannot be read.
     """
-    url = url or os.environ.get(_LEDGER_URL, "")
+    url = url or os.environ.get(LEDGER_URL, "")
     if not url and "://" not in str(base):
         url = sqlite_url(Path(os.environ.get("SLUICE_HOME") or Path(base, ".sluice"), "ledger.db"))
     try:

@@ -35,6 +35,10 @@ spec:
               valueFrom: {secretKeyRef: {name: {{ tpl .existingSecret $ }}, key: {{ .key }}}}
             {{- end }}
             - {name: SLUICE_LEDGER_TOKENS_FILE, value: /etc/sluice/tokens/tokens.json}
+            {{- with .Values.subjectKeySecret }}
+            - name: SLUICE_LEDGER_SUBJECT_KEYS
+              valueFrom: {secretKeyRef: {name: {{ tpl . $ }}, key: subject-keys}}
+            {{- end }}
             - {name: SLUICE_LEDGER_AUDIT_KEY_FILE, value: /etc/sluice/audit/key}
             {{- if $audit.configMap }}
             - {name: SLUICE_LEDGER_CHECKPOINT_CONFIG_MAP, value: {{ $name }}-checkpoints}

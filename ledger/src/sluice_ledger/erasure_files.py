@@ -16,6 +16,7 @@ from sluice_ledger.api_types import ErasureListBody
 from sluice_ledger.erasure import ErasureList
 from sluice_ledger.errors import LedgerError
 
+LIST_VARIABLE: Final = "SLUICE_ERASURE_LIST"
 SUFFIX: Final = ".json"
 
 

@@ -57,6 +57,7 @@ from .services.audit_trail.results import ExceptionList as ExceptionList
 from .services.audit_trail.results import ModelTrace as ModelTrace
 from .services.audit_trail.results import RequestTrace as RequestTrace
 from .services.audit_trail.results import ServingHistory as ServingHistory
+from .services.erasure.receipt import ErasureReceipt as ErasureReceipt
 from .services.features.results import FeatureValues as FeatureValues
 from .services.features.results import FeatureView as FeatureView
 from .services.model_version import ModelVersion as ModelVersion

@@ -38,6 +38,7 @@ class Batches(Models):
         keep: Sequence[str] | None = None,
         prefix: str = "",
         probabilities: bool = False,
+        subject_column: str = "",
         record: bool = True,
         base: PathLike = "",
         registry: str = "",
@@ -61,6 +62,7 @@ class Batches(Models):
             keep: The columns to copy to the output. Defaults to all.
             prefix: A prefix for the names of the added columns.
             probabilities: Whether to add a column with the probability of each class.
+            subject_column: The column with the person that each row is about, for `Client.erase`.
             record: Whether to record a deployment's batch for its monitor. The output then has the
                 column `request_id`, for labels.
             base: The project folder, if the model joins other tables.
@@ -100,6 +102,7 @@ class Batches(Models):
                 keep=None if keep is None else to_names(keep),
                 prefix=prefix,
                 probabilities=probabilities,
+                subject_column=subject_column,
                 record=record,
                 base=to_location(base, "base") if base else "",
                 ledger=ledger,
@@ -128,6 +131,7 @@ class Batches(Models):
         keep: Sequence[str] | None = None,
         prefix: str = "",
         probabilities: bool = False,
+        subject_column: str = "",
         record: bool = True,
         engine: str = "",
         settings: PathLike | None = None,
@@ -146,6 +150,7 @@ class Batches(Models):
             keep: The columns to copy to the output. Defaults to all.
             prefix: A prefix for the names of the added columns.
             probabilities: Whether to add a column with the probability of each class.
+            subject_column: The column with the person that each row is about, for `Client.erase`.
             record: Whether to record a deployment's batch for its monitor.
             engine: `local` for one Pod, or the address of a Spark Connect server. Defaults to the
                 `engine` of the project file in the working directory.
@@ -172,6 +177,7 @@ class Batches(Models):
             keep=None if keep is None else to_names(keep),
             prefix=prefix,
             probabilities=probabilities,
+            subject_column=subject_column,
             record=record,
             engine=engine,
         )

@@ -5,6 +5,7 @@ from sluice._audit_log import AuditLogIntegrity
 from sluice._audit_trail import AuditQuestions
 from sluice._batches import Batches
 from sluice._deployments import Deployments
+from sluice._erasures import Erasures
 from sluice._features import Features
 from sluice._monitoring import Monitoring
 from sluice._notifications import Notifications
@@ -24,6 +25,7 @@ class Client(
     Predictions,
     Monitoring,
     Reviews,
+    Erasures,
     Tokens,
     Notifications,
     Operations,

@@ -26,6 +26,7 @@ class Predictions(Outcomes):
         probabilities: bool = False,
         id_column: str | None = None,
         user_column: str | None = None,
+        subject_column: str | None = None,
         missing: Sequence[str] | None = None,
         token: str | None = None,
         timeout: float = 30.0,
@@ -42,6 +43,7 @@ class Predictions(Outcomes):
             probabilities: Whether to add a column with the probability of each class.
             id_column: A column with a unique request ID for each row. Defaults to random IDs.
             user_column: A column with the end user, who stays on one revision during a rollout.
+            subject_column: A column with the person that each row is about, for `Client.erase`.
             missing: The strings that mean a missing value, like `source.missing` in the project.
                 Defaults to those of training, such as `NA`, with a warning in a text column.
             token: An API token or a JWT, if the deployment needs one. Defaults to `SLUICE_TOKEN`.
@@ -64,6 +66,7 @@ class Predictions(Outcomes):
         options = RequestOptions(
             id_column=id_column,
             user_column=user_column,
+            subject_column=subject_column,
             probabilities=probabilities,
             missing=[missing] if isinstance(missing, str) else missing,
             token=token,

@@ -17,6 +17,7 @@ from sluice_serving_v1.worker_client import WorkerClient
 REQUEST_ID_HEADER = "x-request-id"
 MIRROR_HEADER = "x-sluice-mirror"
 USER_HEADER = "x-sluice-user"
+SUBJECT_HEADERS = ("x-sluice-subject", "x-sluice-subject-column")
 PUID_HEADER = "seldon-puid"
 """The ID that Seldon's executor assigns to requests without one. A mirrored copy gets its own."""
 
@@ -79,7 +80,7 @@ class SluiceComponent:
 def _select_headers(headers: Mapping[str, str]) -> dict[str, str]:
     """Return the client headers to forward to the worker."""
     request_id = headers.get(REQUEST_ID_HEADER) or headers.get(PUID_HEADER)
-    sent = {name: headers.get(name) for name in (MIRROR_HEADER, USER_HEADER)}
+    sent = {name: headers.get(name) for name in (MIRROR_HEADER, USER_HEADER, *SUBJECT_HEADERS)}
     sent[REQUEST_ID_HEADER] = request_id
     return {name: value for name, value in sent.items() if value}
 

@@ -44,6 +44,7 @@ from sluice_serving.request_id import (
 )
 from sluice_serving.request_parser import RequestParser
 from sluice_serving.response import build_output, build_parameters, build_response
+from sluice_serving.row_subjects import find_row_subjects
 from sluice_serving.segment_tagger import SegmentTagger
 from sluice_serving.served_features import UNKNOWN_ENTITY, ServedFeatures
 from sluice_serving.settings import RuntimeSettings
@@ -64,6 +65,7 @@ class PredictedRows(NamedTuple):
     segments: dict[str, list[str]] | None = None
     features: ServedFeatures | None = None
     """The inputs that were looked up, or None if the model has no views."""
+    subjects: list[str | None] | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -181,11 +183,15 @@ class ModelService:
         """
         columns, features = inputs or self.read_inputs(request, identity)
         _check_deadline(identity)
-        segments = None
+        segments, subjects = None, None
         if not identity.fallback:
+            subjects = find_row_subjects(
+                identity, request.inputs, len(next(iter(columns.values())))
+            )
             self.histogram.add(columns, copy=False)
             segments = self.tagger.tag(request.inputs, columns) if self.recorder else None
-        return PredictedRows(columns, predict_columns(self.predictor, columns), segments, features)
+        answer = predict_columns(self.predictor, columns)
+        return PredictedRows(columns, answer, segments, features, subjects)
 
     def respond(
         self, request: InferenceRequest, identity: RequestIdentity, rows: PredictedRows, name: str
@@ -228,7 +234,9 @@ class ModelService:
     def _record(self, identity: RequestIdentity, rows: PredictedRows) -> None:
         mirrored = identity.mirrored or self.settings.mirrored
         answered = AnsweredRequest(
-            identity.request_id, mirrored, rows.answer, time.time(), rows.segments, identity.subject
+            *(identity.request_id, mirrored, rows.answer, time.time(), rows.segments),
+            subject=identity.subject,
+            row_subjects=rows.subjects,
         )
         if self.recorder is not None:
             self.recorder.record(answered)

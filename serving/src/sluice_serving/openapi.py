@@ -10,7 +10,12 @@ from sluice_package.views import PackagedViews
 
 from sluice_serving.json_response import PREDICTIONS
 from sluice_serving.json_rows import ENVELOPES, BodyFormat
-from sluice_serving.request_id import REQUEST_ID_HEADER, USER_HEADER
+from sluice_serving.request_id import (
+    REQUEST_ID_HEADER,
+    SUBJECT_COLUMN_HEADER,
+    SUBJECT_HEADER,
+    USER_HEADER,
+)
 from sluice_serving.response import PREDICTION
 from sluice_serving.served_features import UNKNOWN_ENTITY
 from sluice_serving.settings import RuntimeSettings
@@ -32,6 +37,8 @@ _LOOKUP_TIME = {
 _HEADERS = {
     REQUEST_ID_HEADER: "The ID that joins the predictions with their labels. Generated if absent.",
     USER_HEADER: "A user key. Requests with the same key go to the same revision in a rollout.",
+    SUBJECT_HEADER: "The person that the rows are about, for erasure, if that is not the user.",
+    SUBJECT_COLUMN_HEADER: "The name of the input that has each row's subject.",
 }
 
 

@@ -64,6 +64,7 @@ class AnsweredRequest(NamedTuple):
     subject: str | None = None
     records: tuple[Sequence[str], Sequence[str | None]] | None = None
     """The request ID and subject of each row, if the rows are separate records of a stream."""
+    row_subjects: list[str | None] | None = None
 
     def identify(self, row: int) -> tuple[str, int, str | None]:
         """Return the request ID, row and subject under which the ledger stores a row."""
@@ -228,6 +229,7 @@ def _to_blocks(batch: list[AnsweredRequest], labels: RevisionLabels) -> Iterator
                 at=answered.at,
                 segments={key: names[rows] for key, names in columns} if columns else None,
                 subject=answered.subject,
+                row_subjects=answered.row_subjects and answered.row_subjects[rows],
             )
 
 

@@ -19,6 +19,8 @@ DEADLINE_HEADER = "x-sluice-deadline"
 RECORDS_HEADER = "x-sluice-records"
 """Marks a micro-batch from the stream scorer."""
 USER_HEADER = "x-sluice-user"
+SUBJECT_HEADER = "x-sluice-subject"
+SUBJECT_COLUMN_HEADER = "x-sluice-subject-column"
 MAX_ID_LENGTH = 256
 
 
@@ -45,6 +47,10 @@ class RequestIdentity:
     """When the gateway times out, in seconds since the epoch."""
     subject: str | None = None
     """The digest of the request's user ID."""
+    row_subject: str | None = None
+    """The digest of the person that all rows are about."""
+    subject_column: str = ""
+    """The input that names the person whom each row is about. It takes precedence."""
 
 
 def identify_request(body_id: str | None, headers: Mapping[str, Any]) -> RequestIdentity:
@@ -65,12 +71,15 @@ def identify_request(body_id: str | None, headers: Mapping[str, Any]) -> Request
             ]
         )
     user = str(headers.get(USER_HEADER, "")).strip()
+    subject = str(headers.get(SUBJECT_HEADER, "")).strip()
     return RequestIdentity(
         request_id=request_id,
         mirrored=is_mirrored(headers),
         fallback=str(headers.get(FALLBACK_HEADER, "")),
         deadline=_read_deadline(headers),
         subject=digest_user(decode_header(user)) if user else None,
+        row_subject=digest_user(decode_header(subject)) if subject else None,
+        subject_column=decode_header(str(headers.get(SUBJECT_COLUMN_HEADER, "")).strip()),
     )
 
 

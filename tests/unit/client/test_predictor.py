@@ -287,3 +287,13 @@ def test_an_invalid_setting_is_reported(gateway, options, error):
     http = httpx.Client(transport=httpx.MockTransport(gateway))
     with raises(InvalidInputError, *error):
         Predictor(**{"url": URL, "name": "loans", "http_client": http} | options).predict(RECORD)
+
+
+def test_a_subject_or_its_column_is_sent_in_a_header(connect, gateway):
+    model = connect()
+    model.predict(RECORD, subject=1842)
+    model.predict(RECORD | {"applicant": "ann"}, subject_column="applicant")
+    first, second = (request.headers for request in gateway.posts)
+    assert (first["x-sluice-subject"], second["x-sluice-subject-column"]) == ("1842", "applicant")
+    with pytest.raises(InvalidInputError, match="`subject` has a control character"):
+        model.predict(RECORD, subject="ann\n")

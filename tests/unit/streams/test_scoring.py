@@ -301,6 +301,16 @@ def test_ledger_receives_only_this_deployments_results() -> None:
     assert (one.subject, one.segments) == (digest_user("ann"), {"region": "north"})
 
 
+def test_ledger_receives_the_subject_of_a_record_apart_from_its_user() -> None:
+    rig = Rig({"userField": "user", "subjectField": "applicant"})
+    rig.process([{"x": 3, "user": "clerk", "applicant": 7}, {"x": 4}])
+    messages = [to_message({}, headers=[(LEDGER_HEADER, one.entry)]) for one in rig.topics["out"]]
+
+    found = [(one.subject, one.row_subject) for one in read_predictions(messages, rig.context)]
+
+    assert found == [(digest_user("clerk"), digest_user("7")), (None, None)]
+
+
 def test_slow_shadow_drops_batches_instead_of_delaying_results() -> None:
     rig = Rig(mirrorPercent=100)
     for _ in range(MAX_WAITING_BATCHES + 1):

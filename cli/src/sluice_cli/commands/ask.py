@@ -61,6 +61,15 @@ def ask(  # noqa: PLR0913, PLR0917 - each is an option of the command
             show_default=False,
         ),
     ] = "",
+    subject: Annotated[
+        str,
+        typer.Option(
+            "--subject",
+            metavar="ID",
+            help="the person that the rows are about, for `sluice erase`",
+            show_default="the user",
+        ),
+    ] = "",
     inputs: Annotated[
         list[str] | None,
         typer.Option(
@@ -91,6 +100,7 @@ def ask(  # noqa: PLR0913, PLR0917 - each is an option of the command
         token_file=token_file,
         probabilities=probabilities,
         user=user,
+        subject=subject,
         inputs=dict(parse_pairs(inputs, "--input", "FIELD")),
     )
     results = ask_model(question, print_text if output is Output.TEXT else None)

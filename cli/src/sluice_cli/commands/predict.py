@@ -65,6 +65,14 @@ def predict(  # noqa: PLR0913 - each is an option of the command
     probabilities: Annotated[
         bool, typer.Option("--probabilities", help="add a probability_CLASS column per class")
     ] = False,
+    subject_column: Annotated[
+        str,
+        typer.Option(
+            "--subject-column",
+            metavar="NAME",
+            help="source column with the person that each row is about, for `sluice erase`",
+        ),
+    ] = "",
     base: Annotated[
         str,
         typer.Option(

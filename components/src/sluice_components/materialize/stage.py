@@ -15,8 +15,11 @@ from sluice_features.online.fill import fill_store
 from sluice_features.online.keys import to_datetime
 from sluice_features.online.writer import check_source, read_clock
 from sluice_features.sql.duckdb_session import DuckDbSession
+from sluice_ledger.erasure import ErasureList
+from sluice_ledger.url import find_sqlite_file, sqlite_url
 from sluice_package.package import ModelPackage
 
+from sluice_components.erasures import LEDGER_URL, load_erasures
 from sluice_components.errors import ComponentError, DataError
 from sluice_components.ingest.open_source import open_source, watch_files
 from sluice_components.ingest.snapshot import keep_snapshots
@@ -68,7 +71,7 @@ def fill_view(
     """
     if view.is_live and at is None:
         with open_topic_job(store, replace(view, spark=None), replace_source) as job:
-            return job.fill(rebuild=rebuild)
+            return _leave_out_erased(store, job.fill(rebuild=rebuild))
     now, previous = read_clock(), store.status(view.spec)
     if at is not None and at > now:
         raise StoreError(
@@ -88,7 +91,8 @@ def fill_view(
     with closing(DuckDbSession(memory=limits.memory, spill=limits.spill)) as session:
         table, snapshot = _load(session, view)
         request = request.model_copy(update={"snapshot": snapshot})
-        return fill_store(store, session, table, request, replace_source=replace_source)
+        status = fill_store(store, session, table, request, replace_source=replace_source)
+    return status and _leave_out_erased(store, status)
 
 
 @contextmanager
@@ -177,6 +181,22 @@ def fill_package_plain(folder: str, base: str) -> int:
         results = list(fill_views(store, views))
     require_success(results)
     return sum(one.status.keys for one in results if one.status)
+
+
+def _leave_out_erased(store: OnlineStore, status: ViewStatus) -> ViewStatus:
+    """Erase subjects from a new copy. It has any only if the store had lost its own erasures."""
+    file = find_sqlite_file(store.address)
+    url = sqlite_url(file.with_name("ledger.db")) if file else os.environ.get(LEDGER_URL)
+    try:
+        erasures = load_erasures(url=url) if url else ErasureList()
+    except ComponentError as error:
+        logger.warning("If the online store has lost data, it may have erased subjects: %s", error)
+        return status
+    for name in filter(status.find_key_type, erasures.entity_keys):
+        if found := store.select_entities(name, erasures.__contains__):
+            store.forget(name, *found)
+            status = store.status(status.spec) or status
+    return status
 
 
 def _load(session: DuckDbSession, view: OnlineView) -> tuple[str, str]:

@@ -54,6 +54,8 @@ class BatchJob(_Value):
     """A prefix for the names of the added columns."""
     probabilities: bool = Field(default=False, exclude_if=not_)
     """Whether to add a column with the probability of each class."""
+    subject: str = Field(default="", exclude_if=not_)
+    """The source column with the person that each row is about, for erasure."""
     record: bool = True
     """Whether to record a deployment's batch in the ledger."""
     spark: Spark | None = Field(default=None, exclude_if=not_)

@@ -12,6 +12,7 @@ from typing import Any, Final
 import numpy as np
 import pandas as pd
 import pyarrow as pa
+from sluice_ledger.batch import digest_user
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import (
     MAX_WAITING_REVIEWS,
@@ -32,15 +33,17 @@ from sluice_package.summary import Summary
 from sluice_components.environment import digest_json
 from sluice_components.predict.answers import Answers, BatchModel
 from sluice_components.predict.batch_revision import name_batch_revision
-from sluice_components.predict.job import ModelChoice
+from sluice_components.predict.job import BatchJob
 from sluice_components.predict.output import REQUEST_ID
 from sluice_components.predict.segments import SEGMENTS, append_segments
+from sluice_components.table.arrow_types import to_text
 from sluice_components.table.spool import TableSpool
 
 WRITE_ROWS: Final = 5_000
 """Predictions per write. Model servers can write between two of these."""
 _ID_DIGITS: Final = 16
 _INPUTS: Final = "inputs"
+_SUBJECT: Final = "subject"
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +53,7 @@ class RowTagger:
     batch_id: str
     revision: str
     segments: tuple[SegmentColumn, ...]
+    subject_column: str = ""
 
     def name_request(self, number: int) -> str:
         """Return the request ID of a row. Rows are numbered from 1."""
@@ -65,22 +69,30 @@ class RowTagger:
             return ids, None
         inputs = pa.Table.from_pandas(answers.inputs, preserve_index=False).to_struct_array()
         table = answers.outputs.append_column(REQUEST_ID, ids).append_column(_INPUTS, inputs)
+        if self.subject_column:
+            table = table.append_column(_SUBJECT, self._digest_subjects(piece, answers))
         return ids, append_segments(table, self.segments, self.revision, answers.inputs, piece)
+
+    def _digest_subjects(self, piece: pa.Table, answers: Answers) -> pa.Array:
+        if self.subject_column not in piece.schema.names:  # only other files of the source have it
+            return pa.nulls(len(answers.inputs), pa.string())
+        cells = to_text(piece[self.subject_column]).take(answers.inputs.index.to_numpy())
+        texts = ((one or "").strip() for one in cells.to_pylist())
+        return pa.array([digest_user(one) if one else None for one in texts], pa.string())
 
 
 class BatchRecorder:
     """Spools predictions on disk until they can be recorded."""
 
-    def __init__(
-        self, choice: ModelChoice, model: BatchModel, content: Any, spool: TableSpool
-    ) -> None:
+    def __init__(self, job: BatchJob, model: BatchModel, content: Any, spool: TableSpool) -> None:
         """Create a recorder. `content` is a plain value that changes when the rows do."""
-        self._choice = choice
+        self._choice = choice = job.model
         self._model = model
         self._spool = spool
         self._revision = name_batch_revision(choice.revision)
         self._id = digest_json([choice.revision, choice.digest, content])[-_ID_DIGITS:]
-        self.tagger = RowTagger(self._id, choice.revision, tuple(read_segments(model.package)))
+        segments = tuple(read_segments(model.package))
+        self.tagger = RowTagger(self._id, choice.revision, segments, job.subject)
 
     def add(self, records: pa.Table) -> None:
         """Spool the rows that the tagger has built for a chunk."""
@@ -149,6 +161,7 @@ class BatchRecorder:
             mirrored=False,
             at=at,
             segments=row.get(SEGMENTS),
+            row_subject=row.get(_SUBJECT),
         )
 
     def _select_reviews(

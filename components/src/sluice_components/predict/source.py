@@ -87,7 +87,8 @@ def read_rows(
     if source.query is not None and source.max_unpacked is None:
         source = source.model_copy(update={"max_unpacked": _ANY_SIZE})
     needed = training.list_required(inputs)
-    others = None if job.keep is None else [*job.keep, *training.list_optional()]
+    subject = [job.subject] if job.subject else []
+    others = None if job.keep is None else [*job.keep, *subject, *training.list_optional()]
     warnings, contents = list[str](), list[str]()
     with watch_files("", source) as files:
         reader = _FileReader(
@@ -125,6 +126,7 @@ def read_rows(
         warnings=tuple(warnings),
     )
     rows.require_columns(needed, "which the model needs")
+    rows.require_columns(subject, "which is given as the subject column")
     return rows
 
 

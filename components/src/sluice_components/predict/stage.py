@@ -146,7 +146,7 @@ class _Batch:
             return
         if self.locations.ledger:
             self.recorder = BatchRecorder(
-                choice, self.model, digests, stack.enter_context(open_spool())
+                self.job, self.model, digests, stack.enter_context(open_spool())
             )
         else:
             self.warnings.append(

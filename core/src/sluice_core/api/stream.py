@@ -48,6 +48,10 @@ class Stream(ApiModel):
     """
     user_field: FieldName | None = None
     """Field of a record that names its user. Default: the header `x-sluice-user`."""
+    subject_field: FieldName | None = None
+    """Field of a record that names the person it is about, for erasure, if that is not the user.
+    Default: the header `x-sluice-subject`.
+    """
     replicas: int = Field(default=1, ge=1, le=MAX_REPLICAS)
     """Consumer pods in a cluster, which share the partitions. Local mode runs one process."""
     max_lag: Duration = timedelta(minutes=1)

@@ -29,13 +29,13 @@ class Erasures:
         return cls(marks, version)
 
     @classmethod
-    def parse(cls, name: str, text: str) -> "Erasures":
-        """Return the erasure of one value, for every key type in which the text is valid."""
-        values = {kind: parse_part(kind, text) for kind in KEY_TYPES}
+    def parse(cls, name: str, *texts: str) -> "Erasures":
+        """Return the erasure of some values, for every key type in which each text is valid."""
+        values = [(kind, parse_part(kind, text)) for kind in KEY_TYPES for text in texts]
         return cls(
             {
                 _label(name, kind) + hashlib.sha256(encode_part(kind, value)).digest()
-                for kind, value in values.items()
+                for kind, value in values
                 if value is not None
             }
         )

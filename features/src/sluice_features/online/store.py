@@ -1,6 +1,6 @@
 """Reads and maintains the online store. The rules are the same for every database."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from numbers import Integral
@@ -10,7 +10,7 @@ from sluice_features.definition import ViewSpec
 from sluice_features.online.backend import FILL_PREFIX, STATUS, VIEW_PREFIX, Backend
 from sluice_features.online.erasures import Erasures
 from sluice_features.online.errors import ViewNotFilledError
-from sluice_features.online.keys import encode_keys, encode_part, parse_part
+from sluice_features.online.keys import SEPARATOR, encode_keys, encode_part, parse_part
 from sluice_features.online.layout import Layout
 from sluice_features.online.status import ViewStatus, shorten_digest, unpack_status
 from sluice_features.online.stream_fields import change_status, erase_keys, hold_back
@@ -98,13 +98,39 @@ class OnlineStore:
         for table in (VIEW_PREFIX + digest, *self.backend.list_tables(FILL_PREFIX + digest)):
             self.backend.drop(table)
 
-    def forget(self, name: str, text: str) -> dict[str, int]:
-        """Erase an entity from all views with the key `name`, and exclude it from later fills.
+    def list_key_names(self) -> set[str]:
+        """Return the names of the keys of all stored views."""
+        return {key.name for status in self.list_views() for key in status.named_keys}
+
+    def find_entities(self, name: str, texts: Sequence[str]) -> set[str]:
+        """Return those of the texts that some view has as a value of the key `name`."""
+        found = set()
+        for view, position in self._locate_key(name):
+            kind = view.spec.types[view.spec.keys[position].column]
+            parts = {text: encode_part(kind, parse_part(kind, text)) for text in texts}
+            if len(view.spec.keys) > 1:
+                stored = set(parts.values()).intersection(self._scan_key(view, position))
+            else:
+                fields = list(parts.values())
+                (values,) = self.backend.get([(VIEW_PREFIX + view.spec.digest, fields)])
+                stored = {
+                    one for one, value in zip(fields, values, strict=True) if value is not None
+                }
+            found |= {text for text, part in parts.items() if part in stored}
+        return found
+
+    def select_entities(self, name: str, is_wanted: Callable[[str], bool]) -> set[str]:
+        """Scan the views, and return the values of the key `name` that pass a test, as text."""
+        parts = (one for located in self._locate_key(name) for one in self._scan_key(*located))
+        return set(filter(is_wanted, (one.decode(errors="replace") for one in parts)))
+
+    def forget(self, name: str, *texts: str) -> dict[str, int]:
+        """Erase entities from all views with the key `name`, and exclude them from later fills.
 
         Returns:
             The number of deleted keys for each digest that has such a key.
         """
-        erasure = Erasures.parse(name, text)
+        erasure = Erasures.parse(name, *texts)
         erasure.save(self.backend)  # from now on, no fill can commit the entity
         deleted = {}
         for status in self.list_views():
@@ -112,7 +138,7 @@ class OnlineStore:
             if status.stream and status.find_key_type(name):
                 deleted[digest] = erase_keys(self.backend, VIEW_PREFIX + digest, status, erasure)
             elif status.find_key_type(name):
-                deleted[digest] = self._erase(VIEW_PREFIX + digest, status, erasure, text)
+                deleted[digest] = self._erase(VIEW_PREFIX + digest, status, erasure, texts)
                 self._count_erased(VIEW_PREFIX + digest)
         return deleted
 
@@ -125,12 +151,27 @@ class OnlineStore:
                 change_status(self.backend, VIEW_PREFIX + status.spec.digest, hold)
         return erasure.remove(self.backend)
 
-    def _erase(self, table: str, view: ViewStatus, erasure: Erasures, text: str) -> int:
+    def _erase(self, table: str, view: ViewStatus, erasure: Erasures, texts: Sequence[str]) -> int:
         spec = view.spec
         if len(spec.keys) > 1:
             return erasure.apply(self.backend, view, table)
         kind = spec.types[spec.keys[0].column]
-        return self.backend.delete(table, [encode_part(kind, parse_part(kind, text))])
+        return self.backend.delete(table, [encode_part(kind, parse_part(kind, t)) for t in texts])
+
+    def _locate_key(self, name: str) -> Iterator[tuple[ViewStatus, int]]:
+        """Yield the views that have a key, with its position among their keys."""
+        for status in self.list_views():
+            columns = [key.column for key in status.spec.keys]
+            for column in {
+                one.column for one in status.named_keys if name in {one.name, one.column}
+            }:
+                yield status, columns.index(column)
+
+    def _scan_key(self, view: ViewStatus, position: int) -> Iterator[bytes]:
+        for batch in self.backend.scan(VIEW_PREFIX + view.spec.digest):
+            yield from (
+                one.split(SEPARATOR)[position] for one in batch if not one.startswith(STATUS)
+            )
 
     def _count_erased(self, table: str) -> None:
         """Move the keys that a table no longer has from its `keys` to its `erased_keys`."""

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import pandas as pd
 from sluice_client import ModelMetadata, Prediction, Predictor
-from sluice_client.endpoints import USER_HEADER
+from sluice_client.endpoints import SUBJECT_HEADER, USER_HEADER
 from sluice_client.v2 import PROBABILITIES, build_inputs, build_request
 from sluice_components.errors import DataError
 from sluice_components.ingest.reader import column_names
@@ -80,6 +80,8 @@ class Question:
     """Whether to request the probability of each class."""
     user: str = ""
     """The user ID to send with the requests, or empty for none."""
+    subject: str = ""
+    """The person that the rows are about, or empty for the user."""
     inputs: Mapping[str, str] = field(default_factory=dict)
     """Values, as typed, that replace those of the example or of every row."""
 
@@ -111,7 +113,8 @@ def ask_model(question: Question, show_curl: Callable[[str], None] | None = None
         ExternalError: The model is unreachable.
     """
     project, token, name = _find_project(question), read_token(question.token_file), question.name
-    _check_user(question.user)
+    _check_header("--user", question.user)
+    _check_header("--subject", question.subject)
     warn_once = cache(warn)
     limited = partial(warn_once, f"{name} is rate limiting requests; retrying after a delay")
     with (
@@ -152,12 +155,12 @@ def require_answers(results: Sequence[Result]) -> None:
         raise RefusedRequestError(_join_problems(refused))
 
 
-def _check_user(user: str) -> None:
-    if user != user.strip() or not user.isprintable():
+def _check_header(option: str, value: str) -> None:
+    if value != value.strip() or not value.isprintable():
         raise SluiceError(
-            "--user has a control character, or begins or ends with a space; remove it, because an"
-            " HTTP header cannot contain it",
-            code="InvalidUser",
+            f"{option} has a control character, or begins or ends with a space; remove it, because"
+            " an HTTP header cannot contain it",
+            code="InvalidUser" if option == "--user" else "InvalidSubject",
         )
 
 
@@ -322,7 +325,12 @@ def _ask(model: Predictor, url: str, row: Row, question: Question) -> Result:
     record = {one["name"]: one["data"][0] for one in row.inputs}
     try:
         with _use_command_errors(url):
-            answer = model.predict(record, user=question.user, probabilities=question.probabilities)
+            answer = model.predict(
+                record,
+                user=question.user,
+                subject=question.subject,
+                probabilities=question.probabilities,
+            )
     except RefusedRequestError as error:
         # Each request has one row, so the file and line are more useful than "row 0".
         return Result(row=row, error=str(error).replace(": row 0: ", ": "))
@@ -342,8 +350,8 @@ def _format_curl(router: Router, row: Row, question: Question, *, has_token: boo
     if has_token:
         source = f"(cat {shlex.quote(str(token_file))})" if token_file else TOKEN_VARIABLE
         header += f' -H "authorization: Bearer ${source}"'
-    if question.user:
-        header += f" -H {shlex.quote(f'{USER_HEADER}: {question.user}')}"
+    for name, value in ((USER_HEADER, question.user), (SUBJECT_HEADER, question.subject)):
+        header += f" -H {shlex.quote(f'{name}: {value}')}" if value else ""
     url = f"{(router.lasting_url or router.url).rstrip('/')}/v2/models/{question.name}"
     first = f"# while `{router.opened_by}` is running:\n" if router.opened_by else ""
     return f"{first}curl {shlex.quote(f'{url}/infer')} {header} -d {shlex.quote(body)}"

@@ -25,6 +25,7 @@ from sluice_core.telemetry.export import export_metrics
 from sluice_core.text import LineFormatter
 from sluice_features.online import STORE_VARIABLE, find_store_url
 from sluice_kube.errors import ExternalError
+from sluice_ledger.erasure_files import LIST_VARIABLE, find_local_list
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.url import open_ledger
 from sluice_monitor.controller import ControllerSettings, MonitorController
@@ -96,6 +97,7 @@ def serve(
         home.endpoint.unlink(missing_ok=True)
         migrate(home)
         SqliteLedger(home.root / "ledger.db").close()
+        _repeat_erasures(home, workspace)
         # A URL from the environment may have a password, so it is inherited instead of written.
         store = "" if os.environ.get(STORE_VARIABLE) else find_store_url({}, home.root)
         place = LocalEngineConfig(
@@ -134,6 +136,13 @@ def serve(
             write_text_atomically(home.endpoint, json.dumps(endpoint | named))
             controller.run(stop)
         home.endpoint.unlink(missing_ok=True)
+
+
+def _repeat_erasures(home: Home, workspace: Path) -> None:
+    if os.environ.get(LIST_VARIABLE) or find_local_list(home.root / "ledger.db").exists():
+        from sluice.services.erasure.procedure import reapply_if_restored  # noqa: PLC0415 - slow to import
+
+        reapply_if_restored(home.root, workspace)
 
 
 def _build_clients(engine: LocalEngine, home: Home) -> Clients:

@@ -47,6 +47,7 @@ class RequestOptions:
 
     id_column: str | None
     user_column: str | None
+    subject_column: str | None = None
     probabilities: bool
     missing: Sequence[str] | None
     token: str | None
@@ -76,6 +77,7 @@ def predict_rows(
             code="InvalidId",
         )
     users = _read_keys(frame, options.user_column, "user_column")
+    subjects = _read_keys(frame, options.subject_column, "subject_column")
     known = _recall_inputs(target, name, frame)
     with (
         _forget_inputs_on_error(target, name),
@@ -98,6 +100,7 @@ def predict_rows(
                 return model.predict(
                     records[row],
                     user=users[row],
+                    subject=subjects[row],
                     request_id=ids[row],
                     probabilities=options.probabilities,
                 )

@@ -52,6 +52,7 @@ def list_entries(results: Results, owner: str, at: float) -> Iterator[tuple[Any,
     records, reply = results
     columns = zip(*reply.segments.values(), strict=True)
     segments = (dict(zip(reply.segments, row, strict=True)) for row in columns)
+    subjects = [one.row_subject for one in records]
     return zip(
         repeat(owner),
         [one.request_id for one in records],
@@ -61,6 +62,7 @@ def list_entries(results: Results, owner: str, at: float) -> Iterator[tuple[Any,
         repeat(at),
         segments if reply.segments else repeat(None),
         [one.subject for one in records],
+        *([subjects] if any(subjects) else ()),  # older versions read only the other parts
     )
 
 
@@ -70,7 +72,8 @@ def to_prediction(entry: Any, deployment: str, *, mirrored: bool = False) -> Pre
     Raises:
         ValueError: It has the wrong length.
     """
-    _, request_id, revision, prediction, confidence, at, segments, subject = entry
+    _, request_id, revision, prediction, confidence, at, segments, subject, *rest = entry
+    (row_subject,) = rest or (None,)
     return Prediction(
         request_id=request_id,
         row=0,
@@ -82,6 +85,7 @@ def to_prediction(entry: Any, deployment: str, *, mirrored: bool = False) -> Pre
         at=at,
         segments=segments,
         subject=subject,
+        row_subject=row_subject,
     )
 
 

@@ -16,6 +16,7 @@ from sluice_topics.formats import BadRecord, Decoder
 from sluice_topics.metadata import KEY, OFFSET, PARTITION, TIMESTAMP, format_key, read_timestamp
 
 REQUEST_ID_HEADER, USER_HEADER = "x-request-id", "x-sluice-user"
+SUBJECT_HEADER = "x-sluice-subject"
 MAX_ID_LENGTH, MAX_ID_BYTES = 256, 512
 """The limits of the model servers and the ledger."""
 MAX_KEY_BYTES = 64 << 10
@@ -36,6 +37,8 @@ class Record:
     user: str = ""
     subject: str | None = None
     """The digest of the user, which is all that the ledger receives."""
+    row_subject: str | None = None
+    """The digest of the person that the record is about."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,6 +64,7 @@ class RecordParser:
     def __init__(self, stream: Stream, decoder: Decoder) -> None:
         self._decode = decoder.decode
         self._id_field, self._user_field = stream.id_field, stream.user_field
+        self._subject_field = stream.subject_field
         self._topic = (stream.input or "")[:_MAX_TOPIC_LENGTH]
 
     def parse(self, messages: Iterable[Any]) -> tuple[list[Record], list[Rejection]]:
@@ -100,7 +104,11 @@ class RecordParser:
         user = headers.get(USER_HEADER, "")
         user = (_read_name(fields, self._user_field) or user if self._user_field else user).strip()
         request_id = self._find_id(message, fields, headers)
-        return Record(message, request_id, body, user, digest_user(user) if user else None)
+        record = Record(message, request_id, body, user, digest_user(user) if user else None)
+        named = self._subject_field and _read_name(fields, self._subject_field)
+        if subject := (named or headers.get(SUBJECT_HEADER, "")).strip():
+            record.row_subject = digest_user(subject)
+        return record
 
     def _find_id(self, message: Any, fields: dict[str, Any], headers: dict[str, str]) -> str:
         sent = _read_name(fields, self._id_field) if self._id_field else ""
@@ -131,7 +139,7 @@ def _read_headers(message: Any) -> dict[str, str]:
     return {
         lower: value.decode(errors="surrogateescape")
         for name, value in reversed(headers)
-        if value and (lower := name.lower()) in {REQUEST_ID_HEADER, USER_HEADER}
+        if value and (lower := name.lower()) in {REQUEST_ID_HEADER, USER_HEADER, SUBJECT_HEADER}
     }
 
 

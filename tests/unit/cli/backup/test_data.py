@@ -23,7 +23,7 @@ from sluice.services.backup.manifest import dump_manifest, parse_manifest
 from sluice.services.backup.procedure import create_backup, restore_backup
 from sluice.services.backup.repository import open_repository
 from sluice.services.backup.s3 import Bucket
-from sluice_ledger.audit import AuditKind
+from sluice_ledger.audit import AuditKind, AuditQuery, list_entries
 from sluice_ledger.audit.log_file import export_pages
 from sluice_ledger.audit.verify import verify_log
 from support.cli.backup_site import (
@@ -41,7 +41,7 @@ from support.cli.command_line import sluice
 from support.cli.printed import assert_code, assert_error, assert_line, find_numbers
 from support.eventually import eventually
 from support.ledger.audit import SECRET, build_event, list_ids
-from support.ledger.rows import served
+from support.ledger.rows import answered, served
 from support.messages import assert_message
 
 pytestmark = pytest.mark.integration
@@ -284,6 +284,27 @@ def test_a_restore_does_not_replace_an_audit_log_with_history(made, target):
         ledger.append_audit([build_event(9)])
         assert_code(refused(target, made), "LiveData", "audit_entry")
         assert list_ids(ledger) == ["e9"]
+
+
+def test_a_restore_repeats_the_erasures_that_followed_its_backup(
+    server, installed, target, tmp_path
+):
+    only_ledger, location = ("--skip", "mlflow", "--skip", "buckets"), tmp_path / "backups"
+    with new_site(server, tmp_path / "lost", installed) as lost, lost.open_ledger() as ledger:
+        ledger.append_predictions(answered(f"of-{one}", subject=one) for one in ("ann", "bob"))
+        assert create(lost, location, *only_ledger).returncode == 0
+        (first,) = location.iterdir()
+        ledger.erase_subjects(["ann"])
+        assert create(lost, location, *only_ledger).returncode == 0
+
+    done = restore(target, location, *only_ledger, name=first.name)
+
+    assert "1 subject erased again" in done.stdout, done.stderr
+    with target.open_ledger() as ledger:
+        ledger.append_predictions([answered("late", subject="ann")])
+        rows = ledger.read_predictions("churn", 0).predictions
+        assert [one.request_id for one in rows] == ["of-bob"]
+        assert [one.kind for one in list_entries(ledger, AuditQuery())] == ["restore", "erasure"]
 
 
 def test_rows_that_arrive_after_the_check_are_not_dropped(made, target):

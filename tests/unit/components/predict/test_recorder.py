@@ -5,6 +5,7 @@ from contextlib import closing
 
 import pandas as pd
 import pytest
+from sluice_components.errors import SourceError
 from sluice_components.predict.batch_revision import name_batch_revision
 from sluice_components.predict.errors import BatchError
 from sluice_components.predict.model import choose_stable
@@ -64,6 +65,19 @@ def test_a_batch_counts_once_for_monitor_and_review_and_never_for_gates(tmp_path
 
     answer(tmp_path, TWO_LOANS, ledger=url, model=STABLE)
     assert len(ledger.read_summaries("loans", "loans-1", 0).bodies) == 2
+
+
+def test_a_row_is_erased_by_its_subject_column_and_stays_erased_in_a_repeated_batch(tmp_path):
+    url, column = sqlite_url(tmp_path / "ledger.db"), HEADER.partition(",")[0]
+    options = {"ledger": url, "model": STABLE, "subject": column, "keep": ("age",)}
+    written = answer(tmp_path, TWO_LOANS, **options)
+    with closing(open_ledger(url)) as ledger:
+        assert ledger.erase_subjects(["007"]).counts["predictions"] == 1
+        answer(tmp_path, f"{TWO_LOANS}009,,30,south,no\n", **options)
+        assert len(ledger.read_predictions("loans", 0).predictions) == 3
+    assert column not in written
+    with pytest.raises(SourceError, match="given as the subject column"):
+        answer(tmp_path, TWO_LOANS, **options | {"subject": "custmer"})
 
 
 def test_the_duration_of_a_batch_follows_the_row_rate_of_the_training_data(tmp_path):

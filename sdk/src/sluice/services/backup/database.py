@@ -12,6 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import IO, Any, Final
+from urllib.parse import quote, urlencode
 
 import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
@@ -101,6 +102,19 @@ class DatabaseStore:
         self._address = make_conninfo(_CONNECT, **settings)
         name, host = settings.get("dbname", part), settings.get("host", "PGHOST")
         self._title = title or f"Database {name} at {host}"
+
+    @property
+    def url(self) -> str:
+        """The URL for SQLAlchemy, with the password."""
+        options = {key: str(value) for key, value in conninfo_to_dict(self._address).items()}
+        user, name = options.pop("user", ""), options.pop("dbname", "")
+        login = quote(user, safe="") + (self._password and f":{quote(self._password, safe='')}")
+        return f"postgresql+psycopg://{login and f'{login}@'}/{quote(name)}?{urlencode(options)}"
+
+    def select(self, query: str) -> list[tuple[Any, ...]]:
+        """Return the rows of a constant query."""
+        with self._connect() as connection:
+            return connection.execute(query.encode()).fetchall()
 
     def dump(self, target: IO[bytes]) -> Contents:
         """Dump a consistent snapshot without blocking readers or writers, and count its rows."""

@@ -19,6 +19,7 @@ from sluice.services.backup.catalog import (
 )
 from sluice.services.backup.cluster import ClusterStore
 from sluice.services.backup.database import DatabaseStore
+from sluice.services.backup.erasures import ErasingStore
 from sluice.services.backup.errors import BackupError
 from sluice.services.backup.ledger_store import LedgerStore
 from sluice.services.backup.manifest import File
@@ -30,6 +31,7 @@ from sluice.services.backup.store import Restored, Store
 from sluice.services.backup.verification import verify_backup
 from sluice.services.backup.verification_record import Verification, read_verification
 from sluice.services.backup.verify_method import Method
+from sluice.services.erasure.list_copy import FOLDER, ListCopy
 from sluice.services.notices import inform, warn
 
 
@@ -83,6 +85,7 @@ def create(location: str, installation: Installation) -> Backup:
         for bucket in (buckets if part is Part.BUCKETS else ("",))
     ]
     _check_stores(repository, stores)
+    stores = [_add_erasures(one, repository, location) for one in stores]
     manifest = create_backup(repository, stores, _now, inform)
     return Backup(repository=repository, manifest=manifest, report=inform)
 
@@ -157,7 +160,14 @@ def restore(
             f" pass {' '.join(f'--skip {part}' for part in absent)}",
             code="PartNotInBackup",
         )
+    plan = [(file, _add_erasures(one, backup.repository, location)) for file, one in plan]
     return backup.name, restore_backup(backup, plan)
+
+
+def _add_erasures(store: Store, repository: Repository, location: str) -> Store:
+    if isinstance(store, DatabaseStore) and store.part is Part.LEDGER:
+        return ErasingStore(store, ListCopy(repository, f"{location.rstrip('/')}/{FOLDER}"))
+    return store
 
 
 def _check_stores(repository: Repository, stores: Sequence[Store]) -> None:

@@ -45,6 +45,7 @@ class BatchSettings:
     prefix: str
     probabilities: bool
     record: bool
+    subject_column: str = ""
     base: str = ""
     ledger: str = ""
     engine: str = ""
@@ -64,6 +65,7 @@ class BatchSettings:
             keep=self.keep,
             prefix=self.prefix,
             probabilities=self.probabilities,
+            subject=self.subject_column,
             record=self.record,
         )
         check_target(job)

@@ -1,0 +1,101 @@
+"""The confirmation and the receipt of `sluice erase`."""
+
+import sys
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+import typer
+from sluice.errors import InvalidInputError
+from sluice.services.erasure import procedure
+from sluice.services.erasure.receipt import Erasure, ErasureReceipt, ErasureStatus
+from sluice.services.text import format_count
+from sluice_kube.errors import ExternalError
+
+from sluice_cli.options import Output
+from sluice_cli.output import print_json, print_progress, print_text
+
+_MAX_SHOWN = 10
+_HEADLINES = {
+    ErasureStatus.COMPLETE: "Erased {}",
+    ErasureStatus.INCOMPLETE: "The erasure of {} is incomplete",
+    ErasureStatus.NOT_FOUND: "Found no data of {}; future records will be discarded",
+    ErasureStatus.DRY_RUN: "Dry run for {}; nothing was erased",
+}
+
+
+def read_subjects(arguments: Sequence[str], file: Path | None) -> list[str]:
+    """Return the arguments, and then the lines of the file that are not blank."""
+    if "-" in arguments:
+        raise typer.BadParameter("to read subjects from standard input, use --file -")
+    content = b""
+    if file is not None:
+        content = sys.stdin.buffer.read() if str(file) == "-" else file.read_bytes()
+    try:
+        lines = content.decode("utf-8-sig").splitlines()
+    except UnicodeDecodeError:
+        raise InvalidInputError(
+            f"{file} is not UTF-8 text; save it as UTF-8, with one subject per line",
+            code="InvalidSubject",
+        ) from None
+    return procedure.parse_subjects([*arguments, *filter(str.strip, lines)])
+
+
+def run(erasure: Erasure, output: Output, *, is_confirmed: bool) -> None:
+    """Erase the subjects, or everyone on the list if there are none, and print the receipt."""
+    if erasure.subjects and not (is_confirmed or erasure.dry_run):
+        _confirm(erasure)
+    receipt = procedure.erase(erasure) if erasure.subjects else procedure.reapply(erasure)
+    if output is Output.JSON:
+        print_json(receipt.to_dict())
+    else:
+        _print_receipt(receipt, erasure.subjects, print_text)
+    if names := ", ".join(one.name for one in receipt.stores if one.problem):
+        raise ExternalError(
+            f"incomplete: {names}; fix the cause in the receipt, then run the command again",
+            code="ErasureIncomplete",
+        )
+
+
+def undo(erasure: Erasure, output: Output) -> None:
+    """Remove the subjects from the erasure list."""
+    count = procedure.allow(erasure)
+    if output is Output.JSON:
+        print_json({"allowed": count})
+    else:
+        given = format_count(len(set(erasure.subjects)), "subject")
+        print_text(f"Removed {count} of {given} from the erasure list; erased data stays erased")
+
+
+def _confirm(erasure: Erasure) -> None:
+    if not sys.stdin.isatty():
+        raise InvalidInputError(
+            "an erasure cannot be reversed, and there is no terminal to confirm it; check it with"
+            " --dry-run, then pass --yes",
+            code="ConfirmationRequired",
+        )
+    planned = procedure.erase(replace(erasure, dry_run=True))
+    _print_receipt(planned, erasure.subjects, print_progress)
+    question = f"Erase {format_count(planned.subjects, 'subject')} permanently?"
+    if not typer.confirm(question, err=True):
+        raise typer.Exit(1)
+
+
+def _print_receipt(
+    receipt: ErasureReceipt, subjects: Sequence[str], write: Callable[[str], None]
+) -> None:
+    write(_HEADLINES[receipt.status].format(format_count(receipt.subjects, "subject")))
+    width = max(len(one.name) for one in receipt.stores)
+    for store in receipt.stores:
+        write(f"  {store.name:{width}}  {store.summary}")
+        learned = (f"learned from them: {one}" for one in store.affected)
+        for line in filter(None, (store.problem, *store.notes, *learned)):
+            write(f"  {'':{width}}  {line}")
+    if unknown := [subjects[place] for place in receipt.unknown]:
+        more = f" and {len(unknown) - _MAX_SHOWN:,} more" if len(unknown) > _MAX_SHOWN else ""
+        print_progress(f"Unknown, check the spelling: {', '.join(unknown[:_MAX_SHOWN])}{more}")
+    write("Not reached:")
+    for place in receipt.unreached:
+        write(f"  {place}")
+    if receipt.status is not ErasureStatus.DRY_RUN:
+        write(f"Receipt {receipt.id}, {receipt.time:%Y-%m-%d %H:%M:%S} UTC")

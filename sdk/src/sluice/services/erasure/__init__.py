@@ -1,0 +1,1 @@
+"""Erases subjects from every store of an installation, for `sluice erase`."""

@@ -1,0 +1,99 @@
+"""What to erase, and the receipt of an erasure. A receipt never contains a subject."""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import asdict, dataclass, field
+from datetime import datetime
+from enum import StrEnum
+from pathlib import Path
+from typing import Any
+
+from sluice_ledger.erasure import ErasureList
+
+from sluice.services.target import DEFAULT_WORKSPACE, Target
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Erasure:
+    """The subjects and the stores of one erasure. `sluice erase --help` describes the options."""
+
+    target: Target
+    subjects: Sequence[str] = field(default=(), repr=False)
+    """Empty if a list is applied again, because that has only digests."""
+    erasures: ErasureList = field(default_factory=ErasureList)
+    """Tests whether a value is to be erased, with or without `subjects`."""
+    dry_run: bool = False
+    workspace: Path = DEFAULT_WORKSPACE
+    store: str = ""
+    keys: Sequence[str] = ()
+    skip_features: bool = False
+    list_location: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Removal:
+    """What was removed from one store."""
+
+    counts: Mapping[str, int] = field(default_factory=dict)
+    found: Collection[int] = ()
+    """The positions in `Erasure.subjects` of those that the store knew."""
+    problem: str = ""
+    """Why some data may remain, and how to remove it. This makes the receipt incomplete."""
+    notes: tuple[str, ...] = ()
+    affected: tuple[str, ...] = ()
+    """The datasets and models that learned from the subjects."""
+
+
+class ErasureStatus(StrEnum):
+    """The outcome of an erasure."""
+
+    COMPLETE = "Complete"
+    INCOMPLETE = "Incomplete"
+    """A store was unavailable or has data left. Run the same erasure again."""
+    NOT_FOUND = "NotFound"
+    """No store knew any of the subjects. Their future records are discarded all the same."""
+    DRY_RUN = "DryRun"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StoreReceipt:
+    """The part of a receipt for one store."""
+
+    name: str
+    is_present: bool = True
+    """Whether the installation has this store."""
+    counts: Mapping[str, int] = field(default_factory=dict)
+    problem: str = ""
+    notes: tuple[str, ...] = ()
+    affected: tuple[str, ...] = ()
+
+    @property
+    def summary(self) -> str:
+        """The counts as text."""
+        counts = ", ".join(f"{key.replace('_', ' ')}: {n:,}" for key, n in self.counts.items())
+        nothing = "nothing to erase" if self.is_present else "not in use"
+        return counts or ("incomplete" if self.problem else nothing)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ErasureReceipt:
+    """What an erasure removed from each store, and what it could not reach."""
+
+    id: str
+    """The ID of its entry in the audit log."""
+    time: datetime
+    status: ErasureStatus
+    subjects: int
+    unknown: tuple[int, ...]
+    """The zero-based positions of the subjects that no store knew. Empty if a store failed."""
+    stores: tuple[StoreReceipt, ...]
+    unreached: tuple[str, ...]
+    """The places that may have copies, which Sluice cannot erase."""
+
+    @property
+    def problems(self) -> list[str]:
+        """Why the erasure is incomplete."""
+        return [f"{one.name}: {one.problem}" for one in self.stores if one.problem]
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the receipt as JSON values."""
+        return asdict(self) | {"time": self.time.isoformat()}

@@ -1,0 +1,53 @@
+"""The stores that an erasure covers, and the places that it cannot reach."""
+
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from typing import Final
+
+from sluice_kube.resources import MODEL_DEPLOYMENT
+from sluice_operator.laptop.home import Home
+
+from sluice.services.erasure.ledger import erase_ledger, erase_spools
+from sluice.services.erasure.list_copy import copy_list
+from sluice.services.erasure.online_store import erase_online_store
+from sluice.services.erasure.receipt import Erasure, Removal
+from sluice.services.error_messages import KNOWN_ERRORS
+from sluice.services.target import Target
+
+Eraser = Callable[[Erasure], Removal | None]
+"""Erases idempotently, and returns None if the installation has no such store."""
+ERASERS: Final[tuple[tuple[str, Eraser], ...]] = (
+    ("spool", erase_spools),
+    ("ledger", erase_ledger),
+    ("online store", erase_online_store),
+    ("erasure list", copy_list),
+)
+"""In the order of the erasure. One that fails does not stop the others."""
+_TOPICS: Final = ("input", "output", "rejected", "labels", "events", "log")
+
+
+def list_unreached(erasure: Erasure) -> Iterator[str]:
+    """Yield the places that may still have data of the subjects."""
+    yield "backups and other copies of the stores, until you delete them"
+    if topics := _list_topics(erasure.target):
+        yield f"the Kafka topics {', '.join(topics)}, until their retention ends"
+    if erasure.target.is_cluster:
+        yield "PostgreSQL's deleted rows until it vacuums them, and its WAL archives"
+        yield "the spools of model servers, until the ledger receives and discards their records"
+    yield "your sources (files, databases and Kafka topics) and the outputs of batch predictions"
+    yield "requests that named neither a user nor a subject"
+
+
+def _list_topics(target: Target) -> list[str]:
+    """Return the topics of all deployments, or none if the user cannot read these."""
+    bodies = []
+    with suppress(*KNOWN_ERRORS):
+        if target.is_cluster:
+            from sluice.services.cluster.installation import log_in  # noqa: PLC0415 - slow to import
+
+            api, namespace, _ = log_in(target)
+            bodies = list(api.list(MODEL_DEPLOYMENT, namespace))
+        elif (target.home / "objects").is_dir():
+            bodies = list(Home(root=target.home).objects.list(MODEL_DEPLOYMENT))
+    streams = [(one.get("spec") or {}).get("stream") or {} for one in bodies]
+    return sorted({one[role] for one in streams for role in _TOPICS if one.get(role)})
