@@ -16,13 +16,13 @@ from sluice_ledger.snapshot import Execute
 
 UNKEYED = "unkeyed"
 """A migration adds this fingerprint if `visit` has unkeyed digests. It expires with them."""
-_KEYS = "SELECT fingerprint, secret FROM subject_key ORDER BY number"
+_KEYS = "SELECT fingerprint, key_hex FROM subject_key ORDER BY number"
 _ADD = """
 INSERT INTO subject_key
 SELECT :day, COALESCE(MAX(number), 0) + 1, :fingerprint, :secret FROM subject_key WHERE true
 ON CONFLICT DO NOTHING
 """
-_HIDE = "UPDATE subject_key SET secret = NULL WHERE fingerprint = :fingerprint"
+_HIDE = "UPDATE subject_key SET key_hex = NULL WHERE fingerprint = :fingerprint"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

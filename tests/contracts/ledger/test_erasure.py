@@ -154,7 +154,7 @@ def test_an_unkeyed_user_of_an_older_file_is_counted_once_and_reported_as_unlink
         with raw:
             raw.execute("UPDATE visit SET subject = ?", [sha256_digest(digest_user(ANN))])
             raw.execute("DELETE FROM subject")
-            raw.execute("UPDATE subject_key SET fingerprint = 'unkeyed', secret = NULL")
+            raw.execute("UPDATE subject_key SET fingerprint = 'unkeyed', key_hex = NULL")
         clock.turn(60)
         ledger.append_predictions([answered("new", subject=digest_user(ANN))])
 
@@ -199,4 +199,4 @@ def test_secrets_stay_out_of_the_database_and_can_be_rotated():
         assert count_users(ledger, clock, since) == 1
         assert (ledger.erase_subjects([ANN]).lost_keys, list_requests(ledger)) == ((), set())
     with psycopg.connect(url.replace("+psycopg", "")) as raw:
-        assert raw.execute("SELECT secret FROM subject_key").fetchall() == [(None,), (None,)]
+        assert raw.execute("SELECT key_hex FROM subject_key").fetchall() == [(None,), (None,)]

@@ -34,7 +34,7 @@ CREATE TABLE subject_key (
     day         TEXT NOT NULL,
     number      INTEGER NOT NULL,
     fingerprint TEXT PRIMARY KEY,
-    secret      TEXT
+    key_hex     TEXT
 ) WITHOUT ROWID;
 INSERT INTO subject_key SELECT '9999-12-31', 0, 'unkeyed', NULL WHERE EXISTS (SELECT 1 FROM visit);
 """

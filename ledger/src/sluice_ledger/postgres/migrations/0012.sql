@@ -27,7 +27,7 @@ CREATE TABLE subject_key (
     day         date    NOT NULL,
     number      integer NOT NULL,
     fingerprint text    PRIMARY KEY,
-    secret      text
+    key_hex     text
 );
 INSERT INTO subject_key
 SELECT current_day + 1, 0, 'unkeyed', NULL FROM arrival WHERE EXISTS (SELECT FROM visit);
