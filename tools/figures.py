@@ -170,6 +170,7 @@ SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = 
     "bench/ledger/throughput.py": ("bench/throughput.json", claims),
     "bench/ledger/batches.py": ("bench/ledger_batches.json", claims),
     "bench/ledger/audit_log.py": ("bench/ledger_audit_log.json", claims),
+    "bench/ledger/erasure.py": ("bench/ledger_erasure.json", claims),
     "bench/ledger/sqlite_speed.py": ("bench/sqlite_speed.json", claims),
     "bench/monitor/speed.py": ("bench/monitor-speed.json", claims),
     "bench/monitor/false_alarms.py": ("bench/monitor-false-alarms.json", claims),
