@@ -6,11 +6,10 @@ from dataclasses import replace
 from pathlib import Path
 
 import typer
-from sluice.errors import InvalidInputError
+from sluice.errors import InvalidInputError, SluiceError
 from sluice.services.erasure import procedure
 from sluice.services.erasure.receipt import Erasure, ErasureReceipt, ErasureStatus
 from sluice.services.text import format_count
-from sluice_kube.errors import ExternalError
 
 from sluice_cli.options import Output
 from sluice_cli.output import print_json, print_progress, print_text
@@ -51,7 +50,7 @@ def run(erasure: Erasure, output: Output, *, is_confirmed: bool) -> None:
     else:
         _print_receipt(receipt, erasure.subjects, print_text)
     if names := ", ".join(one.name for one in receipt.stores if one.problem):
-        raise ExternalError(
+        raise SluiceError(
             f"incomplete: {names}; fix the cause in the receipt, then run the command again",
             code="ErasureIncomplete",
         )

@@ -15,10 +15,10 @@ from sluice_ledger.sql_erasure import read_list
 
 from sluice.services.backup.catalog import Backup
 from sluice.services.backup.database import DatabaseStore
+from sluice.services.backup.erasure_copy import ListCopy
 from sluice.services.backup.manifest import Contents, File
 from sluice.services.backup.part import Part
 from sluice.services.backup.store import Restored
-from sluice.services.erasure.list_copy import ListCopy
 from sluice.services.notices import warn
 
 _KEYS_VARIABLE: Final = "SLUICE_LEDGER_SUBJECT_KEYS"

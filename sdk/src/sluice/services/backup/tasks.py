@@ -19,6 +19,7 @@ from sluice.services.backup.catalog import (
 )
 from sluice.services.backup.cluster import ClusterStore
 from sluice.services.backup.database import DatabaseStore
+from sluice.services.backup.erasure_copy import FOLDER, ListCopy
 from sluice.services.backup.erasures import ErasingStore
 from sluice.services.backup.errors import BackupError
 from sluice.services.backup.ledger_store import LedgerStore
@@ -31,7 +32,6 @@ from sluice.services.backup.store import Restored, Store
 from sluice.services.backup.verification import verify_backup
 from sluice.services.backup.verification_record import Verification, read_verification
 from sluice.services.backup.verify_method import Method
-from sluice.services.erasure.list_copy import FOLDER, ListCopy
 from sluice.services.notices import inform, warn
 
 
