@@ -5,8 +5,8 @@ Run `python bench/ledger/audit_log.py [--quick] [--entries N] [--trials N] [--se
 The log has a checkpoint every 1,000 entries. `sluice audit verify` runs as a process on the SQLite
 file, on a downloaded file, and through the service. The time is the CPU time of the command, the
 service and PostgreSQL, including startup. Each kind of change is then tried `--trials` times on a
-small log and once on the large one. Prints the claims, writes build/bench/ledger_audit_log.json,
-and exits with 1 if one does not hold.
+small log, and four are made together in the large one. Prints the claims, writes
+build/bench/ledger_audit_log.json, and exits with 1 if one does not hold.
 """
 
 import argparse
@@ -26,7 +26,7 @@ from typing import Any
 
 import psutil
 import psycopg
-from sluice_ledger.audit import AuditEvent, AuditKind, derive_event_id
+from sluice_ledger.audit import AuditEvent, AuditKind
 from sluice_ledger.audit.checkpoint import Checkpoint
 from sluice_ledger.audit.copies import append_checkpoint, read_checkpoints
 from sluice_ledger.audit.log_file import export_pages, write_log
@@ -58,10 +58,10 @@ print(usage.ru_utime + usage.ru_stime, usage.ru_maxrss, file=sys.stderr)
 
 def build_event(number: int) -> AuditEvent:
     """Return an approval of one of 200 deployments, with about 250 bytes of data."""
-    digest = f"sha256:{derive_event_id(number // 20) * 2}"
+    digest = f"sha256:{number // 20:064x}"
     reason = "The validation report shows no regression in any segment."
     return AuditEvent(
-        id=derive_event_id(number),
+        id=f"{number:032x}",
         time=BEGIN + timedelta(seconds=number),
         kind=AuditKind.APPROVAL,
         actor="validator@example.com",
@@ -188,6 +188,15 @@ def is_located(folder: Path, kind: str, kept: Sequence[Checkpoint], rng: random.
     return bool(problems) and problems[0].entry == entry
 
 
+def count_named(folder: Path, entries: int, rng: random.Random) -> int:
+    """Make four different changes to the log, and return how many the command names."""
+    places = sorted(rng.sample(range(0, entries - 2, 3), 4))
+    with closing(sqlite3.connect(folder / "ledger.db")) as raw, raw:
+        for kind, entry in zip(CHANGES, places, strict=False):
+            change(raw, kind, entry, "body")
+    return len({one["entry"] for one in run_verify(folder, "--home", ".")["problems"]} & {*places})
+
+
 def list_claims(scratch: Path, given: argparse.Namespace) -> Iterator[tuple[str, bool]]:
     """Yield each claim, and whether it holds."""
     small, large = fill(scratch / "small", SMALL), fill(scratch / "large", given.entries)
@@ -211,24 +220,24 @@ def list_claims(scratch: Path, given: argparse.Namespace) -> Iterator[tuple[str,
             and growth <= MAX_MEMORY_GROWTH_MIB,
         )
     rng = random.Random(given.seed)
-    logs = [(small, read_checkpoints(small / "checkpoints"))] * given.trials
-    logs.append((large, read_checkpoints(large / "checkpoints")))
-    for kind in CHANGES:
-        found = sum(is_located(folder, kind, kept, rng) for folder, kept in logs)
-        text = f"{found} of {len(logs)} {kind} entries found and located, one in the large log"
-        yield text, found == len(logs)
+    kept = read_checkpoints(small / "checkpoints")
+    found = sum(is_located(small, kind, kept, rng) for kind in CHANGES * given.trials)
+    tried, kinds = len(CHANGES) * given.trials, ", ".join(CHANGES)
+    yield f"{found} of {tried} changes located in {SMALL} entries ({kinds})", found == tried
+    found = count_named(large, given.entries, rng)
+    yield f"{found} of 4 simultaneous changes named in {given.entries:,} entries", found == 4
 
 
 def main() -> int:
     """Run the benchmark, and return 1 if a claim does not hold."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--entries", type=int, default=1_000_000)
-    parser.add_argument("--trials", type=int, default=99)
+    parser.add_argument("--trials", type=int, default=100)
     parser.add_argument("--seed", type=int, default=0)
-    parser.add_argument("--quick", action="store_true", help="20,000 entries and 9 trials")
+    parser.add_argument("--quick", action="store_true", help="20,000 entries and 10 trials")
     given = parser.parse_args()
     if given.quick:
-        given.entries, given.trials = 20_000, 9
+        given.entries, given.trials = 20_000, 10
     claims = []
     with tempfile.TemporaryDirectory(prefix="sluice-bench-") as scratch:
         for claim, holds in list_claims(Path(scratch), given):
