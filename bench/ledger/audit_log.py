@@ -207,18 +207,13 @@ def list_claims(scratch: Path, given: argparse.Namespace) -> Iterator[tuple[str,
         ("through the service", verify_service),
     ):
         result = verify(large)
-        growth = result["mib"] - baseline
-        yield (
-            (
-                f"{given.entries:,} entries {name}: {result['seconds']:.1f} CPU seconds, at most"
-                f" {TARGET_SECONDS:.0f}; {growth:.0f} MiB more than for {SMALL} entries, at most"
-                f" {MAX_MEMORY_GROWTH_MIB}"
-            ),
-            result["passed"]
-            and result["confirmed"] > given.entries
-            and result["seconds"] <= TARGET_SECONDS
-            and growth <= MAX_MEMORY_GROWTH_MIB,
-        )
+        title = f"{given.entries:,} entries {name}"
+        seconds, growth = result["seconds"], result["mib"] - baseline
+        is_verified = result["passed"] and result["confirmed"] > given.entries
+        text = f"{title}: {seconds:.1f} CPU seconds, at most {TARGET_SECONDS:.0f}"
+        yield text, is_verified and seconds <= TARGET_SECONDS
+        text = f"{title}: {growth:.0f} MiB more than for {SMALL}, at most {MAX_MEMORY_GROWTH_MIB}"
+        yield text, growth <= MAX_MEMORY_GROWTH_MIB
     rng = random.Random(given.seed)
     kept = read_checkpoints(small / "checkpoints")
     found = sum(is_located(small, kind, kept, rng) for kind in CHANGES * given.trials)

@@ -406,6 +406,8 @@ class HttpLedger(HttpMonitoring, HttpAuditLog, HttpErasure, ClosableLedger):
         self, method: str, path: str, kind: type[ResponseModel], **request: Any
     ) -> ResponseModel:
         response = self._request(method, path, **request)
+        # The stream refers back to the response, which would keep each page until a collection.
+        response.stream = httpx.ByteStream(b"")
         self._raise_for_error(response)
         return self._parse(response, kind)
 
