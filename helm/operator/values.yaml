@@ -155,6 +155,10 @@ secretUrls:
 notifications:
   # Secret with the key `receivers.yaml`, and with any files that it refers to.
   existingSecret: ''
+# The key that signs the results of rollouts in namespaces that are stages.
+stageKey:
+  # Secret with the key `key`, which holds a private key from `sluice key create`.
+  existingSecret: ''
 # OpenTelemetry export of rollout traces, and of the operator's and monitor's metrics.
 telemetry:
   # URL of an OTLP collector. If empty, nothing is exported.

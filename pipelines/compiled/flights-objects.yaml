@@ -11,11 +11,11 @@ spec:
 apiVersion: pipelines.kubeflow.org/v2beta1
 kind: PipelineVersion
 metadata:
-  name: train-flights-late-7bcf7cfe9356
+  name: train-flights-late-cfd88c35c356
   namespace: kubeflow
 spec:
   description: Trains flights-late
-  displayName: train-flights-late-7bcf7cfe9356
+  displayName: train-flights-late-cfd88c35c356
   pipelineName: train-flights-late
   pipelineSpec:
     components:
@@ -1550,6 +1550,14 @@ spec:
                 secretNameParameter:
                   runtimeValue:
                     constant: sluice-ledger
+              - keyToEnv:
+                - envVar: SLUICE_SIGNING_KEY
+                  secretKey: key
+                optional: true
+                secretName: sluice-signing
+                secretNameParameter:
+                  runtimeValue:
+                    constant: sluice-signing
               securityContext:
                 runAsGroup: '65532'
                 runAsNonRoot: true

@@ -1559,6 +1559,14 @@ platforms:
             secretNameParameter:
               runtimeValue:
                 constant: sluice-ledger
+          - keyToEnv:
+            - envVar: SLUICE_SIGNING_KEY
+              secretKey: key
+            optional: true
+            secretName: sluice-signing
+            secretNameParameter:
+              runtimeValue:
+                constant: sluice-signing
           securityContext:
             runAsGroup: '65532'
             runAsNonRoot: true

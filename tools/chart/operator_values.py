@@ -44,6 +44,7 @@ OperatorSettings: Any = settings_part(
         "prometheus_password_file",
         "prometheus_ca_file",
         "receivers_file",
+        "stage_key_file",
     },
     instead={
         "prometheus_url": NamespacedUrl,
@@ -132,6 +133,13 @@ class Notifications(Part):
     """Secret with the key `receivers.yaml`, and with any files that it refers to."""
 
 
+class StageKey(Part):
+    """The key that signs the results of rollouts in namespaces that are stages."""
+
+    existing_secret: Filled = ""
+    """Secret with the key `key`, which holds a private key from `sluice key create`."""
+
+
 class Gateways(Part):
     """Gateways that enforce `access`, `fallback` and `outputs` of ModelDeployments."""
 
@@ -179,6 +187,8 @@ class Values(Chart):
     """URLs that contain a password. They override the URLs in `settings`."""
     notifications: Notifications = Notifications()
     """Webhooks about rollouts."""
+    stage_key: StageKey = StageKey()
+    """The key that signs the results of rollouts in namespaces that are stages."""
     telemetry: Telemetry = Telemetry()
     """OpenTelemetry export of rollout traces, and of the operator's and monitor's metrics."""
     extra_env: tuple[dict[str, Any], ...] = ()

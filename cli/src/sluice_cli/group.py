@@ -13,6 +13,7 @@ TASKS = {
     "Manage models": ("runs", "verify", "package", "pipeline", "impact", "features"),
     "Deploy and roll out": ("up", "down", "apply", "delete", "rollout", "rehearse"),
     "Approve releases": ("approvals", "approve", "reject", "revoke", "override"),
+    "Sign and promote": ("key", "stage"),
     "Predict and label": ("ask", "predict", "ledger", "review"),
     "Monitor and retrain": ("monitor", "incidents", "retrain"),
     "Administer": ("doctor", "open", "token", "notifications", "backup", "erase", "audit", "task"),

@@ -18,6 +18,7 @@ from sluice_cli.commands import (
     features,
     impact,
     incidents,
+    key,
     ledger,
     local,
     monitor,
@@ -32,6 +33,7 @@ from sluice_cli.commands import (
     review,
     rollout,
     runs,
+    stage,
     task,
     token,
     verify,
@@ -85,6 +87,8 @@ app.add_typer(incidents.app, name="incidents", cls=Group)
 app.add_typer(review.app, name="review", cls=Group)
 app.add_typer(pipeline.app, name="pipeline", cls=Group)
 app.add_typer(package.app, name="package", cls=Group)
+app.add_typer(stage.app, name="stage", cls=Group)
+app.add_typer(key.app, name="key", cls=Group)
 app.add_typer(ledger.app, name="ledger", cls=Group)
 app.add_typer(audit.app, name="audit", cls=Group)
 app.add_typer(token.app, name="token", cls=Group)

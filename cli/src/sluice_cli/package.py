@@ -1,7 +1,7 @@
 """Prints the results of `sluice package verify`, `repair` and `export`."""
 
 from collections.abc import Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -16,8 +16,10 @@ if TYPE_CHECKING:
     from sluice.services.registry_access import Registry
 
 
-def verify_and_print(model: str, target: Target, workspace: Path, output: Output) -> bool:
-    """Verify a package folder or a registered version, and return whether it is intact."""
+def verify_and_print(
+    model: str, target: Target, workspace: Path, output: Output, key: Path | None = None
+) -> bool:
+    """Return whether a package folder or a version is intact, and signed with the key if given."""
     if model.startswith("models:"):
         from sluice.services.registry_access import open_registry  # noqa: PLC0415 - slow to import
 
@@ -25,10 +27,17 @@ def verify_and_print(model: str, target: Target, workspace: Path, output: Output
             shown, (found, advice) = model, verify_version(model, registry)
     else:
         shown, found, advice = str(Path(model)), verify_folder(model), ""
+    if key is not None and found.difference is None:
+        from sluice.services.packages import signing  # noqa: PLC0415 - slow to import
+        from sluice.services.registry_access import open_registry  # noqa: PLC0415 - slow to import
+
+        with open_registry(target, workspace) as registry:
+            problem = signing.find_signature_problem(model, registry, found.digest, key)
+        found = replace(found, difference=problem)
     if output is Output.JSON:
         print_json({"digest": found.digest, "difference": found.difference})
     elif found.difference is None:
-        console.print(f"{escape(shown)}: intact, {found.digest}")
+        console.print(f"{escape(shown)}: intact{' and signed' if key else ''}, {found.digest}")
     else:
         console.print(f"[red]{escape(f'{shown}: {found.difference}')}[/]")
         if advice:

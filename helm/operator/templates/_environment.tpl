@@ -56,6 +56,10 @@
 - name: SLUICE_RECEIVERS_FILE
   value: /etc/sluice/receivers/receivers.yaml
 {{- end }}
+{{- if .Values.stageKey.existingSecret }}
+- name: SLUICE_STAGE_KEY_FILE
+  value: /etc/sluice/stage-key/key
+{{- end }}
 {{- include "sluice.telemetry" . }}
 {{- with .Values.extraEnv }}
 {{ toYaml . }}
@@ -109,6 +113,10 @@ prometheus:
 {{- with .Values.notifications.existingSecret }}
 {{- /* A missing Secret must not stop rollouts. The operator reports the missing file. */}}
 receivers:
+  secret: {secretName: {{ tpl . $ }}, optional: true}
+{{- end }}
+{{- with .Values.stageKey.existingSecret }}
+stage-key:
   secret: {secretName: {{ tpl . $ }}, optional: true}
 {{- end }}
 {{- with include "operator.authority" . }}

@@ -6,6 +6,7 @@ from typing import Any, Final
 from kfp import kubernetes
 from sluice_components.notify.stage import WEBHOOK
 from sluice_components.predict.job import LEDGER_NAMESPACE, LEDGER_URL
+from sluice_components.register.signatures import SIGNING_KEY
 from sluice_components.registry_address import REGISTRY_URI, TRACKING_URI
 from sluice_features.online import STORE_VARIABLE
 
@@ -142,6 +143,9 @@ def _set_environment(task: Any, step: str, settings: ClusterSettings) -> None:
     if step == "fill":
         url = {"url": STORE_VARIABLE}
         kubernetes.use_secret_as_env(task, settings.feature_store_secret, url, optional=True)
+    if step == "register":
+        key = {"key": SIGNING_KEY}
+        kubernetes.use_secret_as_env(task, settings.signing_secret, key, optional=True)
     addresses = _map_to_themselves(config_map_keys(step))
     if settings.tracking_uri and addresses.pop(TRACKING_URI, ""):
         del addresses[REGISTRY_URI]  # the setting replaces both addresses

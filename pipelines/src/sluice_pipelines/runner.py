@@ -16,6 +16,7 @@ from sluice_components.evaluation_report import Comparison, unpack_report
 from sluice_components.ingest.snapshot import share_snapshots
 from sluice_components.project.config import Project
 from sluice_components.quarantine import format_reasons, write_spreadsheet_of
+from sluice_components.register.signatures import find_signing_key
 from sluice_components.serving_report import ServingReport
 from sluice_components.workspace import (
     find_user,
@@ -123,6 +124,7 @@ def run_local(  # noqa: PLR0913 - all but the project are keyword-only, and half
         PipelineFailedError: A step failed; nothing was registered.
         ProjectError: Another run is in progress in the workspace.
     """
+    find_signing_key()  # an unusable key would otherwise fail only the last step
     place = Workspace(root=workspace.absolute())
     make_workspace(place.root)
     remote = settings or ClusterSettings()

@@ -104,6 +104,8 @@ class ClusterSettings(Section):
     """Secret of the ledger: `serving-token` for batches, `training-token` for reviews."""
     feature_store_secret: Name = "sluice-valkey"  # noqa: S105 - the name of an object
     """Secret whose key `url` has the online store that `fill` writes to before a deployment."""
+    signing_secret: Name = "sluice-signing"  # noqa: S105 - the name of an object
+    """Secret whose key `key` has the private key with which `register` signs, if it exists."""
     claims: dict[MountPath, Name] = Field(default_factory=dict)
     """PersistentVolumeClaims to mount in every step, keyed by mount path."""
     outputs_claim: str = ""

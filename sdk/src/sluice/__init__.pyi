@@ -31,6 +31,8 @@ from ._rollout_results import RolloutStatus as RolloutStatus
 from ._run import Check as Check
 from ._run import Run as Run
 from ._run import Verification as Verification
+from ._stages import create_key as create_key
+from ._stages import show_key as show_key
 from ._tokens import Token as Token
 from ._training import train as train
 from ._version import __version__ as __version__
@@ -60,5 +62,9 @@ from .services.audit_trail.results import ServingHistory as ServingHistory
 from .services.erasure.receipt import ErasureReceipt as ErasureReceipt
 from .services.features.results import FeatureValues as FeatureValues
 from .services.features.results import FeatureView as FeatureView
+from .services.keys import SigningKey as SigningKey
 from .services.model_version import ModelVersion as ModelVersion
 from .services.notifications import NotificationResult as NotificationResult
+from .services.packages.signing import PackageSignature as PackageSignature
+from .services.stages.promotion import Promotion as Promotion
+from .services.stages.statements import StageStatement as StageStatement

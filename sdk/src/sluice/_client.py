@@ -12,6 +12,7 @@ from sluice._notifications import Notifications
 from sluice._operations import Operations
 from sluice._predictions import Predictions
 from sluice._reviews import Reviews
+from sluice._stages import Stages
 from sluice._tokens import Tokens
 from sluice._training import Training
 
@@ -20,6 +21,7 @@ class Client(
     Training,
     Features,
     Batches,
+    Stages,
     Deployments,
     Approvals,
     Predictions,

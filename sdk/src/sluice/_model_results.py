@@ -153,7 +153,7 @@ class PackageCheck:
 
     Attributes:
         digest: The digest that the package should have.
-        difference: The first file that does not match, or None.
+        difference: The first file that does not match, why a key has not signed it, or None.
     """
 
     digest: str

@@ -251,8 +251,13 @@ class Models(ClientBase):
         )
 
     @public
-    def verify_package(self, model: ModelReference) -> PackageCheck:
-        """Compare each file of a version or a package folder with its digest."""
+    def verify_package(self, model: ModelReference, *, key: PathLike | None = None) -> PackageCheck:
+        """Compare each file of a version or a package folder with its digest.
+
+        Args:
+            model: A version, its URI, or a package folder.
+            key: A public key that must have signed the package.
+        """
         from sluice.services.packages.integrity import verify_folder, verify_version
 
         with use_arguments(_ARGUMENTS):
@@ -262,7 +267,16 @@ class Models(ClientBase):
                     found, _ = verify_version(location, registry)
             else:
                 found = verify_folder(location)
-        return PackageCheck(digest=found.digest, difference=found.difference)
+            difference = found.difference
+            if key is not None and difference is None:
+                from sluice.services.packages.signing import find_signature_problem
+
+                with self._open_model_registry(model) as registry:
+                    public_key = make_absolute(key)
+                    difference = find_signature_problem(
+                        location, registry, found.digest, public_key
+                    )
+        return PackageCheck(digest=found.digest, difference=difference)
 
     @public
     def repair_package(

@@ -1,4 +1,4 @@
-"""`sluice package`: create, verify, repair and export model packages."""
+"""`sluice package`: create, verify, sign, repair and export model packages."""
 
 from pathlib import Path
 from typing import Annotated
@@ -38,6 +38,15 @@ def _complete_model(context: typer.Context, incomplete: str) -> list[str]:
         Path(context.params.get("workspace") or DEFAULT_WORKSPACE), "models:/"
     )
     return [one for one in found if one.startswith(incomplete)]
+
+
+ModelArgument = Annotated[
+    str,
+    typer.Argument(
+        help="models:/NAME/3, models:/NAME@ALIAS or a package folder",
+        autocompletion=_complete_model,
+    ),
+]
 
 
 @app.callback(invoke_without_command=True)
@@ -130,7 +139,7 @@ def make_package(  # noqa: PLR0913 - each is an option of the command
     workspace: WorkspaceOption = DEFAULT_WORKSPACE,
     output: OutputOption = Output.TEXT,
 ) -> None:
-    """Package a model that was trained outside Sluice, or verify or export a package.
+    """Package a model that was trained outside Sluice, or verify, sign or export a package.
 
     --from accepts an MLflow model, or an XGBoost, LightGBM, ONNX, pickle or joblib file. Loading a
     model runs its code, so import only models that you trust.
@@ -164,12 +173,71 @@ def verify_package(
     ],
     workspace: WorkspaceOption = DEFAULT_WORKSPACE,
     output: OutputOption = Output.TEXT,
+    key: Annotated[
+        Path | None,
+        typer.Option("--key", metavar="FILE", help="also require a signature by this public key"),
+    ] = None,
 ) -> None:
     """Verify every file against the manifest, and report the first mismatch."""
     _require_registered(target, folder)
     from sluice_cli.package import verify_and_print
 
-    raise typer.Exit(0 if verify_and_print(folder, target, workspace, output) else 1)
+    raise typer.Exit(0 if verify_and_print(folder, target, workspace, output, key) else 1)
+
+
+@app.command("sign")
+@with_target_excluding("workspace", "registry", home=False)
+def sign_package(  # noqa: PLR0913 - each is an option of the command
+    target: Target,
+    model: ModelArgument,
+    *,
+    key: Annotated[
+        Path | None,
+        typer.Option("--key", metavar="FILE", help="private key; defaults to SLUICE_SIGNING_KEY"),
+    ] = None,
+    signature: Annotated[
+        Path | None,
+        typer.Option(
+            "--signature", metavar="FILE", help="store this signature from `model_signing sign key`"
+        ),
+    ] = None,
+    workspace: WorkspaceOption = DEFAULT_WORKSPACE,
+    registry: _RegistryOption = "",
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Sign a package in the OpenSSF model-signing format, and store the signature beside it."""
+    _require_registered(target, model)
+    from dataclasses import asdict
+
+    from sluice.services.packages.signing import sign_model
+    from sluice.services.registry_access import open_registry
+
+    from sluice_cli.stages import print_result
+
+    with open_registry(target, workspace, registry) as opened:
+        done = sign_model(model, opened, key, signature)
+    lines = f"{done.model}: signed, {done.digest}", f"signature: {done.location}"
+    print_result(asdict(done), lines, output)
+
+
+@app.command("bom")
+@with_target_excluding("workspace", "registry", home=False)
+def print_bom(
+    target: Target,
+    model: ModelArgument,
+    workspace: WorkspaceOption = DEFAULT_WORKSPACE,
+    registry: _RegistryOption = "",
+    output: OutputOption = Output.JSON,
+) -> None:
+    """Print a package's CycloneDX bill of materials. The output is always JSON."""
+    _require_registered(target, model)
+    from sluice.services.packages.bom import describe_model
+    from sluice.services.registry_access import open_registry
+
+    from sluice_cli.output import print_json
+
+    with open_registry(target, workspace, registry) as opened:
+        print_json(describe_model(model, opened))
 
 
 @app.command("repair")
@@ -216,13 +284,7 @@ def _require_registered(target: Target, model: str) -> None:
 @with_target_excluding("workspace", "registry", home=False)
 def export_package(  # noqa: PLR0913 - each is an option of the command
     target: Target,
-    model: Annotated[
-        str,
-        typer.Argument(
-            help="models:/NAME/3, models:/NAME@ALIAS or a package folder",
-            autocompletion=_complete_model,
-        ),
-    ],
+    model: ModelArgument,
     *,
     edge: Annotated[
         bool, typer.Option("--edge", help="export a folder for ONNX Runtime and numpy")

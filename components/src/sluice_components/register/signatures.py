@@ -5,8 +5,8 @@ package, whose digest they would change.
 """
 
 import re
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path, PurePosixPath
 from tempfile import TemporaryDirectory
 from typing import Final
@@ -21,6 +21,7 @@ from sluice_package.package import ModelPackage
 from sluice_components.credentials import find_secret, hide_passwords
 from sluice_components.errors import RegistrationError, SecretError
 from sluice_components.model_source import REFERENCES, open_store
+from sluice_components.registry import RegisteredVersion
 from sluice_components.registry_address import find_local_path
 
 SIGNING_KEY: Final = "SLUICE_SIGNING_KEY"
@@ -97,6 +98,14 @@ def read_signatures(source: str, registry: str) -> list[str]:
                 if name.endswith(_FILE_SUFFIX)
             ]
         return [file.read_text(encoding="utf-8", errors="replace") for file in sorted(files)]
+
+
+def copy_signatures(signatures: Sequence[str], version: RegisteredVersion, registry: str) -> None:
+    """Store the signatures that a copy of a package lacks. Those of other packages are omitted."""
+    known = read_signatures(version.source, registry) if signatures else []
+    for signature in (one for one in signatures if one not in known):
+        with suppress(SigningError):
+            write_signature(version.source, registry, version.digest, signature)
 
 
 def _locate(source: str) -> str:

@@ -193,6 +193,36 @@ class JournalPage(StatusModel):
     """Time of the page's first reconcile pass."""
 
 
+class FinalVerdict(StatusModel):
+    """The verdict of one gate when the candidate was promoted."""
+
+    name: Word = ""
+    """Name of the gate."""
+    metric: Word = ""
+    """The gate's metric."""
+    verdict: Word = ""
+    """Harm, Safe or Inconclusive."""
+    required: bool = False
+    """Whether the rollout had to prove the gate safe."""
+
+
+class PromotionRecord(StatusModel):
+    """The plan and the verdicts when the candidate was promoted. The spec can change later."""
+
+    at: Instant | None = None
+    """Time of the promotion."""
+    policy_digest: Word = ""
+    """Digest of the rollout policy."""
+    replaced: Word = ""
+    """Digest of the previous stable model, or its revision if it has none."""
+    steps: Count = 0
+    """Number of steps in the plan."""
+    manual_steps: tuple[Count, ...] = Field(default=(), max_length=32)
+    """Positions of the steps that wait for a user, from 0."""
+    gates: tuple[FinalVerdict, ...] = Field(default=(), max_length=64)
+    """The verdict of each gate."""
+
+
 class RunStatus(StatusModel):
     """Progress or outcome of the attempt. Only the operator writes it."""
 
@@ -222,6 +252,12 @@ class RunStatus(StatusModel):
     """Digest of the journal's last line, which prevents duplicates."""
     pages: tuple[JournalPage, ...] = Field(default=(), max_length=64)
     """Earlier journal pages, oldest first. A long record drops its oldest pages."""
+    promotion: PromotionRecord | None = None
+    """Present if the candidate was promoted under a GovernancePolicy."""
+    statement: Annotated[str, Field(max_length=32_768)] | None = None
+    """The signed result of the attempt as JSON, if the namespace is a stage."""
+    statement_error: Text | None = None
+    """Why the operator cannot sign the result."""
 
 
 class RolloutRun(ApiModel):

@@ -424,3 +424,61 @@ spec:
                       type: string
                       format: date-time
                 maxItems: 64
+              promotion:
+                description: Present if the candidate was promoted under a GovernancePolicy.
+                type: object
+                properties:
+                  at:
+                    description: Time of the promotion.
+                    type: string
+                    format: date-time
+                  policyDigest:
+                    description: Digest of the rollout policy.
+                    type: string
+                    maxLength: 128
+                  replaced:
+                    description: Digest of the previous stable model, or its revision if it has none.
+                    type: string
+                    maxLength: 128
+                  steps:
+                    description: Number of steps in the plan.
+                    type: integer
+                    minimum: 0
+                  manualSteps:
+                    description: Positions of the steps that wait for a user, from 0.
+                    type: array
+                    items:
+                      type: integer
+                      minimum: 0
+                    maxItems: 32
+                  gates:
+                    description: The verdict of each gate.
+                    type: array
+                    items:
+                      description: The verdict of one gate when the candidate was promoted.
+                      type: object
+                      properties:
+                        name:
+                          description: Name of the gate.
+                          type: string
+                          maxLength: 128
+                        metric:
+                          description: The gate's metric.
+                          type: string
+                          maxLength: 128
+                        verdict:
+                          description: Harm, Safe or Inconclusive.
+                          type: string
+                          maxLength: 128
+                        required:
+                          description: Whether the rollout had to prove the gate safe.
+                          type: boolean
+                    maxItems: 64
+              statement:
+                description: The signed result of the attempt as JSON, if the namespace is a stage.
+                type: string
+                maxLength: 32768
+              statementError:
+                description: Why the operator cannot sign the result.
+                type: string
+                maxLength: 4096

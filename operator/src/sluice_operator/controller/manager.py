@@ -34,6 +34,7 @@ from sluice_operator.controller.recorder import RunRecorder
 from sluice_operator.controller.relist import Relister
 from sluice_operator.controller.retention import RetentionCache
 from sluice_operator.controller.settings import Settings
+from sluice_operator.controller.stage_signer import StageSigner
 from sluice_operator.controller.tracing import export_traces
 from sluice_operator.controller.watch import WATCHED_KINDS, watch
 from sluice_operator.controller.workers import Workers
@@ -108,6 +109,7 @@ class Operator:
     reconciler: Reconciler = field(init=False)
     metrics: Metrics = field(init=False)
     recorder: RunRecorder = field(init=False)
+    stage_signer: StageSigner = field(init=False)
     relister: Relister = field(init=False)
     gateways: Gateways = field(init=False)
     streams: StreamWatch = field(init=False)
@@ -185,6 +187,13 @@ class Operator:
         self.reconciler = Reconciler(dependencies, intervals)
         identity = self.settings.identity
         self.recorder = RunRecorder(fenced_record, self.store, self.reconciler.state, identity)
+        self.stage_signer = StageSigner(
+            cluster=fenced_record,
+            store=self.store,
+            list_states=lambda: self.reconciler.states_by_key if self.may_write() else {},
+            clock=dependencies.clock,
+            key_file=self.settings.stage_key_file,
+        )
 
     def _has_user_counts(self, key: Key) -> bool:
         state = self.reconciler.state(key)
@@ -236,6 +245,7 @@ class Operator:
         for thread in (lease, leader, watcher, lister):
             thread.start()
         threading.Thread(target=self._watch_outages, name="outages", daemon=True).start()
+        self.stage_signer.start(self._stop)
         _log.info("Started %s", self.settings.identity)
         with ExitStack() as running:
             seconds = self.settings.mlflow_poll_seconds

@@ -8,6 +8,7 @@ from typing import Any
 
 from sluice_core.api.rolloutrun import MAX_ROWS
 from sluice_core.api.v1alpha1 import Spec
+from sluice_core.phase import Outcome
 from sluice_core.text import format_message
 from sluice_core.types import Event, GateQuery, Observation
 from sluice_kube.interface import Plain
@@ -16,6 +17,7 @@ from sluice_kube.resources import Object, name_of
 from sluice_operator.controller.journal import MOST_WAITING
 from sluice_operator.controller.model_names import add_model_names, name_models
 from sluice_operator.controller.pending_actions import parse_action
+from sluice_operator.controller.stage_claims import record_promotion
 from sluice_operator.controller.state import (
     DeploymentState,
     ExternalStatus,
@@ -123,7 +125,7 @@ def pending_writes(result: ReconcileResult) -> PendingWrites:
     news = ended is not None and ended.number == after.attempt and ended not in before.history
     return PendingWrites(
         decisions=[(after.attempt, decision_to_dict(result))],
-        outcomes={ended.number: _outcome_to_dict(ended)} if news and ended else {},
+        outcomes={ended.number: _outcome_to_dict(ended, result)} if news and ended else {},
         events=[_name_event_model(event, result) for event in result.decision.events],
         actions=_build_action_results(result),
         checkpoint=bool(after.gates),
@@ -154,13 +156,18 @@ def journal_entry(state: DeploymentState, result: ReconcileResult) -> PendingWri
     )
 
 
-def _outcome_to_dict(ended: Attempt) -> Plain:
-    return {
+def _outcome_to_dict(ended: Attempt, result: ReconcileResult) -> Plain:
+    shown: Plain = {
         "outcome": ended.outcome.value,
         "cause": format_message(ended.cause),
         "peakWeight": ended.peak_weight,
         "endedAt": format_time(ended.ended_at),
     }
+    before, clearance = result.before, result.seen.clearance
+    if clearance and ended.outcome is Outcome.PROMOTED and not before.going_back:
+        record = record_promotion(result.spec, before, clearance.policy_digest, ended.ended_at)
+        shown["promotion"] = record.to_dict()
+    return shown
 
 
 def decision_to_dict(result: ReconcileResult) -> Plain:

@@ -94,6 +94,8 @@ class Settings(PrometheusSettings):
     """
     receivers_file: Path | None = None
     """YAML file that defines the receivers of notifications. Changes apply without a restart."""
+    stage_key_file: Path | None = None
+    """Private key that signs the results of rollouts in a stage. Changes need no restart."""
     workers: Annotated[int, Field(ge=1, le=64)] = 8
     """Number of deployments reconciled in parallel."""
     poll_seconds: Annotated[float, Field(ge=0.2, le=300)] = 5.0

@@ -31,6 +31,7 @@ from sluice_operator.controller.notifier import Notifier
 from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.reconciler import Dependencies, Reconciler
 from sluice_operator.controller.recorder import RunRecorder
+from sluice_operator.controller.stage_signer import SWEEP_SECONDS, StageSigner
 from sluice_operator.controller.tracing import RunListener, ignore_run
 from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.kube.cache import ObjectCache
@@ -132,6 +133,14 @@ class Controller:
             home.objects, store, self._reconciler.state, announce=self._announce
         )
         self._recorder.on_run = on_run
+        self._stage_signer = StageSigner(
+            cluster=home.objects,
+            store=store,
+            list_states=lambda: self._reconciler.states_by_key,
+            clock=clients.clock,
+            key_file=home.stage_key,
+        )
+        self._next_sweep = -math.inf
         self.collectors = Deployments(lambda: self._reconciler.states_by_key), self._notifier
         """The controller's Prometheus metrics."""
 
@@ -164,7 +173,13 @@ class Controller:
                 self._queue.add(key)
         for key, due in next_due.items():
             self._queue.add(key, due - self._clock())
+        self._sign_stages()
         self._write_heartbeat()
+
+    def _sign_stages(self) -> None:
+        if self._clock() >= self._next_sweep:
+            self._next_sweep = self._clock() + SWEEP_SECONDS
+            self._stage_signer.sweep()
 
     def _read_objects(self) -> None:
         for change in self._watch.poll():

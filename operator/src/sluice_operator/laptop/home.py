@@ -63,7 +63,7 @@ KNOWN_FILES = (
     "audit",
     *("objects", "runs", "spool", "logs", "envoy", "servers", "lock", "looked", "endpoint.json"),
     *("ledger.db*", "earlier", "deployments", "templates", "actions", "status", "view", "tokens"),
-    *("features.db*", "receivers.yaml", PENDING_AUDIT),
+    *("features.db*", "receivers.yaml", PENDING_AUDIT, "stage.key*"),
 )
 """All entries of a state directory, including those of earlier versions."""
 MAX_FINISHED_ACTIONS = 100
@@ -85,6 +85,11 @@ class Home:
     def endpoint(self) -> Path:
         """The file that records where a running installation listens."""
         return self.root / "endpoint.json"
+
+    @property
+    def stage_key(self) -> Path:
+        """The private key that signs the results of rollouts, if this installation is a stage."""
+        return self.root / "stage.key"
 
     def locate_tokens(self, secret: str, key: str) -> Path:
         """Return the path of the token file that corresponds to a key of a Secret."""

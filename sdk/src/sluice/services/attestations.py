@@ -5,6 +5,7 @@ import json
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from pathlib import Path
 
 from sluice_components.credentials import hide_passwords
 from sluice_components.predict.job import ModelChoice
@@ -20,7 +21,10 @@ from sluice_package.digest import MANIFEST
 from sluice_package.layout import LINEAGE, METRICS
 from sluice_package.package import ModelPackage
 
-from sluice.services.registry_access import Registry
+from sluice.services.home import open_home
+from sluice.services.registry_access import Registry, open_registry
+from sluice.services.rollouts import open_rollouts
+from sluice.services.target import Target
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -95,6 +99,20 @@ def build_object(spec: AttestationSpec, namespace: str = "") -> Object:
         "metadata": {"name": name, **({"namespace": namespace} if namespace else {})},
         "spec": spec.to_dict(),
     }
+
+
+def attest_model(target: Target, workspace: Path, model: str) -> list[str]:
+    """Submit the attestations of a model to an installation, and return their names."""
+    with open_registry(target, workspace) as registry:
+        found = build_attestations(model, registry)
+    return submit_to(target, found)
+
+
+def submit_to(target: Target, specs: Iterable[AttestationSpec]) -> list[str]:
+    """Submit attestations to an installation, whose state directory may not exist yet."""
+    if not target.is_cluster:
+        open_home(target.home).create()
+    return submit_attestations(open_rollouts(target), specs)
 
 
 def submit_attestations(rollouts: Rollouts, specs: Iterable[AttestationSpec]) -> list[str]:

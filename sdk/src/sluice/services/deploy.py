@@ -11,6 +11,7 @@ from typing import Any, Final
 from sluice_components.errors import RegistrationError
 from sluice_components.project.yaml_document import parse_value
 from sluice_components.register.audit import build_registration_event
+from sluice_components.register.signatures import copy_signatures, read_signatures
 from sluice_components.register.stage import RegistryLocation, copy_version
 from sluice_core.api.load import Documents, parse_documents
 from sluice_core.errors import ModelNotFoundError, SpecError
@@ -185,6 +186,8 @@ def _publish(model: ModelVersion, workspace: Path, registry: Registry) -> str:
         place = RegistryLocation(tracking_uri=registry.uri, name=model.name, alias="")
         copied = copy_version(package.folder, place)
         submit_event(registry.target, build_registration_event(package, copied, ""))
+        signatures = read_signatures(own.find_version(model.uri).source, own.uri)
+        copy_signatures(signatures, copied, registry.uri)
     uri = format_version(copied.name, copied.version)
     with registry.open_package(uri) as stored:  # verifies the files that model servers will load
         _check_digest(registry, uri, stored.digest, model.digest)

@@ -1,0 +1,164 @@
+"""Keeps a signed statement in the RolloutRun of each finished attempt in a stage.
+
+Only the operator writes that status and holds the key. A namespace is a stage only if its
+GovernancePolicy specifies one. Signing is separate from reconciling, so no rollback waits for it.
+"""
+
+import logging
+import threading
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from pathlib import Path
+
+from sluice_core.api.governance import GovernancePolicy
+from sluice_core.api.rolloutrun import RunStatus
+from sluice_core.controller.log import log_fields
+from sluice_core.signing.errors import SigningError
+from sluice_core.signing.keys import PrivateKey
+from sluice_core.signing.stage import VALIDITY, StageClaim, sign_claim
+from sluice_core.text import format_message
+from sluice_kube.errors import ClusterError
+from sluice_kube.interface import KubernetesApi
+from sluice_kube.resources import GOVERNANCE_POLICY, ROLLOUT_RUN
+
+from sluice_operator.controller.governance_objects import GovernanceObjects
+from sluice_operator.controller.stage_claims import Standing, judge_attempt, list_standings
+from sluice_operator.controller.state import DeploymentState
+from sluice_operator.controller.status import format_time
+from sluice_operator.controller.workqueue import Key
+from sluice_operator.kube.cache import ObjectCache
+from sluice_operator.rollout.revision import run_name
+
+SWEEP_SECONDS = 2.0
+SHORTEST_RENEWAL, LONGEST_RENEWAL = timedelta(seconds=2), timedelta(hours=1)
+"""A statement is signed again whenever its age has grown by a quarter, within these limits."""
+NO_KEY = "the operator has no stage key; set the Helm value stageKey.existingSecret"
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Task:
+    """Everything that determines a statement, except the time and the record."""
+
+    key: Key
+    uid: str
+    stage: str
+    policy: str
+    standing: Standing
+
+
+@dataclass(slots=True, kw_only=True)
+class StageSigner:
+    """Signs the statements of all deployments of one process."""
+
+    cluster: KubernetesApi
+    store: ObjectCache
+    list_states: Callable[[], Mapping[Key, DeploymentState]]
+    clock: Callable[[], datetime]
+    key_file: Path | None
+    """Read before signing, so that a new key applies without a restart."""
+    _objects: GovernanceObjects = field(init=False)
+    _due: dict[_Task, datetime] = field(default_factory=dict)
+    _key_id: str = ""
+    """The ID of the key in the last sweep, or why there was none."""
+
+    def __post_init__(self) -> None:
+        self._objects = GovernanceObjects(self.store)
+
+    def start(self, stop: threading.Event) -> None:
+        """Sweep in a thread until `stop` is set."""
+
+        def run() -> None:
+            while not stop.wait(SWEEP_SECONDS):
+                self.sweep()
+
+        threading.Thread(target=run, name="stage-signer", daemon=True).start()
+
+    def sweep(self) -> None:
+        """Write the statements that are new, changed or due for renewal."""
+        try:
+            self._sign_due()
+        except Exception:  # noqa: BLE001 - rollouts must continue, and the next sweep may succeed
+            _log.exception("Unexpected error while signing stage statements")
+
+    def _sign_due(self) -> None:
+        now = self.clock()
+        tasks = [
+            task for task in self._list_tasks() if now < (task.standing.until or now) + VALIDITY
+        ]
+        signer = self._read_key() if tasks else ""
+        self._due = {task: self._due.get(task, now) for task in tasks}
+        for task in (one for one in tasks if self._due[one] <= now):
+            try:
+                is_written = self._write(task, signer, now)
+            except (ClusterError, ValueError) as error:
+                text = "%s/%s: cannot write the stage statement, will retry: %s"
+                _log.info(text, *task.key, error, extra=log_fields(task.key))
+                continue
+            wait = min(max((now - task.standing.since) / 4, SHORTEST_RENEWAL), LONGEST_RENEWAL)
+            self._due[task] = now + (VALIDITY if is_written and task.standing.until else wait)
+
+    def _list_tasks(self) -> Iterator[_Task]:
+        states = self.list_states() if self.store.all(GOVERNANCE_POLICY) else {}
+        for key, state in states.items():
+            policy, *others = self._objects.list_policies(key) or (None,)
+            if others or not isinstance(policy, GovernancePolicy) or not policy.spec.stage:
+                continue
+            for standing in list_standings(state.saved):
+                yield _Task(
+                    key=key,
+                    uid=state.uid,
+                    stage=policy.spec.stage,
+                    policy=policy.metadata.name,
+                    standing=standing,
+                )
+
+    def _read_key(self) -> PrivateKey | str:
+        """Return the key, or why there is none. After a change, every statement is due."""
+        try:
+            signer = PrivateKey.read(self.key_file) if self.key_file else NO_KEY
+        except SigningError as error:
+            signer = str(error)
+        key_id = signer if isinstance(signer, str) else signer.public.id
+        if key_id != self._key_id:
+            self._key_id, self._due = key_id, {}
+            if isinstance(signer, str):
+                _log.warning("Cannot sign stage statements: %s", signer)
+        return signer
+
+    def _write(self, task: _Task, signer: PrivateKey | str, now: datetime) -> bool:
+        """Write one statement. Return False if the record does not have the attempt's outcome."""
+        (namespace, name), standing = task.key, task.standing
+        attempt = standing.attempt
+        run = self.cluster.get(ROLLOUT_RUN, namespace, run_name(name, attempt.number))
+        shown = dict((run or {}).get("status") or {})
+        if run is None or shown.get("endedAt") != format_time(attempt.ended_at):
+            return False
+        findings = judge_attempt(standing, RunStatus.model_validate(shown))
+        if findings is None:
+            return True
+        # Without a key, the earlier statement is removed, because it may no longer be true.
+        kept = {part: shown[part] for part in shown.keys() - {"statement", "statementError"}}
+        if isinstance(signer, str):
+            kept["statementError"] = format_message(signer)
+        else:
+            claim = StageClaim.model_validate(
+                {
+                    "stage": task.stage,
+                    "policy": task.policy,
+                    "namespace": namespace,
+                    "deployment": name,
+                    "attempt": attempt.number,
+                    "soak_seconds": int(standing.measure_soak(now).total_seconds()),
+                    "ended_at": attempt.ended_at,
+                    "signed_at": now,
+                    "expires": (standing.until or now) + VALIDITY,
+                    **findings,
+                }
+            )
+            kept["statement"] = sign_claim(attempt.revision.digest, claim, signer)
+        if kept != shown:
+            self.cluster.replace_status(ROLLOUT_RUN, {**run, "status": kept})
+        return True

@@ -1,0 +1,174 @@
+"""Signed packages, bills of materials, and promotion between stages."""
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from sluice._base import ClientBase, PathLike, make_absolute
+from sluice._boundary import public
+from sluice._models import ModelReference, Models
+from sluice._options import use_arguments
+
+if TYPE_CHECKING:
+    from sluice.services.keys import SigningKey
+    from sluice.services.packages.signing import PackageSignature
+    from sluice.services.stages.promotion import Promotion
+    from sluice.services.stages.statements import StageStatement
+
+_ARGUMENTS: Final = {
+    f"--{name}": name.replace("-", "_")
+    for name in ("key", "signature", "digest", "file", "name", "stage", "min-soak")
+}
+
+
+@public
+def create_key(file: PathLike, *, name: str = "", stage: str = "") -> "SigningKey":
+    """Create a key pair in `file` and `file.pub`, and return its entry for a GovernancePolicy.
+
+    Args:
+        file: A new file for the private key.
+        name: The name of the key in the policy.
+        stage: The stage whose statements the key signs. By default, it signs packages.
+    """
+    from sluice.services import keys
+
+    with use_arguments(_ARGUMENTS):
+        return keys.create_key(make_absolute(file), name, stage)
+
+
+@public
+def show_key(file: PathLike, *, name: str = "", stage: str = "") -> "SigningKey":
+    """Return the policy entry of a private or public key. See `create_key` for the arguments."""
+    from sluice.services import keys
+
+    with use_arguments(_ARGUMENTS):
+        return keys.show_key(make_absolute(file), name, stage)
+
+
+class Stages(Models):
+    """The methods of `Client` for signatures and stages."""
+
+    @public
+    def sign_package(
+        self,
+        model: ModelReference,
+        *,
+        key: PathLike | None = None,
+        signature: PathLike | None = None,
+    ) -> "PackageSignature":
+        """Sign a version or a package folder, and store the signature beside it.
+
+        Args:
+            model: A version, its URI, or a package folder.
+            key: The private key. Defaults to `SLUICE_SIGNING_KEY`.
+            signature: A signature from `model_signing sign key` to store instead.
+        """
+        from sluice.services.packages.signing import sign_model
+
+        with use_arguments(_ARGUMENTS), self._open_model_registry(model) as registry:
+            location = self._locate_model(model).model
+            return sign_model(location, registry, _to_path(key), _to_path(signature))
+
+    @public
+    def bill_of_materials(self, model: ModelReference) -> dict[str, Any]:
+        """Return the CycloneDX document of a version or a package folder."""
+        from sluice.services.packages.bom import describe_model
+
+        with self._open_model_registry(model) as registry:
+            return describe_model(self._locate_model(model).model, registry)
+
+    @public
+    def attest(self, model: ModelReference) -> list[str]:
+        """Submit a package's evaluation and signatures as ModelAttestations, and return names."""
+        from sluice.services.attestations import build_attestations, submit_to
+
+        located = self._locate_model(model)
+        with self._open_model_registry(model) as registry:
+            found = build_attestations(located.model, registry, located.digest)
+        return submit_to(self._target, found)
+
+    @public
+    def export_stage(
+        self, name: str, to: PathLike | None = None, *, digest: str = ""
+    ) -> "StageStatement":
+        """Return the signed result of a deployment's rollout.
+
+        Args:
+            name: The name of the deployment.
+            to: A file for the signed statement.
+            digest: The digest of the model. Defaults to that of the stable model.
+
+        Raises:
+            NotFoundError: The operator has not signed a statement about the model.
+        """
+        from sluice.services.stages.statements import export_statement
+
+        return export_statement(self._target, name, digest, _to_path(to))
+
+    @public
+    def verify_stage(
+        self,
+        file: PathLike,
+        *,
+        key: PathLike | None = None,
+        stage: str = "",
+        min_soak: str = "",
+        digest: str = "",
+    ) -> "StageStatement":
+        """Verify a statement without contacting the stage that signed it.
+
+        Args:
+            file: A statement from `export_stage`.
+            key: The public key of the stage. By default, this installation's policy applies.
+            stage: The required stage. Defaults to that of the policy, or `staging`.
+            min_soak: The required soak time, such as `24h`.
+            digest: The required digest of the model.
+
+        Raises:
+            SluiceError: The statement is refused. Its code identifies the cause.
+        """
+        from sluice.services.stages.statements import verify_file
+
+        with use_arguments(_ARGUMENTS):
+            wanted = {"stage": stage, "min_soak": min_soak, "digest": digest}
+            return verify_file(self._target, make_absolute(file), key=_to_path(key), **wanted)
+
+    @public
+    def promote_stage(
+        self,
+        name: str,
+        to: ClientBase | None = None,
+        *,
+        to_file: PathLike | None = None,
+        file: PathLike | None = None,
+        digest: str = "",
+    ) -> "Promotion":
+        """Submit a deployment's stable model to the next stage, pinned to its digest.
+
+        Args:
+            name: The name of the deployment in both stages.
+            to: A client for the next stage.
+            to_file: Write YAML for GitOps to this file instead of applying it.
+            file: The next stage's ModelDeployment. Defaults to the existing one.
+            digest: Fail unless the stable model has this digest.
+
+        Raises:
+            SluiceError: The statement is refused. Its code identifies the cause.
+        """
+        from sluice.services.stages.promotion import PromotionRequest, Site, promote_model
+        from sluice.services.usage import check_usage
+
+        check_usage({"specify `to` or `to_file`": not (to or to_file)})
+        request = PromotionRequest(
+            name=name,
+            source=Site(target=self._target, workspace=self._workspace),
+            destination=Site(target=to._target, workspace=to._workspace) if to else None,  # noqa: SLF001 - the same class
+            to_file=_to_path(to_file),
+            manifest=_to_path(file),
+            digest=digest,
+        )
+        with use_arguments(_ARGUMENTS):
+            return promote_model(request)
+
+
+def _to_path(path: PathLike | None) -> Path | None:
+    return None if path is None else make_absolute(path)

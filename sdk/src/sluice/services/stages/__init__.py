@@ -1,0 +1,1 @@
+"""Moves a model between stages with the signed result of its rollout."""
