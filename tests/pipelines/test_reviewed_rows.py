@@ -59,6 +59,6 @@ def test_reviewed_rows_are_learned_from_and_accounted_for(tmp_path, runner):
         assert_message(make_again(package, base=tmp_path).differences[0])
 
 
-def test_in_a_cluster_both_steps_get_the_token_of_the_ledger(tmp_path):
+def test_in_a_cluster_both_steps_and_register_get_the_token_of_the_ledger(tmp_path):
     compiled = compile_pipeline(tumour_project(tmp_path, reviewed={}))
-    assert compiled.count("envVar: SLUICE_LEDGER_TOKEN") == 2
+    assert compiled.count("envVar: SLUICE_LEDGER_TOKEN") == 3

@@ -212,5 +212,6 @@ _SUMMARIES: Final[Mapping[str, Callable[[Data, str], str]]] = {
     AuditKind.REGISTRATION: lambda d, digest: f"{d['uri']} {digest}",
     AuditKind.TOKEN: lambda d, _: f"token {d['id']} of {d['client']} {d['change']}",
     AuditKind.POLICY: lambda d, _: ", ".join(p["name"] for p in d.get("policies", ())) or "none",
+    AuditKind.KEY: lambda d, _: f"new signing key {d['key']}",
     AuditKind.GAP: lambda d, _: str(d["message"]),
 }
