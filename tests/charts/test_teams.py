@@ -210,7 +210,7 @@ def test_the_namespace_outlives_the_release_of_its_team(plane):
 
 
 def test_only_the_named_people_get_a_role_for_approvals():
-    sets = ("members.groups={shop}", "governance.validators.groups={model-risk}")
+    sets = ('members.groups=["shop"]', 'governance.validators.groups=["model-risk"]')
     objects = rendered(ChartValues(chart="team", sets=sets), "sluice", "shop")
     (subject,) = named(objects, "RoleBinding", "sluice-validator")["subjects"]
     assert (subject["kind"], subject["name"]) == ("Group", "model-risk")

@@ -64,6 +64,6 @@ def test_edited_or_missing_files_are_stale_and_rewritten_only_on_request(
 
 def test_generated_schemas_are_json(root: Path) -> None:
     schemas = list((root / REFERENCE).glob("*.json"))
-    assert len(schemas) == 2
+    assert len(schemas) == 3
     for path in schemas:
         assert "$defs" in json.loads(path.read_text())
