@@ -2,10 +2,11 @@
 
 from collections.abc import Iterable
 from datetime import date, datetime
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from sluice._base import ClientBase, PathLike, make_absolute
 from sluice._boundary import public
+from sluice.errors import InvalidInputError
 
 if TYPE_CHECKING:
     from sluice_ledger.audit import AuditEntry
@@ -58,6 +59,12 @@ class AuditQuestions(ClientBase):
         """
         from sluice.services.audit_trail.questions import trace_request
 
+        if not isinstance(cast("object", request_id), str):
+            raise InvalidInputError(
+                f"`request_id` must be one ID, not a {type(request_id).__name__}; select one row,"
+                " such as `result.request_id.iloc[0]`",
+                code="InvalidValue",
+            )
         return trace_request(self._find_audit_source(), request_id, deployment)
 
     @public

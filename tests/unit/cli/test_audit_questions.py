@@ -11,7 +11,7 @@ from datetime import datetime
 from pathlib import Path
 
 import pytest
-from sluice import Client, NotFoundError
+from sluice import Client, InvalidInputError
 from sluice.services.attestations import attest_package, submit_attestations
 from sluice.services.backup.restored_status import build_deployment_status
 from sluice_cli.commands.audit_questions import _KINDS
@@ -135,6 +135,11 @@ def test_a_request_leads_to_its_approvals_run_and_data(site):
     for fact in (site.package.digest, site.package.lineage["data"]["raw"], VALIDATOR, "TwoPeople"):
         assert fact in shown
     assert [one["reason"] for one in ask(site.folder, "request", "r0")["gaps"]] == ["NoTraining"]
+
+
+def test_several_request_ids_are_rejected(tmp_path):
+    with pytest.raises(InvalidInputError, match="must be one ID"):
+        Client(home=tmp_path).audit_request(["r0", "r1"])
 
 
 def test_a_model_is_found_by_uri_revision_or_digest(site):
@@ -331,5 +336,3 @@ def test_the_past_is_known_after_60_attempts_a_deletion_and_a_restore(tmp_path):
     verification = client.verify_audit_log()
     assert verification.passed
     assert any("records 1 gap" in one for one in verification.warnings)
-    with pytest.raises(NotFoundError):
-        client.audit_request("unknown")

@@ -190,6 +190,7 @@ def _describe_performance(given: Material) -> Section:
         (name, _format_value(v), _format_value(baseline.get(name))) for name, v in metrics.items()
     ]
     size = f" on {evaluation['rows']:,} hold-out rows" if "rows" in evaluation else ""
+    size += ", before the model was refitted on all rows" if evaluation.get("refit") else ""
     return Section(
         number=3,
         title="Performance and limitations",

@@ -63,7 +63,7 @@ def parse_period(value: Moment, zone: tzinfo | None = None, now: datetime | None
         InvalidInputError: The value is not a time, or is ambiguous.
     """
     now = now or datetime.now(UTC)
-    text = " ".join((value if isinstance(value, str) else value.isoformat()).split())
+    text = " ".join((value.isoformat() if isinstance(value, date) else str(value)).split())
     try:
         if (span := _parse_span(text.lower())) is not None:
             return Period(now - span, now - span)
