@@ -1,7 +1,8 @@
-"""The chart values for notifications and OpenTelemetry."""
+"""The chart values for notifications, the stage key and OpenTelemetry."""
 
 from typing import Any
 
+import pytest
 from sluice_operator.controller.settings import settings_of
 from support.charts.helm import alone, named, rendered
 
@@ -21,6 +22,7 @@ OPERATOR = alone(
     "operator",
     *TELEMETRY,
     'notifications.existingSecret="hooks"',
+    'stageKey.existingSecret="stage"',
     'settings.ledger="http://ledger.example:8080"',
     "networkPolicy.enabled=true",
 )
@@ -51,12 +53,16 @@ def test_model_servers_export_only_if_an_endpoint_is_set() -> None:
         assert read_variables(mlserver, "OTEL_") == expected
 
 
-def test_only_the_operator_mounts_the_receivers() -> None:
+@pytest.mark.parametrize(("setting", "name"), [("receivers", "hooks"), ("stage_key", "stage")])
+def test_only_the_operator_mounts_its_secrets(setting: str, name: str) -> None:
     pod = find_pod("sluice-operator")
     (container,) = pod["containers"]
-    file = settings_of(read_variables(container, "SLUICE_RECEIVERS")).receivers_file
+    file = getattr(
+        settings_of(read_variables(container, f"SLUICE_{setting.upper()}")), f"{setting}_file"
+    )
     assert file is not None
     (mount,) = (one for one in container["volumeMounts"] if one["mountPath"] == str(file.parent))
-    secret = {"secretName": "hooks", "optional": True}
+    secret = {"secretName": name, "optional": True}
     assert {"name": mount["name"], "secret": secret} in pod["volumes"]
-    assert "receivers" not in str(find_pod("sluice-monitor"))
+    assert str(secret) not in str(find_pod("sluice-monitor"))
+    assert mount["name"] not in str(find_pod("sluice-monitor"))

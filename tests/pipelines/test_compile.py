@@ -215,6 +215,7 @@ def test_a_step_gets_only_the_secrets_that_it_needs(platform):
     assert shown["notify"] == {"SLUICE_WEBHOOK_URL"}
     assert shown["ingest"] == {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"}
     assert "MLFLOW_TRACKING_PASSWORD" in shown["register"]
+    assert [step for step, names in shown.items() if "SLUICE_SIGNING_KEY" in names] == ["register"]
     for step in ("validate", "split", "train", "package"):
         assert shown[step] == set(), step
 

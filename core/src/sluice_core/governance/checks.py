@@ -37,7 +37,7 @@ def check_release(
 ) -> Iterator[Requirement]:
     """Check what a model needs only to be released: package evidence and a quality gate."""
     refused = "; ".join(evidence.problems[:_MAX_PROBLEMS])
-    note = f" (refused attestations: {refused})" if refused else ""
+    note = f" (problems with its evidence: {refused})" if refused else ""
     if needs.acceptance:
         yield _check_result("Acceptance", evidence.acceptance, note)
     if needs.fairness:

@@ -118,6 +118,7 @@ def _build_job(metadata: Plain, settings: ClusterSettings, longest_step: str) ->
 
 def _build_container(settings: ClusterSettings, limits: StepSettings) -> Plain:
     token = {"name": settings.ledger_secret, "key": "training-token", "optional": True}
+    key = {"name": settings.signing_secret, "key": "key", "optional": True}
     return {
         "name": CONTAINER,
         "image": settings.image,
@@ -126,7 +127,10 @@ def _build_container(settings: ClusterSettings, limits: StepSettings) -> Plain:
             {"configMapRef": {"name": settings.config_map, "optional": True}},
             {"secretRef": {"name": settings.secret, "optional": True}},
         ],
-        "env": [{"name": "SLUICE_LEDGER_TOKEN", "valueFrom": {"secretKeyRef": token}}],
+        "env": [
+            {"name": "SLUICE_LEDGER_TOKEN", "valueFrom": {"secretKeyRef": token}},
+            {"name": "SLUICE_SIGNING_KEY", "valueFrom": {"secretKeyRef": key}},
+        ],
         "resources": {
             "requests": {"cpu": limits.cpu, "memory": limits.memory},
             "limits": {"cpu": limits.cpu_limit, "memory": limits.memory_limit},
