@@ -56,7 +56,7 @@
 - name: SLUICE_RECEIVERS_FILE
   value: /etc/sluice/receivers/receivers.yaml
 {{- end }}
-{{- if .Values.stageKey.existingSecret }}
+{{- if (.Values.stageKey).existingSecret }}
 - name: SLUICE_STAGE_KEY_FILE
   value: /etc/sluice/stage-key/key
 {{- end }}
@@ -115,7 +115,7 @@ prometheus:
 receivers:
   secret: {secretName: {{ tpl . $ }}, optional: true}
 {{- end }}
-{{- with .Values.stageKey.existingSecret }}
+{{- with (.Values.stageKey).existingSecret }}
 stage-key:
   secret: {secretName: {{ tpl . $ }}, optional: true}
 {{- end }}

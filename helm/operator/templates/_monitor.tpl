@@ -17,6 +17,7 @@
 {{- $_ = set $values "secretUrls" (pick .Values.secretUrls "existingSecret" "ledgerKey") }}
 {{- $_ = set $values "gateway" (dict "enabled" false) }}
 {{- $_ = set $values "notifications" dict }}
+{{- $_ = set $values "stageKey" dict }}
 {{- $_ = set $values "extraEnv" $own.extraEnv }}
 {{- $_ = set $values.pod "affinity" (pick .Values.pod.affinity "nodeAffinity") }}
 {{- $_ = unset $values.pod "topologySpreadConstraints" }}
