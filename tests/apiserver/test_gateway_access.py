@@ -32,6 +32,7 @@ from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import GATEWAY_SECRET
 from sluice_operator.local.free_ports import PortPool
 from support.charts.helm import alone, rendered
+from support.cli.command_line import sluice
 from support.cli.printed import find_line, find_numbers
 from support.eventually import eventually
 from support.gateway.pod import GatewayProcess, Kubelet, read_archive
@@ -279,6 +280,31 @@ def test_a_token_is_revoked_even_if_the_gateway_secret_was_deleted(world: World)
     world.store_tokens(SHOP_RECORD)
     world.await_code(401, "churn", BATCH)
     assert world.ask("churn", SHOP).status_code == 200
+
+
+def test_only_testers_reach_a_candidate_until_one_signs_off(world: World) -> None:
+    def find_revision(user: str) -> str:
+        return world.ask("tested", x_sluice_user=user).headers.get("x-seldon-route", "")
+
+    world.deploy("tested")
+    eventually(lambda: world.status("tested").get("phase") == "Healthy", **WAIT)
+    world.behave("tested-next")
+    uri, steps = (world.folder / "tested-next").as_uri(), [{"preview": {"testers": ["qa"]}}]
+    model = {"uri": uri, "digest": f"sha256:{'2' * 64}", "requirements": ["sklearn"]}
+    strategy = {"type": "BlueGreen", "ungated": True, "steps": steps}
+    world.deploy("tested", model=model, strategy=strategy)
+    eventually(lambda: world.status("tested").get("code") == "WaitingForSignOff", **WAIT)
+    candidate = world.status("tested")["candidate"]["name"]
+    eventually(lambda: candidate in find_revision("qa"), **WAIT)
+    assert world.status("tested")["stable"]["name"] in find_revision("customer")
+
+    login = ("--kubeconfig", world.plane.kubeconfig, "-n", HOME)
+    decision = ("--role", "tester", "--reason", "checked", "--yes")
+    done = sluice(world.folder, "approve", "tested", *decision, *login)
+    assert done.returncode == 0, done.stderr
+    eventually(lambda: world.status("tested")["code"] == "SettlingAfterPreview", **WAIT)
+    eventually(lambda: candidate not in find_revision("qa"), **WAIT)
+    assert world.status("tested")["traffic"]["desiredWeight"] == 0
 
 
 def test_a_new_pod_denies_access_until_it_has_the_secret_and_needs_no_operator(

@@ -10,7 +10,7 @@ from typer.core import TyperGroup
 
 TASKS = {
     "Commands": ("demo", "init", "train"),  # scripts that read the help look for this heading
-    "Manage models": ("runs", "verify", "package", "pipeline", "impact", "features"),
+    "Manage models": ("runs", "verify", "package", "pipeline", "impact", "features", "ci"),
     "Deploy and roll out": ("up", "down", "apply", "delete", "rollout", "rehearse"),
     "Approve releases": ("approvals", "approve", "reject", "revoke", "override"),
     "Sign and promote": ("key", "stage"),

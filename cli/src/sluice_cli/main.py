@@ -12,6 +12,7 @@ from sluice_cli.commands import (
     ask,
     audit,
     backup,
+    ci,
     demo,
     doctor,
     erase,
@@ -86,6 +87,7 @@ app.add_typer(features.app, name="features", cls=Group)
 app.add_typer(incidents.app, name="incidents", cls=Group)
 app.add_typer(review.app, name="review", cls=Group)
 app.add_typer(pipeline.app, name="pipeline", cls=Group)
+app.add_typer(ci.app, name="ci", cls=Group)
 app.add_typer(package.app, name="package", cls=Group)
 app.add_typer(stage.app, name="stage", cls=Group)
 app.add_typer(key.app, name="key", cls=Group)

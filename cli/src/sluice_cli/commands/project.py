@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from sluice.services.ci.provider import Provider
 from sluice.services.target import Target
 
 from sluice_cli.options import (
@@ -21,7 +22,10 @@ from sluice_cli.options import (
 
 
 def init(  # noqa: PLR0913, PLR0917 - each is an option of the command
-    name: Annotated[str, typer.Argument(help="name of the model")],
+    name: Annotated[
+        str | None,
+        typer.Argument(help="name of the model; optional with --ci for an existing project"),
+    ] = None,
     file: ProjectOption = Path("sluice.yaml"),
     tables: Annotated[
         list[str] | None,
@@ -60,28 +64,65 @@ def init(  # noqa: PLR0913, PLR0917 - each is an option of the command
             show_default="inferred from the table",
         ),
     ] = None,
+    ci: Annotated[
+        Provider | None,
+        typer.Option(
+            "--ci",
+            help="also create a workflow that checks pull requests and deploys to staging",
+            show_default=False,
+        ),
+    ] = None,
 ) -> None:
-    """Create a commented sluice.yaml, from a template or inferred from tables."""
-    from sluice_cli.output import console
+    """Create a commented sluice.yaml, from a template or inferred from tables.
 
-    if tables:
-        from sluice.services.project import write_draft
-
-        stated = dict(_split_pair(pair) for pair in source or ())
-        if query and len(set(tables)) > 1:
-            raise typer.BadParameter(
-                "--query applies to a single --from; add other tables under `views` in the file"
-            )
-        found = {"path": tables[0], **stated, **({"query": query} if query else {})}
-        for finding in write_draft(name, file, found, target, tables[1:]):
-            console.print(finding, markup=False, soft_wrap=True)
-        console.print(f"created {file}; run `sluice train`, or edit it first", markup=False)
-        return
-    if target or query or source:
+    With --ci, an existing project only gets the workflow. No file is overwritten.
+    """
+    if not tables and (target or query or source):
         raise typer.BadParameter(
             "--target, --query and --source require a table; specify it with --from"
         )
+    from sluice.services.ci.workflow import plan_workflow, read_project_name
+
+    from sluice_cli.output import print_text
+
+    has_project = ci is not None and not tables and file.exists()
+    name = read_project_name(file, name) if has_project else name
+    if name is None:
+        raise typer.BadParameter("specify a name for the model, as in `sluice init churn`")
+    workflow = plan_workflow(ci, name, file) if ci else None  # fails before anything is written
+    if tables:
+        _write_draft(name, file, _parse_source(tables, query, source), target, tables[1:])
+    elif not has_project:
+        _write_template(name, file)
+    if workflow:
+        print_text("\n".join((*workflow.write(), *(f"next: {one}" for one in workflow.advice))))
+
+
+def _parse_source(tables: list[str], query: str | None, pairs: list[str] | None) -> dict[str, str]:
+    stated = dict(_split_pair(pair) for pair in pairs or ())
+    if query and len(set(tables)) > 1:
+        raise typer.BadParameter(
+            "--query applies to a single --from; add other tables under `views` in the file"
+        )
+    return {"path": tables[0], **stated, **({"query": query} if query else {})}
+
+
+def _write_draft(
+    name: str, file: Path, source: dict[str, str], target: str | None, others: list[str]
+) -> None:
+    from sluice.services.project import write_draft
+
+    from sluice_cli.output import console
+
+    for finding in write_draft(name, file, source, target, others):
+        console.print(finding, markup=False, soft_wrap=True)
+    console.print(f"created {file}; run `sluice train`, or edit it first", markup=False)
+
+
+def _write_template(name: str, file: Path) -> None:
     from sluice.services.project import write_template
+
+    from sluice_cli.output import console
 
     schema = write_template(name, file)
     console.print(f"created {file}; edit it, then run `sluice train`", markup=False)

@@ -1,0 +1,10 @@
+"""The CI systems for which Sluice writes workflows."""
+
+from enum import StrEnum
+
+
+class Provider(StrEnum):
+    """A CI system."""
+
+    GITHUB = "github"
+    GITLAB = "gitlab"

@@ -1,0 +1,1 @@
+"""Run and lint the workflows of `sluice init --ci`."""
