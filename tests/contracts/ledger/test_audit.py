@@ -11,6 +11,7 @@ from sluice_ledger.audit.log_file import export_pages
 from sluice_ledger.audit.sql import PAGE_ENTRIES
 from sluice_ledger.audit.verify import verify_log
 from sluice_ledger.errors import LedgerError, RefusedError
+from sluice_operator.controller.audit.events import restore_refusal
 from support.ledger.audit import BEGIN, build_event, list_ids
 
 
@@ -109,3 +110,15 @@ def test_a_redaction_deletes_the_body_and_is_recorded(ledger):
     assert ledger.append_audit([build_event(1)]) == 0
     verdict = verify_log(export_pages(ledger))
     assert (verdict.problems, verdict.redacted) == ((), 1)
+
+
+def test_a_redacted_rejection_still_counts(ledger):
+    data = {"decision": "Reject", "role": "Validator", "reason": "Fails for customer 1842"}
+    ledger.append_audit([rejection := build_event(0, data=data)])
+    ledger.redact_audit([0], actor="privacy@example.com", reason="Names a customer")
+    original, copy = list_entries(ledger, AuditQuery(kinds=(AuditKind.APPROVAL,)))
+    assert (original.is_redacted, copy.writer) == (True, "ledger")
+    assert restore_refusal(copy)["spec"] == restore_refusal(rejection)["spec"] | {
+        "reason": "Redacted from entry 0"
+    }
+    assert verify_log(export_pages(ledger)).problems == ()

@@ -1,6 +1,7 @@
 """Who can do what with the service's audit log, and the checkpoints that the service makes."""
 
 import json
+from base64 import b64encode
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
 
@@ -16,7 +17,9 @@ from sluice_ledger.server.auth import token_digest
 from sluice_operator.controller.audit.events import build_traffic_event
 from sluice_operator.rollout.status import Status
 from support.cli.command_line import sluice
+from support.cli.forwarded_installation import ForwardedInstallation, build_objects
 from support.eventually import eventually
+from support.kube.forwarding_api import forwarding_api
 from support.ledger.audit import SECRET, build_event, list_ids
 from support.ledger.rows import answered
 from support.ledger.service import TOKENS, service, token_of, tokens_file
@@ -134,3 +137,30 @@ def test_retention_deletes_no_entry():
         days.append(days[0] + timedelta(days=4000))
         assert days[0] in ledger.maintain_partitions(1)
         assert verify_log(export_pages(ledger), [checkpoint]).confirmed == 2
+
+
+def test_a_cluster_is_verified_with_its_earlier_tokens_and_its_config_map(tmp_path):
+    url, tokens, key = new_database(), tmp_path / "earlier.json", tmp_path / "key"
+    entry = {"name": "operator", "sha256": token_digest(token_of("operator")), "scopes": ["read"]}
+    tokens.write_text(json.dumps({"tokens": [entry]}))
+    key.write_text(SECRET)
+    with (
+        service(url, tmp_path, tokens_file=tokens, audit_key_file=key) as running,
+        running.ledger("operator") as ledger,
+        forwarding_api(tmp_path) as api,
+    ):
+        objects = list(build_objects())
+        secret = next(one for one in reversed(objects) if one["kind"] == "Secret")
+        secret["data"] = {"operator-token": b64encode(token_of("operator").encode()).decode()}
+        cluster = ForwardedInstallation(api=api, folder=tmp_path)
+        cluster.install(objects)
+        cluster.connect("sluice-ledger", running.url)
+        ledger.append_audit([build_event(0)])
+        assert "Truncation cannot be detected" in cluster.run("audit verify -n shop").stdout
+        kept = {"checkpoints": cluster.run("audit checkpoint -n shop").stdout}
+        metadata = {"name": "sluice-ledger-checkpoints"}
+        api.add(
+            [{"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": kept}], "shop"
+        )
+        found = json.loads(cluster.run("audit verify -n shop -o json").stdout)
+    assert (found["confirmed"], found["kept_in"]) == (2, ["ConfigMap sluice-ledger-checkpoints"])

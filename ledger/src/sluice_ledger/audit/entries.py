@@ -3,7 +3,7 @@
 import hashlib
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from datetime import datetime
 from enum import StrEnum
 from typing import Any
@@ -78,6 +78,11 @@ class AuditEntry:
     or `ledger`. Unlike `actor`, a client cannot choose it."""
     is_redacted: bool = False
     """Whether `actor` and `data` were deleted."""
+
+    def to_event(self) -> AuditEvent:
+        """Return the event that the writer submitted."""
+        given = {one.name: getattr(self, one.name) for one in fields(AuditEvent)}
+        return AuditEvent(**given | {"kind": AuditKind(self.kind)})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -10,6 +10,7 @@ import secrets
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import AbstractContextManager
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any, ClassVar
 
@@ -22,6 +23,7 @@ from sluice_ledger.audit.records import (
     LogPage,
     RecordPage,
     check_query,
+    decode_record,
     encode_event,
     encode_events,
     hash_body,
@@ -101,9 +103,14 @@ class SqlAuditLog(ABC):
             raise _refuse_redaction(f"specify a reason and 1 to {MAX_REDACTED} entries")
         with self._begin_write() as execute:
             tree = load_tree(execute, LOCK_HEAD)
-            deleted = [one for one in sorted(set(sequences)) if self._delete_body(execute, one)]
+            records = [self._find_redactable(execute, one) for one in sorted(set(sequences))]
+            deleted = [one for one in records if one.body is not None]
+            for one in deleted:
+                execute("DELETE FROM audit_body WHERE sequence = :at", {"at": one.sequence})
             if deleted:
-                data = {"entries": deleted, "reason": reason}
+                copies = [copy for one in deleted if (copy := _copy_refusal(one))]
+                self._append_entries(execute, tree, copies, LEDGER_WRITER)
+                data = {"entries": [one.sequence for one in deleted], "reason": reason}
                 event = self._build_own_event(AuditKind.REDACTION, tree, actor, data)
                 self._append_entries(execute, tree, [event], writer)
         return len(deleted)
@@ -129,14 +136,14 @@ class SqlAuditLog(ABC):
             notes = "".join(note for (note,) in execute(_LAST_CHECKPOINT, {}))
         return next(iter(parse_checkpoints(notes, self._name)), None)
 
-    def _delete_body(self, execute: Execute, sequence: int) -> bool:
-        which = {"sequence": sequence if 0 <= sequence <= _MAX_SEQUENCE else -1}
-        found = execute("SELECT kind, namespace FROM audit_entry WHERE sequence = :sequence", which)
-        if not found or self._namespace not in {"", found[0][1]}:
+    def _find_redactable(self, execute: Execute, sequence: int) -> AuditRecord:
+        cursor = min(sequence, _MAX_SEQUENCE)
+        found = select_page(execute, AuditQuery(limit=1), cursor, self._namespace).records
+        if not found or found[0].sequence != sequence:
             raise _refuse_redaction(f"there is no entry {sequence}")
-        if (kind := found[0][0]) in PERMANENT_KINDS:
+        if (kind := found[0].kind) in PERMANENT_KINDS:
             raise _refuse_redaction(f"entry {sequence} is a {kind} entry, which verification needs")
-        return bool(execute("DELETE FROM audit_body WHERE sequence = :sequence RETURNING 1", which))
+        return found[0]
 
     def _build_own_event(
         self, kind: AuditKind, tree: MerkleTree, actor: str, data: Values
@@ -267,6 +274,17 @@ def _add_leaf(tree: MerkleTree, event: EncodedEvent, arrived: int, writer: str) 
     )
     tree.append(leaf := hash_record(record))
     return record._replace(leaf=leaf.hex())
+
+
+def _copy_refusal(record: AuditRecord) -> EncodedEvent | None:
+    """Return a rejection or revocation without its reason, so that a redaction does not lift it."""
+    if record.kind != AuditKind.APPROVAL:
+        return None
+    entry = decode_record(record)
+    if entry.data.get("decision") not in ("Reject", "Revoke"):
+        return None
+    data = {**entry.data, "reason": f"Redacted from entry {entry.sequence}"}
+    return encode_event(replace(entry.to_event(), id=f"redacted-{entry.sequence}", data=data))
 
 
 def _refuse_redaction(cause: str) -> LedgerError:

@@ -49,7 +49,7 @@ class LedgerStore(DatabaseStore):
                 actor=f"database user {connection.info.user}",
                 data={"backup": backup.name, "started": backup.manifest.started_at},
             )
-            log.append_audit([event, *map(_to_event, recent)])
+            log.append_audit([event, *map(AuditEntry.to_event, recent)])
         return restored
 
 
@@ -77,8 +77,3 @@ class _ConnectedLog(SqlAuditLog):
     def _execute(self, statement: str, values: Values) -> Rows:
         cursor = self._connection.execute(re.sub(r":(\w+)", r"%(\1)s", statement).encode(), values)
         return cursor.fetchall() if cursor.description else ()
-
-
-def _to_event(entry: AuditEntry) -> AuditEvent:
-    names = ("id", "time", "actor", "namespace", "deployment", "digest", "data")
-    return AuditEvent(kind=AuditKind(entry.kind), **{name: getattr(entry, name) for name in names})
