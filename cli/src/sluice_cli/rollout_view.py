@@ -134,7 +134,10 @@ def _render_stream(stream: Mapping[str, Any]) -> Iterator[RenderableType]:
         table.add_column(column, style="bold" if column == "worker" else "")
     for one in stream["workers"]:
         state = f"{one['state']} ({one['code']})" if one["code"] else one["state"]
-        table.add_row(one["name"], state, f"{one['lagRecords']:,}", f"{one['lagSeconds']:,.1f}s")
+        lag = f"{one['lagRecords']:,}", f"{one['lagSeconds']:,.1f}s"
+        # A worker that has not reached its topic reports 0, whatever the backlog.
+        is_known = one["state"] == "Running" or one["lagRecords"]
+        table.add_row(one["name"], state, *(lag if is_known else ("?", "?")))
     if table.rows:
         yield table
 

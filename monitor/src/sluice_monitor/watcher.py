@@ -56,7 +56,7 @@ class Watcher:
         """Return the current assessment. Unchecked signals are unknown, with a reason."""
         passed, self._polled_at = poll.uptime - self._polled_at, poll.uptime
         if not deployment.stable.name:
-            return assess_unknown("NoRevision", "No revision is stable yet")
+            return assess_unknown("NoRevision", "Monitoring starts with the first stable revision")
         if poll.error:
             return assess_unknown("LedgerUnavailable", poll.error)
         try:

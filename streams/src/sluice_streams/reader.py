@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
+from sluice_core.text import format_count
 from sluice_topics.address import Brokers
 from sluice_topics.cluster import Cluster, TopicState, explain_error
 from sluice_topics.errors import TopicError
@@ -53,10 +54,11 @@ class Reader:
 
     def __init__(self, context: Context, status: WorkerStatus, topic: str, *others: str) -> None:
         """Connect and subscribe. Use `open_reader`, which converts errors and closes the reader."""
-        self._status, self._topic = status, topic
+        self._status, self._topic, self._others = status, topic, others
         self.brokers = Brokers.parse(context.stream.brokers)
         self._cluster = Cluster(self.brokers, os.environ)
         self._state, *_ = map(self._cluster.describe, (topic, *others))
+        self._note_identity()
         self._problem: TopicError | None = None
         self._failure: Exception | None = None
         self._progress: dict[int, _Progress] = {}
@@ -85,12 +87,17 @@ class Reader:
 
     @property
     def offsets(self) -> list[TopicPartition]:
-        """The offsets to commit for the last batch."""
-        return [TopicPartition(self._topic, *one) for one in self._offsets.items()]
+        """The offsets to commit for the last batch, with the topic's ID as their metadata."""
+        return [TopicPartition(self._topic, *one, self._state.id) for one in self._offsets.items()]
+
+    @property
+    def lasting_problem(self) -> TopicError | None:
+        """Why this reader cannot continue, such as a deleted topic."""
+        return problem if (problem := self._problem) and not problem.is_temporary else None
 
     def read(self, limit: int, seconds: float) -> list[Message]:
         """Return up to `limit` records within `seconds`. Commit them before the next call."""
-        if (problem := self._problem) and not problem.is_temporary:
+        if problem := self.lasting_problem:
             raise problem
         messages = self._consumer.consume(limit, seconds)
         if self._failure is not None:
@@ -124,6 +131,19 @@ class Reader:
         with suppress(KafkaException):
             self._consumer.close()
 
+    def _note_identity(self) -> None:
+        known = self._status.topic_ids
+        if self._state.id in known:
+            return
+        known.append(self._state.id)
+        if len(known) > 1:
+            self._status.partitions = 0
+            self._status.report_notice(
+                code="TopicRecreated",
+                message=f"{self._topic} was deleted and created again, and is read from its start."
+                " Records of the old topic that had not been read are lost",
+            )
+
     def _accept(self, messages: list[Message]) -> list[Message]:
         """Drop what a rebalance during the call has outdated, and what it makes arrive twice."""
         batch: list[Message] = []
@@ -151,6 +171,7 @@ class Reader:
             if progress := self._progress.get(event.partition()):
                 progress.end = event.offset()
         elif error.name() == "_AUTO_OFFSET_RESET":
+            self._refresh()  # raises if the cause is a recreated topic
             raise TopicError(
                 f"The next record of partition {event.partition()} of {self._topic} no longer"
                 " exists. Reading continues with the oldest one",
@@ -174,7 +195,7 @@ class Reader:
         if failed := [one.error for one in committed if one.error]:
             raise KafkaException(failed[0])
         state = self._refresh()
-        starts = {one.partition: self._find_start(one, state) for one in committed}
+        starts = self._find_starts(committed, state)
         consumer.assign([TopicPartition(self._topic, *one) for one in starts.items()])
         self._progress = {one: _Progress(read=start, done=start) for one, start in starts.items()}
 
@@ -197,25 +218,32 @@ class Reader:
     def _revoke(self, *_: object) -> None:
         self._progress = {}
 
-    def _find_start(self, committed: TopicPartition, state: TopicState) -> int:
-        """Return the first offset to read. One beyond the end is left from a deleted topic."""
-        first, end = state.offsets.get(committed.partition, (0, 0))
-        where = f"partition {committed.partition} of {self._topic}"
-        if 0 <= committed.offset < first:
-            self._status.report_notice(
-                code="OffsetsRemoved",
-                message=f"Retention removed up to {first - committed.offset:,} records of {where}"
-                f" before they were read (offsets {committed.offset} to {first - 1}). Increase the"
-                " topic's retention, or add replicas",
-            )
-        elif committed.offset > end and self._is_beyond_log(committed):
-            self._status.report_notice(
-                code="OffsetsReset",
-                message=f"The committed offset {committed.offset} is beyond the end of {where}, so"
-                " the partition is read again from its start. Check whether it was recreated",
-            )
-            return first
-        return max(committed.offset, first)
+    def _find_starts(self, committed: list[TopicPartition], state: TopicState) -> dict[int, int]:
+        """Return the first offset to read in each partition, and report those that are gone.
+
+        Kafka deletes a topic's offsets with it, but a batch in progress can commit them again.
+        An unknown ID does not prove that, because a mirrored cluster has its own IDs.
+        """
+        starts, removed, deleted_ids = {}, {}, self._status.topic_ids[:-1]
+        for one in committed:
+            first, end = state.offsets.get(one.partition, (0, 0))
+            starts[one.partition] = first
+            if one.offset < 0 or one.metadata in deleted_ids:
+                continue
+            if one.offset < first:
+                removed[one.partition] = range(one.offset, first)
+            elif one.offset > end and self._is_beyond_log(one):
+                self._status.report_notice(
+                    code="OffsetsReset",
+                    message=f"The committed offset {one.offset} is beyond the end of partition"
+                    f" {one.partition} of {self._topic}, so the partition is read again from its"
+                    " start. Check whether it was recreated",
+                )
+            else:
+                starts[one.partition] = one.offset
+        if removed:
+            self._status.report_notice("OffsetsRemoved", _describe_removed(self._topic, removed))
+        return starts
 
     def _is_beyond_log(self, committed: TopicPartition) -> bool:
         """Count open transactions too, as Kafka's tools do when they reset a group to the end."""
@@ -228,6 +256,7 @@ class Reader:
         while not self._closing.wait(CHECK_SECONDS):
             try:
                 self._refresh()
+                self._require_others()
             except TopicError as error:
                 self._problem = error
                 if not self._closing.is_set():  # the worker may be blocked in a commit
@@ -237,6 +266,11 @@ class Reader:
             else:
                 self._problem = None
                 self._report_lag()
+
+    def _require_others(self) -> None:
+        for topic in self._others:
+            with self._lock:
+                self._cluster.describe(topic)
 
     def _refresh(self) -> TopicState:
         with self._lock:
@@ -278,11 +312,14 @@ def open_reader(
         TopicError: The topic cannot be read, or a commit has failed.
     """
     brokers = Brokers.parse(context.stream.brokers)
+    reader = None
     try:
-        with closing(Reader(context, status, topic, *others)) as reader:
+        with closing(reader := Reader(context, status, topic, *others)):
             yield reader
     except KafkaException as error:
-        raise explain_group_error(error.args[0], brokers) from None
+        # A write to a deleted topic only times out.
+        known = reader.lasting_problem if reader else None
+        raise known or explain_group_error(error.args[0], brokers) from None
 
 
 def name_instance(context: Context) -> str:
@@ -298,6 +335,16 @@ def _name_member(context: Context, state: TopicState) -> str:
     have no such ID, because a static member keeps its partitions for a while after it has stopped.
     """
     return _digest(f"{name_instance(context)}:{state.id}:{len(state.offsets)}")
+
+
+def _describe_removed(topic: str, removed: dict[int, range]) -> str:
+    """List the offsets last, because the status shortens a long message."""
+    records = format_count(sum(map(len, removed.values())), "record")
+    places = (f"{gap[0]} to {gap[-1]} of partition {one}" for one, gap in removed.items())
+    return (
+        f"Retention removed up to {records} of {topic} before they were read. Increase the"
+        f" topic's retention, or add replicas. The offsets were {', '.join(places)}"
+    )
 
 
 def _digest(text: str) -> str:

@@ -23,6 +23,7 @@ MAX_MESSAGE_LENGTH = 512
 SCORER = "scorer"
 """The name of the worker that scores the input topic."""
 FIRST_RETRY_SECONDS, MAX_RETRY_SECONDS = 0.25, 5.0
+_HARMLESS_NOTICE = "PartitionsAdded"
 _log = logging.getLogger(__name__)
 
 
@@ -50,6 +51,8 @@ class WorkerStatus:
         self.lag_records = 0
         self.partitions = 0
         """The last known size of the worker's topic, which outlives its Kafka clients."""
+        self.topic_ids: list[str] = []
+        """The IDs that the worker's topic has had. All but the last belong to deleted topics."""
         self._clock = clock
         self._report = Report(State.STARTING)
         self._notice, self._notice_until = Report(State.RUNNING), 0.0
@@ -82,6 +85,9 @@ class WorkerStatus:
     def report_notice(self, code: str, message: str) -> None:
         """Report an event that does not stop the worker, such as records lost to retention."""
         _log.warning("The %s worker continues: %s [%s]", self.name, message, code)
+        is_shown = self._clock() < self._notice_until
+        if is_shown and code == _HARMLESS_NOTICE != self._notice.code:
+            return  # it must not hide that records were lost
         self._notice = Report(State.RUNNING, code, _shorten(message))
         self._notice_until = self._clock() + NOTICE_SECONDS
 

@@ -1,4 +1,4 @@
-"""Where a worker starts to read after its group's offsets were changed from outside."""
+"""Where a worker starts to read after its topic or its offsets were changed from outside."""
 
 import pytest
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, TopicPartition
@@ -9,6 +9,25 @@ from sluice_streams.settings import Settings
 from sluice_streams.worker import Context, WorkerStatus
 from sluice_topics.errors import TopicError
 from support.eventually import eventually
+from support.kafka.broker import Record
+
+
+def build_context(broker, topic):
+    return Context(
+        settings=Settings(stream_deployment=topic),
+        stream=Stream(brokers=broker.url, labels=topic),
+        watch=DeploymentWatch(dict),
+    )
+
+
+def commit_offsets(broker, context, offsets):
+    group = ConsumerGroupTopicPartitions(context.group("labels"), offsets)
+
+    def is_committed():
+        (done,) = broker.admin.alter_consumer_group_offsets([group]).values()
+        return not (done.exception() or any(one.error for one in done.result().topic_partitions))
+
+    eventually(is_committed)  # the group coordinator may still be starting
 
 
 @pytest.mark.parametrize(("committed", "first", "code"), [(4, 4, ""), (99, 0, "OffsetsReset")])
@@ -20,22 +39,10 @@ def test_only_an_offset_beyond_open_transactions_restarts_a_partition(
         WorkerStatus("labels"),
         broker.begin_transaction(),
     )
-    context = Context(
-        settings=Settings(stream_deployment=topic),
-        stream=Stream(brokers=broker.url, labels=topic),
-        watch=DeploymentWatch(dict),
-    )
+    context = build_context(broker, topic)
     broker.produce(topic, [{}, {}])
     broker.produce(topic, [{}, {}], producer)
-    group = ConsumerGroupTopicPartitions(
-        context.group("labels"), [TopicPartition(topic, 0, committed)]
-    )
-
-    def reset_offsets():
-        (done,) = broker.admin.alter_consumer_group_offsets([group]).values()
-        return not (done.exception() or done.result().topic_partitions[0].error)
-
-    eventually(reset_offsets)  # the group coordinator may still be starting
+    commit_offsets(broker, context, [TopicPartition(topic, 0, committed)])
 
     with open_reader(context, status, topic) as reader:
         offsets = []
@@ -55,11 +62,7 @@ def test_only_an_offset_beyond_open_transactions_restarts_a_partition(
 
 def test_offsets_in_a_hanging_transaction_are_not_reported_as_an_outage(broker, monkeypatch):
     topic, producer = broker.create_topic(), broker.begin_transaction()
-    context = Context(
-        settings=Settings(stream_deployment=topic),
-        stream=Stream(brokers=broker.url, labels=topic),
-        watch=DeploymentWatch(dict),
-    )
+    context = build_context(broker, topic)
     earlier = Consumer(broker.settings | {"group.id": context.group("labels")})
     offsets = [TopicPartition(topic, 0, 0)]
     producer.send_offsets_to_transaction(offsets, earlier.consumer_group_metadata())
@@ -72,3 +75,51 @@ def test_offsets_in_a_hanging_transaction_are_not_reported_as_an_outage(broker, 
     producer.abort_transaction()
 
     assert raised.value.code == "OffsetsPending"
+
+
+def test_an_offset_of_a_deleted_topic_skips_no_record_of_its_successor(broker):
+    topic, status = broker.create_topic(), WorkerStatus("labels")
+    context = build_context(broker, topic)
+    broker.produce(topic, [{}])
+    with open_reader(context, status, topic) as reader:
+        eventually(lambda: reader.read(10, 0.05))
+        uncommitted = reader.offsets
+    broker.delete_topic(topic)
+    broker.create_named_topic(topic)
+    broker.produce(topic, [{}, {}])
+    commit_offsets(broker, context, uncommitted)
+
+    with open_reader(context, status, topic) as reader:
+        first, *_ = eventually(lambda: reader.read(10, 0.05))
+
+    status.report_running()
+    assert (first.offset(), status.report.code) == (0, "TopicRecreated")
+
+
+def test_one_notice_has_the_removed_offsets_of_all_partitions(broker):
+    topic, status = broker.create_topic(partitions=2), WorkerStatus("labels")
+    context = build_context(broker, topic)
+    broker.produce(topic, [Record({}, partition=one) for one in (0, 1) for _ in range(5)])
+    commit_offsets(broker, context, [TopicPartition(topic, one, 1) for one in (0, 1)])
+    broker.delete_records(topic, 3, partition=0)
+    broker.delete_records(topic, 4, partition=1)
+
+    with open_reader(context, status, topic) as reader:
+        eventually(lambda: reader.read(10, 0.05))
+
+    status.report_running()
+    assert status.report.code == "OffsetsRemoved"
+    for part in ("up to 5 records", "1 to 2 of partition 0", "1 to 3 of partition 1"):
+        assert part in status.report.message
+
+
+def test_an_idle_worker_reports_that_a_topic_to_write_to_was_deleted(broker, monkeypatch):
+    monkeypatch.setattr("sluice_streams.reader.CHECK_SECONDS", 0.1)
+    topic, rejected = broker.create_topic(), broker.create_topic()
+    context, status = build_context(broker, topic), WorkerStatus("labels")
+
+    with open_reader(context, status, topic, rejected):
+        broker.delete_topic(rejected)
+        eventually(lambda: status.report.code == "UnknownTopic")
+
+    assert rejected in status.report.message

@@ -54,6 +54,32 @@ def test_a_serving_model_is_healthy(laptop):
     assert (seen["phase"], seen["error"], seen["step"]) == ("Healthy", "", None)
 
 
+@pytest.mark.parametrize(
+    ("has_stable", "lagging", "state"), [(True, None, "Starting"), (False, True, "Waiting")]
+)
+def test_a_scorer_waits_for_a_stable_revision_only_if_there_is_none(
+    laptop, has_stable, lagging, state
+):
+    body, code = laptop.home.rollouts.find(NAME), "NoStableRevision"
+    status = body["status"]
+    condition = {"type": "StreamLagging", "status": "True", "reason": code, "message": "waiting"}
+    status["conditions"].append(condition)
+    status["stream"] = {"workers": [{"name": "scorer", "state": "Waiting", "code": code}]}
+    status["stable"] = status["stable"] if has_stable else None
+    stream = build_view(body)["stream"]
+    assert (stream["lagging"], stream["workers"][0]["state"]) == (lagging, state)
+
+
+def test_a_worker_that_cannot_connect_has_no_known_lag(laptop):
+    worker = {"name": "scorer", "state": "Waiting", "code": "KafkaAuthentication"}
+    workers = [worker | {"lagRecords": 0, "lagSeconds": 0.0}]
+    stream = {"lagging": True, "message": "waiting", "workers": workers}
+    console = Console(width=200)
+    with console.capture() as captured:
+        console.print(render_rollout(shown(laptop) | {"stream": stream}))
+    assert "scorer Waiting (KafkaAuthentication) ? ?" in " ".join(captured.get().split())
+
+
 def test_a_broken_model_is_degraded_and_its_failure_is_reported_first(laptop):
     laptop.world.behaviours[uri("v1")] = Behaviour(broken="no such folder")
     laptop.run(6)

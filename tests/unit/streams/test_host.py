@@ -105,6 +105,14 @@ def test_lag_grows_while_a_worker_waits_and_a_notice_expires() -> None:
     assert status.report == ("Running", "", "")
 
 
+def test_added_partitions_do_not_hide_lost_records() -> None:
+    status = WorkerStatus("scorer")
+    status.report_running()
+    status.report_notice("OffsetsRemoved", "lost")
+    status.report_notice("PartitionsAdded", "more")
+    assert status.report == ("Running", "OffsetsRemoved", "lost")
+
+
 def test_settings_ignore_client_variables_and_reject_a_misspelling() -> None:
     given = {"SLUICE_STREAM_DEPLOYMENT": "fraud", "SLUICE_KAFKA_USERNAME": "scorer"}
     assert load_settings(given).stream_deployment == "fraud"

@@ -34,7 +34,8 @@ def explain_error(error: KafkaError, brokers: Brokers, topic: str = "") -> Topic
     where = f"{brokers}/{topic}" if topic else str(brokers)
     detail = error.str().split(" (after ")[0].rstrip(". ")
     if error.code() in _UNKNOWN:
-        message = f"The topic {where} does not exist. Check its name, or create it"
+        subject = f"The topic {where}" if topic else f"A topic on {where}"
+        message = f"{subject} does not exist. Check its name, or create it"
         return TopicError(message, code="UnknownTopic")
     if error.name() in {"_AUTHENTICATION", "SASL_AUTHENTICATION_FAILED"}:
         return TopicError(

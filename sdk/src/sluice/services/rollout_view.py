@@ -13,6 +13,7 @@ from sluice_operator.registry.uri import parse_version
 
 RolloutView = dict[str, Any]
 """What `sluice rollout get -o json` prints."""
+_NO_STABLE = "NoStableRevision"
 
 
 def build_view(body: Object) -> RolloutView:
@@ -70,13 +71,23 @@ def _describe_stream(status: Mapping[str, Any]) -> dict[str, Any] | None:
     found = next((one for one in status["conditions"] if one["type"] == STREAM_LAGGING), None)
     if found is None:
         return None
-    return {
+    stream = {
         "lagging": {"True": True, "False": False}.get(found["status"]),
         "reason": found["reason"],
         "message": found["message"],
         "replicas": 0,
         "workers": [],
         **status.get("stream", {}),
+    }
+    if found["reason"] != _NO_STABLE or not status.get("stable"):
+        return stream
+    # The scorer's report is a few seconds older than the first stable revision.
+    starting = {"state": "Starting", "code": "", "message": ""}
+    return stream | {
+        "lagging": None,
+        "reason": "Starting",
+        "message": "the scorer is starting",
+        "workers": [w | starting if w["code"] == _NO_STABLE else w for w in stream["workers"]],
     }
 
 
