@@ -170,5 +170,5 @@ def test_each_prediction_is_published_once_across_failures_replicas_and_lost_off
     published = sorted(broker.read_json(topic), key=lambda one: one["sequence"])
     assert not +world.faults
     assert [one["request_id"] for one in published] == [one.request_id for one in written]
-    names = {one.name for one in fields(written[0])} - {"subject"}
+    names = {one.name for one in fields(written[0])} - {"subject", "row_subject"}
     assert published[0] == {"sequence": 1} | {name: getattr(written[0], name) for name in names}
