@@ -35,6 +35,7 @@ from sluice_cli.commands import (
     rollout,
     runs,
     stage,
+    storage,
     task,
     token,
     verify,
@@ -78,7 +79,7 @@ for command in (
     *(approvals.approvals, approvals.approve, approvals.reject, approvals.revoke),
     approvals.override,
     *(ask.ask, predict.predict, monitor.monitor, retrain.retrain, impact.impact),
-    *(rehearse.rehearse, doctor.doctor, erase.erase, demo.demo, task.task),
+    *(rehearse.rehearse, doctor.doctor, erase.erase, demo.demo, task.task, storage.gc),
 ):
     app.command()(command)
 app.command("open")(open_ui.open_components)
@@ -91,6 +92,7 @@ app.add_typer(ci.app, name="ci", cls=Group)
 app.add_typer(package.app, name="package", cls=Group)
 app.add_typer(stage.app, name="stage", cls=Group)
 app.add_typer(key.app, name="key", cls=Group)
+ledger.app.command()(storage.retention)
 app.add_typer(ledger.app, name="ledger", cls=Group)
 app.add_typer(audit.app, name="audit", cls=Group)
 app.add_typer(token.app, name="token", cls=Group)

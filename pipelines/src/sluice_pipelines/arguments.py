@@ -76,6 +76,7 @@ def build_arguments(project: Project) -> TaskArguments:
             | _select_sections(whole, "time", "refit")
             | _format_output_rule(project.output_rule)
             | _name_views(project)
+            | _name_replaced(project)
         ),
         project=pack(whole),
     )
@@ -131,6 +132,11 @@ def _name_views(project: Project) -> dict[str, Any]:
     """Return the views whose features a champion can take from the hold-out, if there are any."""
     views = [identify_view(spec, project.time) for spec in project.view_specs]
     return {"views": views} if views else {}
+
+
+def _name_replaced(project: Project) -> dict[str, Any]:
+    names = [*project.mask, *project.pseudonymize]
+    return {"replaced": names} if names else {}
 
 
 def _name_owner(project: Project) -> dict[str, Any]:

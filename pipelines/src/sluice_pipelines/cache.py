@@ -8,6 +8,7 @@ later steps. In a cluster, the `fingerprint` step computes the key.
 import contextlib
 import hashlib
 import json
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -51,13 +52,26 @@ class StepCache:
         except (OSError, ValueError):
             return None
         artifacts = (one for one in outputs.values() if isinstance(one, Artifact))
-        return outputs if all(map(self._is_present, artifacts)) else None
+        if not all(map(self._is_present, artifacts)):
+            return None
+        with contextlib.suppress(OSError):  # `sluice gc` keeps what was used recently
+            (self._folder / f"{key}.json").touch()
+        return outputs
 
     def store(self, key: str, outputs: Values) -> None:
         """Store a step's outputs. If that fails, the step runs again next time."""
         with contextlib.suppress(OSError):
             self._folder.mkdir(parents=True, exist_ok=True)
             (self._folder / f"{key}.json").write_text(json.dumps(encode_values(outputs)), "utf-8")
+
+    def list_entries(self) -> Iterator[tuple[Path, set[Path]]]:
+        """Yield the file of each entry, with the folders of the runs that have its outputs."""
+        for entry in sorted(self._folder.glob("*.json")):
+            outputs: Values = {}
+            with contextlib.suppress(OSError, ValueError):
+                outputs = decode_values(json.loads(entry.read_bytes()))
+            paths = (Path(one.path) for one in outputs.values() if isinstance(one, Artifact))
+            yield entry, {self._outputs / path.parent.parent.name for path in paths}
 
     def _is_present(self, artifact: Artifact) -> bool:
         """Return whether an artifact exists in this workspace, which may have been copied."""

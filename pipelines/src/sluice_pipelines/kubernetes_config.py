@@ -6,6 +6,7 @@ from typing import Any, Final
 from kfp import kubernetes
 from sluice_components.notify.stage import WEBHOOK
 from sluice_components.predict.job import LEDGER_NAMESPACE, LEDGER_URL
+from sluice_components.privacy.plan import KEY_VARIABLE, PrivacyPlan
 from sluice_components.register.signatures import SIGNING_KEY
 from sluice_components.registry_address import REGISTRY_URI, TRACKING_URI
 from sluice_features.online import STORE_VARIABLE
@@ -28,7 +29,9 @@ SOURCE_STEPS: Final = frozenset({"prepare", "fingerprint", "ingest", "fill", "pr
 """Steps that read sources."""
 ENGINE_STEPS: Final = frozenset({"validate", "split"})
 """The other steps that connect to the engine."""
-REGISTRY_STEPS: Final = frozenset({"prepare", "champion", "evaluate", "register", "predict"})
+REGISTRY_STEPS: Final = frozenset(
+    {"prepare", "champion", "evaluate", "register", "predict", "index-subjects"}
+)
 """Steps that call MLflow and read or write packages in its artifact store."""
 LEDGER_STEPS: Final = {
     "predict": "serving-token",
@@ -71,6 +74,16 @@ def add_secret_variables(task: Any, settings: ClusterSettings, variables: Sequen
     if variables:
         keys = _map_to_themselves(tuple(variables))
         kubernetes.use_secret_as_env(task, settings.secret, keys, optional=True)
+
+
+def add_privacy_variables(task: Any, settings: ClusterSettings, plan: PrivacyPlan) -> None:
+    """Give a task the access to the erasure list and the pseudonym key that its plan needs."""
+    add_secret_variables(task, settings, [KEY_VARIABLE] if plan.needs_key else [])
+    if plan.has_subjects:
+        token = {"training-token": "SLUICE_LEDGER_TOKEN"}
+        kubernetes.use_secret_as_env(task, settings.ledger_secret, token, optional=True)
+        address = _map_to_themselves((LEDGER_URL,))
+        kubernetes.use_config_map_as_env(task, settings.config_map, address, optional=True)
 
 
 def secret_keys(step: str) -> tuple[str, ...]:

@@ -79,15 +79,15 @@ def run_graph(
         PipelineFailedError: A step failed.
     """
     remove_abandoned_spill(place.outputs)
-    now = datetime.now(UTC)
-    path = place.logs / f"{graph.name.partition('-')[0]}-{now:%Y%m%dT%H%M%S.%fZ}.log"
+    name = f"{graph.name}-{datetime.now(UTC):%Y-%m-%d-%H-%M-%S-%f}"
+    path = place.locate_log(name)
     place.logs.mkdir(parents=True, exist_ok=True)
     with path.open("wb", buffering=0) as file:
         run = _Run(
             parameters={**graph.parameters, **parameters},
             executor=executor,
             cache=StepCache(place.cache, place.outputs),
-            folder=place.outputs / f"{graph.name}-{now:%Y-%m-%d-%H-%M-%S-%f}",
+            folder=place.outputs / name,
             log=RunLog((task.name for task in graph.tasks), file, on_progress),
             log_path=path,
             outputs={},

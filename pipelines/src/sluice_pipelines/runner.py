@@ -14,6 +14,7 @@ from typing import Any
 
 from sluice_components.evaluation_report import Comparison, unpack_report
 from sluice_components.ingest.snapshot import share_snapshots
+from sluice_components.privacy.plan import INDEX_FILE
 from sluice_components.project.config import Project
 from sluice_components.quarantine import format_reasons, write_spreadsheet_of
 from sluice_components.register.signatures import find_signing_key
@@ -107,6 +108,7 @@ def run_local(  # noqa: PLR0913 - all but the project are keyword-only, and half
     settings: ClusterSettings | None = None,
     commit: str = "",
     trainer: str = "",
+    home: Path | None = None,
 ) -> TrainingResult:
     """Train, evaluate, package and register; steps whose content is unchanged are reused.
 
@@ -119,6 +121,7 @@ def run_local(  # noqa: PLR0913 - all but the project are keyword-only, and half
         settings: Their `base`, `tracking_uri` and `artifacts` override the local ones.
         commit: The commit to record. Defaults to that of `base`.
         trainer: The name for the audit log. Defaults to the current user.
+        home: A state directory whose erasure list applies in addition to the default ones.
 
     Raises:
         PipelineFailedError: A step failed; nothing was registered.
@@ -131,7 +134,8 @@ def run_local(  # noqa: PLR0913 - all but the project are keyword-only, and half
     with lock_workspace(place.root), share_snapshots(place.root):
         if project.views and not remote.base:
             record_project_folder(place.root, project.name, base)
-        graph = training_graph(project, content_key=content_key(project, remote.base or base))
+        ledgers = _list_ledgers(base, place, home) if project.has_subjects else ()
+        graph = training_graph(project, content_key(project, remote.base or base), ledgers=ledgers)
         parameters = {
             "base": remote.base or str(base.absolute()),
             "tracking_uri": remote.tracking_uri or place.tracking_uri,
@@ -146,6 +150,12 @@ def run_local(  # noqa: PLR0913 - all but the project are keyword-only, and half
             ):
                 finished = run_graph(graph, parameters, LocalSteps(used), place, on_progress)
             return build_result(finished, place.reports, used)
+
+
+def _list_ledgers(base: Path, place: Workspace, home: Path | None) -> tuple[str, ...]:
+    from sluice_components.privacy.ledgers import list_ledgers  # noqa: PLC0415 - slow to import
+
+    return list_ledgers(base, place.root, home)
 
 
 def _use_or_start(
@@ -186,6 +196,8 @@ def build_result(
     folder = reports / f"{facts['name']}-{facts['version']}"
     folder.mkdir(parents=True, exist_ok=True)
     report, quarantine = folder / "report.html", folder / "quarantine.csv"
+    if indexed := run.task_outputs.get("index-subjects"):  # `sluice erase` finds the folder by it
+        shutil.copyfile(indexed["subjects"].path, folder / INDEX_FILE)
     shutil.copyfile(outputs["report"].path, report)
     command = ["sluice_components.quarantine", outputs["quarantine"].path, str(quarantine)]
     if runner is None or runner.run(command, lambda _: None):

@@ -169,6 +169,8 @@ STEPS: Final = {
     "validate": StepSettings(memory="1Gi"),
     "split": StepSettings(memory="1Gi"),
     "fingerprint-reviews": _small_step(),
+    "fingerprint-privacy": _small_step(),
+    "index-subjects": _small_step(),
     "add-reviews": StepSettings(memory="1Gi", retries=3),
     "train": StepSettings.model_validate(
         {"cpu": "1", "cpu_limit": "4", "memory": "2Gi", "memory_limit": "8Gi", "timeout": "6h"}

@@ -7,9 +7,16 @@ from typing import Any, Final, NamedTuple
 from kfp import dsl
 from sluice_components.kfp_component import build_component
 from sluice_components.notify.component import notify
+from sluice_components.parameter import unpack
+from sluice_components.privacy.plan import PrivacyPlan
 
 from sluice_pipelines.graph import RETURNED, Graph, Parameter, Task, TaskOutput
-from sluice_pipelines.kubernetes_config import ENGINE_STEPS, add_secret_variables, configure_task
+from sluice_pipelines.kubernetes_config import (
+    ENGINE_STEPS,
+    add_privacy_variables,
+    add_secret_variables,
+    configure_task,
+)
 from sluice_pipelines.settings import ClusterSettings, find_step_of_task
 
 _OWN_VARIABLES_FIRST: Final = frozenset({"refit", "serving-test", "predict"})
@@ -86,6 +93,8 @@ def _configure(added: Any, task: Task, graph: Graph, settings: ClusterSettings |
             add_secret_variables(added, settings, graph.engine_secrets)
         if step == "evaluate":
             add_secret_variables(added, settings, graph.view_secrets)
+        if plan := task.arguments.get("privacy"):
+            add_privacy_variables(added, settings, PrivacyPlan.model_validate(unpack(plan)))
     _set_variables(added, task)
 
 

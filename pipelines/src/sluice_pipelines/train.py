@@ -14,6 +14,8 @@ from sluice_components.ingest.step import fingerprint, ingest
 from sluice_components.materialize.step import fill
 from sluice_components.package.step import package
 from sluice_components.parameter import pack
+from sluice_components.personal_ingest import step as privacy
+from sluice_components.privacy.plan import plan_privacy
 from sluice_components.project.config import Project, as_parameter
 from sluice_components.refit.step import refit
 from sluice_components.register.step import champion, register
@@ -50,7 +52,10 @@ class ClusterTarget:
 
 
 def training_graph(
-    project: Project, content_key: str = "", cluster: ClusterTarget | None = None
+    project: Project,
+    content_key: str = "",
+    cluster: ClusterTarget | None = None,
+    ledgers: tuple[str, ...] = (),
 ) -> Graph:
     """Return a project's pipeline, whose parameters locate the data and registry.
 
@@ -59,8 +64,9 @@ def training_graph(
         content_key: The digest of the sources, if known in advance. In a cluster, a separate step
             computes it. Without either, the data is read again on every run.
         cluster: The cluster in which the steps run, or None in local mode.
+        ledgers: The local ledgers whose erasure lists apply in addition to the default one.
     """
-    builder = _GraphBuilder(project, content_key, cluster)
+    builder = _GraphBuilder(project, content_key, cluster, ledgers)
     defaults = ClusterSettings() if cluster is None else cluster.settings
     compared = project.views if project.champion else ()
 
@@ -108,8 +114,15 @@ class _GraphBuilder(TaskList):
 
     _given: _Parameters
 
-    def __init__(self, project: Project, content_key: str, cluster: ClusterTarget | None) -> None:
+    def __init__(
+        self,
+        project: Project,
+        content_key: str,
+        cluster: ClusterTarget | None,
+        ledgers: tuple[str, ...],
+    ) -> None:
         super().__init__()
+        self._privacy = plan_privacy(project, ledgers)
         self._project = project
         self._content_key = content_key
         self._cluster = cluster
@@ -148,11 +161,7 @@ class _GraphBuilder(TaskList):
         }
 
     def _prepare_data(self) -> tuple[Task, Task, Task]:
-        ingested = self.add(
-            ingest,
-            {"base": self._given.base, "content": self._find_content(), **self._arguments.ingest},
-            is_cached=bool(self._content_key) or self._cluster is not None,
-        )
+        ingested = self._ingest()
         validated = self.add(
             validate,
             {"raw": ingested["raw"], **self._arguments.validate},
@@ -160,6 +169,26 @@ class _GraphBuilder(TaskList):
         )
         parts = self.add(split, {"clean": validated["clean"], "plan": self._arguments.plan})
         return ingested, validated, parts
+
+    def _ingest(self) -> Task:
+        base = {"base": self._given.base}
+        arguments = {**base, "content": self._find_content(), **self._arguments.ingest}
+        is_cached = bool(self._content_key) or self._cluster is not None
+        if self._privacy is None:
+            return self.add(ingest, arguments, is_cached=is_cached)
+        plan = {"privacy": pack(as_parameter(self._privacy))}
+        erasures = self.add(privacy.fingerprint_privacy, base | plan, is_cached=False).returned
+        arguments |= {**plan, "erasures": erasures}
+        ingested = self.add(privacy.ingest, arguments, is_cached=is_cached)
+        if self._privacy.has_subjects:
+            stored = {
+                "index": ingested["subjects"],
+                "project": self._project.name,
+                "tracking_uri": self._given.tracking_uri,
+                "artifacts": self._given.artifacts,
+            }
+            self.add(privacy.index_subjects, stored, is_cached=False)
+        return ingested
 
     def _find_content(self) -> str | TaskOutput:
         """Return the digest of the sources: a known key, or the output of an uncached step."""

@@ -29,6 +29,8 @@ from sluice_components.ingest.stage import ingest_plain
 from sluice_components.model_inputs import select_inputs
 from sluice_components.package.stage import package_plain
 from sluice_components.parameter import unpack
+from sluice_components.personal_ingest.stage import ingest_private_plain
+from sluice_components.privacy import plan as privacy
 from sluice_components.progress import hide_progress
 from sluice_components.project.config import Project, as_parameter
 from sluice_components.project.engine import EngineSettings
@@ -70,7 +72,11 @@ class Verification:
 
 
 def make_again(
-    recorded: ModelPackage, *, base: Path, on_progress: OnProgress = lambda _: None
+    recorded: ModelPackage,
+    *,
+    base: Path,
+    on_progress: OnProgress = lambda _: None,
+    ledgers: tuple[str, ...] = (),
 ) -> Verification:
     """Reproduce a model step by step, until a result differs from the recorded one.
 
@@ -78,13 +84,14 @@ def make_again(
         recorded: The package of the model.
         base: Folder that its project file was in; its sources are relative to it.
         on_progress: Called whenever a step changes.
+        ledgers: The local ledgers whose erasure lists apply in addition to the default one.
 
     Raises:
         RecordError: The lineage does not record how the model was trained.
     """
     with TemporaryDirectory(prefix="sluice-verify-") as folder, warnings.catch_warnings():
         warnings.simplefilter("ignore")  # already reported during the original training
-        remake = _Remake(recorded, base, Path(folder))
+        remake = _Remake(recorded, base, Path(folder), ledgers)
         with hide_progress():
             step, differences = _find_first_difference(remake, on_progress)
     return Verification(
@@ -99,9 +106,12 @@ def make_again(
 class _Remake:
     """Reproduces a model. Each step method runs its step and yields the differences."""
 
-    def __init__(self, recorded: ModelPackage, base: Path, folder: Path) -> None:
+    def __init__(
+        self, recorded: ModelPackage, base: Path, folder: Path, ledgers: tuple[str, ...]
+    ) -> None:
         self._recorded, self._base, self._folder = recorded, base.absolute(), folder
         self._project = read_project(recorded)
+        self._privacy = privacy.plan_privacy(self._project, ledgers)
         self._data: Mapping[str, Any] = recorded.lineage.get("data", {})
         self._arguments = _build_arguments(self._project, is_large=SAMPLE_KEY in self._data)
         self._commit: str = recorded.lineage.get("code", {}).get("commit", "")
@@ -114,14 +124,18 @@ class _Remake:
 
     def ingest(self) -> Iterator[str]:
         """Read the sources, at the recorded versions if they have versions."""
-        asked, versions = self._arguments.ingest, self._data.get("versions", {})
+        versions = self._data.get("versions", {})
         with pin_versions(str(self._base), self._project.sources, versions):
-            found = ingest_plain(str(self._base), **asked, raw=self._path("raw"), may_switch=False)
+            found = self._read_sources()
         self._origin |= {"raw_digest": found["digest"], "versions": versions}
+        then = self._origin["privacy"] = self._data.get(privacy.REPORT_KEY)
         if self._is_other("raw", found["digest"]):
             titles = ", ".join(source.title for source in self._project.sources)
             what = "is now parsed differently, or has changed" if self.changes else "has changed"
             counts = _format_counts(self._data.get("source_rows"), found["rows"])
+            causes = list(_compare_privacy(then, found.get(privacy.REPORT_KEY)))
+            yield from causes
+            what = "may also have changed" if causes else what
             yield f"the data of {titles} {what}{counts}"
             yield from self._compare_commits()
 
@@ -224,6 +238,15 @@ class _Remake:
             if getattr(then, part) != getattr(now, part):
                 yield f"the contract has a different `{part}`"
 
+    def _read_sources(self) -> dict[str, Any]:
+        """Run `ingest` with today's erasure list, because erased subjects must not be read."""
+        base, raw = str(self._base), self._path("raw")
+        asked = self._arguments.ingest | {"may_switch": False}
+        if self._privacy is None:
+            return ingest_plain(base, **asked, raw=raw)
+        plan, index = as_parameter(self._privacy), self._path("subjects")
+        return ingest_private_plain(base, asked, plan, raw=raw, subjects=index)
+
     def _compare_model(self) -> Iterator[str]:
         made = pickle.loads(Path(self._path("model")).read_bytes())  # noqa: S301 - written above
         yield from _compare_answers(self._recorded, made, Dataset.open(self._path("holdout")))
@@ -306,6 +329,18 @@ def _build_arguments(project: Project, *, is_large: bool) -> TaskArguments:
         return build_arguments(project)
     quality = project.quality.model_copy(update={"freshness": None})
     return build_arguments(project.model_copy(update={"quality": quality}))
+
+
+def _compare_privacy(recorded: Any, found: Any) -> Iterator[str]:
+    """Yield the changes of the erasure list and the key that can explain different rows."""
+    then, now = (privacy.PrivacyReport.model_validate(one or {}) for one in (recorded, found))
+    if then.erasure_list != now.erasure_list and (then.erased_rows or now.erased_rows):
+        yield (
+            "the erasure list has changed since training, and erased subjects are not read again"
+            f" (rows left out: {then.erased_rows:,} then, {now.erased_rows:,} now)"
+        )
+    if then.key_fingerprint != now.key_fingerprint:
+        yield "SLUICE_PSEUDONYM_KEY is not the key that the model was trained with"
 
 
 def _compare_answers(recorded: ModelPackage, made: Any, holdout: Dataset) -> Iterator[str]:

@@ -1,9 +1,14 @@
 """The files of a workspace: the registry, step outputs, the cache, reports and logs."""
 
+import re
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Final
 
 from sluice_components.registry_address import sqlite_uri
+
+RUN_FOLDER: Final = re.compile(r"(?P<pipeline>[^/]+)-(?P<time>\d{4}(?:-\d\d){5}-\d{6})")
+"""The name of the folder with a run's outputs."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,3 +51,8 @@ class Workspace:
     def logs(self) -> Path:
         """The folder with one log file per run."""
         return self.root / "logs"
+
+    def locate_log(self, run: str) -> Path:
+        """Return the log of a run, given the name of the folder with its outputs."""
+        kind, *_, year, month, day, hour, minute, second, fraction = run.split("-")
+        return self.logs / f"{kind}-{year}{month}{day}T{hour}{minute}{second}.{fraction}Z.log"

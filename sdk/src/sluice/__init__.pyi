@@ -62,6 +62,8 @@ from .services.audit_trail.results import ServingHistory as ServingHistory
 from .services.erasure.receipt import ErasureReceipt as ErasureReceipt
 from .services.features.results import FeatureValues as FeatureValues
 from .services.features.results import FeatureView as FeatureView
+from .services.garbage import FreedData as FreedData
+from .services.garbage import GarbageCollection as GarbageCollection
 from .services.keys import SigningKey as SigningKey
 from .services.model_version import ModelVersion as ModelVersion
 from .services.notifications import NotificationResult as NotificationResult

@@ -13,6 +13,7 @@ from sluice._operations import Operations
 from sluice._predictions import Predictions
 from sluice._reviews import Reviews
 from sluice._stages import Stages
+from sluice._storage import Storage
 from sluice._tokens import Tokens
 from sluice._training import Training
 
@@ -31,6 +32,7 @@ class Client(
     Tokens,
     Notifications,
     Operations,
+    Storage,
     AuditLogIntegrity,
     AuditQuestions,
 ):

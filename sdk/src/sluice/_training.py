@@ -56,7 +56,7 @@ class Training(ClientBase):
         workspace = self._workspace
         request = locate_data(data, target, name, workspace)
         request = replace(request, config={**request.config, **changes}, params=parameters)
-        request = replace(request, key=digest_key(idempotency_key))
+        request = replace(request, key=digest_key(idempotency_key), home=self._target.home)
         with show_progress(is_shown=progress):
             run: Run = (
                 call_once("train_in_cluster", request, workspace, self._target)

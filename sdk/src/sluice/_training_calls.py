@@ -82,6 +82,7 @@ def _run_here(
             on_progress=on_progress,
             runner=runner,
             commit=find_commit(Path.cwd()) if request.base == workspace else "",
+            home=request.home,
         )
     summary, rows = summarize(result, prepared.project), result.rows
     warnings = list(summary.data["warnings"])

@@ -38,6 +38,8 @@ class TrainingRequest:
     params: Mapping[str, Any] = field(default_factory=dict)
     key: str = ""
     """The digest of the idempotency key, if there is one."""
+    home: Path | None = None
+    """The state directory, whose erasure list applies."""
 
 
 def locate_data(

@@ -116,6 +116,8 @@ class Challenger:
     """The parts of a large hold-out. Then `frame` and `inputs` hold only a part of it."""
     views: tuple[str, ...] = ()
     """The views whose features are in the tables, as `identify_view` names them."""
+    replaced: tuple[str, ...] = ()
+    """The columns that hold masks or pseudonyms."""
 
     def predict(
         self, classes: Sequence[str], champion: ChampionModel | None = None
@@ -297,6 +299,11 @@ def _find_obstacle(challenger: Challenger, champion: ChampionModel) -> str:
     needed = list(champion.features)
     if views := champion.views:
         needed = [*views.columns, *(name for name in needed if name not in views.features)]
+    if replaced := [name for name in needed if name in challenger.replaced]:
+        return (
+            f"the champion needs the raw values of {replaced[0]!r}, which are masked or"
+            " pseudonymized; register the new model under another name"
+        )
     absent = [name for name in needed if name not in known]
     if absent:
         return f"the champion needs the column {absent[0]!r}, which is not in `schema`; add it"

@@ -90,6 +90,8 @@ class EvaluationConfig:
     """Whether the packaged model will be a second fit on all rows."""
     views: tuple[str, ...] = ()
     """The project's feature views, as `identify_view` names them."""
+    replaced: tuple[str, ...] = ()
+    """The columns that hold masks or pseudonyms."""
 
 
 def evaluate(
@@ -124,6 +126,7 @@ def evaluate(
         rule=config.output_rule,
         dataset=holdout.dataset,
         views=config.views,
+        replaced=config.replaced,
         history=History(
             train=train.frame,
             target=config.target,

@@ -33,8 +33,10 @@ from sluice_components.ingest.join import refuse_repeated_key
 from sluice_components.ingest.load_parts import Parts, load_parts
 from sluice_components.ingest.memory import require_size_limit
 from sluice_components.ingest.open_source import open_source
+from sluice_components.ingest.reader import column_names
 from sluice_components.ingest.views.coverage import require_matches
-from sluice_components.ingest.views.events import ARROW_TYPES, load_events
+from sluice_components.ingest.views.events import ARROW_TYPES, load_training_events
+from sluice_components.privacy.screen import SUBJECT, Screen
 from sluice_components.progress import report_progress
 from sluice_components.project.config import UNREADABLE, Join, Source, as_parameter
 from sluice_components.project.engine import EngineSettings
@@ -50,6 +52,7 @@ class Tables:
     """The columns to read from the main source."""
     joins: Sequence[Join]
     views: ViewJoin
+    screen: Screen | None = None
 
 
 def write_parts(
@@ -68,13 +71,17 @@ def write_parts(
         )
     settings = _locate_spill(settings, base)
     with open_engine(settings, raw) as engine:
-        builder = _PartBuilder(engine=engine, contract=contract, base=base)
+        builder = _PartBuilder(engine=engine, contract=contract, base=base, screen=tables.screen)
         rows = builder.load(tables.source, {name: name for name in tables.needed})
         for join in tables.joins:
             rows = builder.join(rows, join)
         if tables.views.views:
             rows = builder.add_features(rows, tables.views)
-        return Dataset.create(raw, builder.select_columns(rows), as_parameter(settings))
+        files = builder.select_columns(rows)
+        if tables.screen:
+            files = tables.screen.rewrite_parts(files, engine.scratch())
+            tables.screen.require_rows(Dataset(parts=tuple(map(Path, files))).rows)
+        return Dataset.create(raw, files, as_parameter(settings))
 
 
 def _locate_spill(settings: EngineSettings, base: Path | str) -> EngineSettings:
@@ -93,6 +100,7 @@ class _PartBuilder:
     engine: Engine
     contract: Contract
     base: Path | str
+    screen: Screen | None
 
     def load(self, source: Source, names: Mapping[str, str]) -> Parts:
         """Read a source, given the stored name of each column of the result."""
@@ -107,7 +115,7 @@ class _PartBuilder:
             JoinError: The right table has a duplicate key.
         """
         keys = list(join.keys)
-        right = self.load(join.source, join.keys | dict(zip(join.names, join.columns, strict=True)))
+        right = self._load_right(join)
         added = [name for name in right.columns if name.removeprefix(UNREADABLE) not in keys]
         self._add_narrow("lookup", right, [*keys, *added])
         self._require_unique_keys(right, join)
@@ -134,7 +142,7 @@ class _PartBuilder:
         engine.add_files("view_rows", map_parts(engine, "collecting keys", write, rows.files))
         for view, spec in zip(join.views, specs, strict=True):
             report_progress(f"reading the view {view.name}")
-            events.append(load_events(engine, view.source, spec, self.base))
+            events.append(load_training_events(engine, view, spec, self.base, self.screen))
             require_matches(
                 engine, view.source, spec, rows="view_rows", events=events[-1], time=join.time
             )
@@ -151,6 +159,17 @@ class _PartBuilder:
             write = partial(_write_columns, names, self.engine.scratch())
             files = map_parts(self.engine, "writing", write, files)
         return files
+
+    def _load_right(self, join: Join) -> Parts:
+        """Read the right table of a join, without the rows of erased subjects."""
+        names = join.keys | dict(zip(join.names, join.columns, strict=True))
+        screen = self.screen
+        subject = screen.find_column(join, column_names(self.base, join.source)) if screen else None
+        if not (screen and subject):
+            return self.load(join.source, names)
+        right = self.load(join.source, names | {SUBJECT: subject})
+        files = screen.rewrite_parts(right.files, self.engine.scratch(), SUBJECT)
+        return Parts(files, [name for name in right.columns if name != SUBJECT])
 
     def _add_narrow(self, table: str, rows: Parts, names: Sequence[str]) -> None:
         write = partial(_write_narrow_part, names, self.engine.scratch())

@@ -27,6 +27,7 @@ from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.ingest.source_kind import find_versions
 from sluice_components.parameter import shorten_names, unpack
 from sluice_components.personal import find_personal
+from sluice_components.privacy.screen import SUBJECT, Screen
 from sluice_components.project.config import UNREADABLE, Join, Source
 from sluice_components.project.engine import EngineSettings
 from sluice_components.project.views import NO_VIEWS, View, ViewJoin
@@ -50,6 +51,7 @@ def ingest(  # noqa: PLR0913 - the sections of a project, and two locations
     views: ViewJoin = NO_VIEWS,
     engine: EngineSettings | None = None,
     may_switch: bool = True,
+    screen: Screen | None = None,
 ) -> TableSummary:
     """Write a Parquet table with the contract's columns and every row of the source.
 
@@ -58,6 +60,7 @@ def ingest(  # noqa: PLR0913 - the sections of a project, and two locations
 
     With an `engine`, the table is written in parts, and the later stages use that engine too.
     Without one, a table that does not fit in memory switches to DuckDB if `may_switch` allows it.
+    A `screen` removes the rows of erased subjects, and replaces personal values.
 
     Raises:
         SourceError: A file is missing, empty or corrupt, or lacks a column.
@@ -68,12 +71,13 @@ def ingest(  # noqa: PLR0913 - the sections of a project, and two locations
         contract = {column.name: column for column in columns}
         needed = _needed_columns(contract, joins, views.views)
         if engine is None and (not may_switch or _fits(source, joins, views, needed, base)):
-            return write_frame(build_table(source, joins, columns, base=base, views=views), raw)
+            frame = build_table(source, joins, columns, base=base, views=views, screen=screen)
+            return write_frame(frame, raw)
         if joins or views.views:
             _require_free_names(column_names(base, source), source, joins, views.views)
         from sluice_components.ingest.parts import Tables, write_parts  # noqa: PLC0415 - slow import
 
-        tables = Tables(source=source, needed=needed, joins=joins, views=views)
+        tables = Tables(source=source, needed=needed, joins=joins, views=views, screen=screen)
         return write_parts(tables, contract, base, raw, engine or EngineSettings()).summarize()
     except DataError as error:
         if not find_personal(columns):
@@ -92,6 +96,7 @@ def ingest_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
     content: str = "",
     *,
     may_switch: bool = True,
+    screen: Screen | None = None,
 ) -> dict[str, Any]:
     """Run `ingest` with plain pipeline arguments, and return the summary as plain values."""
     main = Source.model_validate(unpack(source))
@@ -102,6 +107,8 @@ def ingest_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
     columns = [Column.model_validate(column) for column in unpack(schema)]
 
     def attempt() -> dict[str, Any]:
+        if screen:
+            screen.erased_rows = 0
         with require_unchanged(base, sources, content):
             summary = ingest(
                 main,
@@ -112,6 +119,7 @@ def ingest_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
                 views=views,
                 engine=settings,
                 may_switch=may_switch,
+                screen=screen,
             )
             topics = [file for one in sources if one.is_topic for file in open_files(base, one)]
             read = {*summary.columns, *(name for join in joined for name in join.columns)}
@@ -134,13 +142,14 @@ def parse_joins(entries: Sequence[Plain]) -> tuple[list[Join], ViewJoin]:
 
 
 @keep_snapshots()
-def build_table(
+def build_table(  # noqa: PLR0913 - the sections of a project, and its location
     source: Source,
     joins: Sequence[Join],
     columns: Sequence[Column],
     *,
     base: Path | str,
     views: ViewJoin = NO_VIEWS,
+    screen: Screen | None = None,
 ) -> pd.DataFrame:
     """Build the table that `ingest` writes."""
     contract = {column.name: column for column in columns}
@@ -153,11 +162,15 @@ def build_table(
         cells, contract, name_source(source, base), dict.fromkeys(cells, source)
     )
     for join in joins:
-        frame = _join_source(frame, join, contract, base)
+        frame = _join_source(frame, join, contract, base, screen)
     if views.views:
-        frame = _add_features(frame, views, contract, base)
+        frame = _add_features(frame, views, contract, base, screen)
     extra = [name for name in frame.columns if name.startswith(UNREADABLE)]
-    return save_origin(frame[[*contract, *extra]], origin)
+    frame = save_origin(frame[[*contract, *extra]], origin)
+    if screen:
+        frame = screen.protect(frame)
+        screen.require_rows(len(frame))
+    return frame
 
 
 def _fits(
@@ -206,26 +219,34 @@ def _needed_columns(contract: Contract, joins: Sequence[Join], views: Sequence[V
 
 
 def _join_source(
-    frame: pd.DataFrame, join: Join, contract: Contract, base: Path | str
+    frame: pd.DataFrame, join: Join, contract: Contract, base: Path | str, screen: Screen | None
 ) -> pd.DataFrame:
     there = join.keys | dict(zip(join.names, join.columns, strict=True))
+    if screen and (subject := screen.find_column(join, column_names(base, join.source))):
+        there[SUBJECT] = subject
     _, columns = _part(read_source(base, join.source, list(dict.fromkeys(there.values()))))
     where = name_source(join.source, base)
     renamed = {new: columns[old] for new, old in there.items()}
     columns.clear()
     right = convert_columns(renamed, contract, where, dict.fromkeys(renamed, join.source), there)
-    strays = [f"{UNREADABLE}{key}" for key in join.on]
+    if screen and SUBJECT in there:
+        right = screen.filter_rows(right, SUBJECT)
+    strays = [SUBJECT, *(f"{UNREADABLE}{key}" for key in join.on)]
     return left_join(frame, right.drop(columns=strays, errors="ignore"), join.keys, where)
 
 
 def _add_features(
-    frame: pd.DataFrame, views: ViewJoin, contract: Contract, base: Path | str
+    frame: pd.DataFrame,
+    views: ViewJoin,
+    contract: Contract,
+    base: Path | str,
+    screen: Screen | None,
 ) -> pd.DataFrame:
     from sluice_components.ingest.views.history import join_views  # noqa: PLC0415 - slow import
 
     read = {views.time, *(key for view in views.views for key in view.keys)}
     rows = pa.table({name: pa.array(frame[name]) for name in contract if name in read})
-    features = join_views(views, contract.values(), rows, base)
+    features = join_views(views, contract.values(), rows, base, screen)
     series = {
         name: to_series(features[name], find_dtype(contract[name], nullable=True))
         for name in features.column_names

@@ -7,6 +7,7 @@ from typing import Any
 from sluice_components.dataset import TableSummary
 from sluice_components.environment import digest_json, environment, source_digest
 from sluice_components.evaluation_report import Evaluation
+from sluice_components.privacy.plan import REPORT_KEY, PrivacyReport
 from sluice_components.project.config import Project, as_parameter
 from sluice_components.row_sample import REFIT_SAMPLE_KEY, SAMPLE_KEY, RowSample
 
@@ -31,6 +32,8 @@ class Origin:
     """The rows of the final fit, if the packaged model is not the evaluated one."""
     refit_sample: RowSample | None = None
     """How those rows were selected from a large table."""
+    privacy: PrivacyReport | None = None
+    """The erasures and the key that `ingest` applied, if the project has any."""
 
 
 def build_lineage(
@@ -50,6 +53,7 @@ def build_lineage(
             "holdout_rows": found.rows,
             **_count_source(origin),
             **_describe_refit(origin.refit),
+            **({REPORT_KEY: origin.privacy.model_dump()} if origin.privacy else {}),
             **{key: sample.model_dump() for key, sample in samples.items() if sample},
         },
         "code": {"digest": source_digest(), "commit": origin.commit},

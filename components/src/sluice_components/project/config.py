@@ -62,6 +62,8 @@ class Join(Section):
     """Columns to add from the right table."""
     rename: dict[ColumnName, ColumnName] = Field(default_factory=dict)
     """New names for the added columns, as `old: new`."""
+    subject: ColumnName | None = Field(default=None, exclude_if=lambda value: value is None)
+    """The right table's column with subjects. Defaults to one named like the project's."""
 
     @property
     def keys(self) -> dict[str, str]:
@@ -884,6 +886,12 @@ class Project(Section):
     """What the model predicts."""
     entity: tuple[ColumnName, ...] = ()
     """Columns that identify a row, for display and lineage."""
+    subject: ColumnName | None = Field(default=None, exclude_if=lambda value: value is None)
+    """The personal column that identifies a person. Training leaves out erased subjects."""
+    mask: tuple[ColumnName, ...] = Field(default=(), exclude_if=_is_unset)
+    """Personal columns whose values are replaced with a constant before anything is stored."""
+    pseudonymize: tuple[ColumnName, ...] = Field(default=(), exclude_if=_is_unset)
+    """Personal columns whose values are replaced with pseudonyms, using `SLUICE_PSEUDONYM_KEY`."""
     time: ColumnName | None = None
     """The timestamp column. Required for a temporal split and for `window`."""
     window: Window | None = None
@@ -968,6 +976,8 @@ class Project(Section):
             *self.protected,
             *self.owner,
         }
+        if self.serving_test or (self.champion and self.subject):  # both look features up by key
+            used.update(key for view in self.views for key in view.keys)
         unused = tuple(c.name for c in self.columns if c.personal and c.name not in used)
         if self.quality is None and not unused:
             return None
@@ -978,6 +988,12 @@ class Project(Section):
         """The main source, then the sources of the joins, then those of the views."""
         others: tuple[Join | View, ...] = (*self.joins, *self.views)
         return (self.source, *(other.source for other in others))
+
+    @property
+    def has_subjects(self) -> bool:
+        """Whether the project, a join or a view names a subject column."""
+        others: tuple[Join | View, ...] = (*self.joins, *self.views)
+        return bool(self.subject) or any(other.subject for other in others)
 
     @property
     def view_specs(self) -> tuple[ViewSpec, ...]:

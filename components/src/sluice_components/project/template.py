@@ -28,6 +28,8 @@ schema:
 - {{name: age, type: integer, minimum: 0, maximum: 120}}
 - {{name: monthly_minutes, type: float, nullable: true, max_missing: 0.2, minimum: 0}}
 - {{name: months_stayed, type: integer, nullable: true, minimum: 0}}
+#- {{name: customer_id, type: string, personal: true}}
+#- {{name: email, type: string, personal: true}}
 #- {{name: plan_price, type: float, nullable: true}}
 #- {{name: tickets_7d, type: integer}}
 """,
@@ -38,6 +40,9 @@ schema:
     ),
     "target": "target: {{column: months_stayed, above: 12, name: loyal}}",
     "entity": "#entity: [signed_up, plan]",
+    "subject": "#subject: customer_id",
+    "mask": "#mask: [email]",
+    "pseudonymize": "#pseudonymize: [customer_id]",
     "time": "time: signed_up",
     "window": "#window: {{start: 2024-01-01, end: 2025-01-01}}",
     "features": """\

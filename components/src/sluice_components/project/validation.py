@@ -46,6 +46,12 @@ from sluice_components.project.estimator_class import (
     list_parameters,
     takes_any,
 )
+from sluice_components.project.privacy_checks import (
+    check_replaced,
+    check_replaced_inputs,
+    check_replaced_rules,
+    check_subject,
+)
 from sluice_components.project.view_checks import check_view_leaks, check_view_names, check_views
 
 Sections = Mapping[str, Any]
@@ -532,6 +538,10 @@ CHECKS: tuple[tuple[Names, Callable[..., Found]], ...] = (
     (("columns", "target", "acceptance", "champion"), check_metrics),
     (("acceptance", "serving_test"), check_serving),
     (("columns", "features", "target", "time"), check_personal),
+    (("columns", "subject", "views"), check_subject),
+    (("columns", "mask", "pseudonymize"), check_replaced),
+    (("mask", "pseudonymize", "features", "target", "slices", "protected"), check_replaced_inputs),
+    (("mask", "pseudonymize", "time", "split", "quality"), check_replaced_rules),
     (("columns", "quality", "time"), check_quality),
     (("columns", "target", "tune"), check_search),
     (("columns", "target", "protected", "checks"), check_checks),

@@ -236,6 +236,8 @@ class View(Section):
     """
     id: ColumnName | None = None
     """Identifies an event, so that repeated deliveries count once."""
+    subject: ColumnName | None = Field(default=None, exclude_if=lambda value: value is None)
+    """The source's column with subjects. Defaults to one named like the project's."""
     inclusive: bool = Field(default=False, exclude_if=_is_unset)
     """Whether a row also sees the events that became known exactly at its time."""
     where: Filters = Field(default_factory=dict, exclude_if=_is_unset)

@@ -28,6 +28,15 @@ def save_origin(frame: pd.DataFrame, loaded: LoadedTable) -> pd.DataFrame:
     return frame
 
 
+def select_rows(frame: pd.DataFrame, is_kept: NDArray[np.bool_]) -> pd.DataFrame:
+    """Return the rows of a mask with a new index, and with their origins if those were saved."""
+    rows = frame[is_kept].reset_index(drop=True)
+    if kept := frame.attrs.get(ORIGIN_KEY):
+        places = {name: _pack(_unpack(kept[name])[is_kept]) for name in ("file", "line")}
+        rows.attrs = {**frame.attrs, ORIGIN_KEY: kept | places}
+    return rows
+
+
 def read_origin(frame: pd.DataFrame, rows: Any = slice(None)) -> "pd.Series[str] | None":
     """Return the origin of the rows at some positions, such as `customers.csv:57`, if saved."""
     kept = frame.attrs.get(ORIGIN_KEY)

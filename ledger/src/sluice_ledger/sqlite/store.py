@@ -7,7 +7,9 @@ import shutil
 import sqlite3
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Generator, Iterable, Sequence
+from datetime import timedelta
 from functools import partial
 from itertools import groupby
 from pathlib import Path
@@ -29,6 +31,7 @@ from sluice_ledger.records import (
 from sluice_ledger.sqlite import lookup
 from sluice_ledger.sqlite.backfill import backfill_counts
 from sluice_ledger.sqlite.erase import SqliteSubjects
+from sluice_ledger.sqlite.expiry import count_expired, delete_expired
 from sluice_ledger.sqlite.migration import create_tables, migrate
 from sluice_ledger.sqlite.monitoring import SqliteMonitoring, run_statement
 from sluice_ledger.sqlite.schema import COUNTS_VERSION, VERSION
@@ -41,6 +44,8 @@ BUSY_SECONDS = 10.0
 _MIN_SQLITE = (3, 35)
 """The first version with `RETURNING`."""
 _BUSY_PAUSE_SECONDS = 0.01
+_EXPIRY_PAUSE_SECONDS = 0.1
+"""Lets other writers take the lock. SQLite's busy handler tries at least this often."""
 _PRIMARY_CODE = 0xFF
 """Mask for the primary code of an extended result code. Source: sqlite.org/rescode.html"""
 _EMPTY_LOG = "PRAGMA wal_checkpoint(TRUNCATE)"
@@ -146,6 +151,27 @@ class SqliteLedger(SqliteMonitoring, DatabaseLedger):
                 connection.execute(_DECLARE, (one.deployment, one.revision, classes, one.are_texts))
         if refusals:
             raise RefusedError(self._name, refusals)
+
+    def expire(self, retention: timedelta, *, dry_run: bool = False) -> dict[str, int]:
+        """Delete the records that arrived more than `retention` ago, and count them by kind.
+
+        Labelled review rows, the counts of gates and the audit log stay.
+
+        Raises:
+            StoreError: Some records may remain. A retry may help.
+        """
+        before, counts = self._clock() - retention.total_seconds(), Counter[str]()
+        if dry_run:
+            with self._transaction("read", "DEFERRED") as connection:
+                return dict(count_expired(connection, before))
+        while True:
+            with self._transaction("write", "IMMEDIATE") as connection:
+                connection.execute("PRAGMA secure_delete = ON")
+                deleted = delete_expired(connection, before)
+            if not deleted:
+                return dict(counts)
+            counts += deleted
+            time.sleep(_EXPIRY_PAUSE_SECONDS)
 
     def purge(self) -> None:
         """Rewrite the file and empty its write-ahead log, so that no deleted bytes remain.

@@ -8,6 +8,8 @@ from collections.abc import Callable
 from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta
 
+from sluice_core.errors import SpecError
+from sluice_core.governance.inputs import LedgerState
 from sluice_core.types import Event
 from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import (
@@ -126,6 +128,7 @@ class Controller:
             streams=self._streams,
             notifier=self._notifier,
             audit=self.audit,
+            ledger_state=lambda _key: _read_ledger_state(home),
             gateway=gateway.apply if gateway else lambda *_: (),
         )
         self._reconciler = Reconciler(dependencies, POLL_INTERVALS)
@@ -244,3 +247,10 @@ class Controller:
                 ) from error
         level = logging.WARNING if event.warning else logging.INFO
         _log.log(level, "%s %s: %s", status.deployment, event.reason, event.message)
+
+
+def _read_ledger_state(home: Home) -> LedgerState:
+    try:
+        return LedgerState(retention=home.read_retention())
+    except (SpecError, OSError) as error:
+        return LedgerState(retention_problem=str(error))

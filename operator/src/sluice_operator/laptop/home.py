@@ -5,6 +5,7 @@ import json
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+from datetime import timedelta
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -36,6 +37,7 @@ from sluice_kube.resources import (
     Kind,
     name_of,
 )
+from sluice_package.atomic_write import write_text_atomically
 from sluice_package.private_folder import make_private
 
 from sluice_operator.controller.desired_spec import document_of
@@ -59,11 +61,14 @@ KINDS = (
 )
 PENDING_AUDIT = "audit-pending"
 """The folder of events that commands could not add to the audit log yet."""
+RETENTION = "retention-days"
+"""The file with the ledger's retention period. Without it, predictions are never deleted."""
+MAX_RETENTION_DAYS = 3650
 KNOWN_FILES = (
     "audit",
     *("objects", "runs", "spool", "logs", "envoy", "servers", "lock", "looked", "endpoint.json"),
     *("ledger.db*", "earlier", "deployments", "templates", "actions", "status", "view", "tokens"),
-    *("features.db*", "receivers.yaml", PENDING_AUDIT, "stage.key*"),
+    *("features.db*", "receivers.yaml", PENDING_AUDIT, "stage.key*", RETENTION),
 )
 """All entries of a state directory, including those of earlier versions."""
 MAX_FINISHED_ACTIONS = 100
@@ -115,6 +120,32 @@ class Home:
         make_private(self.root, KNOWN_FILES)
         for name in ("objects", "spool", "logs"):
             (self.root / name).mkdir(exist_ok=True)
+
+    def read_retention(self) -> timedelta | None:
+        """Return how long the ledger keeps predictions, or None if there is no limit.
+
+        Raises:
+            SpecError: The file does not hold a valid period.
+        """
+        try:
+            days = (self.root / RETENTION).read_text(errors="replace").strip()
+        except FileNotFoundError:
+            return None
+        if not (re.fullmatch("[0-9]{1,4}", days) and 1 <= int(days) <= MAX_RETENTION_DAYS):
+            raise SpecError(
+                f"{self.root / RETENTION}: expected a number of days; set it with `sluice ledger"
+                " retention DAYS`",
+                code="InvalidRetention",
+            )
+        return timedelta(days=int(days))
+
+    def write_retention(self, days: int | None) -> None:
+        """Store the ledger's retention period. None removes the limit."""
+        self.create()
+        if days is None:
+            (self.root / RETENTION).unlink(missing_ok=True)
+        else:
+            write_text_atomically(self.root / RETENTION, f"{days}\n")
 
     def deployments(self) -> tuple[str, ...]:
         """Return the names of all deployments, including terminating and corrupt ones."""

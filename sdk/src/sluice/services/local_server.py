@@ -64,6 +64,7 @@ from sluice.services.local_labels import run_label_server
 from sluice.services.local_views import fill_on_resolve
 from sluice.services.model_registry import WorkspaceRegistry, build_resolver, tracking_uri
 from sluice.services.notifications import find_receivers_file
+from sluice.services.retention import enforce_retention
 
 PROMETHEUS_SECONDS = 2.0
 """The timeout per query. It is short because the only local controller blocks on it."""
@@ -112,6 +113,7 @@ def serve(
             LocalEngine(replace(place, label_port=labels), runtime, resolve) as engine,
             _run_monitor(home, workspace, metrics_port) as metrics,
             follow_pending(home, workspace),
+            enforce_retention(home),
             export_metrics(metrics, SERVICE),
             export_traces(SERVICE) as on_run,
             closing(LocalStreams(home.root, home.ledger_url)) as streams,

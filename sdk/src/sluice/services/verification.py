@@ -49,7 +49,7 @@ def verify_model(
         path = source.get("path", "")
         if workspace and path.startswith("data/") and (workspace / path).is_file():
             folder = workspace
-        found = _make_again(recorded, folder)
+        found = _make_again(recorded, folder, _list_ledgers(recorded, folder, registry))
     differences = [hide_passwords(one) for one in found.differences]
     verdict = (
         f"not reproduced, because the step {found.step} gives a different result:"
@@ -72,10 +72,10 @@ def verify_model(
 
 @contextmanager
 def _provide_ledger(recorded: ModelPackage, registry: Registry) -> Iterator[None]:
-    """Let a model that was trained on reviewed rows read them from the cluster's ledger."""
+    """Let the steps read reviewed rows and the erasure list from the cluster's ledger."""
     reviewed = recorded.lineage.get("parameters", {}).get("values", {}).get("reviewed")
-    is_needed = reviewed is not None and not (reviewed.get("ledger") or LEDGER_URL in os.environ)
-    if not is_needed or registry.installation is None:
+    is_needed = (reviewed is not None and not reviewed.get("ledger")) or _has_subjects(recorded)
+    if not is_needed or LEDGER_URL in os.environ or registry.installation is None:
         yield
         return
     os.environ[LEDGER_URL] = registry.installation.open_ledger("training")
@@ -85,12 +85,26 @@ def _provide_ledger(recorded: ModelPackage, registry: Registry) -> Iterator[None
         del os.environ[LEDGER_URL]
 
 
-def _make_again(recorded: ModelPackage, folder: Path) -> "Verification":
+def _has_subjects(recorded: ModelPackage) -> bool:
+    values = recorded.lineage.get("parameters", {}).get("values", {})
+    tables = (values, *values.get("joins", ()), *values.get("views", ()))
+    return any("subject" in table for table in tables)
+
+
+def _list_ledgers(recorded: ModelPackage, folder: Path, registry: Registry) -> tuple[str, ...]:
+    if not _has_subjects(recorded):
+        return ()
+    from sluice_components.privacy.ledgers import list_ledgers  # noqa: PLC0415 - slow to import
+
+    return list_ledgers(folder, registry.workspace, registry.target.home)
+
+
+def _make_again(recorded: ModelPackage, folder: Path, ledgers: tuple[str, ...]) -> "Verification":
     os.environ.setdefault(*PATIENT_THREADS)  # read when the libraries are imported
     from sluice_pipelines.verification import make_again  # noqa: PLC0415 - slow to import
 
     with show_steps() as on_progress:
-        return make_again(recorded, base=folder, on_progress=on_progress)
+        return make_again(recorded, base=folder, on_progress=on_progress, ledgers=ledgers)
 
 
 def _describe_match(found: "Verification", recorded: ModelPackage) -> str:

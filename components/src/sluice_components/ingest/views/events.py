@@ -15,19 +15,23 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 from sluice_features.definition import ValueType, ViewSpec
 from sluice_features.errors import NO_ROOM
-from sluice_features.sql.events import select_duplicate_key
+from sluice_features.sql.events import quote_column, quote_table, select_duplicate_key
 from sluice_features.sql.session import SqlSession
 from sluice_package.schema import ColumnType
 from sluice_topics.metadata import OFFSET, PARTITION
+from sqlglot import exp
 
 from sluice_components.engine.protocol import ClusterEngine
 from sluice_components.errors import ContractError, DataError, JoinError
 from sluice_components.ingest.open_source import open_source
+from sluice_components.ingest.reader import column_names
 from sluice_components.ingest.source_tasks import SourceTasks
 from sluice_components.ingest.topic_rows import Skipped
 from sluice_components.ingest.views.errors import convert_feature_errors
 from sluice_components.plural import format_count
+from sluice_components.privacy.screen import ErasedRows, Screen
 from sluice_components.project.source import Source
+from sluice_components.project.views import View
 from sluice_components.table.convert import (
     SettledFormat,
     convert_column,
@@ -67,8 +71,33 @@ def load_events(session: SqlSession, source: Source, spec: ViewSpec, base: Path 
         JoinError: A lookup table has a duplicate key, or a key or time column is empty.
         DataError: The disk is full, or the memory limit is too low.
     """
+    return _load(session, source, spec, base, _Converter(source, spec))
+
+
+def load_training_events(
+    session: SqlSession, view: View, spec: ViewSpec, base: Path | str, screen: Screen | None
+) -> str:
+    """Store the events like `load_events`, but without those of erased subjects."""
+    subject = screen.find_column(view, column_names(base, view.source)) if screen else None
+    if not (screen and subject):
+        return load_events(session, view.source, spec, base)
+    spec = spec.model_copy(update={"types": {subject: "string", **spec.types}})
+    converter = _Converter(view.source, spec, (subject, screen.erased))
+    table = _load(session, view.source, spec, base, converter)
+    screen.erased_rows += converter.erased_rows
+    with convert_feature_errors(name_view(view.source, spec)):
+        for batch in session.read(
+            exp.select(quote_column(subject)).distinct().from_(quote_table(table))
+        ):
+            screen.add_subjects(batch.column(0))
+    return table
+
+
+def _load(
+    session: SqlSession, source: Source, spec: ViewSpec, base: Path | str, converter: "_Converter"
+) -> str:
     table, where = f"events_{uuid4().hex}", name_view(source, spec)
-    converter, opened = _Converter(source, spec), open_source(base, source)
+    opened = open_source(base, source)
     columns = converter.records.columns if converter.records else list(spec.types)
     with convert_feature_errors(where):
         if isinstance(session, ClusterEngine):
@@ -128,8 +157,12 @@ def _list_true(flags: pa.ChunkedArray) -> list[int]:
 class _Converter:
     """Converts the batches of one source to the types of a view."""
 
-    def __init__(self, source: Source, spec: ViewSpec) -> None:
+    def __init__(
+        self, source: Source, spec: ViewSpec, subject: tuple[str, ErasedRows] | None = None
+    ) -> None:
+        """Take the subject column and its test, if the rows of erased subjects are left out."""
         self._source, self._spec, self._where = source, spec, name_view(source, spec)
+        self._subject, self.erased_rows = subject, 0
         self._types = {name: ColumnType(kind) for name, kind in spec.types.items()}
         self._zones = defaultdict[str, set[bool]](set)
         self._filled = set[str]()
@@ -197,6 +230,7 @@ class _Converter:
         files = []
         for path, other in tasks.map(partial(self._write_file, formats, folder)):
             files.append(path)
+            self.erased_rows += other.erased_rows
             self._filled |= other._filled  # noqa: SLF001 - the task's copy of this object
             self._skipped += other._skipped  # noqa: SLF001
             self._examples = other._examples | self._examples  # noqa: SLF001
@@ -242,7 +276,15 @@ class _Converter:
                 texts = self._drop_unreadable(piece[name]) if self.records else piece[name]
                 has_zones = pc.unique(pc.match_substring_regex(texts, ZONE_PATTERN)).drop_null()
                 self._add_zones(name, has_zones.to_pylist())
-        return list(table.to_batches())
+        return list(self._drop_erased(table).to_batches())
+
+    def _drop_erased(self, table: pa.Table) -> pa.Table:
+        if self._subject is None:
+            return table
+        column, erased = self._subject
+        is_erased = erased.find(table[column])
+        self.erased_rows += int(is_erased.sum())
+        return table.filter(pa.array(~is_erased))
 
     def _drop_unreadable(self, times: pa.ChunkedArray) -> pa.ChunkedArray:
         assert self.records

@@ -17,8 +17,9 @@ from sluice_package.schema import Column
 
 from sluice_components.ingest.views.coverage import require_matches
 from sluice_components.ingest.views.errors import convert_feature_errors
-from sluice_components.ingest.views.events import ARROW_TYPES, load_events
+from sluice_components.ingest.views.events import ARROW_TYPES, load_events, load_training_events
 from sluice_components.memory import find_free_memory
+from sluice_components.privacy.screen import Screen
 from sluice_components.project.source import Source
 from sluice_components.project.views import ViewJoin
 
@@ -57,7 +58,11 @@ def compute_features(
 
 
 def join_views(
-    join: ViewJoin, columns: Iterable[Column], rows: pa.Table, base: Path | str
+    join: ViewJoin,
+    columns: Iterable[Column],
+    rows: pa.Table,
+    base: Path | str,
+    screen: Screen | None = None,
 ) -> pa.Table:
     """Return the features of training rows like `compute_features`, if every view matches some.
 
@@ -68,7 +73,7 @@ def join_views(
     with open_session() as session:
         table = add_rows(session, specs, rows, join.time)
         for view, spec in zip(join.views, specs, strict=True):
-            events.append(load_events(session, view.source, spec, base))
+            events.append(load_training_events(session, view, spec, base, screen))
             require_matches(
                 session, view.source, spec, rows=table, events=events[-1], time=join.time
             )

@@ -16,11 +16,34 @@ from sluice.services.target import Target
 
 Eraser = Callable[[Erasure], Removal | None]
 """Erases idempotently, and returns None if the installation has no such store."""
+
+
+def _erase_workspace(erasure: Erasure) -> Removal | None:
+    from sluice.services.erasure.step_outputs import erase_workspace  # noqa: PLC0415 - slow
+
+    return erase_workspace(erasure)
+
+
+def _erase_kubeflow(erasure: Erasure) -> Removal | None:
+    from sluice.services.erasure.step_outputs import erase_kubeflow  # noqa: PLC0415 - slow
+
+    return erase_kubeflow(erasure)
+
+
+def _find_learners(erasure: Erasure) -> Removal | None:
+    from sluice.services.erasure.learners import find_learners  # noqa: PLC0415 - slow
+
+    return find_learners(erasure)
+
+
 ERASERS: Final[tuple[tuple[str, Eraser], ...]] = (
     ("spool", erase_spools),
     ("ledger", erase_ledger),
     ("online store", erase_online_store),
     ("erasure list", copy_list),
+    ("step outputs", _erase_workspace),
+    ("kubeflow", _erase_kubeflow),
+    ("training data", _find_learners),
 )
 """In the order of the erasure. One that fails does not stop the others."""
 _TOPICS: Final = ("input", "output", "rejected", "labels", "events", "log")
@@ -34,6 +57,8 @@ def list_unreached(erasure: Erasure) -> Iterator[str]:
     if erasure.target.is_cluster:
         yield "PostgreSQL's deleted rows until it vacuums them, and its WAL archives"
         yield "the spools of model servers, until the ledger receives and discards their records"
+    if not erasure.subjects:
+        yield "step outputs that were restored too, until you erase their subjects by name"
     yield "your sources (files, databases and Kafka topics) and the outputs of batch predictions"
     yield "requests that named neither a user nor a subject"
 

@@ -123,6 +123,20 @@ def take_inventory(scope: Scope, more: Sequence[Path] = ()) -> Inventory:
     return found
 
 
+def take_model_inventory(target: Target, workspace: Path, registry: str = "") -> Inventory:
+    """Read only the models and deployments. It is no gap if a local installation has none."""
+    found = Inventory()
+    if target.is_cluster or target.home.is_dir():
+        with found.record_gap("deployments"):
+            _add_deployments(found, target)
+    if target.is_cluster or (workspace / "mlflow.db").exists():
+        scope = Scope(target=target, projects=(), workspace=workspace, registry=registry)
+        with found.record_gap("models"):
+            _add_models(found, scope)
+    _add_served(found)
+    return found
+
+
 def _add_deployments(found: Inventory, target: Target) -> None:
     if not target.is_cluster and not target.home.is_dir():
         found.gaps.append(

@@ -43,6 +43,8 @@ class Model:
     dropped: frozenset[str] = frozenset()
     """Features that `features.select` dropped."""
     requirements: tuple[str, ...] = ()
+    dataset: str = ""
+    """The digest of the ingested table."""
     problem: str = ""
 
 
@@ -151,7 +153,10 @@ def read_lineage(model: Model, registry: str = "") -> Model:
     except Exception as error:  # noqa: BLE001 - each artifact store raises its own errors
         cause = " ".join(str(error).split())[:300]
         return replace(model, problem=f"its lineage cannot be read: {cause}")
-    return replace(model, project=project, dropped=names - kept, requirements=pinned)
+    dataset = lineage.get("data", {}).get("raw", "")
+    return replace(
+        model, project=project, dropped=names - kept, requirements=pinned, dataset=dataset
+    )
 
 
 def _read_json(source: str, path: str, registry: str) -> Any:

@@ -1,0 +1,87 @@
+"""`sluice gc` and `sluice ledger retention`: limit the data of local mode."""
+
+from typing import Annotated
+
+import typer
+from sluice.services.target import DEFAULT_WORKSPACE, Target
+
+from sluice_cli.options import Output, OutputOption, WorkspaceOption, with_target
+
+
+@with_target
+def gc(  # noqa: PLR0913 - each is an option of the command
+    target: Target,
+    *,
+    older_than: Annotated[
+        str,
+        typer.Option("--older-than", metavar="AGE", help="how long a file must have been unused"),
+    ] = "30d",
+    models: Annotated[
+        bool,
+        typer.Option(
+            "--models",
+            help="also delete model versions that are not deployed, have no alias and are not the"
+            " newest",
+        ),
+    ] = False,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="only show what would be deleted")
+    ] = False,
+    workspace: WorkspaceOption = DEFAULT_WORKSPACE,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Free the disk space of old step outputs, reports, logs and expired predictions.
+
+    Deployed and aliased models, files that are in use, and the audit log are never deleted.
+    """
+    from sluice.services.backup.streams import format_size
+    from sluice.services.garbage import collect_garbage, parse_age
+
+    from sluice_cli.output import print_json, print_text
+
+    age = parse_age(older_than)
+    result = collect_garbage(target, workspace, age, models=models, dry_run=dry_run)
+    if output is Output.JSON:
+        print_json(result.to_dict())
+        return
+    headline = f"{'Would free' if dry_run else 'Freed'} {format_size(result.size)}"
+    print_text(
+        headline if result.freed else f"Found nothing to delete that is older than {older_than}"
+    )
+    for one in result.freed:
+        size = "" if one.size is None else format_size(one.size)
+        print_text(f"  {one.kind:18}{one.count:>10,}{size:>12}".rstrip())
+    if result.models:
+        print_text(f"Model versions: {', '.join(result.models)}")
+    for reason in result.skipped:
+        print_text(f"Skipped {reason}")
+
+
+@with_target
+def retention(
+    target: Target,
+    days: Annotated[
+        str | None,
+        typer.Argument(help="new period in days, or `off` for no limit", show_default=False),
+    ] = None,
+    output: OutputOption = Output.TEXT,
+) -> None:
+    """Show or set how long the local ledger keeps predictions, labels and events.
+
+    `sluice up` deletes older records every hour, and `sluice gc` deletes them at once.
+    """
+    from sluice.services.retention import get_retention, set_retention
+    from sluice.services.text import format_count
+
+    from sluice_cli.output import print_json, print_text
+
+    if days is not None:
+        if days != "off" and not days.removesuffix("d").isdecimal():
+            raise typer.BadParameter(f"{days}: expected a number of days, such as 90, or `off`")
+        set_retention(target, None if days == "off" else int(days.removesuffix("d")))
+    kept = get_retention(target)
+    if output is Output.JSON:
+        print_json({"days": kept})
+    else:
+        period = f"for {format_count(kept, 'day')}" if kept else "without a time limit"
+        print_text(f"The ledger keeps predictions {period}")

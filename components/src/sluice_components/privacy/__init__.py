@@ -1,0 +1,1 @@
+"""Erased subjects, masks and pseudonyms in training data."""

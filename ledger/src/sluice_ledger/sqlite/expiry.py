@@ -1,0 +1,68 @@
+"""Deletes the records that are older than the retention period. The counts of gates stay."""
+
+import sqlite3
+from collections import Counter
+from typing import Final
+
+from sluice_ledger.ticks import to_tick
+
+AT_ONCE: Final = 10_000
+"""The most records of each table per transaction, because a transaction blocks other writers."""
+_FIRST_KEPT: Final = """
+SELECT COALESCE((SELECT MIN(first) FROM moment WHERE tick >= ?), last + 1) FROM position
+"""
+_OLD: Final = "sequence < :first"
+_RECORDS: Final = {
+    "prediction": ("predictions", "1", _OLD),
+    "block": ("predictions", "size", _OLD),
+    "label": ("labels", "1", _OLD),
+    "event": ("events", "1", _OLD),
+    "review": ("review rows", "1", "at < :before AND (inputs IS NULL OR label IS NULL)"),
+}
+"""For each table: the name of its records, their number in one row, and which rows have expired."""
+_DETAILS: Final = (
+    "DELETE FROM tag WHERE sequence < :first",
+    "DELETE FROM block_tag WHERE sequence < :first",
+    "DELETE FROM completion WHERE answer < :first",
+    "DELETE FROM correction WHERE sequence < :first",
+    "DELETE FROM visit WHERE tick < :tick",
+)
+_IS_GONE: Final = " AND ".join(
+    f"NOT EXISTS (SELECT 1 FROM {table} WHERE request_id = :request)"  # noqa: S608 - constants
+    for table in (*_RECORDS, "served_row")
+)
+"""The link to a subject is needed as long as the request has any record to erase."""
+_LINKS: Final = ("subject", "row_subject", "conflict")
+
+
+def count_expired(connection: sqlite3.Connection, before: float) -> Counter[str]:
+    """Return the number of records of each kind that arrived before a time."""
+    limits, counts = _find_limits(connection, before), Counter[str]()
+    for table, (kind, size, is_old) in _RECORDS.items():
+        query = f"SELECT TOTAL({size}) FROM {table} WHERE {is_old}"  # noqa: S608 - constants
+        counts[kind] += int(connection.execute(query, limits).fetchone()[0])
+    return +counts
+
+
+def delete_expired(connection: sqlite3.Connection, before: float) -> Counter[str]:
+    """Delete and count some of those records. If the result is empty, all are gone."""
+    limits, counts, requests = _find_limits(connection, before), Counter[str](), set[str]()
+    for table, (kind, size, is_old) in _RECORDS.items():
+        some = f"SELECT sequence FROM {table} WHERE {is_old} LIMIT {AT_ONCE}"  # noqa: S608 - constants
+        query = f"DELETE FROM {table} WHERE sequence IN ({some}) RETURNING request_id, {size}"  # noqa: S608 - constants
+        for request, records in connection.execute(query, limits).fetchall():
+            counts[kind] += records
+            requests.add(request)
+    for table in _LINKS:
+        query = f"DELETE FROM {table} WHERE request_id = :request AND {_IS_GONE}"  # noqa: S608 - constants
+        if table == "conflict":  # the first column of its key
+            query += " AND kind IN ('prediction', 'label', 'event')"
+        connection.executemany(query, ({"request": one} for one in requests))
+    for query in () if counts else _DETAILS:
+        connection.execute(query, limits)
+    return counts
+
+
+def _find_limits(connection: sqlite3.Connection, before: float) -> dict[str, float]:
+    (first,) = connection.execute(_FIRST_KEPT, (to_tick(before),)).fetchone()
+    return {"first": first, "tick": to_tick(before), "before": before}

@@ -1,0 +1,52 @@
+"""Retention and disk space in local mode."""
+
+from datetime import timedelta
+from typing import TYPE_CHECKING
+
+from sluice._base import ClientBase
+from sluice._boundary import public
+
+if TYPE_CHECKING:
+    from sluice.services.garbage import GarbageCollection
+
+
+class Storage(ClientBase):
+    """The methods of `Client` that limit the data of local mode."""
+
+    @public
+    def collect_garbage(
+        self, older_than: str | timedelta = "30d", *, models: bool = False, dry_run: bool = False
+    ) -> "GarbageCollection":
+        """Delete old step outputs, reports and logs, and the ledger's expired records.
+
+        Args:
+            older_than: How long a file must have been unused. The ledger has its own period.
+            models: Whether to also delete old model versions that are not deployed, have no alias
+                and are not the newest, with unused imported packages and stored tables.
+            dry_run: Whether to only measure what would be deleted.
+
+        Raises:
+            InvalidInputError: The client is for a cluster.
+        """
+        from sluice.services.garbage import collect_garbage, parse_age
+
+        age = parse_age(older_than)
+        return collect_garbage(self._target, self._workspace, age, models=models, dry_run=dry_run)
+
+    @public
+    def get_retention(self) -> int | None:
+        """Return the days for which the local ledger keeps predictions, or None for no limit."""
+        from sluice.services.retention import get_retention
+
+        return get_retention(self._target)
+
+    @public
+    def set_retention(self, days: int | None) -> None:
+        """Set the days for which the local ledger keeps predictions. None removes the limit.
+
+        Raises:
+            InvalidInputError: The period is invalid, or shorter than a GovernancePolicy requires.
+        """
+        from sluice.services.retention import set_retention
+
+        set_retention(self._target, days)

@@ -1,0 +1,145 @@
+"""Lists the datasets and models that had a subject, and erases it from stored tables."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+from sluice_components.privacy.catalog import list_indexes
+from sluice_components.privacy.index import IndexHeader
+from sluice_components.privacy.plan import KEY_VARIABLE
+from sluice_components.privacy.screen import ErasedRows
+from sluice_core.text import hide_passwords
+from sluice_kube.errors import ClusterError
+from sluice_package.atomic_write import write_atomically
+
+from sluice.services.erasure.receipt import Erasure, Removal
+from sluice.services.erasure.subject_search import SubjectSearch
+from sluice.services.impact.inventory import Inventory, take_model_inventory
+from sluice.services.impact.models import Model
+from sluice.services.registry_access import Registry, open_registry
+
+_MAX_NAMED = 5
+
+
+@dataclass(slots=True)
+class _Datasets:
+    """The indexed datasets, each by its digest."""
+
+    headers: list[IndexHeader] = field(default_factory=list)
+    affected: dict[str, str] = field(default_factory=dict)
+    """The description of each that had a subject."""
+    searched: set[str] = field(default_factory=set)
+    problem: str = ""
+
+
+def find_learners(erasure: Erasure) -> Removal | None:
+    """List what learned from the subjects, and erase them from the tables of `sluice.train`."""
+    target = erasure.target
+    if not erasure.subjects or not (
+        target.is_cluster or (erasure.workspace / "mlflow.db").exists()
+    ):
+        return None
+    search = SubjectSearch(erasure.subjects)
+    try:
+        with open_registry(target, erasure.workspace, None) as registry:
+            datasets = _search_datasets(registry, search)
+            inventory = take_model_inventory(target, erasure.workspace, registry.uri)
+    except ClusterError as error:
+        if error.code != "ComponentNotInstalled":
+            raise
+        return None
+    models = [one for one in inventory.models.values() if one.dataset in datasets.affected]
+    unknown = [one.uri for one in inventory.models.values() if one.dataset not in datasets.searched]
+    problems = (datasets.problem, search.describe_missing_key(), _describe_spelling(search))
+    return Removal(
+        counts={"stored_rows": _erase_tables(erasure, datasets.headers)},
+        found=search.found,
+        problem="; ".join(filter(None, problems)),
+        notes=(*inventory.gaps, *_describe_unknown(unknown, datasets, bool(models))),
+        affected=(*datasets.affected.values(), *(_describe_model(m, inventory) for m in models)),
+    )
+
+
+def _search_datasets(registry: Registry, search: SubjectSearch) -> _Datasets:
+    client, datasets = registry.connect(), _Datasets()
+    try:
+        indexes = list(list_indexes(client))
+    except Exception as error:  # noqa: BLE001 - each store raises its own errors
+        return _Datasets(problem=f"cannot list the subject indexes: {hide_passwords(str(error))}")
+    for stored in indexes:
+        try:
+            index = stored.read(client)
+        except Exception as error:  # noqa: BLE001 - each artifact store raises its own errors
+            datasets.problem = (
+                f"cannot read the subject index in the MLflow run {stored.run}"
+                f" ({type(error).__name__}); restore the artifact store, or delete that run"
+            )
+            continue
+        header, found = index.header, search.test(index)
+        datasets.headers.append(header)
+        if found is not None:
+            datasets.searched.add(header.dataset)
+        if found:
+            datasets.affected[header.dataset] = (
+                f"dataset {header.dataset[:19]} of {stored.project}, from"
+                f" {hide_passwords(', '.join(header.sources))}"
+            )
+    return datasets
+
+
+def _describe_model(model: Model, inventory: Inventory) -> str:
+    roles = [
+        f"{name} ({role})"
+        for name, served in inventory.served.items()
+        for role, one in served.items()
+        if one.uri == model.uri
+    ]
+    aliases = "".join(f" @{alias}" for alias in model.aliases)
+    state = f"deployed as {', '.join(roles)}" if roles else "not deployed"
+    if not roles and inventory.gaps:
+        state = "not known to be deployed"
+    return f"{model.uri}{aliases}, {state}"
+
+
+def _describe_unknown(uris: Sequence[str], datasets: _Datasets, has_models: bool) -> Iterator[str]:
+    if has_models:
+        yield "an erasure does not change a trained model; train and deploy a new version"
+    if uris:
+        more = f" and {len(uris) - _MAX_NAMED:,} more" if uris[_MAX_NAMED:] else ""
+        has_other_key = any(one.dataset not in datasets.searched for one in datasets.headers)
+        reason = f" that {KEY_VARIABLE} opens" if has_other_key else ""
+        yield (
+            f"unknown for {', '.join(uris[:_MAX_NAMED])}{more}, because there is no subject index"
+            f"{reason}"
+        )
+
+
+def _describe_spelling(search: SubjectSearch) -> str:
+    if not search.misspelt:
+        return ""
+    return (
+        f"subject {min(search.misspelt) + 1} is in a column of integers, where later training would"
+        " not recognize it; also name it without leading zeros, sign or decimals"
+    )
+
+
+def _erase_tables(erasure: Erasure, headers: Iterable[IndexHeader]) -> int:
+    """Remove the rows of the subjects from the copies of DataFrames, and return their number."""
+    columns = {name: header.is_integer for header in headers for name in header.columns}
+    files = sorted((erasure.workspace / "data").glob("*.parquet"))
+    return sum(_erase_table(file, columns, erasure) for file in files)
+
+
+def _erase_table(file: Path, columns: Mapping[str, bool], erasure: Erasure) -> int:
+    if not (names := columns.keys() & pq.read_schema(file).names):
+        return 0
+    kept = table = pq.read_table(file)
+    for name in names:
+        kept = kept.filter(pa.array(~ErasedRows(erasure.erasures, columns[name]).find(kept[name])))
+    if len(kept) < len(table) and not erasure.dry_run:
+        content = pa.BufferOutputStream()
+        pq.write_table(kept, content)
+        write_atomically(file, content.getvalue().to_pybytes())
+    return len(table) - len(kept)

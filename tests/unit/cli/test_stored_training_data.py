@@ -1,0 +1,159 @@
+"""Erasure from stored outputs, the retention period and `sluice gc`, without training."""
+
+import json
+import os
+from uuid import uuid4
+
+import numpy as np
+import pytest
+import sluice as api
+from sluice.services.erasure.receipt import Erasure
+from sluice.services.erasure.step_outputs import erase_artifacts, erase_workspace
+from sluice.services.erasure.subject_search import SubjectSearch
+from sluice.services.target import Target
+from sluice_components.privacy.index import IndexHeader, SubjectIndex, digest_subjects
+from sluice_components.privacy.plan import KEY_VARIABLE
+from sluice_components.privacy.pseudonyms import derive_index_key, fingerprint_key
+from sluice_components.project.load import load_project
+from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_operator.laptop.home import Home
+from sluice_operator.laptop.lock import hold_lock
+from sluice_pipelines.manifest import format_pipeline
+from sluice_pipelines.pod.steps import StepConfigs
+from sluice_pipelines.train import ClusterTarget, training_pipeline
+from support.cli.command_line import sluice
+from support.data.people import ERASED, KEPT, KEY, write_people
+from support.ledger.rows import answered
+from support.servers.object_store import object_store
+
+DAY = 86_400
+
+
+def build_index(*subjects, key=b"", is_integer=False):
+    facts = {"is_integer": is_integer, "key_fingerprint": fingerprint_key(key)}
+    header = IndexHeader(dataset="sha256:0", sources=(), columns=("person",), **facts)
+    return SubjectIndex(header, np.unique(digest_subjects(subjects, derive_index_key(key))))
+
+
+def write(file, content=b"rows", *, is_old=False):
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_bytes(content)
+    for path in (file, file.parent, file.parent.parent) if is_old else ():
+        os.utime(path, (DAY, DAY))
+    return file
+
+
+def name_run(work, pipeline, number):
+    return work / "outputs" / f"{pipeline}-2026-01-02-03-04-05-{number:06}"
+
+
+@pytest.mark.integration
+def test_kubeflow_runs_with_the_subject_are_deleted_from_the_object_store(tmp_path, monkeypatch):
+    with object_store(tmp_path) as store:
+        for name, value in {**store.environment, "AWS_EC2_METADATA_DISABLED": "true"}.items():
+            monkeypatch.setenv(name, value)
+
+        def add_run(pipeline, *subjects):
+            run = store.root / "runs" / "v2" / pipeline / str(uuid4())
+            if subjects:
+                index = build_index(*subjects).to_bytes()
+                write(run / "index-subjects" / str(uuid4()) / "subjects", index)
+            return write(run / "split" / str(uuid4()) / "train")
+
+        files = [add_run("train-loans", *one) for one in ([ERASED, KEPT], [], [KEPT])]
+        files.append(add_run("train-weather"))
+
+        removal = erase_artifacts(Erasure(target=Target(), subjects=[ERASED]), "s3://runs/v2")
+
+    assert [one.exists() for one in files] == [False, False, True, True]
+    assert (removal.counts, removal.found) == ({"runs": 2}, {0})
+    assert "train-weather have no subject index" in removal.notes[0]
+
+
+def test_a_keyed_index_needs_the_key_and_batch_reports_are_searched(tmp_path, monkeypatch):
+    monkeypatch.delenv(KEY_VARIABLE, raising=False)
+    index = build_index(ERASED, key=KEY.encode()).to_bytes()
+    keyed = write(name_run(tmp_path, "train-loans", 1) / "ingest" / "subjects", index)
+    quoting = write(name_run(tmp_path, "predict-x", 2) / "predict" / "report", ERASED.encode())
+    other = write(name_run(tmp_path, "predict-x", 3) / "predict" / "report", KEPT.encode())
+    erasure = Erasure(target=Target(home=tmp_path / "home"), subjects=[ERASED], workspace=tmp_path)
+
+    assert KEY_VARIABLE in erase_workspace(erasure).problem
+    assert [one.exists() for one in (keyed, quoting, other)] == [True, False, True]
+    monkeypatch.setenv(KEY_VARIABLE, KEY)
+    assert (erase_workspace(erasure).problem, keyed.exists()) == ("", False)
+
+
+def test_a_number_that_training_would_not_recognize_is_noticed():
+    searches = [SubjectSearch(["007"]), SubjectSearch(["007", "7"])]
+
+    assert all(one.test(build_index("7", is_integer=True)) for one in searches)
+    assert [one.misspelt for one in searches] == [{0}, set()]
+
+
+def test_only_the_steps_that_need_them_get_the_list_and_the_key(tmp_path):
+    project = load_project(write_people(tmp_path, pseudonymize=["person"]))
+
+    text = format_pipeline(training_pipeline(project, cluster=ClusterTarget()))
+
+    steps = {name: json.dumps(one) for name, one in StepConfigs.read(text).platform.items()}
+    readers = {"fingerprint-privacy", "ingest"}
+    assert {name for name, one in steps.items() if KEY_VARIABLE in one} == readers
+    for needed in ("training-token", "SLUICE_LEDGER_URL"):
+        assert {name for name, one in steps.items() if needed in one} == {*readers, "register"}
+    assert "MLFLOW_TRACKING_URI" in steps["index-subjects"]
+
+
+def test_gc_keeps_reused_outputs_and_open_logs(tmp_path):
+    work, home = tmp_path / "work", Home(root=tmp_path / "home")
+    reused, unused = (
+        write(name_run(work, "train-a", n) / "split" / "t", is_old=True) for n in (1, 2)
+    )
+    entry = {"train": {"kind": "Dataset", "path": str(reused), "metadata": {}}}
+    write(work / "cache" / "recent.json", json.dumps(entry).encode())
+    own = write(work / "outputs" / "notes" / "mine" / "file", is_old=True)
+    logs = [write(home.root / "logs" / name, is_old=True) for name in ("envoy.log", "gone-1.log")]
+
+    with hold_lock(home):
+        result = api.Client(home=home.root, workspace=work).collect_garbage()
+
+    assert [one.exists() for one in (reused, unused, own, *logs)] == [
+        True,
+        False,
+        True,
+        True,
+        False,
+    ]
+    assert [(one.kind, one.size) for one in result.freed] == [
+        ("step outputs", 4),
+        ("server logs", 4),
+    ]
+
+
+def test_gc_deletes_ledger_records_only_after_a_retention_period_is_set(tmp_path):
+    with SqliteLedger(tmp_path / ".sluice" / "ledger.db", lambda: DAY) as ledger:
+        ledger.append_predictions([answered("old")])
+
+    assert "Found nothing" in sluice(tmp_path, "gc", "--older-than", "0s").stdout
+    assert "for 90 days" in sluice(tmp_path, "ledger", "retention", "90").stdout
+    assert "Would free" in sluice(tmp_path, "gc", "--dry-run").stdout
+    (freed,) = json.loads(sluice(tmp_path, "gc", "-o", "json").stdout)["freed"]
+    assert (freed["kind"], freed["count"]) == ("ledger records", 1)
+    assert "without a time limit" in sluice(tmp_path, "ledger", "retention", "off").stdout
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        (["gc", "--older-than", "soon"], "is not an age"),
+        (["gc"], "there is no workspace"),
+        (["gc", "-n", "prod"], "only local data"),
+        (["ledger", "retention", "0"], "from 1 to 3650"),
+        (["ledger", "retention", "a-year"], "expected a number of days"),
+    ],
+)
+def test_bad_input_is_refused(tmp_path, words, message):
+    done = sluice(tmp_path, *words)
+
+    assert done.returncode
+    assert message in done.stderr

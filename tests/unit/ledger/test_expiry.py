@@ -1,0 +1,37 @@
+"""The retention period of a SQLite ledger."""
+
+import sqlite3
+from contextlib import closing
+from datetime import timedelta
+
+from sluice_ledger.batch import digest_user
+from sluice_ledger.sqlite.store import SqliteLedger
+from support.ledger.rows import answered, happened, queued, truth
+
+DAY, WEEK = 86_400, timedelta(days=7)
+
+
+def test_expiry_deletes_old_records_and_keeps_what_is_still_needed(tmp_path):
+    now, file = [100.0 * DAY], tmp_path / "ledger.db"
+    with SqliteLedger(file, lambda: now[0]) as ledger:
+        for request in ("old", "reviewed", "late"):
+            user = digest_user(f"user-{request}")
+            ledger.append_predictions(answered(request, by, subject=user) for by in "ab")
+        ledger.append_reviews([queued("old", at=now[0]), queued("reviewed", at=now[0])])
+        ledger.append_labels([truth("reviewed")])
+        ledger.append_events([happened("bought", "old")])
+        now[0] += 8 * DAY
+        ledger.append_predictions([answered("new", "a")])
+        ledger.append_labels([truth("late")])
+        counts = ledger.paired_outcomes("churn", "a", "b", 0)
+
+        planned = ledger.expire(WEEK, dry_run=True)
+
+        assert planned == {"predictions": 6, "labels": 1, "events": 1, "review rows": 1}
+        assert (ledger.expire(WEEK), ledger.expire(WEEK)) == (planned, {})
+        left = ledger.read_predictions("churn", 0).predictions
+        assert [one.request_id for one in left] == ["new"]
+        assert ledger.paired_outcomes("churn", "a", "b", 0) == counts
+        assert ledger.erase_subjects(["user-old", "user-reviewed", "user-late"]).found == (1, 2)
+    with closing(sqlite3.connect(file)) as connection:
+        assert connection.execute("SELECT COUNT(*) FROM visit").fetchone() == (0,)
