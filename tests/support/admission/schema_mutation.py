@@ -1,5 +1,6 @@
 """Generate every kind of invalid document from the schema itself."""
 
+import re
 from collections.abc import Callable, Iterator, Mapping
 from copy import deepcopy
 from dataclasses import dataclass
@@ -95,7 +96,12 @@ def _texts(node: Node) -> Iterator[tuple[str, Callable[[Any], Any]]]:
     if "minLength" in node:
         yield "too short", lambda _: ""
     if "pattern" in node:
-        yield "against the pattern", lambda value: f"{value}!"
+        yield "against the pattern", lambda value: _violate(node["pattern"], value)
+
+
+def _violate(pattern: str, value: str) -> str:
+    """Append an exclamation mark, or a control character if the pattern allows the mark."""
+    return f"{value}\x01" if re.search(pattern, f"{value}!") else f"{value}!"
 
 
 def _lists(node: Node) -> Iterator[tuple[str, Callable[[Any], Any]]]:
