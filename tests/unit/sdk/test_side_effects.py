@@ -14,6 +14,7 @@ from sluice_components.thread_warnings import ignore_warnings
 
 
 def test_a_call_leaves_no_variables_behind(tmp_path, monkeypatch):
+    public(prepare_mlflow)()  # MLflow imports Polars, which sets a variable of its own
     for name in (*DEFAULTS, "MLFLOW_TRACKING_TOKEN"):
         monkeypatch.delenv(name, raising=False)
     (tmp_path / "token").write_text("secret")
