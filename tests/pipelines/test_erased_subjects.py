@@ -2,8 +2,10 @@
 
 import json
 
+import pandas as pd
 import pytest
 import sluice as api
+from sluice.services.training.stored_frame import store_frame
 from sluice_components.project.load import load_project
 from sluice_components.workspace import lock_workspace
 from sluice_core.api.v1alpha1 import ModelDeployment
@@ -40,6 +42,7 @@ def test_an_erased_subject_leaves_no_trace_and_its_models_are_listed(tmp_path, r
     wanted = {"metadata": {"name": "loans"}, "spec": spec}
     Home(root=tmp_path / ".sluice").apply(ModelDeployment.model_validate(KIND | wanted))
     assert erase(tmp_path, "nobody", "--yes")["step outputs"]["counts"] == {}
+    copy = work / store_frame(pd.DataFrame({"person": [ERASED, "other"]}), work)
     planned = erase(tmp_path, ERASED, "--dry-run")
     assert find_text(work, ERASED)
 
@@ -47,6 +50,8 @@ def test_an_erased_subject_leaves_no_trace_and_its_models_are_listed(tmp_path, r
 
     assert receipt["step outputs"] == planned["step outputs"]
     assert receipt["step outputs"]["counts"] == {"runs": 1, "reports": 1}
+    assert receipt["training data"]["counts"] == {"stored_rows": 1}
+    assert list(pd.read_parquet(copy)["person"]) == ["other"]
     dataset, model = receipt["training data"]["affected"]
     assert dataset.endswith("of loans, from loans.csv, branches.csv, visits.csv")
     assert model == "models:/loans/1 @challenger, deployed as loans (desired)"
@@ -69,7 +74,7 @@ def test_an_erased_subject_leaves_no_trace_and_its_models_are_listed(tmp_path, r
     assert count_freed(tmp_path) == {}
     with lock_workspace(work):
         assert "a run is using it" in client.collect_garbage("0s").skipped[0]
-    expected = {"cache entries": 6, "step outputs": 1, "run logs": 1}
+    expected = {"cache entries": 6, "step outputs": 1, "run logs": 1, "tables": 1}
     assert count_freed(tmp_path, "--older-than", "0s", "--models", "--dry-run") == expected
     assert count_freed(tmp_path, "--older-than", "0s", "--models") == expected
     assert (first.package_path.exists(), second.report.exists()) == (True, True)

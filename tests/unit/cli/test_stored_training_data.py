@@ -15,6 +15,8 @@ from sluice_components.privacy.index import IndexHeader, SubjectIndex, digest_su
 from sluice_components.privacy.plan import KEY_VARIABLE
 from sluice_components.privacy.pseudonyms import derive_index_key, fingerprint_key
 from sluice_components.project.load import load_project
+from sluice_core.api.governance import GovernancePolicy
+from sluice_core.api.v1alpha1 import ModelDeployment
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
@@ -82,6 +84,21 @@ def test_a_keyed_index_needs_the_key_and_batch_reports_are_searched(tmp_path, mo
     assert [one.exists() for one in (keyed, quoting, other)] == [True, False, True]
     monkeypatch.setenv(KEY_VARIABLE, KEY)
     assert (erase_workspace(erasure).problem, keyed.exists()) == ("", False)
+
+
+def test_a_retention_period_cannot_be_shorter_than_a_policy_requires(tmp_path):
+    home, version = Home(root=tmp_path), {"apiVersion": "sluice.dev/v1alpha1"}
+    policy = {"kind": "GovernancePolicy", "spec": {"namespaces": ["*"], "minimumClass": "High"}}
+    spec = {"model": {"uri": "models:/loans/1"}, "strategy": {"type": "Immediate"}}
+    named = version | {"metadata": {"name": "loans"}}
+    home.save_policy(GovernancePolicy.model_validate(named | policy))
+    home.apply(ModelDeployment.model_validate(named | {"kind": "ModelDeployment", "spec": spec}))
+    client = api.Client(home=tmp_path)
+
+    with pytest.raises(api.InvalidInputError, match="requires 183 days of predictions for loans"):
+        client.set_retention(182)
+    client.set_retention(183)
+    assert client.get_retention() == 183
 
 
 def test_a_number_that_training_would_not_recognize_is_noticed():

@@ -115,6 +115,19 @@ def test_replacement_keeps_missing_values_and_hides_unreadable_ones():
     )
 
 
+def test_a_personal_key_of_a_view_is_kept_only_for_the_steps_that_look_it_up(tmp_path):
+    def list_unused(**sections):
+        view = {"name": "v", "source": {"path": "visits.csv"}, "key": ["person"]}
+        view["aggregates"] = [{"name": "visits", "count": "*"}]
+        split = {"method": "stratified", "holdout": 0.3}
+        file = write_people(tmp_path, views=[view], split=split, **sections)
+        return load_project(file).table_rules.unused
+
+    assert list_unused() == ("person", "phone")
+    assert list_unused(serving_test={}) == ("phone",)
+    assert list_unused(champion={"metric": "accuracy"}) == ("phone",)
+
+
 def test_numbers_have_one_spelling_but_texts_keep_theirs():
     texts = ("007", " +7.0", "0", "-07", "7a", "70")
 

@@ -1,6 +1,7 @@
 """Comparison of a new model with the current champion."""
 
 import pickle
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -89,6 +90,14 @@ def test_the_same_model_passes_with_a_margin_and_not_without(tmp_path):
     assert compare_with_champion(ChampionPackage(folder=champion), RULE, exam(), 7).passed
     strict = RULE.model_copy(update={"margin": 0.0})
     assert not compare_with_champion(ChampionPackage(folder=champion), strict, exam(), 7).passed
+
+
+def test_a_champion_is_not_given_pseudonyms_instead_of_raw_values(tmp_path):
+    champion = sealed(tmp_path / "champion", fitted(trips(300)).model)
+    challenger = replace(exam(), replaced=("carrier",))
+    comparison = compare_with_champion(ChampionPackage(folder=champion), RULE, challenger, 7)
+    assert not comparison.passed
+    assert "needs the raw values of 'carrier'" in comparison.reason
 
 
 def test_a_champion_that_needs_another_column_is_not_comparable(tmp_path):

@@ -7,7 +7,7 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.parquet as pq
 from sluice_components.privacy.catalog import list_indexes
-from sluice_components.privacy.index import IndexHeader
+from sluice_components.privacy.index import IndexHeader, spell_subject
 from sluice_components.privacy.plan import KEY_VARIABLE
 from sluice_components.privacy.screen import ErasedRows
 from sluice_core.text import hide_passwords
@@ -53,9 +53,10 @@ def find_learners(erasure: Erasure) -> Removal | None:
     models = [one for one in inventory.models.values() if one.dataset in datasets.affected]
     unknown = [one.uri for one in inventory.models.values() if one.dataset not in datasets.searched]
     problems = (datasets.problem, search.describe_missing_key(), _describe_spelling(search))
+    rows, stored = _erase_tables(erasure, datasets.headers)
     return Removal(
-        counts={"stored_rows": _erase_tables(erasure, datasets.headers)},
-        found=search.found,
+        counts={"stored_rows": rows},
+        found=search.found | stored,
         problem="; ".join(filter(None, problems)),
         notes=(*inventory.gaps, *_describe_unknown(unknown, datasets, bool(models))),
         affected=(*datasets.affected.values(), *(_describe_model(m, inventory) for m in models)),
@@ -125,21 +126,28 @@ def _describe_spelling(search: SubjectSearch) -> str:
     )
 
 
-def _erase_tables(erasure: Erasure, headers: Iterable[IndexHeader]) -> int:
-    """Remove the rows of the subjects from the copies of DataFrames, and return their number."""
+def _erase_tables(erasure: Erasure, headers: Iterable[IndexHeader]) -> tuple[int, set[int]]:
+    """Erase from the copies of DataFrames. Return the row count and the subjects' positions."""
     columns = {name: header.is_integer for header in headers for name in header.columns}
-    files = sorted((erasure.workspace / "data").glob("*.parquet"))
-    return sum(_erase_table(file, columns, erasure) for file in files)
+    rows, found = 0, set[str]()
+    for file in sorted((erasure.workspace / "data").glob("*.parquet")):
+        erased = _erase_table(file, columns, erasure)
+        rows, found = rows + len(erased), found.union(erased)
+    return rows, {place for place, subject in enumerate(erasure.subjects) if subject in found}
 
 
-def _erase_table(file: Path, columns: Mapping[str, bool], erasure: Erasure) -> int:
+def _erase_table(file: Path, columns: Mapping[str, bool], erasure: Erasure) -> list[str]:
+    """Return the subject of each row that is removed."""
     if not (names := columns.keys() & pq.read_schema(file).names):
-        return 0
-    kept = table = pq.read_table(file)
+        return []
+    table, erased = pq.read_table(file), list[str]()
     for name in names:
-        kept = kept.filter(pa.array(~ErasedRows(erasure.erasures, columns[name]).find(kept[name])))
-    if len(kept) < len(table) and not erasure.dry_run:
+        is_erased = ErasedRows(erasure.erasures, columns[name]).find(table[name])
+        texts = table[name].filter(pa.array(is_erased)).cast(pa.large_string()).to_pylist()
+        erased += (spell_subject(one, is_integer=columns[name]) for one in texts)
+        table = table.filter(pa.array(~is_erased))
+    if erased and not erasure.dry_run:
         content = pa.BufferOutputStream()
-        pq.write_table(kept, content)
+        pq.write_table(table, content)
         write_atomically(file, content.getvalue().to_pybytes())
-    return len(table) - len(kept)
+    return erased
