@@ -19,11 +19,11 @@ def ingest(
     source: dict[str, Any],
     joins: list[Any],
     schema: list[Any],
-    privacy: dict[str, Any],
-    erasures: str,
     raw: Output[Dataset],
     subjects: Output[Artifact],
     content: str = "",
+    privacy: dict[str, Any] = {},  # noqa: B006 - Kubeflow needs a literal, and it is only read
+    erasures: str = "",
 ) -> int:
     """Read the sources without erased subjects, replace personal values, and return the count."""
     from sluice_components.personal_ingest.stage import ingest_private_plain
