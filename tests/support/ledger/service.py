@@ -24,7 +24,7 @@ from sluice_ledger.server.settings import Settings
 from support.eventually import eventually
 from support.serving.process import free_ports
 
-START_SECONDS = 60.0
+START_SECONDS = 120.0
 TOKENS = {
     "serving": ["write"],
     "business": ["label"],
