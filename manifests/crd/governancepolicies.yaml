@@ -13,8 +13,6 @@ spec:
     singular: governancepolicy
     shortNames:
     - gpol
-    categories:
-    - sluice
   versions:
   - name: v1alpha1
     served: true

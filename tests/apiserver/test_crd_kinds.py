@@ -153,8 +153,10 @@ def test_a_kind_is_found_by_its_short_name_and_its_category(
 ) -> None:
     told = control_plane.kubectl("api-resources", "--categories", "sluice", "--no-headers")
     rows = (line.split() for line in told.stdout.splitlines())
-    row = next(row for row in rows if row[0] == resource_.plural)
-    assert row[1] == resource_.short_name
+    short_names = [row[1] for row in rows if row[0] == resource_.plural]
+    # `kubectl delete sluice --all` ignores the namespace for cluster-scoped kinds.
+    is_policy = resource_.plural == "governancepolicies"
+    assert short_names == ([] if is_policy else [resource_.short_name])
 
 
 def test_kubectl_shows_the_state_of_a_rollout(control_plane, client, namespace) -> None:

@@ -9,11 +9,14 @@ import pytest
 import sluice
 import yaml
 from sluice.services.approvals import requests
+from sluice.services.attestations import submit_to
 from sluice.services.backup.cluster import APPROVALS_KEPT
 from sluice.services.doctor.diagnosis import diagnose
 from sluice.services.doctor.group import Group
 from sluice.services.doctor.result import CheckStatus
 from sluice.services.doctor.suggested_commands import SuggestedCommands
+from sluice.services.target import Target
+from sluice_core.api.attestation import AttestationSpec
 from support.admission.objects import (
     DIGEST,
     POLICY_DIGEST,
@@ -191,6 +194,15 @@ def test_the_command_records_the_authenticated_user_of_a_namespace(
     with pytest.warns(sluice.errors.SluiceWarning, match="cannot attach"):  # there is no registry
         (decision,) = client.approval_request("churn").decisions
     assert (decision.by, decision.policy_digest) == (user, POLICY_DIGEST)
+
+
+def test_an_approver_can_submit_evidence_without_the_permission_to_patch(plane, namespace) -> None:
+    target = Target(kubeconfig=plane.kubeconfig_for(USERS["validator"]), namespace=namespace)
+    specs = [AttestationSpec.model_validate(attestation()["spec"])]
+    (name,) = submit_to(target, specs)
+    assert submit_to(target, specs) == [name]
+    with plane.client() as admin:
+        assert admin.get(resource(namespace, EVIDENCE, name)).is_success
 
 
 @pytest.mark.filterwarnings("ignore::sluice.errors.SluiceWarning")  # Sluice is not installed

@@ -1,6 +1,8 @@
 """The examples of docs/operations/gitops.md: rendered and installed as Argo CD and Flux would."""
 
+import json
 import shlex
+from base64 import b64decode
 from contextlib import chdir
 
 import pytest
@@ -60,7 +62,18 @@ def test_the_documented_command_creates_every_secret_that_a_pod_needs(
     halves = line.replace("--namespace sluice", f"--namespace {namespace}").split("|")
     render, create = (shlex.split(half)[1:] for half in halves)
     with chdir(ROOT):
-        made = kubectl(control_plane, *create, "--output=name", stdin=run(*render))
+        secrets = run(*render)
+    made = kubectl(control_plane, *create, "--output=name", stdin=secrets)
+    assert {one["kind"] for one in parse(secrets)} == {"Secret"}
+    stored = {one["metadata"]["name"]: one.get("data") for one in parse(secrets)}
+    (ledger,) = (pod for _, pod in pods(parse(manifests)) if "audit-key" in str(pod))
+    files = {
+        item["path"]: b64decode(stored[secret["secretName"]][item["key"]])
+        for secret in filter(None, (volume.get("secret") for volume in ledger["volumes"]))
+        for item in secret["items"]
+    }
+    assert files["key"]
+    assert ["audit"] in [one["scopes"] for one in json.loads(files["tokens.json"])["tokens"]]
     needed = {f"secret/{name}" for _, pod in pods(parse(manifests)) for name in find_secrets(pod)}
     assert "secret/passwords-ledger" in needed
     assert needed - {"secret/sluice-gateway-config"} <= set(made.split())
@@ -104,4 +117,4 @@ def test_a_user_supplied_token_secret_may_have_the_name_that_a_shared_operator_r
     sets = tuple(f'{one}.existingSecret="sluice-ledger"' for one in readers)
     objects = rendered(ChartValues(chart="sluice", files=(f"{EXAMPLES}/values.yaml",), sets=sets))
     assert "sluice-ledger" not in {o["metadata"]["name"] for o in objects if o["kind"] == "Secret"}
-    assert "passwords-ledger" not in str(objects)
+    assert "'passwords-ledger'" not in str(objects)

@@ -181,6 +181,13 @@ def test_passwords_are_generated_once_and_kept_by_an_upgrade(story: Story) -> No
         for one in (installed, upgraded)
     )
     assert all(one in more_holders for one in holders)
+    for scope in (
+        "audit",
+        "operate",
+        "record",
+    ):  # an older ledger reloads this key, and rejects them
+        before, after = (any(scope in o["scopes"] for o in one) for one in (holders, more_holders))
+        assert before == after
     assert "monitor-token" in upgraded["sluice-ledger"]
     more = set(upgraded) - set(installed)
     assert more == ADDED_SECRETS.get(story.scenario.commit, set())

@@ -137,8 +137,7 @@ def test_each_ledger_token_grants_its_intended_access(tmp_path: Path) -> None:
         "training-token": (Scope.REVIEW, Scope.RECORD),
     }
     assert tokens.find_entry("guessed") is None
-    for scope in (Scope.AUDIT, Scope.OPERATE, Scope.RECORD):  # an older ledger still reads this key
-        assert f'"{scope}"'.encode() not in words["tokens.json"]
+    assert words["tokens.json"] == words["tokens-2.json"]  # `existingSecret` reads the first
 
 
 @pytest.mark.parametrize(

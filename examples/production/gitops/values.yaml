@@ -13,6 +13,7 @@ object-store:
   credentials: {name: passwords-object-store}
 ledger:
   tokens: {existingSecret: passwords-ledger}
+  audit: {existingSecret: passwords-ledger-audit}
   database: {existingSecret: passwords-postgresql-ledger}
 mlflow:
   database: {existingSecret: passwords-postgresql-mlflow}

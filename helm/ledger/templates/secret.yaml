@@ -23,7 +23,10 @@ metadata:
 type: Opaque
 data:
   {{- toYaml $tokens | nindent 2 }}
-  {{- /* During an upgrade, the old Pods reload tokens.json, and would reject the audit log's scopes. */}}
-  tokens.json: {{ dict "tokens" $earlier | toJson | b64enc }}
+  {{- /* During an upgrade, the old Pods reload tokens.json, and would reject the audit log's scopes.
+         A new one is complete, because `helm template` also makes Secrets for `existingSecret`. */}}
+  {{- $stored := get (default dict (lookup "v1" "Secret" .Release.Namespace $name).data) "tokens.json" | b64dec }}
+  {{- $isOld := and (ne $stored "") (not (contains "operate" $stored)) }}
+  tokens.json: {{ dict "tokens" (ternary $earlier $holders $isOld) | toJson | b64enc }}
   tokens-2.json: {{ dict "tokens" $holders | toJson | b64enc }}
 {{- end }}

@@ -52,6 +52,14 @@ def test_a_downloaded_log_verifies_without_the_installation(audit, tmp_path):
     assert (failed.returncode, json.loads(failed.stdout)["problems"][0]["entry"]) == (1, 0)
 
 
+def test_a_redaction_leaves_no_bytes_in_the_files_of_an_open_ledger(audit, tmp_path):
+    home = tmp_path / ".sluice"
+    with SqliteLedger(home / "ledger.db") as ledger:
+        ledger.append_audit([build_event(3, data={"reason": "Fails for customer-1842"})])
+        assert audit("redact", "3", "--reason", "Names a customer").returncode == 0
+        assert not any(b"customer-1842" in one.read_bytes() for one in home.glob("ledger.db*"))
+
+
 def test_a_restored_state_directory_is_reported_with_a_copy_from_elsewhere(audit, tmp_path):
     home, copy = tmp_path / ".sluice", {"SLUICE_AUDIT_CHECKPOINTS": "elsewhere"}
     audit("checkpoint", **copy)

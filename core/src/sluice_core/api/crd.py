@@ -64,6 +64,8 @@ class Resource:
     short_name: str
     columns: tuple[Column, ...]
     namespaced: bool = True
+    in_category: bool = True
+    """Whether `kubectl get sluice` and `kubectl delete sluice` include the kind."""
 
 
 _AGE = Column(name="Age", path=".metadata.creationTimestamp", type="date")
@@ -220,6 +222,7 @@ GOVERNANCE_POLICY = Resource(
         _AGE,
     ),
     namespaced=False,
+    in_category=False,  # or clearing one namespace would delete the policies of all
 )
 MODEL_APPROVAL = Resource(
     whole=ModelApproval,
@@ -271,7 +274,7 @@ def build_definition(resource: Resource) -> Node:
                 "plural": resource.plural,
                 "singular": kind.lower(),
                 "shortNames": [resource.short_name],
-                "categories": [CATEGORY],
+                **({"categories": [CATEGORY]} if resource.in_category else {}),
             },
             "versions": [
                 {

@@ -10,6 +10,7 @@ spec:
   namespaceResourceWhitelist:
     - {group: sluice.dev, kind: ModelDeployment}
     - {group: sluice.dev, kind: GateTemplate}
+    - {group: sluice.dev, kind: ModelAttestation}
     - {group: batch, kind: CronJob}
     - {group: "", kind: ConfigMap}
 ---

@@ -3,7 +3,7 @@
 import hashlib
 import json
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -11,16 +11,21 @@ from sluice_components.credentials import hide_passwords
 from sluice_components.predict.job import ModelChoice
 from sluice_components.predict.model import open_model
 from sluice_components.register.signatures import read_signatures
-from sluice_core.api.attestation import MAX_CONTENT, AttestationSpec, AttestationType
+from sluice_core.api.attestation import (
+    MAX_CONTENT,
+    AttestationSpec,
+    AttestationType,
+    ModelAttestation,
+)
 from sluice_core.errors import SpecError
 from sluice_core.types import REGISTRY_PREFIX
-from sluice_kube.errors import AlreadyExistsError
 from sluice_kube.resources import MODEL_ATTESTATION, Object
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_package.digest import MANIFEST
 from sluice_package.layout import LINEAGE, METRICS
 from sluice_package.package import ModelPackage
 
+from sluice.services.governance_objects import create_record
 from sluice.services.home import open_home
 from sluice.services.registry_access import Registry, open_registry
 from sluice.services.rollouts import open_rollouts
@@ -119,6 +124,5 @@ def submit_attestations(rollouts: Rollouts, specs: Iterable[AttestationSpec]) ->
     """Create the attestations that do not exist yet, and return the names of all."""
     bodies = [build_object(spec, rollouts.namespace) for spec in specs]
     for body in bodies:
-        with suppress(AlreadyExistsError):
-            rollouts.cluster.create(MODEL_ATTESTATION, body)
+        create_record(rollouts.cluster, rollouts.namespace, ModelAttestation.model_validate(body))
     return [body["metadata"]["name"] for body in bodies]

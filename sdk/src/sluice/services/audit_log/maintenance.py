@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 
 from sluice_ledger.audit import AuditEvent, AuditKind, derive_event_id
 from sluice_ledger.errors import LedgerError
+from sluice_ledger.sqlite.store import SqliteLedger
 
 from sluice.services.audit_events import find_actor
 from sluice.services.ledger_access import open_named_ledger
@@ -18,7 +19,10 @@ def redact_entries(target: Target, url: str | None, entries: Collection[int], re
         LedgerError: The reason is empty, or an entry does not exist or cannot be redacted.
     """
     with open_named_ledger(target, url, "erase") as ledger:
-        return ledger.redact_audit(entries, actor=find_actor(target), reason=reason)
+        count = ledger.redact_audit(entries, actor=find_actor(target), reason=reason)
+        if isinstance(ledger, SqliteLedger):  # also without new entries, so that a retry helps
+            ledger.purge()
+        return count
 
 
 def record_restore(target: Target, url: str | None, reason: str) -> None:
