@@ -2626,8 +2626,8 @@ spec:
                           type: string
                           format: date-time
                         sequence:
-                          description: 'For a refusal: its resource version, which orders decisions made
-                            in the same second.'
+                          description: 'For a remembered decision: its resource version, which orders
+                            those of the same second.'
                           type: integer
                           minimum: 0
                     maxItems: 64
@@ -2676,8 +2676,8 @@ spec:
                         type: string
                         format: date-time
                       sequence:
-                        description: 'For a refusal: its resource version, which orders decisions made
-                          in the same second.'
+                        description: 'For a remembered decision: its resource version, which orders those
+                          of the same second.'
                         type: integer
                         minimum: 0
                   frozenUntil:
@@ -2729,8 +2729,8 @@ spec:
                           type: string
                           format: date-time
                         sequence:
-                          description: 'For a refusal: its resource version, which orders decisions made
-                            in the same second.'
+                          description: 'For a remembered decision: its resource version, which orders
+                            those of the same second.'
                           type: integer
                           minimum: 0
                     maxItems: 200
@@ -2837,8 +2837,8 @@ spec:
                               type: string
                               format: date-time
                             sequence:
-                              description: 'For a refusal: its resource version, which orders decisions
-                                made in the same second.'
+                              description: 'For a remembered decision: its resource version, which orders
+                                those of the same second.'
                               type: integer
                               minimum: 0
                         maxItems: 64
@@ -2887,8 +2887,8 @@ spec:
                             type: string
                             format: date-time
                           sequence:
-                            description: 'For a refusal: its resource version, which orders decisions
-                              made in the same second.'
+                            description: 'For a remembered decision: its resource version, which orders
+                              those of the same second.'
                             type: integer
                             minimum: 0
                   released:
@@ -2910,6 +2910,57 @@ spec:
                         override:
                           description: Whether it was cleared only by an emergency override.
                           type: boolean
+                        approvals:
+                          description: Its approvals and overrides. If their ModelApprovals are missing,
+                            as after a restore, they count for it as a stable model until they expire
+                            or are revoked.
+                          type: array
+                          items:
+                            description: One person's decision, copied from a ModelApproval.
+                            type: object
+                            properties:
+                              name:
+                                description: Name of the ModelApproval.
+                                type: string
+                                maxLength: 512
+                              by:
+                                description: The person's user name.
+                                type: string
+                                maxLength: 512
+                              role:
+                                description: Owner, Validator or Tester. Empty for an override.
+                                type: string
+                                maxLength: 128
+                              decision:
+                                description: Approve, Reject, Revoke or Override.
+                                type: string
+                                maxLength: 128
+                              digest:
+                                description: Digest of the model package.
+                                type: string
+                                maxLength: 128
+                              policyDigest:
+                                description: Digest of the rollout policy.
+                                type: string
+                                maxLength: 128
+                              reason:
+                                description: Reason for the decision.
+                                type: string
+                                maxLength: 512
+                              at:
+                                description: When the decision was made.
+                                type: string
+                                format: date-time
+                              expires:
+                                description: When the decision ends, if it does.
+                                type: string
+                                format: date-time
+                              sequence:
+                                description: 'For a remembered decision: its resource version, which orders
+                                  those of the same second.'
+                                type: integer
+                                minimum: 0
+                          maxItems: 64
                     maxItems: 64
               conditions:
                 description: Conditions for users, `kubectl wait` and GitOps tools.

@@ -389,7 +389,7 @@ class ApprovalStatus(StatusModel):
     expires: Instant | None = None
     """When the decision ends, if it does."""
     sequence: Count | None = None
-    """For a refusal: its resource version, which orders decisions made in the same second."""
+    """For a remembered decision: its resource version, which orders those of the same second."""
 
 
 class StableState(StrEnum):
@@ -422,6 +422,10 @@ class StableClearanceStatus(StatusModel):
     """The emergency override that is in effect."""
 
 
+MAX_RELEASE_APPROVALS = 64
+"""Approvals and overrides in the record of one release."""
+
+
 class ReleaseStatus(StatusModel):
     """A model that was cleared while it was stable. Its attestations are not checked again."""
 
@@ -431,6 +435,9 @@ class ReleaseStatus(StatusModel):
     """The class that it met."""
     override: bool = False
     """Whether it was cleared only by an emergency override."""
+    approvals: tuple[ApprovalStatus, ...] = Field(default=(), max_length=MAX_RELEASE_APPROVALS)
+    """Its approvals and overrides. If their ModelApprovals are missing, as after a restore, they
+    count for it as a stable model until they expire or are revoked."""
 
 
 class WaitingStatus(StatusModel):

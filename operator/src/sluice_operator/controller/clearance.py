@@ -1,6 +1,6 @@
 """Assesses a deployment against the cached policies, approvals and attestations. Never blocks."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import Protocol
@@ -11,6 +11,7 @@ from sluice_core.api.status import GovernanceStatus, ReleaseStatus
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.clearance import Clearance
 from sluice_core.governance import LedgerState, PackageEvidence, assess, compute_policy_digest
+from sluice_core.governance.approvals import REFUSALS
 from sluice_core.governance.assessment import Policy
 from sluice_core.types import Revision
 from sluice_kube.resources import Object
@@ -22,7 +23,7 @@ from sluice_operator.controller.clearance_status import (
     find_release,
     list_refusals,
     record_release,
-    restore_refusal,
+    restore_decision,
 )
 from sluice_operator.controller.governance_objects import GovernanceObjects, parse_approval
 from sluice_operator.controller.workqueue import Key
@@ -161,7 +162,8 @@ class Clearances:
             policy_digest=compute_policy_digest(spec),
         )
         wanted, stable = build_revision(status.deployment, spec), status.stable
-        serving = assessor.assess_served(stable, is_desired=stable == wanted) if stable else None
+        served = replace(assessor, approvals=_add_released(key[1], approvals, known.released))
+        serving = served.assess_served(stable, is_desired=stable == wanted) if stable else None
         if serving and stable == wanted:
             desired = serving
         else:
@@ -173,11 +175,11 @@ class Clearances:
         shown = build_stable_status(serving, known.released) if serving else None
         return Governed(
             clearance=desired,
-            barred=tuple(_list_barred(assessor, status)),
+            barred=tuple(_list_barred(served, status)),
             status=build_governance_status(desired).model_copy(
                 update={
                     "stable": shown,
-                    "released": record_release(known.released, serving, status),
+                    "released": record_release(known.released, serving, served.approvals, status),
                     "refusals": list_refusals(approvals, wanted.digest),
                 }
             ),
@@ -190,16 +192,13 @@ class Clearances:
     ) -> tuple[ModelApproval, ...]:
         """Return the live decisions, and the refusals that the status or the log remembers."""
         logged = self.audit.list_refusals(key) if self.audit else ()
+        saved = (one for one in known.refusals if one.decision in REFUSALS)
         found = (
             *map(self._objects.parse_approval, bodies),
-            *(restore_refusal(key[1], one) for one in known.refusals),
+            *(restore_decision(key[1], one) for one in saved),
             *map(parse_approval, logged),
         )
-        unique: dict[object, ModelApproval] = {}
-        for one in filter(None, found):
-            identity = one.metadata.name, one.created_at, one.spec.digest, one.spec.decision
-            unique.setdefault(identity, one)
-        return tuple(unique.values())
+        return _drop_repeats(found)
 
     def _read_retention(self, key: Key, policies: Sequence[Policy], spec: Spec) -> LedgerState:
         is_needed = any(
@@ -218,6 +217,23 @@ class Clearances:
         if all(self.audit.is_recorded(key, one) for one in own):
             return ""
         return "the latest decision is not in the audit log yet"
+
+
+def _add_released(
+    target: str, approvals: Sequence[ModelApproval], released: Sequence[ReleaseStatus]
+) -> tuple[ModelApproval, ...]:
+    """Add the approvals that were recorded at a release. They must never count for a candidate."""
+    live = {(one.metadata.name, one.created_at) for one in approvals}
+    lost = (one for each in released for one in each.approvals if (one.name, one.at) not in live)
+    return _drop_repeats((*approvals, *(restore_decision(target, one) for one in lost)))
+
+
+def _drop_repeats(approvals: Iterable[ModelApproval | None]) -> tuple[ModelApproval, ...]:
+    unique: dict[object, ModelApproval] = {}
+    for one in filter(None, approvals):
+        identity = one.metadata.name, one.created_at, one.spec.digest, one.spec.decision
+        unique.setdefault(identity, one)
+    return tuple(unique.values())
 
 
 def _list_barred(assessor: _Assessor, status: Status) -> Iterator[str]:

@@ -6,6 +6,7 @@ from sluice_core.api.approval import ApprovalDecision, ModelApproval
 from sluice_core.api.governance import RiskClass
 from sluice_core.api.status import (
     MAX_REFUSALS,
+    MAX_RELEASE_APPROVALS,
     ApprovalStatus,
     GovernanceStatus,
     ReleaseStatus,
@@ -95,16 +96,20 @@ def find_release(released: Sequence[ReleaseStatus], clearance: Clearance) -> Rel
 
 
 def record_release(
-    released: Sequence[ReleaseStatus], stable: Clearance | None, status: Status
+    released: Sequence[ReleaseStatus],
+    stable: Clearance | None,
+    approvals: Iterable[ModelApproval],
+    status: Status,
 ) -> tuple[ReleaseStatus, ...]:
     """Add a stable model that is cleared, and drop the models that cannot return."""
     records = {one.digest: one for one in released}
     if stable is not None and stable.may_load and stable.is_approved:
         is_waived = any(one.effect is not Effect.FREEZE for one in stable.unmet)
-        if not (is_waived and find_release(released, stable)):
-            records[stable.digest] = ReleaseStatus(
-                digest=stable.digest, risk_class=stable.risk_class, override=is_waived
-            )
+        record = (find_release(released, stable) if is_waived else None) or ReleaseStatus(
+            digest=stable.digest, risk_class=stable.risk_class, override=is_waived
+        )
+        grants = _list_grants(approvals, stable)
+        records[stable.digest] = record.model_copy(update={"approvals": grants})
     revisions = *status.routing.revisions, *(one.revision for one in status.history)
     known = {one.digest for one in revisions}
     return tuple(one for digest, one in records.items() if digest in known)
@@ -116,38 +121,51 @@ def list_refusals(approvals: Iterable[ModelApproval], desired: str) -> tuple[App
         (one for one in approvals if one.spec.decision in REFUSALS),
         key=lambda one: (one.spec.digest == desired, one.created_at, one.metadata.name),
     )
-    return tuple(
-        ApprovalStatus(
-            name=one.metadata.name,
-            by=one.spec.by,
-            role=one.spec.role or "",
-            decision=one.spec.decision,
-            digest=one.spec.digest,
-            policy_digest=one.spec.policy_digest,
-            reason=one.spec.reason,
-            at=one.created_at,
-            sequence=get_sequence(one),
-        )
-        for one in refusals[-MAX_REFUSALS:]
+    return tuple(map(_record_decision, refusals[-MAX_REFUSALS:]))
+
+
+def _list_grants(
+    approvals: Iterable[ModelApproval], stable: Clearance
+) -> tuple[ApprovalStatus, ...]:
+    """Return the approvals to remember. One that does not count may still lift a refusal."""
+    counted = {one.name for one in (*stable.approvers, stable.override) if one}
+    own = (one for one in approvals if one.spec.digest == stable.digest)
+    grants = sorted(
+        (one for one in own if one.spec.decision not in REFUSALS),
+        key=lambda one: (one.metadata.name in counted, one.created_at, one.metadata.name),
+    )
+    return tuple(map(_record_decision, grants[-MAX_RELEASE_APPROVALS:]))
+
+
+def _record_decision(one: ModelApproval) -> ApprovalStatus:
+    return ApprovalStatus(
+        name=one.metadata.name,
+        by=one.spec.by,
+        role=one.spec.role or "",
+        decision=one.spec.decision,
+        digest=one.spec.digest,
+        policy_digest=one.spec.policy_digest,
+        reason=one.spec.reason,
+        at=one.created_at,
+        expires=one.spec.expires,
+        sequence=get_sequence(one),
     )
 
 
-def restore_refusal(target: str, refusal: ApprovalStatus) -> ModelApproval | None:
-    """Return a remembered refusal as the object that it was."""
-    saved = refusal.to_dict()
-    if refusal.decision not in REFUSALS:
-        return None
-    fields = ("by", "role", "decision", "digest", "policyDigest", "reason")
+def restore_decision(target: str, decision: ApprovalStatus) -> ModelApproval | None:
+    """Return a remembered decision as the object that it was."""
+    saved = decision.to_dict()
+    fields = ("by", "role", "decision", "digest", "policyDigest", "reason", "expires")
     return parse_approval(
         {
             "apiVersion": MODEL_APPROVAL.api_version,
             "kind": MODEL_APPROVAL.kind,
             "metadata": {
-                "name": refusal.name,
+                "name": decision.name,
                 "creationTimestamp": saved.get("at"),
-                "resourceVersion": refusal.sequence,
+                "resourceVersion": decision.sequence,
             },
-            "spec": {"target": target} | {name: saved[name] for name in fields if saved[name]},
+            "spec": {"target": target} | {name: saved[name] for name in fields if saved.get(name)},
         }
     )
 

@@ -236,6 +236,54 @@ def test_an_expired_approval_of_stable_is_reported_on_time_and_changes_no_traffi
     assert world.status["traffic"]["epoch"] == epoch
 
 
+def lose_approvals(world: GovernedWorld) -> None:
+    """Leave what a restore leaves: the status, and no ModelApproval."""
+    world.run(5)  # until the status is written
+    for one in world.memory.list(MODEL_APPROVAL):
+        world.memory.delete(MODEL_APPROVAL, NAMESPACE, one["metadata"]["name"])
+    world.start()
+    world.run(10)
+
+
+@pytest.mark.parametrize("end", ["expiry", "revocation"])
+def test_stable_stays_approved_without_the_objects_until_an_approval_ends(world, end) -> None:
+    world.deploy("v2")
+    world.decide("v2", TESTER, "Validator", "Reject")
+    world.decide("v2", TESTER, "Validator")
+    world.approve("v2", expires=later(world, 60))
+    world.decide("v2", OWNER, "Owner", "Revoke")
+    world.decide("v2", OWNER, "Owner", expires=later(world, 60))
+    world.until(lambda: world.stable == "v2")
+    world.run(5)
+    before = world.governance["stable"]
+    lose_approvals(world)
+    assert (before["state"], world.governance["stable"]) == ("Approved", before)
+    if end == "expiry":
+        world.run(60)
+    else:
+        world.decide("v2", VALIDATOR, "Validator", "Revoke")
+    world.until(lambda: world.governance["stable"]["state"] == "Lapsed", within=10)
+    lose_approvals(world)
+    assert world.governance["stable"]["state"] == "Lapsed"
+
+
+def test_an_earlier_stable_returns_as_approved_without_the_objects(world) -> None:
+    world.release("v2")
+    lose_approvals(world)
+    world.act("Undo", "v2")
+    world.until(lambda: world.stable == "v1")
+    world.run(5)
+    assert world.governance["stable"]["state"] == "Approved"
+
+
+def test_recorded_approvals_do_not_clear_a_candidate_with_the_same_digest(world) -> None:
+    lose_approvals(world)
+    world.deploy("v1", model=model_of("v1") | {"uri": "s3://models/copy"})
+    world.run(10)
+    assert (world.loaded, world.governance["stable"]["state"]) == ({"v1"}, "Approved")
+    assert world.governance["approvers"] == []
+
+
 def test_a_policy_that_appears_later_keeps_stable_and_reports_it() -> None:
     world = GovernedWorld()
     world.deploy("v1")

@@ -60,7 +60,7 @@ CANNOT_CREATE: Final = (
 )
 APPROVALS_KEPT: Final = (
     "ModelApprovals that stay in the backup, because only the approver can create one: {count}."
-    " Stable models keep serving. Run `sluice approvals` to see which need a new approval"
+    " Stable models stay approved. Run `sluice approvals` to list the candidates that are not"
 )
 _DRY_RUN: Final = {"dryRun": "All", "fieldValidation": "Strict"}
 
