@@ -200,6 +200,10 @@ class ClientFactory:
             ledger_url=ledger if ledger.startswith(SERVED) else "",
         )
 
+    def select_ledger(self, shared: SharedClients, namespace: str) -> SharedClients:
+        """Return `shared` with a ledger client that reads only this namespace's records."""
+        return replace(shared, ledger=self._open_ledger(namespace)) if shared.ledger else shared
+
     def failing_revisions(self) -> tuple[str, ...]:
         """Return the revisions with unusually many failures, from every Prometheus."""
         return tuple(name for one in self._prometheus.values() for name in one.failing_revisions())
@@ -238,7 +242,7 @@ class ClientFactory:
     def _open_ledger(self, namespace: str) -> LedgerEvidence:
         if namespace not in self._ledgers:
             connect = partial(connect_ledger, self._settings, self._cluster, namespace)
-            self._ledgers[namespace] = LedgerEvidence(connect)
+            self._ledgers.setdefault(namespace, LedgerEvidence(connect))  # workers may race
         return self._ledgers[namespace]
 
     def _open_registry(self, url: str, tracking: str) -> tuple[ModelUriResolver, RegistrySync]:
@@ -292,7 +296,9 @@ def dependencies_factory(
         everywhere = common if listed else factory.add_services(common, "")
 
         def build_clients(body: Object, spec: Spec) -> Clients:
-            return listed.get(namespace_of(body), everywhere).clients(body, spec)
+            namespace = namespace_of(body)
+            shared = listed.get(namespace) or factory.select_ledger(everywhere, namespace)
+            return shared.clients(body, spec)
 
         return Dependencies(
             cluster=cluster,
