@@ -6,6 +6,7 @@ the evidence sources.
 """
 
 from dataclasses import replace
+from datetime import timedelta
 
 from sluice_core.api.v1alpha1 import PreviewStep, Spec
 from sluice_core.phase import Outcome, Phase
@@ -107,7 +108,9 @@ def _close(spec: Spec, status: Status, preview: Preview, seen: Observation) -> R
         return with_event(closing, seen.now, "PreviewEnded", _format_end(preview, seen))
     if preview.stage is PreviewStage.CLOSING:
         if route.is_open is False:
-            return RuleResult(status=_enter_stage(status, PreviewStage.SETTLING, seen))
+            settling = _enter_stage(status, PreviewStage.SETTLING, seen)
+            message = _format_settling(route.settle) if route.settle else status.message
+            return stay(settling, message)
         text = "Waiting for the gateway to stop routing testers"
         text += f": {route.problem}" if route.problem else ""
         return stay(status, Message("ClosingPreview", text, detail=route.problem))
@@ -120,11 +123,15 @@ def _settle(status: Status, preview: Preview, seen: Observation) -> RuleResult:
     left = (seen.preview or PreviewRoute()).settle - (seen.now - preview.since)
     if left.total_seconds() <= 0:
         return RuleResult(status=_enter_stage(status, PreviewStage.OVER, seen))
+    return stay(status, _format_settling(left))
+
+
+def _format_settling(left: timedelta) -> Message:
     text = (
         f"The preview is over; waiting another {format_time_left(left)}, so that gates do not count"
         " the requests of testers"
     )
-    return stay(status, Message("SettlingAfterPreview", text, seconds=left.total_seconds()))
+    return Message("SettlingAfterPreview", text, seconds=left.total_seconds())
 
 
 def _finish(spec: Spec, status: Status, action: ActionVerb | None, seen: Observation) -> RuleResult:
