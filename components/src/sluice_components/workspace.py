@@ -1,7 +1,6 @@
 """The workspace directory, which holds all outputs of local training."""
 
 import fcntl
-import getpass
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -21,14 +20,6 @@ HOLDS = (
     *("snapshots-*", "data", "projects", AUDIT_FOLDER),
 )
 """Glob patterns for everything that a workspace contains."""
-
-
-def find_user() -> str:
-    """Return the name that the audit log shows for this user. It is not authenticated."""
-    try:
-        return os.environ.get("SLUICE_ACTOR") or getpass.getuser()
-    except (KeyError, OSError):  # a container may run under a UID that has no name
-        return ""
 
 
 def make_workspace(root: Path) -> None:

@@ -20,11 +20,11 @@ from sluice_components.quarantine import format_reasons, write_spreadsheet_of
 from sluice_components.register.signatures import find_signing_key
 from sluice_components.serving_report import ServingReport
 from sluice_components.workspace import (
-    find_user,
     lock_workspace,
     make_workspace,
     record_project_folder,
 )
+from sluice_core.user import find_user
 
 from sluice_pipelines.cache import content_key
 from sluice_pipelines.child_processes import stop_children_on_interrupt
@@ -141,7 +141,7 @@ def run_local(  # noqa: PLR0913 - all but the project are keyword-only, and half
             "tracking_uri": remote.tracking_uri or place.tracking_uri,
             "artifacts": remote.artifacts if remote.tracking_uri else str(place.artifacts),
             "commit": commit or find_commit(base),
-            "trainer": trainer or find_user(),
+            "trainer": trainer or find_user(unknown=""),
         }
         with _use_or_start(runner) as used:
             with (

@@ -234,6 +234,36 @@ def test_python_approves_only_what_the_request_showed(site, models):
     find_line(site.run(f"approvals {NAME}").stdout, "Approve (another rollout policy)")
 
 
+def test_deploy_returns_to_an_earlier_stable_whose_package_it_cannot_read(site, models, capsys):
+    site.run("delete governancepolicy/production")
+    remote = (site.folder / "only-servers-can-read").as_uri()
+    site.laptop.world.behaviours[remote] = HEALTHY
+    site.deploy({"uri": remote})
+    site.laptop.until(Phase.HEALTHY)
+    site.apply(POLICY)
+    site.release(models[0])
+    site.client.deploy(remote, name=NAME)
+    assert "set spec.model.digest" not in capsys.readouterr().err
+    assert site.laptop.run(0.5).until(Phase.HEALTHY).status.stable.uri == remote
+
+
+def test_deploy_pins_a_candidate_that_a_new_policy_has_withdrawn(site, models):
+    site.release(models[0])
+    site.run("delete governancepolicy/production")
+    site.deploy({"uri": models[1]["uri"]})
+    site.laptop.until(Phase.PROGRESSING)
+    site.apply(POLICY)
+    site.client.deploy(models[1]["uri"], name=NAME)
+    assert site.laptop.home.wanted(NAME).spec.model.digest == models[1]["digest"]
+
+
+def test_an_approval_has_the_same_local_name_as_a_training_run(site, models, monkeypatch):
+    monkeypatch.setenv("SLUICE_ACTOR", OWNER)
+    site.deploy(models[0])
+    request = site.client.approval_request(NAME)
+    assert site.client.approve(request, role="owner", reason="ok").decision.by == OWNER
+
+
 def test_approve_attaches_evidence_that_apply_did_not(site, models):
     site.laptop.home.apply(wanted("1", model=models[0], governance=GOVERNANCE))
     assert site.client.approval_request(NAME).model.metrics

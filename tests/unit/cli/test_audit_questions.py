@@ -31,7 +31,7 @@ from support.ledger.rows import answered
 from support.local.audited import AuditedLaptop
 from support.local.simulated import NAME, TICK, uri
 from support.models.package_making import trip_package
-from support.rollout.clearance import OWNER, VALIDATOR, digest_of, policy_body
+from support.rollout.clearance import GOVERNANCE, OWNER, VALIDATOR, digest_of, policy_body
 
 RESPONDER = "on-call@example.com"
 
@@ -190,6 +190,21 @@ def test_every_kind_of_exception_is_listed_once(site):
     (retired,) = ask(site.folder, "model", "churn/2")["deployments"]
     assert retired["risk_class"] == "Medium"  # as of its last use, before the policy was removed
     assert sorted(retired["models"][0]["approvers"]) == [OWNER, VALIDATOR]
+
+
+def test_a_lowered_class_is_an_exception_but_a_redacted_policy_is_not(tmp_path):
+    laptop = AuditedLaptop.at(tmp_path / ".sluice")
+    laptop.home.objects.create(GOVERNANCE_POLICY, policy_body(minimumClass="Low"))
+    laptop.deploy("1", governance=GOVERNANCE | {"riskClass": "High"}).run(2)
+    laptop.home.objects.create(GOVERNANCE_POLICY, policy_body("second", minimumClass="Low"))
+    laptop.run(1).home.objects.delete(GOVERNANCE_POLICY, "", "second")
+    laptop.run(1).deploy("1").until_stable("1")
+    with SqliteLedger(laptop.ledger_file) as ledger:
+        conflict = laptop.read_log(AuditKind.POLICY)[1]
+        ledger.redact_audit([conflict.sequence], actor=OWNER, reason="It names a person")
+    (found,) = ask(tmp_path, "exceptions")["exceptions"]
+    assert (found["kind"], found["model"]) == ("ClassLowered", "churn/1")
+    assert "from High to Low" in found["reason"]
 
 
 def test_the_log_has_tokens_without_their_secret(site):

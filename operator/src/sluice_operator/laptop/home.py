@@ -1,6 +1,5 @@
 """The state directory of local mode. See docs/internals/architecture.md."""
 
-import getpass
 import json
 import re
 from collections.abc import Iterator
@@ -22,6 +21,7 @@ from sluice_core.api.load import parse_template
 from sluice_core.api.v1alpha1 import ModelDeployment, Spec, TemplateKind
 from sluice_core.errors import DamagedError, SpecError
 from sluice_core.types import Action, ActionVerb
+from sluice_core.user import find_user
 from sluice_kube.resources import (
     CLUSTER_GATE_TEMPLATE,
     GATE_TEMPLATE,
@@ -298,11 +298,3 @@ def read_json(path: Path) -> Any:
         return json.loads(path.read_text())
     except FileNotFoundError:
         return None
-
-
-def find_user() -> str:
-    """Return the login name, which local mode records as the author of a request."""
-    try:
-        return getpass.getuser()
-    except (KeyError, OSError):  # a container may run under a UID that has no name
-        return "unknown"

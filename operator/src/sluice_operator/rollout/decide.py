@@ -18,7 +18,7 @@ from sluice_operator.rollout.rules.attempts import (
     stay_idle,
     supersede_candidate,
 )
-from sluice_operator.rollout.rules.clearance import enforce_clearance
+from sluice_operator.rollout.rules.clearance import enforce_clearance, keep_rollback_targets
 from sluice_operator.rollout.rules.compatibility import (
     hold_before_serving,
     hold_incompatible_candidate,
@@ -105,10 +105,9 @@ def apply_rules(spec: Spec, status: Status, seen: Observation) -> Decision:
     updated = update_status(spec, status, seen)
     result = _apply_first(RULES, spec, updated.status, seen)
     result = hold_before_serving(updated.status, result, seen)
+    after = keep_rollback_targets(status, end_stale_preview(result.status), seen)
     return Decision(
-        status=_set_epoch(
-            status, set_standby(spec, status, end_stale_preview(result.status), seen.barred)
-        ),
+        status=_set_epoch(status, set_standby(spec, status, after, seen.barred)),
         events=(*updated.events, *result.events),
         requeue_after=_find_requeue_delay(status, result.status),
     )

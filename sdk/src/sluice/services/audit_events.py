@@ -10,7 +10,8 @@ from pathlib import Path
 from threading import Event, Thread
 from typing import Any, Final
 
-from sluice_components.workspace import AUDIT_FOLDER, find_user
+from sluice_components.workspace import AUDIT_FOLDER
+from sluice_core.user import find_user
 from sluice_kube.errors import SluiceError
 from sluice_ledger.audit import AuditEvent, AuditKind, derive_event_id
 from sluice_ledger.audit.folder import EventFolder

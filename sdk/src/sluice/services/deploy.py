@@ -28,11 +28,17 @@ from sluice.services.audit_events import submit_event
 from sluice.services.cluster import apply as cluster
 from sluice.services.cluster.objects import ClusterObjects
 from sluice.services.deployment_file import build_default_gate, format_deployment, inspect_cluster
+from sluice.services.error_messages import KNOWN_ERRORS
 from sluice.services.model_version import ModelVersion
 from sluice.services.notices import inform, warn
 from sluice.services.project import require_name
 from sluice.services.registry_access import Registry, open_registry
-from sluice.services.rollout_wait import Model, find_first_attempt, list_revisions
+from sluice.services.rollout_wait import (
+    Model,
+    find_first_attempt,
+    list_revisions,
+    list_stable_revisions,
+)
 from sluice.services.rollouts import open_rollouts
 from sluice.services.target import Target, format_hint
 
@@ -104,7 +110,7 @@ def deploy_model(target: Target, workspace: Path, request: DeployRequest) -> tup
         body = place.rollouts.cluster.get(MODEL_DEPLOYMENT, place.rollouts.namespace, name)
         release = _prepare(place, request.model)
         if is_governed(place.rollouts, body or {"spec": request.policy}):
-            release = _pin(release)
+            release = _pin(release, body or {})
         (_update if body else _create)(place, name, release, request)
     if release.must_pin:
         attach_to_deployments(target, [name], workspace)
@@ -163,10 +169,14 @@ def _prepare(place: _Place, model: ModelVersion | str) -> _Release:
     return _Release(uri=uri, model=exact, open_package=partial(registry.open_package, exact.uri))
 
 
-def _pin(release: _Release) -> _Release:
+def _pin(release: _Release, body: Object) -> _Release:
     if not release.model.digest:
-        with release.open_package() as package:
-            release = replace(release, model=replace(release.model, digest=package.digest))
+        try:
+            with release.open_package() as package:
+                release = replace(release, model=replace(release.model, digest=package.digest))
+        except KNOWN_ERRORS:  # a rollback must work without access to the package
+            if not any(map(release.model.matches, list_stable_revisions(body))):
+                raise
     return replace(release, must_pin=True)
 
 
@@ -276,6 +286,9 @@ def _choose_model(place: _Place, body: Object, release: _Release) -> Model:
     # The digest is part of a revision's identity. A model that is serving or was rolled back must
     # keep its revision, or it would be rolled out again.
     known = (one for one in list_revisions(body) if release.model.matches(one))
+    if release.must_pin:  # any other revision without a digest could never be approved
+        stable = {one["name"] for one in list_stable_revisions(body)}
+        known = (one for one in known if one.get("digest") or one["name"] in stable)
     if (revision := next(known, None)) is not None:
         return Model(uri=release.uri, digest=revision.get("digest", ""))
     # A digest that the owner did not specify would block the owner's next change of the URI.

@@ -68,6 +68,14 @@ def list_revisions(body: Object) -> Iterator[Object]:
     yield from (past["revision"] for past in reversed(status.get("history", ())))
 
 
+def list_stable_revisions(body: Object) -> Iterator[Object]:
+    """Yield the current and earlier stable revisions, which need no new clearance."""
+    status = body.get("status") or {}
+    yield from filter(None, map(status.get, ("stable", "previous")))
+    history = status.get("history", ())
+    yield from (past["revision"] for past in history if past["outcome"] == Outcome.PROMOTED)
+
+
 def find_desired(body: Object) -> Model | None:
     """Return the model that the spec selects, or None while its alias is not resolved."""
     model = body["spec"]["model"]

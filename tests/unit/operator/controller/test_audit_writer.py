@@ -1,6 +1,8 @@
 """The operator records each event once, and records a gap for what it has lost."""
 
+import sqlite3
 import threading
+from contextlib import closing
 from itertools import count
 
 import pytest
@@ -233,6 +235,23 @@ def test_an_approval_counts_as_recorded_only_once_the_log_has_it(laptop):
     laptop.set_available(is_available=True)
     assert laptop.run(11).controller.audit.is_recorded(KEY, approval)
     assert [one.actor for one in laptop.read_log(AuditKind.APPROVAL)] == [VALIDATOR]
+
+
+def copy_database(source, destination) -> None:
+    with closing(sqlite3.connect(source)) as one, closing(sqlite3.connect(destination)) as other:
+        one.backup(other)
+
+
+def test_a_log_that_is_restored_under_a_running_operator_gets_the_present_state(laptop, tmp_path):
+    laptop.home.objects.create(GOVERNANCE_POLICY, policy_body(minimumClass="Low"))
+    copy_database(laptop.run(1).ledger_file, tmp_path / "backup.db")
+    laptop.decide("2", VALIDATOR, "Validator")
+    laptop.deploy("2").until_stable("2").run(1)
+    copy_database(tmp_path / "backup.db", laptop.ledger_file)
+    laptop.run(writer.PROBE_SECONDS + 1)
+    assert [one.actor for one in laptop.read_log(AuditKind.APPROVAL)] == [VALIDATOR]
+    assert (list_shares(laptop)[-1], list_gaps(laptop)) == ({"2": 100}, ["TrafficMissed"])
+    assert laptop.read_log(AuditKind.DEPLOYMENT)[-1].digest == digest_of("2")
 
 
 def test_a_deleted_rejection_is_still_listed_after_a_restart(laptop):

@@ -47,6 +47,7 @@ class AuditSender:
         self._namespace, self._open_ledger = namespace, open_ledger
         self._ledger: Ledger | None = None
         self._latest: _Latest = {}
+        self.mark: AuditEntry | None = None
 
     def close(self) -> None:
         """Close the connection. The next call reconnects, and reads a rotated token."""
@@ -57,6 +58,21 @@ class AuditSender:
     def read(self, query: AuditQuery) -> list[AuditEntry]:
         """Return the namespace's entries that match a query."""
         return list(list_entries(self._connect(), replace(query, namespace=self._namespace)))
+
+    def mark_end(self) -> None:
+        """Remember the namespace's newest entry, for `has_lost_mark`."""
+        self.mark = next(iter(self.read(AuditQuery(newest_first=True, limit=1))), None)
+
+    def has_lost_mark(self) -> bool:
+        """Return whether the remembered entry is gone, which means that the log was restored."""
+        if (mark := self.mark) is None:
+            return False
+        query = AuditQuery(namespace=self._namespace, limit=1)
+        found = self._connect().read_audit(query, mark.sequence).entries
+        if found and (found[0].id, found[0].arrived) == (mark.id, mark.arrived):
+            return False
+        self.mark = None
+        return True
 
     def find_missed(
         self, cluster: KubernetesApi, store: ObjectCache, now: datetime

@@ -266,18 +266,23 @@ class AuditWriter:
         self._queue.done(key)
 
     def _deliver(self, namespace: str, lane: _Lane) -> None:
+        if lane.is_governed and lane.sender.has_lost_mark():  # also checks that the log responds
+            with self._lock:
+                lane.approvals.clear()
+                lane.problem = NOT_READ
+                _start_over(lane)
         if not lane.is_caught_up:
             self._catch_up(namespace, lane)
         with self._lock:
             batch = lane.pending[:MAX_BATCH]
         lane.sender.send(batch)
-        if not batch and lane.is_governed:
-            lane.sender.read(AuditQuery(kinds=(AuditKind.POLICY,), newest_first=True, limit=1))
         with self._lock:
             del lane.pending[: len(batch)]
             for event in batch:
                 if event.kind in _DECISIONS:
                     lane.remember_decision(event)
+        if lane.is_governed and (batch or lane.sender.mark is None):
+            lane.sender.mark_end()
 
     def _catch_up(self, namespace: str, lane: _Lane) -> None:
         assert self._sources is not None
@@ -331,6 +336,11 @@ def _drop_excess(lane: _Lane) -> None:
     )
     gap = events.build_gap_event("", (min(times), max(times)), "EventsDropped", message)
     lane.pending[: len(dropped)] = [gap]
+    _start_over(lane)
+
+
+def _start_over(lane: _Lane) -> None:
+    """Compare the log with the stored objects again, as a new process does."""
     lane.seen = {name: _Seen(uid=one.uid) for name, one in lane.seen.items()}
     lane.is_caught_up = False
 

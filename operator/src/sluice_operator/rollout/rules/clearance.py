@@ -76,6 +76,22 @@ def find_permitted_traffic(spec: Spec, status: Status, seen: Observation) -> Des
     return replace(status, candidate=None, weight=0, mirror=0, pause=None, preview=None).routing
 
 
+def keep_rollback_targets(before: Status, after: Status, seen: Observation) -> Status:
+    """Keep the promotions of the last two stable revisions in a full history.
+
+    Only the history shows that a return to a revision needs no clearance. Without this, a series of
+    failed attempts would leave the next stable revision with nothing to roll back to.
+    """
+    if seen.clearance is None or not after.history or after.history[-1] in before.history:
+        return after
+    attempts = (*before.history, after.history[-1])
+    latest = {one.revision: one.number for one in attempts if one.outcome is Outcome.PROMOTED}
+    needed = {*sorted(latest.values())[-2:], after.history[-1].number}
+    others = [one.number for one in reversed(after.history) if one.number not in needed]
+    kept = {*needed, *others[: max(len(after.history) - len(needed), 0)]}
+    return replace(after, history=tuple(one for one in attempts if one.number in kept))
+
+
 def _check(
     spec: Spec, status: Status, seen: Observation, proposed: RuleResult, propose: Propose
 ) -> RuleResult | None:

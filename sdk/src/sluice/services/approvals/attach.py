@@ -15,7 +15,7 @@ from sluice.services.error_messages import KNOWN_ERRORS, format_message
 from sluice.services.governance_objects import create_record, list_policies
 from sluice.services.local import find_endpoint
 from sluice.services.notices import warn
-from sluice.services.rollout_wait import Model
+from sluice.services.rollout_wait import Model, list_stable_revisions
 from sluice.services.rollouts import open_rollouts
 from sluice.services.target import DEFAULT_WORKSPACE, Target, format_hint
 
@@ -43,9 +43,16 @@ def attach_to_deployments(
         model = Model(uri=stated["uri"], digest=stated.get("digest", ""))
         found = fetch_attestations(target, model, workspace)
         submit(target, rollouts, model, found)
-        if not model.digest and not parse_alias(model.uri):
+        if not model.digest and not parse_alias(model.uri) and not _is_return(body, model):
             value = f" to {found[0].digest}" if found else ""
             warn(f"{name}: the GovernancePolicy requires a digest; set spec.model.digest{value}")
+
+
+def _is_return(body: Object, model: Model) -> bool:
+    """Return whether this is a rollback, which a new digest would turn into a new release."""
+    is_stable = model.matches((body.get("status") or {}).get("stable"))
+    earlier = (one for one in list_stable_revisions(body) if not one.get("digest"))
+    return not is_stable and any(map(model.matches, earlier))
 
 
 def fetch_attestations(target: Target, model: Model, workspace: Path) -> list[AttestationSpec]:

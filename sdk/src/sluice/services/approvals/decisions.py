@@ -10,9 +10,9 @@ from sluice_core.api.load import parse_governance
 from sluice_core.api.scalars import parse_duration
 from sluice_core.errors import InvalidValueError, SpecError
 from sluice_core.governance.approvals import REFUSALS
+from sluice_core.user import find_user
 from sluice_kube.errors import ForbiddenError
 from sluice_kube.resources import MODEL_APPROVAL, Object
-from sluice_operator.laptop.home import find_user
 
 from sluice.services.approvals.requests import (
     Namespace,

@@ -2,8 +2,10 @@
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import pairwise
 from typing import Any, Final
 
+from sluice_core.api.governance import RiskClass
 from sluice_core.types import ActionVerb
 from sluice_ledger.audit import AuditEntry, AuditKind, AuditQuery
 
@@ -15,13 +17,15 @@ _WAIVERS: Final = frozenset({ActionVerb.SKIP_STEP, ActionVerb.PROMOTE_FULL, Acti
 """`Promote` can also end a pause after an inconclusive analysis."""
 _COMMAND: Final = re.compile(r" from `[^`]*`")
 _UNAPPROVED: Final = frozenset({"Unapproved", "Lapsed"})
+_RANKS: Final = {one.value: one.rank for one in RiskClass}
 
 
 def find_exceptions(trail: AuditTrail) -> list[RecordedException]:
     """Return all exceptions, oldest first."""
     found = list(_list_removed_policies(trail))
     for history in trail.histories.values():
-        found += (*_list_waivers(history), *_list_immediate(history), *_list_unapproved(history))
+        for find in (_list_waivers, _list_immediate, _list_unapproved, _list_lowered_classes):
+            found += find(history)
     return sorted(found, key=lambda one: (one.time, one.entry))
 
 
@@ -60,10 +64,23 @@ def _list_unapproved(history: DeploymentHistory) -> Iterator[RecordedException]:
         last = last if state[1] == "Unknown" else state
 
 
+def _list_lowered_classes(history: DeploymentHistory) -> Iterator[RecordedException]:
+    """An author can lower a class that the spec had raised, and then needs fewer approvals."""
+    assessed = (e for e in history.select(AuditKind.CLEARANCE) if e.data.get("riskClass") in _RANKS)
+    for earlier, entry in pairwise(assessed):
+        before, after = earlier.data["riskClass"], entry.data["riskClass"]
+        if _RANKS[after] < _RANKS[before]:
+            model = history.find_model(entry.digest) if entry.digest else None
+            yield _build(
+                entry, "ClassLowered", model, f"The risk class changed from {before} to {after}"
+            )
+
+
 def _list_removed_policies(trail: AuditTrail) -> Iterator[RecordedException]:
     namespaces = {namespace for namespace, _ in trail.histories}
     last: dict[str, Iterable[Mapping[str, Any]]] = {}
-    for entry in sorted(trail.read(AuditQuery(kinds=(AuditKind.POLICY,))), key=order):
+    entries = trail.read(AuditQuery(kinds=(AuditKind.POLICY,)))
+    for entry in sorted((one for one in entries if not one.is_redacted), key=order):
         before, last[entry.namespace] = last.get(entry.namespace), entry.data.get("policies", ())
         if before and not last[entry.namespace] and entry.namespace in namespaces:
             names = ", ".join(one["name"] for one in before)

@@ -189,7 +189,7 @@ class RecordedException:
 
     Attributes:
         kind: `Override`, `SkipStep`, `PromoteFull`, `Promote`, `UnknownAction`,
-            `ImmediatePromotion`, `UnapprovedStable` or `PolicyRemoved`.
+            `ImmediatePromotion`, `UnapprovedStable`, `ClassLowered` or `PolicyRemoved`.
     """
 
     time: datetime

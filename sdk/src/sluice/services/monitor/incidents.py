@@ -1,6 +1,5 @@
 """Reads and updates the incidents of a local installation or a cluster."""
 
-import getpass
 import os
 from contextlib import suppress
 from typing import Any
@@ -14,6 +13,7 @@ from sluice_core.api.incident import (
     IncidentVerb,
 )
 from sluice_core.errors import DamagedError, SpecError
+from sluice_core.user import find_user
 from sluice_kube.errors import ConflictError, ForbiddenError
 from sluice_kube.resources import DEPLOYMENT_LABEL, INCIDENT, Object
 from sluice_operator.controller.rollouts import Rollouts
@@ -30,7 +30,6 @@ from sluice.services.target import Target
 __all__ = [
     "Incident",
     "append_action",
-    "find_user",
     "get_incident",
     "incident_to_dict",
     "list_incidents",
@@ -182,14 +181,6 @@ def _find_incident(place: Rollouts, name: str) -> Object:
             f"{name}: no such incident; {suggest_names(name, known)}", code="IncidentNotFound"
         )
     return body
-
-
-def find_user() -> str:
-    """Return the user name to record with actions in local mode."""
-    try:
-        return getpass.getuser()
-    except (KeyError, OSError):  # a container may run under a UID that has no name
-        return f"uid {os.getuid()}"
 
 
 def _list_pending(incident: Incident) -> tuple[IncidentAction, ...]:

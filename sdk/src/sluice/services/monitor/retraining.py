@@ -10,12 +10,12 @@ from pydantic import ValidationError
 from sluice_core.api.scalars import parse_duration
 from sluice_core.api.trainingrun import TrainingRunSpec, TrainingState
 from sluice_core.errors import SpecError
+from sluice_core.user import find_user
 from sluice_kube.errors import AlreadyExistsError, UnavailableError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import MODEL_DEPLOYMENT, TRAINING_RUN, namespace_of
 from sluice_monitor.retraining.runs import Run, create_run, list_runs
 
-from sluice.services.monitor.incidents import find_user
 from sluice.services.monitor.view import is_down
 from sluice.services.notices import warn
 from sluice.services.rollouts import (

@@ -14,7 +14,7 @@ from sluice_components.errors import ProjectError
 from sluice_components.ingest.source_file import find_files, join_address, upload_file
 from sluice_components.project.config import Project
 from sluice_components.project.load import load_project
-from sluice_components.workspace import find_user
+from sluice_core.user import find_user
 from sluice_kube.client import KubernetesClient
 from sluice_pipelines.errors import KubeflowAccessError, KubeflowUnavailableError
 from sluice_pipelines.git import find_commit
@@ -132,7 +132,7 @@ def train_in_pods(options: PipelineOptions, workspace: Path, api: KubernetesClie
         api=api,
         workspace=workspace,
         claim=cluster.settings.outputs_claim,
-        trainer=options.trainer or find_user(),
+        trainer=options.trainer or find_user(unknown=""),
     )
     with show_steps() as on_progress:
         result = run_pods(project, run, folder=options.file.parent, on_progress=on_progress)
@@ -145,7 +145,10 @@ def train_in_kubeflow(options: PipelineOptions, *, wait: bool, key: str = "") ->
     """Start a Kubeflow training run, optionally wait for it, and return its URL and state."""
     project, cluster = options.load_project(), options.load_cluster()
     require_remote_sources(project, cluster.settings.base)
-    given = {"commit": find_commit(options.file.parent), "trainer": options.trainer or find_user()}
+    given = {
+        "commit": find_commit(options.file.parent),
+        "trainer": options.trainer or find_user(unknown=""),
+    }
     text = compile_pipeline(project, cluster)
     parameters = {name: value for name, value in given.items() if value}
     return start_run(
