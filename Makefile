@@ -20,7 +20,8 @@ DEFERRED ?=
 .DEFAULT_GOAL := help
 .PHONY: help init environments fmt lint type type-others generate verify snapshots demo bench wheel docs oracles clean \
 	test test-fast test-beside test-serving test-integration test-servers test-servers-beside test-deferred \
-	e2e e2e-laptop e2e-beside e2e-images e2e-stack stack production three-nodes integration-programs debian-programs control-plane helm parts images push \
+	e2e e2e-laptop e2e-beside e2e-images e2e-stack stack production governance three-nodes \
+	integration-programs debian-programs control-plane helm parts images push \
 	kind-up kind-down stack-up node-up node-down
 
 help: ## List the targets
@@ -167,6 +168,9 @@ e2e-stack: environments $(PARTS)
 production: environments parts ## Test the examples of docs/operations/production.md on the node; also needs micromamba
 	tools/node/node build add-ons
 	$(RUN) pytest tests/e2e/production
+
+governance: environments parts ## Test a high-risk model from pull request to production on the node
+	$(RUN) pytest tests/e2e/test_stack_governance.py
 
 three-nodes: environments parts ## Test drains and unreachable nodes on three nodes; see docs/internals/node.md
 	tools/node/node up --nodes 3

@@ -8,8 +8,6 @@ import os
 import subprocess
 from base64 import b64decode
 from collections import Counter
-from collections.abc import Iterator
-from contextlib import contextmanager
 from functools import partial
 
 import httpx
@@ -24,7 +22,7 @@ from support.kafka.server import run_broker
 from support.kube.control_plane import programs
 from support.local.packages import REGION
 from support.stack.image_pod import KubectlError, kubectl
-from support.stack.installation import NAMESPACE, RUNS, Stack
+from support.stack.installation import NAMESPACE, RUNS, Stack, connect_gateway
 from support.stack.packages import TRUTH, Shelf
 from support.stack.rollout import Deployment
 from support.stack.training import STORE, WEAK, Trainer, left_behind, versions
@@ -124,22 +122,6 @@ def runner_may(verb: str) -> bool:
     except KubectlError:
         return False  # kubectl exits with 1 for "no"
     return said.strip() == "yes"
-
-
-@contextmanager
-def connect_gateway(stack: Stack) -> Iterator[httpx.Client]:
-    """Connect through a NodePort. `kubectl port-forward` may exit when Envoy rejects and closes."""
-    name, service = "gateway-outside", stack.get("service", "sluice-gateway")["spec"]
-    spec = {"type": "NodePort", "selector": service["selector"], "ports": service["ports"]}
-    stack.apply({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec})
-    port = stack.get("service", name)["spec"]["ports"][0]["nodePort"]
-    host = stack.get("pod", "sluice-0")["status"]["hostIP"]
-    transport = httpx.HTTPTransport(retries=6)  # reconnect until kube-proxy knows the port
-    try:
-        with httpx.Client(base_url=f"http://{host}:{port}", transport=transport, timeout=30) as one:
-            yield one
-    finally:
-        kubectl("delete", "service", name, "-n", NAMESPACE)
 
 
 def is_scraped(query: str) -> bool:

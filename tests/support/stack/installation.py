@@ -13,6 +13,8 @@ from itertools import product
 from pathlib import Path
 from typing import Any
 
+import httpx
+
 from support.charts.helm import run as helm
 from support.eventually import eventually
 from support.house import ROOT
@@ -161,6 +163,22 @@ class Stack:
         return bool(jobs) and all(job["status"].get("succeeded") for job in jobs)
 
 
+@contextmanager
+def connect_gateway(stack: Stack) -> Iterator[httpx.Client]:
+    """Connect through a NodePort. `kubectl port-forward` may exit when Envoy rejects and closes."""
+    name, service = "gateway-outside", stack.get("service", "sluice-gateway")["spec"]
+    spec = {"type": "NodePort", "selector": service["selector"], "ports": service["ports"]}
+    stack.apply({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec})
+    port = stack.get("service", name)["spec"]["ports"][0]["nodePort"]
+    host = stack.get("pod", "sluice-0")["status"]["hostIP"]
+    transport = httpx.HTTPTransport(retries=6)  # reconnect until kube-proxy knows the port
+    try:
+        with httpx.Client(base_url=f"http://{host}:{port}", transport=transport, timeout=30) as one:
+            yield one
+    finally:
+        kubectl("delete", "service", name, "-n", NAMESPACE)
+
+
 def is_seldon_v1() -> bool:
     """Whether the installed Seldon is Seldon Core 1."""
     return os.environ.get(REAL_SELDON, "").startswith("1.")
@@ -200,7 +218,11 @@ def install_double(namespace: str) -> None:
 
 def take_away(*more: str) -> None:
     """Delete the namespaces, including objects that wait for a controller that may be gone."""
-    names = (RUNS, *more) if REAL_SELDON in os.environ else (NAMESPACE, RUNS, *more)
+    delete_namespaces(RUNS, *more, *(() if REAL_SELDON in os.environ else (NAMESPACE,)))
+
+
+def delete_namespaces(*names: str) -> None:
+    """Delete these namespaces, and wait until they are gone."""
     kubectl("delete", "namespace", *names, "--ignore-not-found", "--wait=false")
     # otherwise the namespace controller waits for half of the Pods' longest grace period
     for name in names:

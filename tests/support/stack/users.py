@@ -50,7 +50,8 @@ class Plan:
         known = table.index < number - self.unknown * number
         table.loc[table.index >= number - (self.unknown + self.rare) * number, "side"] = RARE
         table.loc[~known, "side"] = "none"
-        return [_request(row) for row in table.to_dict("records")]
+        names = numeric_names()
+        return [_request(row, names) for row in table.to_dict("records")]
 
 
 def request_of(plan: Plan) -> dict[str, Any]:
@@ -58,10 +59,10 @@ def request_of(plan: Plan) -> dict[str, Any]:
     return {"inputs": plan.rows()[0]["inputs"]}
 
 
-def _request(row: dict[Any, Any]) -> dict[str, Any]:
+def _request(row: dict[Any, Any], names: list[str]) -> dict[str, Any]:
     numbers = [
         {"name": name, "shape": [1], "datatype": "FP64", "data": [float(row[name])]}
-        for name in numeric_names()
+        for name in names
     ]
     side = {"name": "side", "shape": [1], "datatype": "BYTES", "data": [row["side"]]}
     return {"inputs": [*numbers, side], "label": str(int(row["benign"]))}

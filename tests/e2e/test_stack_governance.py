@@ -1,0 +1,224 @@
+"""One high-risk model from a pull request to production, and then an audit and an erasure.
+
+The tests depend on each other and run in this order. They change the release's values and put its
+namespace under a policy, so no other file may follow this one.
+"""
+
+import json
+from collections.abc import Iterator
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import httpx
+import pytest
+from support.data.training_projects import write_tumour_project
+from support.eventually import eventually
+from support.stack.image_pod import kubectl
+from support.stack.installation import NAMESPACE, Object, Stack, connect_gateway
+from support.stack.rollout import BETTER, ERRORS, Deployment
+from support.stack.stages import HEAD, ROLES, STAGING, Stages
+from support.stack.training import WEAK, read_aliases
+from support.stack.users import Plan, Users, request_of
+
+MODEL = "screening"
+OLD, NEW = (f"models:/{MODEL}/{number}" for number in (1, 2))
+PEOPLE = sorted(f"{role}@example.com" for role in ROLES)
+PLAN = Plan(model=MODEL, labels=True, rare=0, unknown=0)
+SHADOW = [{"mirror": {"percent": 100}}, {"analysis": {"gates": ["better"], "maxDuration": "10m"}}]
+PREVIEW = {"preview": {"testers": ["qa-team"]}}
+IN_STAGING, IN_PRODUCTION = ("-n", STAGING), ("-n", NAMESPACE)
+CHECKS = {"fairness": {"true_positive_rate": 0.2, "minimum_rows": 20}}
+pytestmark = pytest.mark.timeout(1500)
+
+
+def deploy_old(stack: Stack, steps: list[Object], gates: list[Object], **model: object) -> None:
+    spec = {
+        "model": {"uri": OLD, "requirements": ["sluice"], **model},
+        "governance": {"owner": "owner@example.com", "purpose": "Prioritize tumours for a biopsy"},
+        "strategy": {"type": "BlueGreen", "steps": steps},
+        "gates": gates,
+        "compatibility": {"accept": ["input/*"]},  # the users send every column
+        "rollback": {"bake": "0s"},
+    }
+    stack.apply(HEAD | {"kind": "ModelDeployment", "metadata": {"name": MODEL}, "spec": spec})
+
+
+def ask(gateway: httpx.Client, user: str, request_id: str = "") -> str:
+    """Return the revision that responds to a user."""
+    body = request_of(PLAN) | ({"id": request_id} if request_id else {})
+    answer = gateway.post(f"/v2/models/{MODEL}/infer", json=body, headers={"x-sluice-user": user})
+    assert answer.is_success, answer.text
+    return str(answer.headers["x-seldon-route"].strip(":").partition("_")[0])
+
+
+def list_servers() -> set[str]:
+    names = kubectl("get", "models", *IN_PRODUCTION, "-o=jsonpath={.items[*].metadata.name}")
+    return {name for name in names.split() if name.startswith(f"{MODEL}-")}
+
+
+def await_unmet(deployment: Deployment, *names: str) -> None:
+    def check() -> bool:
+        found = deployment.status().get("governance", {}).get("requirements", ())
+        assert {one["name"] for one in found if not one["met"]} == set(names), found
+        return True
+
+    eventually(check, within=120, every=0.5)
+
+
+def await_stable(deployment: Deployment) -> None:
+    assert deployment.await_phase("Healthy", NEW)["stable"]["uri"] == NEW
+
+
+def await_preview(deployment: Deployment, stage: str) -> Object:
+    def read() -> Object:
+        status = deployment.status()
+        assert status.get("preview", {}).get("stage") == stage, status.get("message")
+        return status
+
+    return eventually(read, within=180, every=0.5)
+
+
+def approve(stages: Stages, login: Path, role: str) -> None:
+    words = ("approve", MODEL, "--role", role, "--reason", f"Reviewed as {role}", "--yes")
+    stages.read(*words, *IN_PRODUCTION, "--kubeconfig", str(login))
+
+
+@pytest.fixture(scope="module")
+def stages(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stages]:
+    found = Stages(production=stack, folder=tmp_path_factory.mktemp("governance"))
+    yield found
+    found.remove()
+
+
+@pytest.fixture(scope="module")
+def production(stages: Stages) -> Deployment:
+    """A weak model that serves in both stages, and predates their policies."""
+    stack = stages.production
+    with stack.timed("governance: two stages with a first model"):
+        keys = [stages.install(), stages.read("key", "create", "ci.key")["entry"]]
+        easy = [{"metric": "roc_auc", "minimum": 0.5}]
+        write_tumour_project(stages.folder, name=MODEL, features={"numeric": WEAK}, acceptance=easy)
+        stages.read("train", "--workspace", "old")
+        for name in ("sluice-ledger", "sluice-operator"):
+            stack.await_rolled_out(f"deployment/{name}")
+        stages.read("ci", "deploy", "--workspace", "old", *IN_STAGING)
+        deploy_old(stages.staging, SHADOW, [BETTER], setChampion=False)
+        deploy_old(stack, [PREVIEW, *SHADOW], [ERRORS, BETTER])
+        for one in (stages.staging, stack):
+            Deployment(stack=one, name=MODEL).await_phase("Healthy", OLD)
+    stages.govern(STAGING, namespaces=[STAGING], stage=STAGING, minimumClass="Low")
+    soak = {"high": {"stage": {"name": STAGING, "minSoak": "1s"}}}
+    stages.govern(
+        "production", namespaces=[NAMESPACE], minimumClass="High", classes=soak, keys=keys
+    )
+    return Deployment(stack=stack, name=MODEL)
+
+
+@pytest.fixture(scope="module")
+def logins(stages: Stages) -> dict[str, Path]:
+    return {role: stages.log_in(role) for role in ROLES}
+
+
+@pytest.fixture(scope="module")
+def gateway(stack: Stack) -> Iterator[httpx.Client]:
+    with connect_gateway(stack) as client:
+        yield client
+
+
+def test_a_pull_request_is_compared_with_the_model_in_production(stages, production) -> None:
+    champion = {"metric": "roc_auc", "margin": 0.01}
+    write_tumour_project(stages.folder, name=MODEL, checks=CHECKS, champion=champion)
+    eventually(lambda: read_aliases(MODEL).get("champion") == "1", within=60, every=1.0)
+    with stages.production.timed("governance: the pull request is checked"):
+        report = stages.read("ci", "check", *IN_STAGING)
+    assert (report["passed"], report["champion"]) == (True, OLD)
+    assert OLD in (stages.folder / "build/report/report.md").read_text()
+
+
+def test_the_merged_model_passes_staging_and_the_operator_signs_the_result(stages) -> None:
+    url = f"http://seldon-mesh.{STAGING}/v2/models/{{model}}/infer"
+    users = Users(stack=stages.production, plan=replace(PLAN, url=url))
+    with stages.production.timed("governance: staging"):
+        users.start()
+        done = stages.read("ci", "deploy", *IN_STAGING, SLUICE_SIGNING_KEY="ci.key")
+        assert (done["model"], done["signed"]) == (NEW, True)
+        await_stable(Deployment(stack=stages.staging, name=MODEL))
+        users.stop()
+        words = ("stage", "promote", MODEL, *IN_STAGING, "--to-namespace", NAMESPACE)
+        promoted = eventually(lambda: stages.read(*words), within=120, every=1.0)
+    assert (promoted["digest"], promoted["statement"]["result"]) == (done["digest"], "Passed")
+
+
+def test_no_server_starts_until_two_people_have_approved(stages, production, logins) -> None:
+    stable = production.status()["stable"]["name"]
+    with stages.production.timed("governance: approvals"):
+        await_unmet(production, "OwnerApproval", "ValidatorApproval", "TesterApproval", "TwoPeople")
+        approve(stages, logins["owner"], "owner")
+        with pytest.raises(AssertionError, match="approve-as-validator"):
+            approve(stages, logins["owner"], "validator")
+        await_unmet(production, "ValidatorApproval", "TesterApproval", "TwoPeople")
+        assert (production.status()["code"], list_servers()) == ("WaitingForClearance", {stable})
+        approve(stages, logins["validator"], "validator")
+        await_unmet(production, "TesterApproval")
+
+
+def test_only_testers_reach_the_model_until_one_signs_off(stages, production, logins, gateway):
+    with stages.production.timed("governance: preview"):
+        status = await_preview(production, "Open")
+        assert ask(gateway, "qa-team") == status["candidate"]["name"]
+        assert ask(gateway, "patient-7") == status["stable"]["name"]
+        assert read_aliases(MODEL)["champion"] == "1"
+        approve(stages, logins["tester"], "tester")
+        assert await_preview(production, "Settling")["code"] == "SettlingAfterPreview"
+        assert ask(gateway, "qa-team") == status["stable"]["name"]
+
+
+def test_the_model_passes_the_gates_of_production(stack, production) -> None:
+    users = Users(stack=stack, plan=PLAN)
+    with stack.timed("governance: production"):
+        users.start()
+        # The operator would wait 330 s after the preview, so move its end into the past.
+        ended = (datetime.now(UTC) - timedelta(minutes=6)).isoformat()
+        change = json.dumps([{"op": "replace", "path": "/status/preview/since", "value": ended}])
+        patch = ("modeldeployment", MODEL, "--subresource=status", "--type=json", "-p", change)
+        kubectl("patch", *patch, *IN_PRODUCTION)
+        await_stable(production)
+        users.stop()
+    eventually(lambda: production.status()["governance"]["stable"]["state"] == "Approved", 60, 0.5)
+    eventually(lambda: read_aliases(MODEL)["champion"] == "2", within=60, every=1.0)
+
+
+def test_an_auditor_traces_a_request_and_exports_the_dossier(stages, production, gateway) -> None:
+    stable = production.status()["stable"]
+
+    def audit(*words: str) -> Object:
+        return dict(stages.read("audit", *words, *IN_PRODUCTION))
+
+    def find_model(answer: Object) -> Object:
+        (own,) = (one for one in answer["deployments"] if one["name"] == MODEL)
+        (model,) = own["models"]
+        assert (model["digest"], model["weight"]) == (stable["digest"], 100)
+        return dict(model)
+
+    with stages.production.timed("governance: audit"):
+        assert ask(gateway, "patient-8", "traced") == stable["name"]
+        listed = eventually(lambda: find_model(audit("inventory")), within=60, every=1.0)
+        assert sorted(listed["approvers"]) == PEOPLE
+        assert find_model(audit("at", "now"))["decisions"] == listed["decisions"]
+        trace = eventually(lambda: audit("request", "traced"), within=60, every=1.0)
+        (model,) = trace["predictions"][0]["deployment"]["models"]
+        assert (model["training"]["trainers"], trace["gaps"]) == (["admin"], [])
+        dossier = audit("export", MODEL, "--to", "dossier")
+    assert (dossier["digest"], dossier["verified"]) == (stable["digest"], True)
+    page = (stages.folder / "dossier" / "dossier.html").read_text()
+    assert [name for name in (*PEOPLE, STAGING) if name not in page] == []
+
+
+def test_an_erased_user_cannot_be_traced_and_the_log_still_verifies(stack, stages) -> None:
+    query = "SELECT count(*) FROM prediction WHERE request_id = 'traced'"
+    assert stack.query_ledger(query) == ["1"]
+    with stack.timed("governance: erasure"):
+        receipt = stages.read("erase", "patient-8", "--yes", *IN_PRODUCTION)
+        assert (receipt["status"], stack.query_ledger(query)) == ("Complete", ["0"])
+        assert stages.read("audit", "verify", *IN_PRODUCTION)["passed"]
