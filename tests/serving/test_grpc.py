@@ -13,7 +13,7 @@ from mlserver.grpc.dataplane_pb2_grpc import GRPCInferenceServiceStub
 from mlserver.types import InferenceRequest
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer
-from sluice_ledger.batch import digest_user, sha256_digest
+from sluice_ledger.url import open_ledger
 from support.eventually import eventually
 from support.messages import assert_message
 from support.models.packages import LOAN_COLUMNS, loan_model, loan_package, loans
@@ -115,9 +115,11 @@ def test_the_first_of_repeated_user_headers_is_the_subject_unless_it_is_empty(se
                 return set()
             return {subject for (subject,) in database.execute("SELECT subject FROM visit")}
 
-    expected = {sha256_digest(digest_user(f"ann-{way}")) for way in sent}
-    eventually(lambda: read_subjects() >= expected, within=30)
-    assert read_subjects() == expected
+    eventually(lambda: len(read_subjects()) >= len(sent), within=30)
+    names = [*(f"ann-{way}" for way in sent), "bob"]
+    with closing(open_ledger(server.ledger)) as ledger:
+        assert list(ledger.erase_subjects(names, dry_run=True).found) == [0, 1, 2]
+    assert len(read_subjects()) == len(sent)
 
 
 def test_a_message_without_an_id_gets_one(stub):

@@ -16,7 +16,8 @@ TASKS = {
     "Sign and promote": ("key", "stage"),
     "Predict and label": ("ask", "predict", "ledger", "review"),
     "Monitor and retrain": ("monitor", "incidents", "retrain"),
-    "Administer": ("doctor", "open", "token", "notifications", "backup", "erase", "audit", "task"),
+    "Audit and erase": ("audit", "erase"),
+    "Administer": ("doctor", "open", "token", "notifications", "backup", "gc", "task"),
 }
 """The sections of `sluice --help`, and the commands in each."""
 _SOURCE_FLAGS = ("--from", "--query")
