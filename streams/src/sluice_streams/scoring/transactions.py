@@ -67,7 +67,7 @@ class TransactionalWriter:
             KafkaException: The transaction has failed.
             TopicError: The transaction hangs. The next writer with this ID fences it.
         """
-        reader, result = self._reader, Future[None]()
+        reader, result = self._reader, Future[object]()
         transact = partial(self._transact, messages, reader.offsets, reader.group_metadata)
         threading.Thread(target=_settle, args=(result, transact), daemon=True).start()
         if not wait([result], HANG_SECONDS).done:
@@ -112,7 +112,7 @@ class TransactionalWriter:
                 produce(topic, value, key, headers=headers)
 
 
-def _settle(result: Future[None], call: Callable[[], None]) -> None:
+def _settle(result: Future[object], call: Callable[[], object]) -> None:
     try:
         result.set_result(call())
     except BaseException as error:  # noqa: BLE001 - raised again in the worker's thread
