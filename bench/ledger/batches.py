@@ -167,7 +167,12 @@ def start_version(source: Path, server: Any, given: argparse.Namespace) -> Itera
             [*script, "--write"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         ) as writer,
     ):
-        service = ServiceProcess(database=database, folder=Path(folder))
+        tokens = Path(folder, "writer.json")  # the baseline refuses a file with later scopes
+        digest = hashlib.sha256(token_of("all").encode()).hexdigest()
+        entry = {"name": "all", "sha256": digest, "scopes": ["write", "label", "read"]}
+        tokens.write_text(json.dumps({"tokens": [entry]}))
+        settings = {"tokens_file": str(tokens)}
+        service = ServiceProcess(database=database, folder=Path(folder), settings=settings)
         service.start()
         if given.shared:
             with closing(service.address.ledger().in_namespace("other")) as other:
