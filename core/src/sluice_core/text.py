@@ -1,7 +1,8 @@
-"""Prepare text for display: hide passwords, escape control characters and format counts."""
+"""Prepare text for display: hide passwords, escape control characters and format values."""
 
 import logging
 import unicodedata
+from datetime import UTC, datetime
 from typing import Any
 
 from sluice_kube.address_secrets import HIDDEN as HIDDEN  # noqa: PLC0414 - re-export
@@ -35,6 +36,11 @@ def to_one_line(text: str) -> str:
 def format_message(text: str) -> str:
     """Sanitize a status message and truncate it to the length that the schema allows."""
     return escape_controls(hide_passwords(text))[:LONGEST_MESSAGE]
+
+
+def format_time(moment: datetime) -> str:
+    """Format a time in UTC for a message."""
+    return f"{moment.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
 
 
 def format_count(count: int, noun: str) -> str:

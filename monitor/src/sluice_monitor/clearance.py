@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from sluice_core.api.modelmonitor import Signal
 from sluice_core.api.status import ApprovalStatus, StableClearanceStatus, StableState
-from sluice_core.governance.approvals import format_time
+from sluice_core.text import format_time
 
 from sluice_monitor.assessment import Assessment
 from sluice_monitor.deployment import Deployment

@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 from sluice_core.api.approval import MAX_OVERRIDE, ApprovalDecision, ApprovalRole, ModelApproval
 from sluice_core.api.governance import ClassRequirements
 from sluice_core.clearance import Approval, Effect, Requirement
-from sluice_core.text import format_count
+from sluice_core.text import format_count, format_time
 
 REFUSALS = frozenset({ApprovalDecision.REJECT, ApprovalDecision.REVOKE})
 NO_REJECTION, TWO_PEOPLE = "NoRejection", "TwoPeople"
@@ -21,11 +21,6 @@ _MAX_REASON = 200
 """Characters of a reason that a message or a record repeats."""
 
 _Seat = tuple[ApprovalRole, int]
-
-
-def format_time(moment: datetime) -> str:
-    """Format a time for a message."""
-    return moment.astimezone(UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
 
 
 def identify_person(name: str) -> str:

@@ -8,9 +8,8 @@ from sluice_core.api.metric import LABEL_METRICS, GateRole, Metric
 from sluice_core.api.scalars import format_duration
 from sluice_core.api.v1alpha1 import Spec, StrategyType
 from sluice_core.clearance import Effect, Requirement
-from sluice_core.governance.approvals import format_time
 from sluice_core.governance.inputs import LedgerState, PackageEvidence
-from sluice_core.text import format_count
+from sluice_core.text import format_count, format_time
 
 _QUALITY_METRICS = LABEL_METRICS | {Metric.BUSINESS_KPI}
 _ATTEST = "submit its evidence with `sluice stage attest`"

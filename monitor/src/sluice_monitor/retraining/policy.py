@@ -14,6 +14,7 @@ from sluice_core.api.retraining import Retraining, Trigger
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.api.trainingrun import Cause, Fingerprints, TrainingRunSpec, TrainingState
 from sluice_core.phase import Outcome
+from sluice_core.text import format_time
 from sluice_pipelines.kubeflow.cron import find_next_time
 
 from sluice_monitor.retraining.runs import ACTIVE_STATES, Run
@@ -290,8 +291,3 @@ def list_expired(seen: Observation) -> list[Run]:
     needed = {run.name for run in (*last_by_cause.values(), *list_incident_runs(seen))}
     old = (*seen.started[: -seen.retraining.history_limit], *skipped[:-KEPT_SKIPPED])
     return [run for run in old if run.name not in needed]
-
-
-def format_time(time: datetime) -> str:
-    """Format a time in UTC for a message."""
-    return f"{time.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"

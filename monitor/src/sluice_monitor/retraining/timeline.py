@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from sluice_core.api.incident import TimelineEntry
+from sluice_core.text import format_time
 
 from sluice_monitor.retraining import policy
 from sluice_monitor.retraining.policy import Observation
@@ -68,7 +69,7 @@ def format_idle(seen: Observation) -> str:
     if seen.started:
         parts.append(f"the last one, {seen.started[-1].name}, ended as {seen.started[-1].outcome}")
     if time := policy.find_scheduled_time(seen):
-        parts.append(f"the next is scheduled for {policy.format_time(time)}")
+        parts.append(f"the next is scheduled for {format_time(time)}")
     elif seen.retraining.schedule:
         parts.append("spec.retraining.schedule never matches a date: correct it")
     return "; ".join(parts)

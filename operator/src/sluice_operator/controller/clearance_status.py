@@ -18,10 +18,9 @@ from sluice_core.clearance import Approval, Clearance, Effect, Requirement
 from sluice_core.governance.approvals import (
     APPROVAL_REQUIREMENTS,
     REFUSALS,
-    format_time,
     get_sequence,
 )
-from sluice_core.text import format_message
+from sluice_core.text import format_message, format_time
 from sluice_kube.resources import MODEL_APPROVAL, Object
 
 from sluice_operator.controller.governance_objects import parse_approval
