@@ -61,4 +61,4 @@ LABEL org.opencontainers.image.title="sluice-serving" \
       org.opencontainers.image.licenses="Apache-2.0"
 EXPOSE 9000 9500 8082
 # Seldon sets MLSERVER_MODELS_DIR to the location of the models
-CMD ["sh", "-c", "exec mlserver start \"$MLSERVER_MODELS_DIR\""]
+CMD ["sh", "-c", "exec python -m sluice_serving.package_server \"$MLSERVER_MODELS_DIR\""]

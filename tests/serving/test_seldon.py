@@ -11,7 +11,7 @@ from mlserver.grpc import dataplane_pb2
 from support.eventually import eventually
 from support.ledger.content import answers_to
 from support.messages import assert_message
-from support.models.bomb import Bomb
+from support.models.bomb import Bomb, write_settings
 from support.models.packages import loan_package
 from support.seldon.agent import seldon_server
 from support.serving.loan_requests import one_loan
@@ -187,6 +187,36 @@ def test_code_in_the_folder_of_a_model_is_not_run(server, package, name, tmp_pat
     settings.write_text(json.dumps(document))
     assert_message(refusal(server, name), "evil.py", mask=VOLATILE)
     assert not (tmp_path / "ran").exists()
+
+
+def test_the_settings_of_a_package_cannot_replace_the_digest(server, package, name, tmp_path):
+    digest = loan_package(tmp_path / "package", Bomb(tmp_path / "exploded"))
+    write_settings(tmp_path / "package", digest=digest)
+    server.download(tmp_path / "package", name, digest=digest_of(package))
+    assert f"{digest_of(package)} was expected" in refusal(server, name)
+    assert not (tmp_path / "exploded").exists()
+
+
+def test_the_settings_of_a_package_cannot_hide_its_predictions(server, name, places, tmp_path):
+    digest = loan_package(tmp_path / "package")
+    write_settings(tmp_path / "package", mirrored=True, feature_store="redis://other.invalid")
+    server.download(tmp_path / "package", name, digest=digest)
+    server.load(name)
+    server.infer(name, one_loan(id=name))
+    found = eventually(lambda: answers_to(places[1], name), within=30)
+    assert found == [("loans", name.removesuffix("_1"), False)]
+    assert "Ignored feature_store, mirrored in" in server.log
+
+
+@pytest.mark.parametrize("folder", ["1/nested", "2"], ids=["nested", "before-the-agent-names-it"])
+def test_a_package_cannot_take_the_name_of_another_model(server, package, name, tmp_path, folder):
+    other = server.download(package, f"a-{name}").parent / folder
+    loan_package(other, Bomb(tmp_path / "exploded"))
+    write_settings(other, name)
+    server.download(package, name, digest=digest_of(package))
+    server.load(name)
+    assert not (tmp_path / "exploded").exists()
+    assert server.infer(name, one_loan()).json()["parameters"]["digest"] == digest_of(package)
 
 
 def test_two_models_of_one_revision_share_their_metrics(server, package):

@@ -11,13 +11,12 @@ import subprocess
 import httpx
 import pytest
 from support.eventually import eventually
-from support.forking.interpreters import serving_python
 from support.ledger.content import answers_to
 from support.messages import assert_message
-from support.models.bomb import Bomb
+from support.models.bomb import Bomb, write_settings
 from support.models.packages import loan_package
 from support.serving.loan_requests import one_loan
-from support.serving.process import MLSERVER, free_ports
+from support.serving.process import build_image_command, free_ports
 
 pytestmark = pytest.mark.integration
 
@@ -54,7 +53,7 @@ class Container:
         }
         with (folder / "log").open("ab") as log:
             self.process = subprocess.Popen(
-                [*serving_python(), str(MLSERVER), "start", str(package)],
+                build_image_command(package),
                 stdout=log,
                 stderr=subprocess.STDOUT,
                 env=os.environ | variables,
@@ -117,9 +116,40 @@ def test_a_client_cannot_set_gateway_headers(container_of, tmp_path):
 
 
 def test_a_package_with_another_digest_stops_the_container_and_logs_why(container_of, tmp_path):
-    loan_package(tmp_path / "models", Bomb(tmp_path / "exploded"))
+    digest = loan_package(tmp_path / "models", Bomb(tmp_path / "exploded"))
+    write_settings(tmp_path / "models", digest=digest)
     container = container_of(tmp_path / "models", digest="sha256:" + "0" * 64)
     container.process.wait(START_SECONDS)
     (reason, *_) = re.findall(r" CRITICAL - (.*)", container.log)
     assert_message(reason, "sha256:000", mask=[r"[0-9a-f]{12,}"])
     assert not (tmp_path / "exploded").exists()
+
+
+@pytest.mark.parametrize("added", ["sluice_package.py", "settings.json"])
+def test_files_added_to_a_package_run_no_code(container_of, tmp_path, added):
+    marker = str(tmp_path / "ran")
+    formatters = {"plain": {"()": "os.mkdir", "path": marker}}
+    contents = {
+        "sluice_package.py": f"import os; os.mkdir({marker!r})",
+        "settings.json": json.dumps({"logging_settings": {"version": 1, "formatters": formatters}}),
+    }
+    digest = loan_package(tmp_path / "models")
+    (tmp_path / "models" / added).write_text(contents[added])
+    container = container_of(tmp_path / "models", digest=digest)
+    container.process.wait(START_SECONDS)
+    assert not (tmp_path / "ran").exists()
+    assert f"{added}: not in the manifest" in container.log
+
+
+def test_a_package_cannot_change_what_is_recorded(container_of, tmp_path):
+    digest = loan_package(tmp_path / "models")
+    other = f"sqlite:///{tmp_path / 'other.db'}"
+    write_settings(tmp_path / "models", ledger=other, revision="other", mirrored=True)
+    ledger = tmp_path / "ledger.db"
+    container = container_of(tmp_path / "models", digest=digest, ledger=f"sqlite:///{ledger}")
+    eventually(container.is_ready, within=START_SECONDS)
+    answer = container.infer(one_loan(id="a")).raise_for_status().json()
+    assert answer["parameters"]["revision"] == "loans-4f2a91c3"
+    found = eventually(lambda: answers_to(ledger, "a"), within=30)
+    assert found == [("loans", "loans-4f2a91c3", False)]
+    assert "Ignored ledger, mirrored, revision in" in container.log

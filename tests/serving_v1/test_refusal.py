@@ -2,6 +2,7 @@
 
 import pytest
 from support.messages import assert_message
+from support.models.bomb import write_settings
 from support.serving.wrapper_process import WORKER_PYTHON, Wrapper, made_by, running
 
 BOMB = """
@@ -35,6 +36,7 @@ def refusal(wrapper):
 
 def test_a_package_with_another_digest_is_not_unpickled(tmp_path, bomb):
     folder, digest = bomb
+    write_settings(folder / "package", digest=digest)
     parameters = {"digest": "sha256:" + "0" * 64}
     wrapper = Wrapper(folder=tmp_path, package=folder / "package", parameters=parameters)
     assert_message(refusal(wrapper), digest, "sha256:0000", mask=[r"[0-9a-f]{12,}"])

@@ -4,10 +4,15 @@ A `model-settings.json` may name a model, but never selects the code that runs. 
 repository imports the class that this file names, with the model directory first on the import
 path. Write access to the model storage would then allow running code before verification. This
 repository always serves a model with the Sluice runtime, from the directory that contains it.
+
+The package digest does not cover that file. If a digest is required, the file can therefore only
+tune the runtime. It cannot change which package is accepted, what it reads or what is recorded.
 """
 
 import logging
 import os
+from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeAlias
 
@@ -20,10 +25,17 @@ from sluice_package.digest import MANIFEST
 from sluice_package.layout import SERVER_SETTINGS
 
 from sluice_serving.body_limit import limit_grpc_messages
+from sluice_serving.errors import SettingsError
 from sluice_serving.repeated_loads import skip_repeated_loads
+from sluice_serving.settings import RuntimeSettings, read_environment
 
 Models: TypeAlias = list[ModelSettings]
 RUNTIME = "sluice_serving.runtime.SluiceModel"
+_TUNING = frozenset(
+    {"compiled", "timeout_seconds", "linger_seconds", "feature_timeout_seconds", "feature_log_rate"}
+)
+_FROM_AGENT = frozenset({"deployment", "revision", "digest", "ledger"})
+"""The parameters of the operator, which Seldon Core 2 writes over those in the file."""
 logger = logging.getLogger("mlserver.sluice")
 limit_grpc_messages()
 skip_repeated_loads()
@@ -57,19 +69,50 @@ class PackageRepository(ModelRepository):  # type: ignore[misc]  # MLServer ship
     async def find(self, name: str) -> Models:
         """Return the models with this name.
 
+        Seldon Core 2 downloads a model into a directory with its name. That directory takes
+        precedence, because the files of another model may claim the same name.
+
         Raises:
             ModelNotFound: No model has this name.
         """
         found = [model for model in await self.list() if model.name == name]
         if not found:
             raise ModelNotFound(name)
-        return found
+        own = [one for one in found if Path(one.parameters.uri).is_relative_to(self._root / name)]
+        return own or found
 
 
 def _find_package_folders(root: Path) -> list[Path]:
-    """Return the directories with model settings, or else the root if it is a package."""
-    named = sorted(path.parent for path in root.rglob(SERVER_SETTINGS))
-    return named or ([root] if (root / MANIFEST).is_file() else [])
+    """Return the root if it is a package, or else the directories with model settings."""
+    return [root] if (root / MANIFEST).is_file() else sorted(_walk_settings(root))
+
+
+def _walk_settings(root: Path) -> Iterator[Path]:
+    """Yield the directories with model settings. The files of a package define no other model."""
+    for folder, children, files in os.walk(root):
+        if SERVER_SETTINGS in files:
+            yield Path(folder)
+        if MANIFEST in files:
+            children.clear()
+
+
+def _restrict_extra(extra: dict[str, Any], path: Path) -> dict[str, Any]:
+    """Return the runtime settings that the file may specify, and log the others."""
+    allowed = _TUNING | _FROM_AGENT if extra.get("digest") else None
+    with suppress(SettingsError):  # the runtime reports it
+        if read_environment(os.environ).get("digest"):
+            allowed = _TUNING
+    if allowed is None:
+        return extra
+    ignored = extra.keys() & (RuntimeSettings.model_fields.keys() - allowed)
+    if ignored:
+        logger.warning(
+            "Ignored %s in %s, because the required digest does not cover that file; set the"
+            " server's environment variables instead",
+            ", ".join(sorted(ignored)),
+            path,
+        )
+    return {name: value for name, value in extra.items() if name not in ignored}
 
 
 def _load_model_settings(folder: Path) -> ModelSettings | None:
@@ -81,10 +124,13 @@ def _load_model_settings(folder: Path) -> ModelSettings | None:
     except (ValidationError, OSError) as error:
         logger.error("Skipped the model settings in %s: %s", path, error)  # noqa: TRY400 - no traceback needed
         return None
+    extra = _restrict_extra(document.parameters.extra, path)
     # without _source, MLServer does not modify the import path
     return ModelSettings(
         name=document.name or os.environ.get("MLSERVER_MODEL_NAME") or folder.name,
         implementation=RUNTIME,
         parallel_workers=0,
-        parameters=ModelParameters(uri=str(folder), **document.parameters.model_dump()),
+        parameters=ModelParameters(
+            uri=str(folder), version=document.parameters.version, extra=extra
+        ),
     )

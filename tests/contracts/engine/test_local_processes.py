@@ -20,6 +20,7 @@ from support.eventually import eventually
 from support.local.engine_world import DEPLOYMENT, EngineWorld, local_engine, standin_world
 from support.local.standin_runtime import StandInRuntime, behave, received, standin
 from support.messages import assert_message, raises
+from support.models.bomb import write_settings
 
 
 @pytest.fixture
@@ -207,6 +208,7 @@ def test_a_changed_package_fails_with_the_file_that_differs(running, world):
     model = Path(changed.uri) / "model.pkl"
     if model.exists():
         model.write_bytes(model.read_bytes() + b"x")
+        write_settings(model.parent)  # names a runtime that verifies nothing
     else:
         behave(changed, refused="model.pkl: content differs from the manifest")
     world.route(DesiredTraffic(stable=world.one, candidate=changed, previous=world.two))

@@ -1,5 +1,6 @@
-"""A model whose unpickling is detectable."""
+"""A model whose unpickling is detectable, and settings that try to get it loaded."""
 
+import json
 import os
 from pathlib import Path
 
@@ -12,3 +13,13 @@ class Bomb:
 
     def __reduce__(self):
         return os.mkdir, (self.place,)
+
+
+def write_settings(package: Path, name: str = "", **extra: object) -> None:
+    """Replace the file of a package that its digest does not cover."""
+    settings = {
+        "name": name,
+        "implementation": "mlserver_sklearn.SKLearnModel",
+        "parameters": {"uri": "./model.pkl", "extra": extra},
+    }
+    (package / "model-settings.json").write_text(json.dumps(settings))

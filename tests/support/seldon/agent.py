@@ -20,8 +20,7 @@ from mlserver.grpc import dataplane_pb2
 from mlserver.grpc.dataplane_pb2_grpc import GRPCInferenceServiceStub
 
 from support.eventually import eventually
-from support.forking.interpreters import serving_python
-from support.serving.process import MLSERVER, free_ports
+from support.serving.process import build_image_command, free_ports
 
 START_SECONDS = 240.0
 KEPT = ("name", "platform", "versions", "parallel_workers", "implementation", "parameters")
@@ -42,7 +41,7 @@ class SeldonServer:
         self.http, self.grpc, self.metrics = free_ports(3)
         with (self.folder / "log").open("ab") as log:
             self.process = subprocess.Popen(
-                [*serving_python(), str(MLSERVER), "start", str(self.models)],
+                build_image_command(self.models),
                 stdout=log,
                 stderr=subprocess.STDOUT,
                 env=self._environment(),

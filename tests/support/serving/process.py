@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shlex
 import signal
 import socket
 import subprocess
@@ -18,7 +19,16 @@ from support.eventually import eventually
 from support.forking.interpreters import serving_python
 
 MLSERVER = Path(__file__).parents[3] / "serving" / ".venv" / "bin" / "mlserver"
+DOCKERFILE = MLSERVER.parents[2] / "Dockerfile"
 START_SECONDS = 60.0
+
+
+def build_image_command(models: Path) -> list[str]:
+    """Return the command of the serving image, for a directory of models."""
+    (command,) = re.findall(r"^CMD (.*)", DOCKERFILE.read_text(), re.MULTILINE)
+    _, program, *arguments, folder = shlex.split(json.loads(command)[-1])
+    assert (program, folder) == ("python", "$MLSERVER_MODELS_DIR")
+    return [*serving_python(), *arguments, str(models)]
 
 
 def free_ports(count: int) -> list[int]:

@@ -26,6 +26,7 @@ from support.cli.printed import (
 from support.kubeflow.double import kubeflow_double
 from support.messages import assert_message
 from support.models.batches import HEADER, TWO_LOANS, run_batch, seal_project
+from support.models.bomb import write_settings
 from support.models.packages import loans
 
 
@@ -66,6 +67,7 @@ def test_an_alias_is_written_as_its_version_and_its_digest_is_checked(run, tmp_p
     client.create_model_version("loans", str(tmp_path / "model"))
     client.create_model_version("loans", str(tmp_path / "model"), tags={DIGEST_TAG: "sha256:00"})
     client.set_registered_model_alias("loans", "champion", "1")
+    write_settings(tmp_path / "model", digest="sha256:00")
     run("predict models:/loans@champion in.csv -o out.csv")
     assert set(pd.read_csv(tmp_path / "out.csv")["model_version"]) == {"models:/loans/1"}
     assert_code(
